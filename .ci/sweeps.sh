@@ -1,23 +1,30 @@
-# The stage "sweep" of .ci/run. test/tools/sweep/ci.test.ts checks that it leaves out no mode and no engine.
+# The stage "sweep" of .ci/run: the stored plans, then new seeds in every mode and on both engines.
+# A plan gives the same run on every Node, and the newest one is the fastest.
 
-# Runs COUNT new seeds, which depend on the date. A seed gives the same run on every Node, and the newest one is the fastest.
-sweep_today() { # COUNT FLAG...
-  step "sweep: $1 seeds of today, ${*:2}" \
-    on_newest node dist/tools/cli/main.js sweep --dir "$scratch/sweep" --today --seeds "$@"
+run_sweep() { on_newest node dist/tools/cli/main.js sweep "$@"; }
+
+# Runs new seeds, which derive from the commit.
+sweep_seeds() { # SHALLOW DEEP FLAG...
+  local count workers
+  count=$(by_depth "$1" "$2")
+  # Each thread compiles the product anew, which costs more than a few seeds do.
+  workers=$(by_depth 1 "$(nproc)")
+  step "sweep: $count seeds from $COMMIT_SEED, ${*:3}" \
+    run_sweep --dir "$scratch/sweep" --from "$COMMIT_SEED" --seeds "$count" --workers "$workers" "${@:3}"
 }
 
 stage_sweep() {
-  local regressions=(--also test/tools/sweep/failed-seeds.txt)
   need_build
   need_newest
-  sweep_today 120 --engine raft "${regressions[@]}"
-  sweep_today 15 --engine raft --check-determinism
-  sweep_today 60 --engine paxos "${regressions[@]}"
-  sweep_today 15 --engine paxos --check-determinism
-  sweep_today 40 --nodes --engine raft "${regressions[@]}"
-  sweep_today 10 --nodes --engine paxos --check-determinism "${regressions[@]}"
-  sweep_today 80 --shards --engine raft "${regressions[@]}"
-  sweep_today 15 --shards --engine paxos --check-determinism "${regressions[@]}"
-  sweep_today 30 --fleet --engine raft "${regressions[@]}"
-  sweep_today 8 --fleet --engine paxos --check-determinism "${regressions[@]}"
+  step "sweep: the stored plans" run_sweep --plans test/tools/sweep/regressions
+  sweep_seeds 12 120 --engine raft
+  sweep_seeds 2 15 --engine raft --check-determinism
+  sweep_seeds 6 60 --engine paxos
+  sweep_seeds 2 15 --engine paxos --check-determinism
+  sweep_seeds 2 40 --nodes --engine raft
+  sweep_seeds 1 10 --nodes --engine paxos --check-determinism
+  sweep_seeds 4 80 --shards --engine raft
+  sweep_seeds 1 15 --shards --engine paxos --check-determinism
+  sweep_seeds 2 30 --fleet --engine raft
+  sweep_seeds 1 8 --fleet --engine paxos --check-determinism
 }

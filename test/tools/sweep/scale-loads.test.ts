@@ -1,5 +1,3 @@
-import { readFileSync } from "node:fs";
-
 import { describe, expect, test } from "vitest";
 
 import { describePlan } from "../../../tools/cli/sweep/format.js";
@@ -38,16 +36,6 @@ describe("scale loads", () => {
     expect(count).toBeLessThan(20);
     expect(etcdCount).toBeGreaterThan(7);
     expect(etcdCount).toBeLessThan(25);
-  });
-
-  test("no seed that once failed gets one", () => {
-    const lines = readFileSync(new URL("failed-seeds.txt", import.meta.url), "utf8");
-    // A seed that failed under a scale load must say so in its line.
-    const seeds = [...lines.matchAll(/^(?:paxos )?(\d+) (.*)/gm)].filter(([, , what]) => !what?.includes("scale load"));
-    expect(seeds.length).toBeGreaterThan(40);
-    expect(seeds.map(([, seed]) => Number(seed)).filter((seed) => scaleClientCount(generatePlan(seed)) > 0)).toEqual(
-      [],
-    );
   });
 
   test("the inspector shows the clients of a load", async () => {

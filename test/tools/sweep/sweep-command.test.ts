@@ -73,7 +73,7 @@ describe("unwritable output paths are detected before the first run", () => {
 
   test("the page of each failure is named", async () => {
     const failure = { ...(await runPlan(generatePlan(5))), ok: false };
-    const pages: [number, string][] = [];
+    const pages: [number, string | null, string][] = [];
     const unwritten = await keepResults(
       folder,
       { engine: "raft" },
@@ -82,7 +82,7 @@ describe("unwritable output paths are detected before the first run", () => {
       keepAsPage({ engine: "raft" }),
       (...page) => pages.push(page),
     );
-    expect([unwritten, pages]).toEqual([null, [[5, inFolder("seed-5.html")]]]);
+    expect([unwritten, pages]).toEqual([null, [[5, inFolder("seed-5.html"), inFolder("seed-5.json")]]]);
     expect(readFileSync(inFolder("seed-5.html"), "utf8")).toContain("--replay 5");
   });
 
@@ -137,8 +137,8 @@ describe("--shrink", () => {
   });
 
   test("its test option requires a test file name", async () => {
-    const refused = await command("--shrink", inFolder("plan.json"), "--to", inFolder("x.json"));
-    expectRefusal(refused, "the output is a test, so its name must end in .test.ts or .ts");
+    const refused = await command("--shrink", inFolder("plan.json"), "--to", inFolder("x.txt"));
+    expectRefusal(refused, "the name must end in .json for a plan, or in .ts for a test");
   });
 });
 
@@ -146,6 +146,9 @@ describe("options that would have no effect are refused", () => {
   test.each([
     [["--inspect", "x.html"], "--inspect requires --replay or --shrink"],
     [["--to", "x.test.ts"], "--to requires --shrink"],
+    [["--about", "x"], "--about requires --shrink"],
+    [["--plans", "x", "--engine", "paxos"], "--engine cannot be used with --plans"],
+    [["--plans", "x", "--replay", "3"], "--plans cannot be used with --replay"],
     [["--quiet"], "--quiet requires --replay"],
     [["--replay", "3", "--seeds", "5"], "--seeds cannot be used with --replay"],
     [["--replay", "3", "--from", "5"], "--from cannot be used with --replay"],

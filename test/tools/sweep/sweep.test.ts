@@ -11,6 +11,9 @@ import { generatePlan, type Outcome, PAXOS_MARKS, type Plan, testOfPlan } from "
 import { checkPlanRun, DETERMINISM, shrinkPlan, type Shrunk, Tally } from "../../../tools/sweep/runner/index.js";
 import { runSeeds } from "../../../tools/sweep/runner/pool.js";
 import { kvraft } from "../../harness/process/command-line.js";
+import { byDepth } from "../../harness/runner/depth.js";
+
+const SEEDS = byDepth([3, 1], [3, 1, 2]);
 
 const folder = mkdtempSync(join(tmpdir(), "kvraft-sweep-"));
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
@@ -64,7 +67,7 @@ describe("a sweep", () => {
 
   test("runs every seed once and sums up the coverage", { tags: "slow" }, async () => {
     const tally = new Tally();
-    await runSeeds([3, 1, 2].values(), {
+    await runSeeds(SEEDS.values(), {
       engine: "raft",
       workers: 1,
       checkDeterminism: true,
@@ -72,16 +75,18 @@ describe("a sweep", () => {
       signal: new AbortController().signal,
       onOutcome: (outcome) => tally.add(outcome),
     });
-    expect(tally.seeds).toBe(3);
+    expect(tally.seeds).toBe(SEEDS.length);
     expect(tally.failures).toEqual([]);
-    expect(tally.reached("electionWon").seeds).toBe(3);
+    expect(tally.reached("electionWon").seeds).toBe(SEEDS.length);
     expect(tally.neverReached).not.toContain("electionWon");
-    expect(coverageLines(tally).join("\n")).toMatch(/electionWon +3 +\d+ {2}a leader was elected/);
+    expect(coverageLines(tally).join("\n")).toMatch(
+      new RegExp(`electionWon +${SEEDS.length} +\\d+ {2}a leader was elected`),
+    );
   });
 
   test("of Paxos has its own coverage marks, and deterministic runs", { tags: "slow" }, async () => {
     const tally = new Tally(PAXOS_MARKS);
-    await runSeeds([3, 1, 2].values(), {
+    await runSeeds(SEEDS.values(), {
       engine: "paxos",
       workers: 1,
       checkDeterminism: true,
@@ -90,8 +95,10 @@ describe("a sweep", () => {
       onOutcome: (outcome) => tally.add(outcome),
     });
     expect(tally.failures).toEqual([]);
-    expect(tally.reached("phase1Won").seeds).toBe(3);
-    expect(coverageLines(tally).join("\n")).toMatch(/phase1Won +3 +\d+ {2}a server took over for the whole log/);
+    expect(tally.reached("phase1Won").seeds).toBe(SEEDS.length);
+    expect(coverageLines(tally).join("\n")).toMatch(
+      new RegExp(`phase1Won +${SEEDS.length} +\\d+ {2}a server took over for the whole log`),
+    );
     expect(tally.neverReached).not.toContain("electionWon");
   });
 
@@ -269,4 +276,12 @@ describe("kvraft sweep", () => {
     const { hash } = JSON.parse((await kvraft(["sweep", "--replay", "3", "--json"])).out) as Outcome;
     expect(first.out).toContain(hash);
   });
+});
+
+test("whole nodes run their own lines of a seed list, or else those of bare servers", () => {
+  const list = "1 a\nnodes 2 b\nnodes paxos 3 c\nnodes raft 4 d";
+  expect(parseSeedList(list, "raft", "nodes")).toEqual([2, 4]);
+  expect(parseSeedList(list, "paxos", "nodes")).toEqual([3]);
+  expect(parseSeedList(list)).toEqual([1]);
+  expect(parseSeedList("1 a\nshards 2 b", "raft", "nodes")).toEqual([1]);
 });

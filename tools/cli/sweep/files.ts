@@ -18,8 +18,13 @@ export function readPlan(source: string, drawing: Drawing = { engine: "raft" }):
   return seed === null ? readPlanFile(source, checkOrdinaryPlan) : planOf(seed, drawing);
 }
 
+/** Tells the plan of a fleet from other plans, before either is validated. */
+export function describesFleet(value: unknown): boolean {
+  return Object.hasOwn(value ?? {}, "stores");
+}
+
 function checkOrdinaryPlan(value: unknown): Plan {
-  if (Object.hasOwn(value ?? {}, "stores")) throw new InvalidArgumentError("it describes a fleet; add --fleet");
+  if (describesFleet(value)) throw new InvalidArgumentError("it describes a fleet; add --fleet");
   return checkPlan(value);
 }
 
@@ -76,8 +81,9 @@ export function keepAsPage(drawing: Drawing): KeepFailure {
 }
 
 /**
- * Writes the sweep's summary, and a plan and a record for each failure. Calls `onFile` for each record. Returns null, or the
- * error that stopped it, such as a full disk. It does not throw that error, so that the caller can still print the findings.
+ * Writes the sweep's summary, and a plan and a record for each failure. Calls `onKept` with the files of each failure. Returns
+ * null, or the error that stopped it, such as a full disk. It does not throw that error, so that the caller can still print the
+ * findings.
  */
 export async function keepResults(
   dir: string,
@@ -85,7 +91,7 @@ export async function keepResults(
   summary: unknown,
   failures: readonly Outcome[],
   keep: KeepFailure,
-  onFile: (seed: number, file: string) => void,
+  onKept: (seed: number, record: string | null, planFile: string) => void,
 ): Promise<KvraftError | null> {
   try {
     writeText(join(dir, SUMMARY), `${JSON.stringify(summary, null, 2)}\n`);
@@ -94,8 +100,8 @@ export async function keepResults(
       const name = [...(engine === "raft" ? [] : [engine]), ...modesOf(drawing), "seed", seed].join("-");
       // A run that never ends cannot be recorded, and one that crashed its worker would crash this thread too.
       const canRun = violation?.rule !== STUCK && violation?.seq !== 0;
-      const file = await keep(join(dir, name), seed, canRun);
-      if (file !== null) onFile(seed, file);
+      const base = join(dir, name);
+      onKept(seed, await keep(base, seed, canRun), `${base}.json`);
     }
     return null;
   } catch (error) {
@@ -104,8 +110,12 @@ export async function keepResults(
   }
 }
 
-export function writePlan(file: string, plan: object): void {
-  writeText(file, `${JSON.stringify(plan, null, 2)}\n`);
+/** Writes a plan as JSON with one line for each field, `about` first. Fully indented, a plan can have thousands of lines. */
+export function writePlan(file: string, { about, ...plan }: Pick<Plan, "about" | "seed">): void {
+  const lines = Object.entries({ about, ...plan })
+    .filter(([, value]) => value !== undefined)
+    .map(([name, value]) => `  ${JSON.stringify(name)}: ${JSON.stringify(value)}`);
+  writeText(file, `{\n${lines.join(",\n")}\n}\n`);
 }
 
 /** Runs the plan once more and writes the inspector's page of it. */

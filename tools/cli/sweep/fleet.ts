@@ -11,6 +11,7 @@ import { readPlanFile, seedOf, writePlan, type KeepFailure } from "./files.js";
 import { verdictLine } from "./format.js";
 
 interface FleetFlags {
+  readonly about: string | undefined;
   readonly checkDeterminism: boolean;
   readonly json: boolean;
   readonly quiet: boolean;
@@ -37,7 +38,11 @@ export async function replayFleet(plan: FleetPlan, flags: FleetFlags, { out }: O
   return outcome.ok ? Exit.ok : Exit.no;
 }
 
-export async function shrinkFleetPlan(before: FleetPlan, { to }: FleetFlags, { out, err }: Outside): Promise<number> {
+export async function shrinkFleetPlan(
+  before: FleetPlan,
+  { about, to }: FleetFlags,
+  { out, err }: Outside,
+): Promise<number> {
   const file = to ?? `fleet-seed-${before.seed}.json`;
   if (!file.endsWith(".json")) {
     throw new InvalidArgumentError(`--to ${file}: a fleet is shrunk to a plan, so the name must end in .json`);
@@ -50,7 +55,7 @@ export async function shrinkFleetPlan(before: FleetPlan, { to }: FleetFlags, { o
     out(`seed ${before.seed} violates no invariant, so there is nothing to shrink\n`);
     return Exit.ok;
   }
-  writePlan(file, shrunk.plan);
+  writePlan(file, { ...shrunk.plan, ...(about !== undefined && { about }) });
   out(
     `${verdictLine(shrunk.outcome)}\n${shrunk.runs} runs; what is left: ${describeFleet(shrunk.plan)}\nthe plan is in ${file}\n`,
   );

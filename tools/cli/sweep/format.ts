@@ -65,6 +65,20 @@ export function replayCommand(run: Modes & Pick<Plan, "engine" | "seed">): strin
   return `npx kvraft sweep ${flags.map((flag) => `--${flag}`).join(" ")}`;
 }
 
+/** The folder of kvraft's repository whose plans are replayed on every commit. */
+export const STORED_PLANS = "test/tools/sweep/regressions";
+
+/** Says where a failure's files are, and how to keep it as a regression test. A run without a `record` cannot be shrunk. */
+export function keepLines(seed: number, record: string | null, planFile: string, { fleet }: Modes): string {
+  const target = `${STORED_PLANS}/NAME.json`;
+  if (record === null) return `seed ${seed}: to keep it, add a field "about" to ${planFile} and move it to ${target}\n`;
+  const shrink = `npx kvraft sweep ${fleet ? "--fleet " : ""}--shrink ${planFile}`;
+  return (
+    `seed ${seed}: open ${record}${fleet ? "" : " in a browser"} to see what happened\n` +
+    `seed ${seed}: to keep it, run this before the fix: ${shrink} --to ${target} --about "what it exercises"\n`
+  );
+}
+
 /** Formats the outcome of one run. */
 export function verdictLine({ seed, violation, hash, events, simulatedMs, operations, unanswered }: Outcome): string {
   const figures = `${events} events in ${(simulatedMs / 1000).toFixed(1)} simulated s, hash ${hash}`;

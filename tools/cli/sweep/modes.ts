@@ -2,15 +2,17 @@ import { flagOf, InvalidArgumentError } from "../../../runtime/index.js";
 import type { Texts } from "../command.js";
 
 /** The mode of `kvraft sweep`: an ordinary sweep, or the one that an option selects. */
-type Mode = "a sweep" | "--replay" | "--shrink";
+type Mode = "a sweep" | "--replay" | "--shrink" | "--plans";
 
 /** The modes in which each option has an effect. Options that are not listed apply only to an ordinary sweep. */
 const MODES: Readonly<Record<string, readonly Mode[]>> = {
-  checkDeterminism: ["a sweep", "--replay"],
-  json: ["a sweep", "--replay"],
+  checkDeterminism: ["a sweep", "--replay", "--plans"],
+  json: ["a sweep", "--replay", "--plans"],
   inspect: ["--replay", "--shrink"],
   quiet: ["--replay"],
   to: ["--shrink"],
+  about: ["--shrink"],
+  plans: ["--plans"],
   replay: ["--replay"],
   shrink: ["--shrink"],
   engine: ["a sweep", "--replay", "--shrink"],
@@ -35,7 +37,7 @@ const CONFLICTS = [
  * @throws InvalidArgumentError naming the option and what it conflicts with.
  */
 export function checkModes(texts: Texts): void {
-  const mode = "replay" in texts ? "--replay" : "shrink" in texts ? "--shrink" : "a sweep";
+  const mode = (["--replay", "--shrink", "--plans"] as const).find((flag) => flag.slice(2) in texts) ?? "a sweep";
   for (const name of Object.keys(texts)) {
     const modes = MODES[name] ?? ["a sweep"];
     if (modes.includes(mode)) continue;

@@ -32,7 +32,7 @@ import { addCommand, readFlags } from "../command.js";
 import { Exit, type Outside } from "../outside.js";
 import { keepAsPage, keepResults, makeFolder, readPlan, seedOf, writePage, writePlan } from "./files.js";
 import { codeLines, coverageLines, describePlan, describeStop, describeSweep } from "./format.js";
-import { failureLine, faultLines, replayCommand, verdictLine } from "./format.js";
+import { failureLine, faultLines, keepLines, replayCommand, verdictLine } from "./format.js";
 import { checkModes } from "./modes.js";
 import { Progress } from "./progress.js";
 import { parseSeedList } from "./seed-list.js";
@@ -74,9 +74,16 @@ const sweepFlags = {
     "output folder for summary.json and each failure's plan and HTML page (with --fleet: log)",
   ),
   replay: setting(nonEmpty, undefined, "<seed|file>", "run one seed, or the plan in a file, and print its events"),
-  shrink: setting(nonEmpty, undefined, "<seed|file>", "minimize a failing run and write it as a test"),
+  plans: setting(nonEmpty, undefined, "<folder>", "run every stored plan in a folder, of any mode and engine"),
+  shrink: setting(nonEmpty, undefined, "<seed|file>", "minimize a failing run and write it as a plan and a test"),
   inspect: setting(nonEmpty, undefined, "<file>", "with --replay or --shrink: write the run as an HTML page"),
-  to: setting(nonEmpty, undefined, "<file>", "with --shrink: file for the test (default: seed-N.test.ts)"),
+  to: setting(
+    nonEmpty,
+    undefined,
+    "<file>",
+    "with --shrink: file for the test (default: seed-N.test.ts), or a .json file for the plan alone",
+  ),
+  about: setting(nonEmpty, undefined, "<sentence>", "with --shrink: what the plan exercises, which --plans requires"),
   quiet: setting(boolean, false, "", "with --replay: print only the verdict"),
 };
 type SweepFlags = Resolved<typeof sweepFlags> & { readonly json: boolean };
@@ -89,7 +96,8 @@ export function sweepCommand(program: Command, outside: Outside): void {
   addCommand(program, outside, { usage: "sweep", description, flags: sweepFlags, footer }, async (texts) => {
     checkModes(texts);
     const flags = { ...readFlags(sweepFlags, texts), json: texts["json"] !== undefined };
-    const { replay, shrink } = flags;
+    const { plans, replay, shrink } = flags;
+    if (plans !== undefined) return (await import("./stored.js")).replayStored(plans, flags, outside);
     const isGivenEngine = texts["engine"] !== undefined;
     const source = replay ?? shrink;
     if (flags.fleet && source !== undefined) {
@@ -154,8 +162,8 @@ async function sweepMany(flags: SweepFlags, { out, err }: Outside): Promise<numb
     const head = { code, engine, nodes, shards, fleet, firstSeed, count: seeds, workers, checkDeterminism, ...rates };
     const summary = { ...head, ...tally.toJson(), ...(unreached !== null && { unreachedCode: unreached }) };
     const keep = fleets?.keepAsLog(engine) ?? keepAsPage(flags);
-    const unwritten = await keepResults(dir, flags, summary, tally.failures, keep, (seed, file) =>
-      err(`seed ${seed}: open ${file}${fleet ? "" : " in a browser"} to see what happened\n`),
+    const unwritten = await keepResults(dir, flags, summary, tally.failures, keep, (seed, record, planFile) =>
+      err(keepLines(seed, record, planFile, flags)),
     );
     if (json) out(`${JSON.stringify(summary)}\n`);
     else {
@@ -218,28 +226,34 @@ async function shrinkOne(before: Plan, flags: SweepFlags, { out, err }: Outside)
   }
   const { plan, outcome } = shrunk;
   const name = `seed ${before.seed}, made smaller: ${outcome.violation?.rule}`;
-  writeText(testFile, testOfPlan(plan, name, outcome));
-  writePlan(planFile, plan);
+  if (testFile !== null) writeText(testFile, testOfPlan(plan, name, outcome));
+  writePlan(planFile, { ...plan, ...(flags.about !== undefined && { about: flags.about }) });
   if (flags.inspect !== undefined) await writePage(flags.inspect, plan, `npx kvraft sweep --replay ${planFile}`);
+  const files =
+    testFile === null
+      ? `the plan is in ${planFile}`
+      : `a test for test/tools/sweep/ is in ${testFile}, the plan in ${planFile}`;
   out(
     `${verdictLine(outcome)}\n${shrunk.runs} runs; what is left: ${describePlan(plan)}\n` +
-      `a test for test/tools/sweep/ is in ${testFile}, the plan in ${planFile}\n${describeStop(shrunk, before, planFile)}`,
+      `${files}\n${describeStop(shrunk, before, planFile)}`,
   );
   return Exit.no;
 }
 
 /** Returns the output files of --shrink. It checks that they are writable up front, because shrinking takes minutes. */
-function shrinkTargets({ seed }: Plan, { to, inspect }: SweepFlags): { testFile: string; planFile: string } {
-  const testFile = to ?? `seed-${seed}.test.ts`;
-  if (!testFile.endsWith(".ts")) {
-    throw new InvalidArgumentError(`--to ${testFile}: the output is a test, so its name must end in .test.ts or .ts`);
+function shrinkTargets({ seed }: Plan, { to, inspect }: SweepFlags): { testFile: string | null; planFile: string } {
+  const target = to ?? `seed-${seed}.test.ts`;
+  if (!/\.(ts|json)$/.test(target)) {
+    throw new InvalidArgumentError(`--to ${target}: the name must end in .json for a plan, or in .ts for a test`);
   }
-  const planFile = `${testFile.replace(/(\.test)?\.ts$/, "")}.json`;
-  checkWritable(to === undefined ? "the test" : "--to", testFile);
-  checkWritable("the plan", planFile);
+  const testFile = target.endsWith(".ts") ? target : null;
+  const planFile = target.replace(/(\.test)?\.ts$/, ".json");
+  checkWritable(to === undefined ? "the test" : "--to", target);
+  if (testFile !== null) checkWritable("the plan", planFile);
   if (inspect === undefined) return { testFile, planFile };
-  if ([testFile, planFile].some((file) => resolve(file) === resolve(inspect))) {
-    throw new InvalidArgumentError(`--inspect ${inspect}: the test and the plan go to ${testFile} and ${planFile}`);
+  if ([target, planFile].some((file) => resolve(file) === resolve(inspect))) {
+    const taken = testFile === null ? "the plan goes to" : `the test and the plan go to ${testFile} and`;
+    throw new InvalidArgumentError(`--inspect ${inspect}: ${taken} ${planFile}`);
   }
   checkWritable("--inspect", inspect);
   return { testFile, planFile };

@@ -1,4 +1,4 @@
-import { allOf, boolean, integer, InvalidArgumentError, listOf, oneOf } from "../../../runtime/index.js";
+import { allOf, boolean, integer, InvalidArgumentError, listOf, nonEmpty, oneOf } from "../../../runtime/index.js";
 import {
   clockPlan,
   describeClocks,
@@ -77,7 +77,7 @@ const fleetPlan = allOf(
     stores: listOf(store, "stores"),
     steps: listOf(step, "steps"),
   },
-  { verifyInterval: integer(), clocks: clockPlan, dns: dnsPlan, heapsMib: heapsPlan },
+  { about: nonEmpty, verifyInterval: integer(), clocks: clockPlan, dns: dnsPlan, heapsMib: heapsPlan },
 );
 
 /** Everything that decides a run of a fleet: stores on a pool of machines, and what an operator does with them. It is JSON. */

@@ -20,7 +20,7 @@ const LEARN_MS = 4000;
 const CLOSE_MS = 100;
 /** The fraction of the ordinary plans that get the etcd load, which is a tenth of all plans. */
 const ETCD_SHARE = 0.28;
-/** The random stream of this name selects no seed that tests or failed-seeds.txt rely on. */
+/** The random stream of this name selects no seed that tests rely on. */
 const ETCD_STREAM = "etcd load 30";
 
 /**

@@ -3,7 +3,7 @@ import type { Plan } from "./plan.js";
 import { chance, pick } from "./random.js";
 
 const SHARE = 1 / 8;
-/** The random stream of this name selects no seed that tests or failed-seeds.txt rely on. */
+/** The random stream of this name selects no seed that tests rely on. */
 const STREAM = "pauses 92787";
 
 /** In some plans the servers pause within nearly every entry, as they do in a large one. Plans that measure speed keep theirs. */

@@ -1,5 +1,5 @@
 import { allOf, InvalidArgumentError, listOf, mustBe, number, oneOf, positive } from "../../../runtime/index.js";
-import { integer, boolean, type Check } from "../../../runtime/index.js";
+import { integer, boolean, nonEmpty, type Check } from "../../../runtime/index.js";
 import { resolveReplicaConfig, type ReplicaConfig } from "../../../consensus/index.js";
 import { checkOperation, intervention } from "../cluster/actions.js";
 import { dnsPlan } from "./dns.js";
@@ -171,6 +171,8 @@ const plan = allOf(
     interventions: listOf(intervention, "interventions"),
   },
   {
+    /** A sentence that says what a stored plan exercises. It does not affect the run. */
+    about: nonEmpty,
     /** Default "raft". */
     engine: oneOf(ENGINE_NAMES),
     /** If true, servers are full nodes on TCP. Default: bare key/value servers on a lossy message network. */
