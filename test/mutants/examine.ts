@@ -66,13 +66,14 @@ export async function examine(mutant: Mutant, tools: Tools): Promise<Report> {
 /** Returns a job for each check that the mutant names, the cheapest first. */
 function jobsOf(mutant: Mutant, sources: ReadonlyMap<string, string>, tools: Tools): Job[] {
   const { root, firstSeed } = tools;
-  const { engine = "raft", scripts, power, registers, scenario, steps } = mutant;
+  const { engine = "raft", scripts, plan, power, registers, scenario, steps } = mutant;
   const jobs: Job[] = [];
   if (scripts !== undefined) {
     const cache = join(tools.scratch, "module cache");
     const changed = [...sources].map(([file, text]) => [join(root, file), text] as const);
     jobs.push({ kind: "script", root, files: scripts, changed, cache });
   }
+  if (plan !== undefined) jobs.push({ kind: "plan", file: planFile(root, plan), runs: 1 });
   if (power !== undefined) jobs.push({ kind: "power", firstSeed, shape: "mixed", syncErrorRate: 0, ...power });
   for (const kind of ["sweep", "blackBox"] as const) {
     if (mutant[kind] === undefined) continue;
@@ -84,9 +85,14 @@ function jobsOf(mutant: Mutant, sources: ReadonlyMap<string, string>, tools: Too
   return jobs;
 }
 
+export function planFile(root: string, name: string): string {
+  return join(root, "test/tools/sweep/regressions", `${name}.json`);
+}
+
 /** Returns a job that repeats only the test or seed that caught a mutant, on the unchanged sources. */
 function controlOf(job: Job, { test, seed }: Answer): Job {
   if (job.kind === "script") return { ...job, changed: [], files: test ? [test.file] : job.files, only: test?.name };
+  if (job.kind === "plan") return job;
   return { ...job, firstSeed: seed, runs: 1, ...("page" in job && { page: undefined }) };
 }
 

@@ -37,6 +37,13 @@ export interface RegistersJob {
   readonly runs: number;
 }
 
+/** Replays one stored plan. */
+export interface PlanJob {
+  readonly kind: "plan";
+  readonly file: string;
+  readonly runs: 1;
+}
+
 export interface Page {
   readonly file: string;
   /** The page template, without a run. */
@@ -44,7 +51,7 @@ export interface Page {
   readonly title: string;
 }
 
-export type Job = ScriptJob | PowerJob | SweepJob | RegistersJob;
+export type Job = ScriptJob | PowerJob | SweepJob | RegistersJob | PlanJob;
 
 /** The worker's messages to the runner: the number of each run (from 1) before it starts, and finally the result. */
 export type Told = { readonly run: number; readonly seed: number } | Verdict;

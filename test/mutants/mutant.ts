@@ -29,6 +29,8 @@ export interface Mutant {
   readonly power?: Power;
   /** The sweep of single-decree Paxos must catch it within this many seeds. */
   readonly registers?: number;
+  /** The plan of this name in test/tools/sweep/regressions/ must fail. */
+  readonly plan?: string;
   /** Explains why a check is omitted: that check cannot see the bug, or sees it too rarely. */
   readonly note?: string;
 }

@@ -5,6 +5,7 @@ import { fileURLToPath } from "node:url";
 import { describe, expect, test } from "vitest";
 
 import { changedSources, transpile } from "./apply.js";
+import { planFile } from "./examine.js";
 import type { Mutant } from "./mutant.js";
 import { isSurvivor, problemOf } from "./report.js";
 import { moduleOf, partOf, PARTS } from "./rotation.js";
@@ -20,13 +21,18 @@ describe("the list of mutants", () => {
 
   test("has a name and a check for each", () => {
     expect(new Set(mutants.map(({ name }) => name)).size).toBe(mutants.length);
-    for (const { name, scripts, sweep, blackBox, power, registers } of mutants) {
+    for (const { name, scripts, sweep, blackBox, power, registers, plan } of mutants) {
       expect(name).toMatch(/^[a-z0-9]+(-[a-z0-9]+)*$/);
       expect(
-        [scripts, sweep, blackBox, power, registers].some((check) => check !== undefined),
+        [scripts, sweep, blackBox, power, registers, plan].some((check) => check !== undefined),
         name,
       ).toBe(true);
     }
+  });
+
+  test("names stored plans that exist", () => {
+    for (const name of mutants.flatMap(({ plan }) => plan ?? []))
+      expect(existsSync(planFile(root, name)), name).toBe(true);
   });
 
   test("names test files that exist", () => {

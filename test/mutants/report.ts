@@ -6,6 +6,7 @@ const CHECKS: Readonly<Record<CheckName, string>> = {
   sweep: "sweep",
   blackBox: "sweep, black box",
   registers: "registers",
+  plan: "stored plan",
 };
 
 /** Returns why a check does not count as a catch, or null if it does. */
@@ -33,7 +34,7 @@ const COLUMNS = [
   "mutation",
   "script that fails",
   "power loss",
-  "sweep",
+  "sweep, or stored plan",
   "sweep, black box",
   "registers",
   "time",
@@ -54,7 +55,7 @@ export function lineOf(report: Report): string {
     mutant.name,
     cell("script"),
     cell("power"),
-    cell("sweep"),
+    cell("sweep") || cell("plan"),
     cell("blackBox"),
     cell("registers"),
     `${(ms / 1000).toFixed(1)} s`,

@@ -1,14 +1,14 @@
-// The checks that try one seed after another until one fails.
+// The checks that try one seed after another until one fails, and the replay of a stored plan.
 
-import { writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 
 import { inspectorHtml, recordPlan } from "../../tools/inspector/index.js";
-import { generateFleetPlan, runFleet } from "../../tools/sweep/fleet/index.js";
-import { generatePlan, generateShardedPlan, runPlan } from "../../tools/sweep/index.js";
+import { checkFleetPlan, generateFleetPlan, runFleet } from "../../tools/sweep/fleet/index.js";
+import { checkPlan, generatePlan, generateShardedPlan, runPlan } from "../../tools/sweep/index.js";
 import { checkPlanRun, planOf } from "../../tools/sweep/runner/index.js";
 import { runRegisters } from "../paxos/registers-sweep/run.js";
 import { runBoots } from "../storage/boots.js";
-import type { PowerJob, RegistersJob, SweepJob, Tell, Told } from "./job.js";
+import type { PlanJob, PowerJob, RegistersJob, SweepJob, Tell, Told } from "./job.js";
 
 export async function findPowerLoss({ firstSeed, runs, shape, syncErrorRate }: PowerJob, tell: Tell): Promise<Told> {
   for (let run = 1; run <= runs; run++) {
@@ -77,6 +77,14 @@ export async function findSeed(job: SweepJob, tell: Tell): Promise<Told> {
     return { caught: true, by: violation.rule, detail: violation.message };
   }
   return SURVIVED;
+}
+
+export async function replayPlan({ file }: PlanJob, tell: Tell): Promise<Told> {
+  const value = JSON.parse(readFileSync(file, "utf8")) as object;
+  const plan = "stores" in value ? checkFleetPlan(value) : checkPlan(value);
+  tell({ run: 1, seed: plan.seed });
+  const { violation } = await ("stores" in plan ? runFleet(plan) : checkPlanRun(plan, { checkDeterminism: false }));
+  return violation === null ? SURVIVED : { caught: true, by: violation.rule, detail: violation.message };
 }
 
 const SURVIVED: Told = { caught: false, by: "", detail: "" };

@@ -15,6 +15,7 @@ import { orderAndVersionMutants } from "./bugs/order-and-versions.js";
 import { pacingMutants } from "./bugs/pacing.js";
 import { paxosMutants } from "./bugs/paxos.js";
 import { registerMutants } from "./bugs/paxos-registers.js";
+import { regressionMutants } from "./bugs/regressions.js";
 import { logMutants } from "./bugs/replication.js";
 import { revisionMutants } from "./bugs/revisions.js";
 import { scaleLoadMutants } from "./bugs/scale-loads.js";
@@ -53,4 +54,5 @@ export const mutants: readonly Mutant[] = [
   ...fleetMutants,
   ...nameMutants,
   ...memoryMutants,
+  ...regressionMutants,
 ];

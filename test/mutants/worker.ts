@@ -6,7 +6,8 @@ const tell: Tell = (told) => void process.send?.(told);
 
 async function search(job: Job): Promise<Told> {
   if (job.kind === "script") return (await import("./scripts.js")).findFailingTest(job, tell);
-  const { findPowerLoss, findRegisters, findSeed } = await import("./seeded.js");
+  const { findPowerLoss, findRegisters, findSeed, replayPlan } = await import("./seeded.js");
+  if (job.kind === "plan") return replayPlan(job, tell);
   if (job.kind === "power") return findPowerLoss(job, tell);
   return job.kind === "registers" ? findRegisters(job, tell) : findSeed(job, tell);
 }

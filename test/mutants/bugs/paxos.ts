@@ -233,7 +233,7 @@ const learning: readonly Mutant[] = [
       [LEARNER, "state.persistSnapshot(snapshot, true, false);", "state.persistSnapshot(snapshot, false, false);"],
     ],
     scripts: acceptor,
-    note: "needs a crash between the storage's reply and the end of the snapshot's own write",
+    sweep: 100,
   },
   {
     name: "paxos-reads-without-quorum",

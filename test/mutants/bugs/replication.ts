@@ -277,7 +277,7 @@ export const logMutants: readonly Mutant[] = [
     bug: "entries that replace durable ones count as durable at once",
     edits: [[WRITES, "    if (this.index >= firstIndex) this.index = firstIndex - 1;\n", ""]],
     scripts: commits,
-    note: "needs a server that leads right after its log was truncated, before its disk has caught up",
+    sweep: 100,
   },
   {
     name: "ack-before-commit",

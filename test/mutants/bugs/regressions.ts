@@ -1,0 +1,65 @@
+import type { Mutant } from "../mutant.js";
+
+/** Each of these reverts the fix of a stored plan, to show that the plan still exercises its bug. */
+export const regressionMutants: readonly Mutant[] = [
+  {
+    name: "reverted-learner-snapshot",
+    bug: "a Paxos learner stores an installed snapshot as if its log held the entries, so a crash loses it",
+    edits: [
+      [
+        "paxos/core/learner.ts",
+        "state.persistSnapshot(snapshot, true, false);",
+        "state.persistSnapshot(snapshot, false, false);",
+      ],
+    ],
+    plan: "bare-paxos-learner-crashes-after-installs-snapshot",
+  },
+  {
+    name: "reverted-misdirected-name",
+    bug: "a client does not look a name up again after it has led to the wrong node",
+    edits: [
+      [
+        "server/client/discovery.ts",
+        "link.isAt(member) && member.id !== link.nodeId) === true;",
+        "link.isAt(member) && member.id < 0) === true;",
+      ],
+    ],
+    plan: "nodes-raft-dns-down-client-reaches-another-node-old",
+  },
+  {
+    name: "reverted-shard-histories",
+    bug: "the sweep compares the histories of shards, which replicas may trim differently",
+    edits: [
+      [
+        "tools/sweep/cluster/machine.ts",
+        "this.#service.agreedState?.() ?? this.#service.snapshot()",
+        "this.#service.snapshot()",
+      ],
+    ],
+    plan: "shards-raft-replica-trims-history-shards-after-restoring-snapshot",
+  },
+  {
+    name: "reverted-successor-address",
+    bug: "a leader that is being replaced takes its successor's address for its own",
+    edits: [
+      [
+        "server/membership/system.ts",
+        "const listed = members.find((member) => mayBe(",
+        "const listed = members.find((member) => member.id === id || mayBe(",
+      ],
+    ],
+    plan: "fleet-raft-replacement-repeated-old-node-leads",
+  },
+  {
+    name: "reverted-sole-voter-limits",
+    bug: "an idle sole voter keeps the limits of a larger node, because no peer reports to it",
+    edits: [
+      [
+        "server/membership/memory-reports.ts",
+        "server.raft.status().members.length === 1 &&",
+        "server.raft.status().members.length === 0 &&",
+      ],
+    ],
+    plan: "fleet-paxos-idle-sole-voter-limits-larger-node",
+  },
+];
