@@ -3,6 +3,7 @@
 import { describe, expect, test } from "vitest";
 
 import type { Changes, Transaction, TxnResult } from "../../kvraft/index.js";
+import { byDepth } from "../harness/runner/depth.js";
 import { story } from "../harness/sim/store-story.js";
 
 describe("list", () => {
@@ -189,7 +190,7 @@ describe("transaction: the body", () => {
           });
         }
       })();
-      for (let i = 0; i < 60; i++) {
+      for (let i = 0; i < byDepth(12, 60); i++) {
         const [x, y] = await reader.transaction((tx) =>
           Promise.all([tx.get("x"), runtime.clock.sleep(i % 12).then(() => tx.get("y"))]),
         );

@@ -8,6 +8,7 @@ import { KvStore, OpKind, QueryKind, Refused, type TransactionOp, type WriteOp }
 import { LARGE_LEASE_KEYS } from "../../kvraft/store/leases.js";
 import { Internal, SeededRandom } from "../../runtime/index.js";
 import { NO_LIMITS } from "../../service/index.js";
+import { byDepth } from "../harness/runner/depth.js";
 
 const BY = { rules: 2, limits: { ...NO_LIMITS, valueBytes: 100, historyBytes: 1e5 } };
 
@@ -99,7 +100,7 @@ test.each([1])("replicas that purge at different times agree with one that delet
     if (others.some((other) => other !== result)) expect(others, JSON.stringify(op)).toEqual([result, result]);
     while (eager.work());
   };
-  for (let round = 0; round < 8; round++) {
+  for (let round = 0; round < byDepth(4, 8); round++) {
     const lease = random.int(1, 2);
     apply(random.next() < 0.5 ? [OpKind.grant, lease, 1000] : [OpKind.putFor, keyOf(), "", lease, 1000]);
     const first = random.int(0, 1500);

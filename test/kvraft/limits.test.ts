@@ -20,6 +20,7 @@ import { KVServer as Server } from "../../kvraft/server/server.js";
 import { concatBytes, decode, encode } from "../../runtime/index.js";
 import { type ApplyContext, NO_LIMITS, type StateLimits } from "../../service/index.js";
 import { ServiceCluster } from "../../tools/labs/service-cluster.js";
+import { byDepth } from "../harness/runner/depth.js";
 import { forSeeds } from "../harness/sim/seeds.js";
 
 type Rules = Pick<ApplyContext, "rules" | "limits">;
@@ -173,7 +174,7 @@ describe("memory of the store", () => {
     const store = new LimitedStore();
     const before = heap();
     const batch = 64;
-    const requests = 4000;
+    const requests = byDepth(1500, 4000);
     for (let request = 0; request < requests; request++) {
       const ops = Array.from({ length: batch }, (_, i) => [
         1,
@@ -189,7 +190,7 @@ describe("memory of the store", () => {
   test("a string that grows by single characters takes a few times its size", () => {
     const store = new LimitedStore();
     const before = heap();
-    const length = 500_000;
+    const length = byDepth(200_000, 500_000);
     for (let i = 0; i < length; i++) store.append("x", "é");
     // V8 needs some 60 bytes for each character until it joins them.
     expect((heap() - before) / length).toBeLessThan(8);

@@ -9,6 +9,7 @@ import { encode, Internal, SeededRandom } from "../../runtime/index.js";
 import { NO_LIMITS } from "../../service/index.js";
 import { changesOf, ModelStore } from "../../tools/sweep/invariants/model-store.js";
 import { randomQuery, randomWrites } from "../harness/random-writes.js";
+import { byDepth } from "../harness/runner/depth.js";
 
 const BY = { rules: 2, limits: { ...NO_LIMITS, historyBytes: 1e9 } };
 
@@ -161,7 +162,7 @@ test.each([1, 2, 3])(
     const store = new KvStore();
     const model = new ModelStore();
     store[Internal.hooks].onWork = () => {};
-    for (let round = 1; round <= 900; round++) {
+    for (let round = 1; round <= byDepth(330, 900); round++) {
       const waiting = watch(store, "a/");
       const before = model.revision;
       for (const op of randomWrites(random))

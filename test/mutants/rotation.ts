@@ -3,7 +3,7 @@ import { execFileSync } from "node:child_process";
 import type { Mutant } from "./mutant.js";
 
 /** Any this many consecutive parts contain every mutant. */
-export const PARTS = 20;
+export const PARTS = 100;
 
 /** Returns a number that the last commit's files determine. It chooses the part, so a commit always gets the same verdict. */
 export function commitSeed(root: string): number {

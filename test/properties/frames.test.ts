@@ -17,6 +17,7 @@ import {
   encodeWelcome,
   PROTOCOL_VERSION,
 } from "../../transport/handshake.js";
+import { byDepth } from "../harness/runner/depth.js";
 import { bitsOf, flipped, outcome } from "./bits.js";
 import { plainData } from "./plain-data.js";
 import { holds } from "./property.js";
@@ -174,7 +175,7 @@ test("frames survive any chunking of the stream, and an incomplete frame stays b
       expect(part.isRefused).toBe(false);
       expect(bytesOf(part.frames).length + part.pending).toBe(beginning.length);
     }),
-    400,
+    byDepth(100, 400),
   );
 });
 

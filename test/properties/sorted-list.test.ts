@@ -12,6 +12,7 @@ import { PriorityList } from "../../kvraft/store/tree/priority-list.js";
 import { readPage, savedPages } from "../../kvraft/store/tree/saved-pages.js";
 import type { SortedItems } from "../../kvraft/store/tree/sorted-items.js";
 import { SortedList } from "../../kvraft/store/tree/sorted-list.js";
+import { byDepth } from "../harness/runner/depth.js";
 import { holds } from "./property.js";
 
 /** With the longest packed values, these keys fill a tree of three levels. */
@@ -115,7 +116,7 @@ test("the tree holds what a sorted array holds, and its views never change", () 
       for (const [items, model] of [[pair.list, pair.model] as const, ...pair.views])
         expectSame(items, model, keyOf(from), keyOf(to));
     }),
-    100,
+    byDepth(30, 100),
   );
 });
 

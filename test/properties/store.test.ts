@@ -6,6 +6,7 @@ import { expect, test } from "vitest";
 import { isWriteOp, ITEM_BYTES, KvStore, type WriteOp } from "../../kvraft/index.js";
 import { decode, encode, EncodeError } from "../../runtime/index.js";
 import type { StateLimits } from "../../service/index.js";
+import { byDepth } from "../harness/runner/depth.js";
 import { holds, isWholeRun } from "./property.js";
 
 const LARGE = 150_000;
@@ -93,7 +94,7 @@ test("a snapshot is a point-in-time view, whatever is written between its chunks
         mostParts = Math.max(mostParts, parts.length);
       }
     }),
-    300,
+    byDepth(100, 300),
   );
   if (isWholeRun) expect(mostParts).toBeGreaterThan(2);
 });
@@ -134,7 +135,7 @@ test("no command that a client may send makes the store throw, or exceed its lim
         expect(store.bytes).toBe(counted);
       }
     }),
-    500,
+    byDepth(150, 500),
   );
-  if (isWholeRun) expect(refused).toBeGreaterThan(100);
+  if (isWholeRun) expect(refused).toBeGreaterThan(byDepth(30, 100));
 });

@@ -16,6 +16,7 @@ import {
 } from "../../service/index.js";
 import { type NodeContext, ServiceCluster } from "../../tools/labs/service-cluster.js";
 import { ENGINES } from "../../tools/labs/subjects.js";
+import { byDepth } from "../harness/runner/depth.js";
 import { forSeeds } from "../harness/sim/seeds.js";
 import { eventually, track } from "../harness/waiting.js";
 
@@ -221,7 +222,7 @@ class Locks implements StateMachine<LockCommand, boolean, string, string | null>
 }
 
 test("bytes in commands and results are copied, and large results span several replies", { tags: "slow" }, () =>
-  forSeeds(2, async (runtime) => {
+  forSeeds(byDepth(1, 2), async (runtime) => {
     const cluster = new ServiceCluster(runtime, 3, (server) =>
       startService({ ...server, name: "Tally", stateMachine: tally(), maxRaftState: 300, runtime }),
     );

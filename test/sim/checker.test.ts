@@ -10,6 +10,7 @@ import {
   simulate,
 } from "../../sim/index.js";
 import { makeHistory, spoil } from "../harness/histories.js";
+import { byDepth } from "../harness/runner/depth.js";
 import { bruteForce, randomHistory } from "./checker-data.js";
 
 /** An operation: what, when it was called and when it returned, and its outcome. Without `to` it never returned. */
@@ -228,8 +229,9 @@ describe("checker", () => {
     "agrees with brute force on small histories of every kind, and so do its counterexamples",
     { tags: "slow" },
     () => {
-      const count = { good: 0, bad: 0 };
-      for (let seed = 0; seed < 6000; seed++) {
+      const histories = byDepth(1500, 6000);
+  const count = { good: 0, bad: 0 };
+      for (let seed = 0; seed < histories; seed++) {
         const history = randomHistory(new SeededRandom(seed));
         const result = checkLinearizable(history);
         const isGood = bruteForce(history);
@@ -238,8 +240,8 @@ describe("checker", () => {
         count[isGood ? "good" : "bad"]++;
         if (!isGood) expect(bruteForce(eventsOf(history, result)), details).toBe(false);
       }
-      expect(count.good).toBeGreaterThan(3000);
-      expect(count.bad).toBeGreaterThan(800);
+      expect(count.good).toBeGreaterThan(histories / 2);
+      expect(count.bad).toBeGreaterThan(byDepth(200, 800));
     },
   );
 });

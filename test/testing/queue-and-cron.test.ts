@@ -7,6 +7,7 @@ import { expect, test } from "vitest";
 
 import type { Clerk, Job, JobRun } from "../../kvraft/index.js";
 import { simulateStore } from "../../testing/index.js";
+import { byDepth } from "../harness/runner/depth.js";
 
 interface WorkQueue {
   readonly enqueue: (clerk: Clerk, task: number) => Promise<void>;
@@ -30,7 +31,7 @@ const load = (name: string): Promise<unknown> => import(`../../examples/${name}.
 const { enqueue, work } = (await load("work-queue")) as WorkQueue;
 const { PERIOD_MS, scheduleReports } = (await load("cron")) as Cron;
 
-const SEEDS = 20;
+const SEEDS = byDepth(2, 20);
 const PROCESSES = 3;
 const CHAOS_MS = 40_000;
 /** Long enough for the leases of crashed processes to expire, and for the others to catch up. */

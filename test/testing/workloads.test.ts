@@ -6,6 +6,7 @@ import { KvraftError } from "../../runtime/index.js";
 import type { Clerk } from "../../kvraft/index.js";
 import { EventKind } from "../../sim/internal.js";
 import { simulateStore } from "../../testing/index.js";
+import { byDepth } from "../harness/runner/depth.js";
 import { failureOf, recordOf, sleep } from "./helpers.js";
 
 type Call = (clerk: Clerk, key: string, value: string) => Promise<unknown>;
@@ -37,7 +38,7 @@ const UNCHECKED: readonly Call[] = [
 
 test.each(["raft", "paxos"] as const)("a correct store on %s passes, whatever the programs call", async (engine) => {
   let succeeded = 0;
-  await simulateStore({ seeds: 2 * UNCHECKED.length, engine }, async (cluster) => {
+  await simulateStore({ seeds: byDepth(1, 2) * UNCHECKED.length, engine }, async (cluster) => {
     const { random, seed } = cluster;
     // A seed has only one kind of unchecked call, because a second kind would exclude the key in its place.
     const mixed = [...CHECKED, UNCHECKED[seed % UNCHECKED.length]!];
@@ -57,7 +58,7 @@ test.each(["raft", "paxos"] as const)("a correct store on %s passes, whatever th
     for (let i = 0; i < 3; i++) cluster.spawn(program);
     await cluster.chaos(10_000);
   });
-  expect(succeeded).toBeGreaterThan(1000);
+  expect(succeeded).toBeGreaterThan(byDepth(500, 1000));
 });
 
 test.each(["raft", "paxos"] as const)("recording does not change a run on %s that has snapshots", async (engine) => {

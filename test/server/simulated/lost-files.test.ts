@@ -5,6 +5,7 @@ import { describe, expect, test } from "vitest";
 import type { Clerk } from "../../../kvraft/index.js";
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import type { NodeCluster, NodeClusterOptions } from "../../../tools/sweep/nodes/index.js";
+import { byDepth } from "../../harness/runner/depth.js";
 import { kvOf, listener, withNodes, writeFile } from "../../harness/sim/node-story.js";
 import { Pool } from "../../harness/sim/pool.js";
 import { directoryOf, logsIn, settled } from "./node-files.js";
@@ -281,7 +282,7 @@ describe.each(ENGINE_NAMES)("a node that has lost files of its log (%s)", (engin
         for (const id of [1, 2]) await expect(cluster.start(id)).rejects.toMatchObject({ code: "DATA_LOST" });
         // They request a copy, but no node can guarantee that it would be complete.
         const empty = await Promise.all([1, 2].map((id) => cluster.start(id, { replaceLostData: true })));
-        const read = clerk.get("k", { timeoutMs: 60_000 });
+        const read = clerk.get("k", { timeoutMs: byDepth(20_000, 60_000) });
         await expect(read).rejects.toMatchObject({ code: "TIMEOUT" });
         expect(empty.map((node) => node.status().isAdmitted)).toEqual([false, false]);
         expect(kvOf(cluster, 3).lastIndex).toBeGreaterThan(1);
@@ -358,7 +359,7 @@ test("a node that waits to replace its data is logged once by each peer that it 
       for (const id of [1, 2]) cluster.crash(id);
       cluster.machine(2).disk.lose(directoryOf(2));
       const back = await cluster.start(2, { replaceLostData: true });
-      await cluster.runtime.clock.sleep(60_000);
+      await cluster.runtime.clock.sleep(byDepth(20_000, 60_000));
       expect(back.status().isAdmitted).toBe(false);
       expect(errors).toEqual([expect.stringMatching("node 2 has returned with a different data directory")]);
     },

@@ -14,7 +14,7 @@ import { ALL_RULES, verdictOf } from "./verdicts.js";
 /** `kvraft lab` stops an endless loop by counting steps. This cheaper count suffices for the reference solution. */
 const COUNTED_LOOP = "while (((this.passes = (this.passes ?? 0) + 1) < 1e5 || this.endlessLoop()), ";
 
-const PARTS = 4;
+const PARTS = 12;
 
 const realSetImmediate = setImmediate;
 let hasThrown = false;
