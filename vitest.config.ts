@@ -40,6 +40,7 @@ const MODES: Readonly<Record<string, TestUserConfig>> = {
   releases: {
     include: ["test/**/*.release.ts"],
     globalSetup: pathOf("test/releases/setup.ts"),
+    isolate: false,
     maxWorkers: 2,
     testTimeout: 180_000,
     hookTimeout: 60_000,

@@ -7,10 +7,8 @@ import { basename, join } from "node:path";
 import { beforeAll, expect, test } from "vitest";
 
 import { ROOT } from "../../harness/documents.js";
-import { bundledNodeIn, bundleNode } from "../../harness/process/bundled-node.js";
 import { freePorts } from "../../harness/process/nodes.js";
-import { PROGRAM } from "../../harness/process/processes.js";
-import { byDepth } from "../../harness/runner/depth.js";
+import { NODE_PROGRAM } from "../../harness/process/processes.js";
 import { Child, run, scratchDirectory } from "./children.js";
 import { etcdSources, goVariables, program } from "./programs.js";
 
@@ -94,12 +92,8 @@ function adapt(source: string): string {
 
 const directory = scratchDirectory();
 const binary = join(directory, "client.test");
-const bundle = join(directory, "bundle");
-const script = byDepth(bundledNodeIn(bundle), PROGRAM);
 
 beforeAll(async () => {
-  symlinkSync(join(ROOT, "node_modules"), join(directory, "node_modules"));
-  await bundleNode(PROGRAM, bundle);
   cpSync(new URL("go/integration", import.meta.url), join(directory, "src", SHIM), { recursive: true });
   const tests = join(directory, "src/tests");
   mkdirSync(tests);
@@ -118,7 +112,7 @@ for (const name of names.toSorted((a, b) => Number(b === SLOWEST) - Number(a ===
   test.concurrent(name, async () => {
     const electionTimeout = RACING.has(name) ? "400ms" : "1s";
     const env = {
-      JUDGE_COMMAND: JSON.stringify([process.execPath, script, "serve", `--election-timeout=${electionTimeout}`]),
+      JUDGE_COMMAND: JSON.stringify([process.execPath, NODE_PROGRAM, "serve", `--election-timeout=${electionTimeout}`]),
       JUDGE_PORTS: (await freePorts(9)).join(" "),
       JUDGE_DIRECTORY: directory,
     };

@@ -4,7 +4,7 @@ import { join } from "node:path";
 
 import type { NodeAddress, NodeConfig } from "../../../server/index.js";
 import { addresses, freePorts, LocalCluster, type Child as Server } from "../../../tools/launcher/index.js";
-import { PROGRAM } from "../../harness/process/processes.js";
+import { NODE_PROGRAM } from "../../harness/process/processes.js";
 import { adopt, Child, eventually, scratchDirectory, whileRunning } from "./children.js";
 import { gateway, type Identity } from "./gateway.js";
 import { program } from "./programs.js";
@@ -40,7 +40,7 @@ export class Cluster extends LocalCluster {
   readonly #etcdPorts: readonly number[];
 
   protected constructor({ nodes, etcdPorts }: Place) {
-    super({ script: PROGRAM, nodes, folder: scratchDirectory() });
+    super({ script: NODE_PROGRAM, nodes, folder: scratchDirectory() });
     this.#etcdPorts = etcdPorts;
   }
 

@@ -3,9 +3,12 @@
 import { execFileSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { pathToFileURL } from "node:url";
+import { fileURLToPath, pathToFileURL } from "node:url";
 
 const PACKAGE = /^(?![./]|\w:[\\/])/;
+
+/** The directory of the bundle of today's sources. */
+export const CURRENT_BUNDLE = fileURLToPath(new URL("../../../build/bundled-node", import.meta.url));
 
 /** Returns the script that `bundleNode` writes into `directory`. It takes the arguments of the `kvraft` command. */
 export const bundledNodeIn = (directory: string): string => join(directory, "kvraft.mjs");

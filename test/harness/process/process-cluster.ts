@@ -11,7 +11,7 @@ import { parseNames } from "../../../storage/format.js";
 import { nodeDisk } from "../../../storage/index.js";
 import { openSnapshot } from "../../../storage/snapshots.js";
 import { LocalCluster, until, type Json, type ProgramOptions } from "../../../tools/launcher/index.js";
-import { PROGRAM } from "./processes.js";
+import { NODE_PROGRAM } from "./processes.js";
 
 const ELECTION_MS = 20_000;
 const SAME_MS = 30_000;
@@ -48,7 +48,7 @@ export class ProcessCluster extends LocalCluster {
   /** Starts none of the nodes yet. */
   constructor(options: ProcessClusterOptions) {
     const { settings, links } = options;
-    super({ script: PROGRAM, nodes: links.nodes });
+    super({ script: NODE_PROGRAM, nodes: links.nodes });
     this.#options = options;
     this.#client = this.connect();
     onTestFinished(async () => {

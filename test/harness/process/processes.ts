@@ -5,6 +5,8 @@ import { onTestFinished } from "vitest";
 
 import { shell } from "../../../runtime/index.js";
 import { Program as LaunchedProgram, type ProgramOptions } from "../../../tools/launcher/index.js";
+import { byDepth } from "../runner/depth.js";
+import { bundledNodeIn, CURRENT_BUNDLE } from "./bundled-node.js";
 
 export type { Json } from "../../../tools/launcher/index.js";
 
@@ -12,6 +14,9 @@ const root = fileURLToPath(new URL("../../../", import.meta.url));
 
 /** The program, which `test/harness/runner/compiled.ts` has built of today's sources. */
 export const PROGRAM = join(root, "dist/tools/cli/main.js");
+
+/** The script that starts the nodes of a cluster. A shallow run uses the bundle of the same code, which halves the cost of a start. */
+export const NODE_PROGRAM = byDepth(bundledNodeIn(CURRENT_BUNDLE), PROGRAM);
 
 /** The bundle from which `kvraft` runs short commands. It starts in less than half the time. */
 export const BUNDLED_PROGRAM = join(root, "dist/tools/cli/kvraft.cjs");
