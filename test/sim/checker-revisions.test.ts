@@ -285,7 +285,7 @@ describe("checker: histories with revisions", () => {
 
   test("agrees with the real store on small histories, of which some are wrong", { tags: "slow" }, () => {
     const histories = byDepth(300, 1500);
-  const count = { good: 0, bad: 0 };
+    const count = { good: 0, bad: 0 };
     for (let seed = 0; seed < histories; seed++) {
       const random = new SeededRandom(seed);
       const size = { operations: random.int(3, 7), clients: random.int(1, 4), keys: 2 };

@@ -230,7 +230,7 @@ describe("checker", () => {
     { tags: "slow" },
     () => {
       const histories = byDepth(1500, 6000);
-  const count = { good: 0, bad: 0 };
+      const count = { good: 0, bad: 0 };
       for (let seed = 0; seed < histories; seed++) {
         const history = randomHistory(new SeededRandom(seed));
         const result = checkLinearizable(history);

@@ -1,12 +1,11 @@
 // Runs the integration tests of etcd's Go client against kvraft. They are copied from Debian's package into a temporary
 // GOPATH, in which go/integration takes the place of the package that starts etcd's servers. Each test runs
 // in a process of its own, and starts its own nodes.
-import { cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { cpSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
 
 import { beforeAll, expect, test } from "vitest";
 
-import { ROOT } from "../../harness/documents.js";
 import { freePorts } from "../../harness/process/nodes.js";
 import { NODE_PROGRAM } from "../../harness/process/processes.js";
 import { Child, run, scratchDirectory } from "./children.js";
