@@ -9,9 +9,7 @@ import { oldFileNames, selectionOf } from "./test/harness/runner/selection.js";
 import { staticExports } from "./test/harness/runner/static-exports.js";
 import { TAGS } from "./test/harness/runner/tags.js";
 
-const pathOf = (file: string): string => fileURLToPath(new URL(file, import.meta.url));
-
-const compile = pathOf("test/harness/runner/compiled.ts");
+const compile = fileURLToPath(new URL("./test/harness/runner/compiled.ts", import.meta.url));
 const selection = selectionOf(process.argv.slice(2));
 
 /** `vitest --mode NAME` selects one of these, and the default mode is "test". */
@@ -24,7 +22,7 @@ const MODES: Readonly<Record<string, TestUserConfig>> = {
     // The default leaves one core idle, which is half of a small machine.
     maxWorkers: "100%",
     // The runner has a timeout that does not count waits for a core.
-    runner: pathOf("test/harness/runner/vitest-runner.ts"),
+    runner: fileURLToPath(new URL("./test/harness/runner/vitest-runner.ts", import.meta.url)),
     testTimeout: 0,
     hookTimeout: 600_000,
     expect: { poll: { timeout: 20_000 } },
@@ -39,7 +37,7 @@ const MODES: Readonly<Record<string, TestUserConfig>> = {
   // These need the git history and the npm registry. Each runs a cluster of processes, so more workers would not help.
   releases: {
     include: ["test/**/*.release.ts"],
-    globalSetup: pathOf("test/releases/setup.ts"),
+    globalSetup: fileURLToPath(new URL("./test/releases/setup.ts", import.meta.url)),
     isolate: false,
     maxWorkers: 2,
     testTimeout: 180_000,

@@ -155,5 +155,6 @@ export function nativeInputs(method: string, bytes: number): unknown[] {
     ChangeMembers: [{ kind: "add", add: { id: 4, host: "h".repeat(bytes), port: 1 }, remove: null, dryRun: true }],
     Register: [["t".repeat(22)]],
   };
+  // eslint-disable-next-line unicorn/no-array-fill-with-reference-type -- the input is only encoded, and must be cheap to build
   return [[text, null], Array<unknown>(Math.floor(valuesIn(bytes))).fill([]), ...(own[method] ?? [])];
 }
