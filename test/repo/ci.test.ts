@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { spawnSync } from "node:child_process";
 import { dirname } from "node:path";
 
@@ -9,7 +11,7 @@ import { scratch } from "../harness/process/nodes.js";
 
 beforeEach(() => needs("shell"));
 
-describe("each kind of step can fail", { tags: "slow" }, () => {
+describe("each kind of step can fail", () => {
   function count(line: string): string {
     const script = `set -uo pipefail; source "$0"; scratch=$PWD passed=0 failed=0; ${line}; echo "$passed/$failed"`;
     const { stdout } = spawnSync("bash", ["-c", script, `${ROOT}.ci/steps.sh`], { cwd: scratch(), encoding: "utf8" });
