@@ -31,12 +31,16 @@ by_depth() { # SHALLOW DEEP
   if [ "$TEST_DEPTH" = deep ]; then echo "$2"; else echo "$1"; fi
 }
 
-# Runs the functions stage_NAME, and records the time of each.
+# Runs the functions stage_NAME, and records the time of each. The subshell keeps other stages' CPU time out of that.
 run_stages() { # NAME...
   local name TIMEFORMAT
   for name in "$@"; do
     TIMEFORMAT="$name %0R %0U %0S"
-    { time "stage_$name" 2>&3; } 3>&2 2>>"$scratch/times"
+    (
+      { time "stage_$name" 2>&3; } 3>&2 2>>"$scratch/times"
+      echo "$passed $failed" >"$scratch/$name.count"
+    )
+    if [ -e "$scratch/$name.count" ]; then read -r passed failed <"$scratch/$name.count"; else verdict "the stage $name" 1 0; fi
   done
 }
 

@@ -44,6 +44,12 @@ describe("each kind of step can fail", () => {
     expect(count(`count_tests name ${command}`)).toBe(counts);
   });
 
+  test("a stage, or one that ends its shell", () => {
+    const stages = "stage_a() { step one true; }; stage_b() { step other false; }; stage_c() { exit 0; }";
+    expect(count(`${stages}; run_stages a b`)).toBe("1/1");
+    expect(count(`${stages}; run_stages c a`)).toBe("1/1");
+  });
+
   test("a step in the background, or one that ends its shell", () => {
     expect(count("beside step name false; await_beside")).toBe("0/1");
     expect(count("beside exit 0; await_beside")).toBe("0/1");

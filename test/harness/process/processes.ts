@@ -22,11 +22,11 @@ export const NODE_PROGRAM = byDepth(bundledNodeIn(CURRENT_BUNDLE), PROGRAM);
 export const BUNDLED_PROGRAM = join(root, "dist/tools/cli/kvraft.cjs");
 
 /**
- * The command `kvraft` as a shell script. Like the installed command, it runs nodes from `PROGRAM` and the other commands from the
- * bundle. It names the compile cache itself, because the tests give their shells almost no variables.
+ * The command `kvraft` as a shell script. It runs nodes from `NODE_PROGRAM`, and the other commands from the
+ * bundle, as the installed command does. It names the compile cache itself, because the tests give their shells almost no variables.
  */
 const KVRAFT_SCRIPT = shell`program=${BUNDLED_PROGRAM}
-case $1 in serve | cluster) program=${PROGRAM} ;; esac
+case $1 in serve | cluster) program=${NODE_PROGRAM} ;; esac
 NODE_COMPILE_CACHE=${process.env["NODE_COMPILE_CACHE"] ?? ""} exec ${process.execPath} "$program" "$@"`;
 
 /** Returns a script that runs `line`. If that begins with `kvraft` or `npx kvraft`, the program replaces the shell. */

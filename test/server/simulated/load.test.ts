@@ -107,7 +107,7 @@ describe.each(ENGINE_NAMES)("load (%s)", (engine) => {
     ));
 
   test("a follower 50 ms away gets a large snapshot nearly as fast as its link can carry it", () => {
-    const size = byDepth(50, 100) * MB;
+    const size = 100 * MB;
     const part = Buffer.alloc(MB);
     let restored = 0;
     const large = (): StateMachine<Uint8Array, null, null> => ({

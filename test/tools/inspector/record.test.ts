@@ -22,7 +22,6 @@ import * as pageDisk from "../../../tools/inspector/page/shims/node-disk.js";
 import { crc32 as pageCrc32 } from "../../../tools/inspector/page/shims/zlib.js";
 import { States } from "../../../tools/inspector/page/state.js";
 import { type ClusterObserver, ENGINE_NAMES, generatePlan, runPlan } from "../../../tools/sweep/index.js";
-import { byDepth, seedsOf } from "../../harness/runner/depth.js";
 import { longRecord, smallRecord } from "./records.js";
 
 describe("a record", () => {
@@ -134,7 +133,7 @@ describe("of a recorded run", () => {
     { tags: "slow" },
     async (engine) => {
       let count = 0;
-      for (const seed of seedsOf(byDepth(2, 6))) {
+      for (const seed of [1, 2, 3, 4, 5, 6]) {
         const run = new Run((await recordPlan(generatePlan(seed, engine))).record);
         for (const write of run.operations) {
           if (write.outcome !== "ok" || !["put", "append"].includes(write.f)) continue;

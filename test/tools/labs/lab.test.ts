@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 
 import { ROOT } from "../../harness/documents.js";
-import { PROGRAM } from "../../harness/process/processes.js";
+import { BUNDLED_PROGRAM } from "../../harness/process/processes.js";
 
 let folder = "";
 beforeEach(() => {
@@ -17,7 +17,7 @@ beforeEach(() => {
 afterEach(() => rmSync(folder, { recursive: true, force: true }));
 
 function lab(...args: string[]): { readonly status: number | null; readonly output: string } {
-  const { status, stdout, stderr } = spawnSync(process.execPath, [PROGRAM, "lab", ...args], {
+  const { status, stdout, stderr } = spawnSync(process.execPath, [BUNDLED_PROGRAM, "lab", ...args], {
     cwd: folder,
     encoding: "utf8",
   });
@@ -114,7 +114,10 @@ test("the workflow of a new project prints the table and the hints, and fails", 
   const cwd = join(folder, "my-raft");
   const [, step] = readFileSync(join(cwd, ".github/workflows/grade.yml"), "utf8").split("run: |\n");
   const script = step!.replace("npx --no-install kvraft", '"$0" "$1"').replace("2A,2B,2C,2D", "2A");
-  const { status, stdout } = spawnSync("bash", ["-ec", script, process.execPath, PROGRAM], { cwd, encoding: "utf8" });
+  const { status, stdout } = spawnSync("bash", ["-ec", script, process.execPath, BUNDLED_PROGRAM], {
+    cwd,
+    encoding: "utf8",
+  });
   expect(stdout).toMatch(/^TEST +POINTS[^]*total of my-raft[^]*Rule broken/);
   expect(status).toBe(1);
 });

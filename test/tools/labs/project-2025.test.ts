@@ -8,14 +8,14 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 
 import { readText } from "../../harness/documents.js";
-import { PROGRAM } from "../../harness/process/processes.js";
+import { BUNDLED_PROGRAM } from "../../harness/process/processes.js";
 import { type Edit, edited, ON_SHIPPED, type Skeleton, SOLUTIONS } from "./solutions-2025.js";
 
 const folder = mkdtempSync(join(tmpdir(), "kvraft-project-"));
 const skeletons = new Map<string, string>();
 
 function lab(...args: string[]): { readonly status: number | null; readonly output: string } {
-  const { status, stdout, stderr } = spawnSync(process.execPath, [PROGRAM, "lab", ...args], {
+  const { status, stdout, stderr } = spawnSync(process.execPath, [BUNDLED_PROGRAM, "lab", ...args], {
     cwd: folder,
     encoding: "utf8",
   });

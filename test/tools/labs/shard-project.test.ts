@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 
 import { readText } from "../../harness/documents.js";
-import { PROGRAM } from "../../harness/process/processes.js";
+import { BUNDLED_PROGRAM } from "../../harness/process/processes.js";
 import { edited, SOLUTIONS } from "./solutions-2025.js";
 
 const folder = mkdtempSync(join(tmpdir(), "kvraft-shard-lab-"));
@@ -24,7 +24,7 @@ afterEach(() => {
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
 function lab(...args: string[]) {
-  const { status, stdout, stderr } = spawnSync(process.execPath, [PROGRAM, "lab", ...args], {
+  const { status, stdout, stderr } = spawnSync(process.execPath, [BUNDLED_PROGRAM, "lab", ...args], {
     cwd: folder,
     encoding: "utf8",
   });

@@ -3,10 +3,12 @@
 import { expect, test } from "vitest";
 
 import * as shipped from "../../../tools/labs/index.js";
+import { type Lab, LabError } from "../../../tools/labs/lab.js";
 import { explain, messageOf } from "../../../tools/labs/report.js";
 import { runTest } from "../../../tools/labs/run.js";
 import { subjectOf } from "../../../tools/labs/student/subject.js";
 import { SUITES } from "../../../tools/labs/suites/index.js";
+import { byDepth } from "../../harness/runner/depth.js";
 import { runSuite } from "../../harness/runner/runner.js";
 import { type Mistake, planted } from "./solution-2023/mistakes.js";
 import * as solution from "./solution-2023/shardsrv.js";
@@ -15,9 +17,9 @@ const student = subjectOf(solution, "shardsrv.ts", "4B");
 const tests = [...SUITES["4A"].tests, ...SUITES["4B"].tests];
 
 /** Runs one test, and returns the report that a student would read. */
-async function reportOf(title: string, subject = student): Promise<string> {
+async function reportOf(title: string, subject = student, onLab?: (lab: Lab) => void): Promise<string> {
   const labTest = tests.find((each) => each.title.startsWith(title))!;
-  return runTest(labTest, subject, { seed: 1, time: "virtual", realLimitMs: 60_000 }).then(
+  return runTest(labTest, subject, { seed: 1, time: "virtual", realLimitMs: 60_000, onLab }).then(
     () => "passed",
     (error: unknown) => [messageOf(error), ...explain(error, [], null)].join("\n"),
   );
@@ -47,9 +49,14 @@ const CAUGHT: Record<Mistake, [title: string, report: RegExp]> = {
 
 runSuite({ tests }, [student]);
 
+// Two mistakes fill the log with rejected requests, and the solution's Raft saves its whole log for each entry.
+planted.shortPauseMs = byDepth(10, 0);
+const endSoon = (lab: Lab): unknown => lab.clock.setTimeout(() => lab.fail(new LabError("time is up")), 20_000);
+
 test.each(Object.entries(CAUGHT))("the shard labs of 2023 catch that %s", async (mistake, [title, expected]) => {
   planted.mistake = mistake as Mistake;
-  const report = await reportOf(title).finally(() => (planted.mistake = null));
+  const onLab = mistake === "a group serves nothing while shards move" ? byDepth(endSoon, undefined) : undefined;
+  const report = await reportOf(title, student, onLab).finally(() => (planted.mistake = null));
   expect(report).toMatch(expected);
 });
 

@@ -13,7 +13,7 @@ export type Mistake =
   | "a rejected clerk does not pause"
   | "a snapshot lacks the keys";
 
-/** The planted mistake. The solution is correct while this is null. */
-export const planted: { mistake: Mistake | null } = { mistake: null };
+/** The planted mistake. The solution is correct while this is null. `shortPauseMs` is all that a hasty clerk waits. */
+export const planted: { mistake: Mistake | null; shortPauseMs: number } = { mistake: null, shortPauseMs: 0 };
 
 export const has = (mistake: Mistake): boolean => planted.mistake === mistake;

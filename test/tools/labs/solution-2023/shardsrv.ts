@@ -13,7 +13,7 @@ import type { ShardClerkOptions, ShardServerOptions } from "../../../../tools/la
 import type { MoveArgs, Op, Reply } from "../../../../tools/labs/project/shardsrv.js";
 import { makeRaft } from "../student-raft.js";
 import { makeConfigClerk, startConfigServer } from "./configsrv.js";
-import { has } from "./mistakes.js";
+import { has, planted } from "./mistakes.js";
 import { type Numbered, numbering, Waiters } from "./requests.js";
 
 export { makeConfigClerk, startConfigServer };
@@ -187,7 +187,7 @@ export function makeShardClerk({ configServers, endsOf, runtime }: ShardClerkOpt
       const owner = ownerOf(config, shardOfKey2023(op.key));
       const reply = owner && (await callLeader(endsOf(owner), "Submit", args));
       if (reply?.err === "OK") return reply.value ?? "";
-      if (!has("a rejected clerk does not pause")) await runtime.clock.sleep(100);
+      await runtime.clock.sleep(has("a rejected clerk does not pause") ? planted.shortPauseMs : 100);
     }
   };
   return {
