@@ -3,20 +3,22 @@
 
 run_sweep() { on_newest node dist/tools/cli/main.js sweep "$@"; }
 
-# Runs new seeds, which derive from the commit.
+# Each commit sweeps new seeds. They derive from its files, so a run can be repeated, also after a rebase.
+commit_seed() { echo $((16#$(git rev-parse 'HEAD^{tree}' | cut -c1-10))); }
+
 sweep_seeds() { # SHALLOW DEEP FLAG...
   local count workers
   count=$(by_depth "$1" "$2")
   # Each thread compiles the product anew, which costs more than a few seeds do.
   workers=$(by_depth 1 "$(nproc)")
-  step "sweep: $count seeds from $COMMIT_SEED, ${*:3}" \
-    run_sweep --dir "$scratch/sweep" --from "$COMMIT_SEED" --seeds "$count" --workers "$workers" "${@:3}"
+  step "sweep: $count seeds from $(commit_seed), ${*:3}" \
+    run_sweep --dir "$scratch/sweep" --from "$(commit_seed)" --seeds "$count" --workers "$workers" "${@:3}"
 }
 
 stage_sweep() {
   need_build
   need_newest
-  step "sweep: the stored plans" run_sweep --plans test/tools/sweep/regressions
+  step "sweep: the stored plans" run_sweep --plans test/tools/sweep/regressions $(by_depth "" --check-determinism)
   sweep_seeds 12 120 --engine raft
   sweep_seeds 2 15 --engine raft --check-determinism
   sweep_seeds 6 60 --engine paxos

@@ -15,7 +15,7 @@ const USAGE = `npm run mutants -- [NAME...] [--rotate] [--part N] [--list] [--se
 
 Injects each known bug into a copy of the code, and verifies that the checks catch it.
   NAME...      run only these mutants
-  --rotate     run one part, chosen by the last commit's hash, as CI does
+  --rotate     run one part, chosen by the hash of the commit's files, as CI does
   --part N     run part N (1 to ${PARTS}); each part has mutants of every module
   --list       print each mutant's name and bug
   --seeds N    give the sweep N seeds instead of each mutant's own budget

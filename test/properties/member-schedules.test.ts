@@ -84,8 +84,7 @@ function addEverybody(cluster: Cluster): void {
 }
 
 /** Runs schedules with changes of members, and counts those in which the voters changed and those with a checked outage. */
-function runWithChanges(make: MakeCluster, firstSeed: number, usual: number) {
-  const seeds = Number(process.env["FUZZ_SEEDS"] ?? usual);
+function runWithChanges(make: MakeCluster, firstSeed: number, seeds: number) {
   let voterChanges = 0;
   let outages = 0;
   for (let seed = firstSeed; seed < firstSeed + seeds; seed++) {
@@ -106,7 +105,7 @@ function runWithChanges(make: MakeCluster, firstSeed: number, usual: number) {
       if (String(cluster.core(0).state.members.ids) !== first) voterChanges++;
       outages += schedule.tally.outages;
     } catch (error) {
-      (error as Error).message += ` (seed ${seed})`;
+      (error as Error).message += ` (replay with TEST_SEED=${seed})`;
       throw error;
     }
   }
@@ -129,7 +128,8 @@ test.each(ENGINES)(
   "%s: random schedules of new seeds with changes of members",
   { tags: "slow", timeout: 600_000 },
   (_, make) => {
-    runWithChanges(make, SEED + 100, byDepth(30, 100));
+    // By default, these seeds follow the fixed ones above.
+    runWithChanges(make, SEED === 1 ? 101 : SEED, byDepth(30, 100));
   },
 );
 

@@ -19,9 +19,7 @@ test.each(ENGINES)(
   "%s: random schedules of loss, repetition, reordering, crashes, slow disks, snapshots, reads and transfers",
   (_, makeCluster) => {
     // The seeds are fixed, because others could miss the averages below by chance.
-    const run = runSchedules(byDepth(200, 1200), 1, makeCluster, STARTS);
-    if (run === null) return;
-    const { total, seeds } = run;
+    const { total, seeds } = runSchedules(byDepth(200, 1200), 1, makeCluster, STARTS);
     // Check that the fuzzer exercised something, or it could find nothing.
     expect(total.commits).toBeGreaterThan(seeds * 30);
     expect(total.terms).toBeGreaterThan(seeds * 3);
@@ -34,7 +32,8 @@ test.each(ENGINES)(
 );
 
 test.each(ENGINES)("%s: random schedules of new seeds", { tags: "slow", timeout: 600_000 }, (_, makeCluster) => {
-  runSchedules(byDepth(200, 1200), SEED + 1200, makeCluster, STARTS);
+  // By default, these seeds follow the fixed ones above.
+  runSchedules(byDepth(200, 1200), SEED === 1 ? 1201 : SEED, makeCluster, STARTS);
 });
 
 describe("the starting states", () => {

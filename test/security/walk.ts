@@ -23,7 +23,6 @@ import { ShardKind } from "../../shards/internal.js";
 import { FrameKind } from "../../transport/frames.js";
 import { connectTo, type TcpEnd } from "../../transport/index.js";
 import { EtcdClient, joined } from "../harness/process/etcd-client.js";
-import { byDepth } from "../harness/runner/depth.js";
 import { speak } from "../transport/world.js";
 import {
   etcdInputs,
@@ -97,10 +96,7 @@ export class Walk {
     return walk;
   }
 
-  /**
-   * Sends each input whose name matches `many` times at once, inside `around`. The largest has about `bytes`. A deep run first sends
-   * it singly.
-   */
+  /** Sends each input whose name matches singly, and then `many` times at once, inside `around`. The largest has about `bytes`. */
   async oneByOne(
     bytes: number,
     many: number,
@@ -108,7 +104,7 @@ export class Walk {
     around = (_name: string, act: () => Promise<void>) => act(),
   ): Promise<void> {
     for (const { name, send } of this.#floods(bytes, names))
-      for (const copies of byDepth([many], [1, many]))
+      for (const copies of [1, many])
         await around(`${copies} of ${name}`, () => this.#whileRenewing(name, send(copies)));
   }
 

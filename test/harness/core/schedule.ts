@@ -4,8 +4,6 @@ import { bytes } from "./core-messages.js";
 import type { Packet } from "./core-packets.js";
 import type { AnyCluster, Start } from "./starts.js";
 
-// FUZZ_SEED=n replays one schedule, FUZZ_SEEDS=n runs this many.
-const only = process.env["FUZZ_SEED"];
 const STEPS = 500;
 /** With one server down, the others must commit within this time. It allows for dozens of split votes. */
 const OUTAGE_MS = 30_000;
@@ -317,16 +315,14 @@ export class Schedule {
   }
 }
 
-/** Runs this many schedules, unless the environment overrides that. Returns their coverage, or null for a single one. */
+/** Runs so many schedules, and returns their coverage. */
 export function runSchedules(
-  usual: number,
-  firstSeed: number,
+  seeds: number,
+  first: number,
   make: MakeCluster,
   starts: readonly Start[],
-): { readonly total: Tally; readonly seeds: number } | null {
-  const seeds = only === undefined ? Number(process.env["FUZZ_SEEDS"] ?? usual) : 1;
+): { readonly total: Tally; readonly seeds: number } {
   const total = newTally();
-  const first = Number(only ?? firstSeed);
   for (let seed = first; seed < first + seeds; seed++) {
     const start = startOf(seed, starts);
     try {
@@ -335,9 +331,9 @@ export function runSchedules(
       schedule.settle();
       for (const name of Object.keys(total) as (keyof Tally)[]) total[name] += schedule.tally[name];
     } catch (error) {
-      (error as Error).message += ` (from ${start?.name ?? "empty disks"}; replay with FUZZ_SEED=${seed})`;
+      (error as Error).message += ` (from ${start?.name ?? "empty disks"}; replay with TEST_SEED=${seed})`;
       throw error;
     }
   }
-  return only === undefined ? { total, seeds } : null;
+  return { total, seeds };
 }

@@ -1,6 +1,6 @@
 // npm run mutants:rules -- [WORDS] [--rotate]
 // Mutates the reference solution mechanically, and runs the rule tests on each mutant whose name contains WORDS.
-// With --rotate it runs one part, chosen by the last commit's hash.
+// With --rotate it runs one part, chosen by the hash of the commit's files.
 // The exit code is 1 unless the mutants that survive are exactly those that survivors.ts explains.
 import { parseArgs } from "node:util";
 
