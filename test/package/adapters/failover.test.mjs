@@ -2,7 +2,6 @@
 import { fork } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
-import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
@@ -19,19 +18,14 @@ function start(file, args, env) {
   return child;
 }
 
-async function freePorts(count) {
-  const servers = Array.from({ length: count }, () => createServer().listen(0, "127.0.0.1"));
-  await Promise.all(servers.map((server) => once(server, "listening")));
-  const ports = servers.map((server) => server.address().port);
-  await Promise.all(servers.map((server) => once(server.close(), "close")));
-  return ports;
-}
+/** These lie below the ephemeral range, so no other program is given one of them while the nodes start. */
+const PORTS = [7261, 7262, 7263];
 
 /** Returns the nodes' processes, an operator's client, and the environment of a user that may use the keys under shop/. */
 async function startCluster() {
   const dataDir = mkdtempSync(join(tmpdir(), "kvraft-adapters-"));
   onTestFinished(() => rmSync(dataDir, { recursive: true, maxRetries: 5 }));
-  const KVRAFT_NODES = (await freePorts(3)).map((port, index) => `${index + 1}=127.0.0.1:${port}`).join(",");
+  const KVRAFT_NODES = PORTS.map((port, index) => `${index + 1}=127.0.0.1:${port}`).join(",");
   const nodes = ["1", "2", "3"].map((id) => {
     const args = ["serve", "--myid", id, "--data-dir", dataDir, "--log-level", "error"];
     return start("node_modules/kvraft/kvraft.cjs", args, { KVRAFT_NODES, KVRAFT_SECRET: SECRET });
