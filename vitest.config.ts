@@ -63,6 +63,8 @@ export default defineConfig(({ mode }) => {
       // Node 20 parses these certificates at every start, which doubles its start time. The tests reach only loopback.
       env: { NODE_EXTRA_CA_CERTS: "" },
       tags: TAGS,
+      // Later runs reuse the transformed modules.
+      experimental: { fsModuleCache: true },
       sequence: { sequencer: ResetsLast },
       ...MODES[mode],
     },

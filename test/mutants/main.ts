@@ -16,7 +16,7 @@ const USAGE = `npm run mutants -- [NAME...] [--rotate] [--part N] [--list] [--se
 Injects each known bug into a copy of the code, and verifies that the checks catch it.
   NAME...      run only these mutants
   --rotate     run one part, chosen by the hash of the commit's files, as CI does
-  --part N     run part N (1 to ${PARTS}); each part has mutants of every module
+  --part N     run part N (1 to ${PARTS})
   --list       print each mutant's name and bug
   --seeds N    give the sweep N seeds instead of each mutant's own budget
   --from SEED  first seed of the sweep (default 1)

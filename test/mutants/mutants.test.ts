@@ -8,7 +8,7 @@ import { changedSources, transpile } from "./apply.js";
 import { planFile } from "./examine.js";
 import type { Mutant } from "./mutant.js";
 import { isSurvivor, problemOf } from "./report.js";
-import { moduleOf, partOf, PARTS } from "./rotation.js";
+import { partOf, PARTS } from "./rotation.js";
 import { mutants } from "./table.js";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
@@ -46,10 +46,6 @@ describe("the rotation", () => {
 
   test("runs every mutant", () => {
     expect(new Set(parts.flat())).toEqual(new Set(mutants));
-  });
-
-  test("has every module in every part", () => {
-    for (const part of parts) expect(new Set(part.map(moduleOf))).toEqual(new Set(mutants.map(moduleOf)));
   });
 });
 

@@ -11,18 +11,7 @@ export function commitSeed(root: string): number {
   return Number.parseInt(tree.slice(0, 10), 16);
 }
 
-/** Returns the top-level folder in which the mutant plants its bug. */
-export function moduleOf({ edits }: Mutant): string {
-  const [file = ""] = edits[0] ?? [];
-  return file.slice(0, file.indexOf("/"));
-}
-
-/** Returns one part of the rotation. It has mutants of every module, so those of a small module take their turn more often. */
+/** Returns one part of the rotation. The list is sorted by subject, so a part spreads over the modules. */
 export function partOf(mutants: readonly Mutant[], part: number): Mutant[] {
-  const modules = [...new Set(mutants.map(moduleOf))];
-  return modules.flatMap((module) => {
-    const inModule = mutants.filter((mutant) => moduleOf(mutant) === module);
-    const cycle = Math.min(inModule.length, PARTS);
-    return inModule.filter((_, i) => i % cycle === part % cycle);
-  });
+  return mutants.filter((_, i) => i % PARTS === part % PARTS);
 }

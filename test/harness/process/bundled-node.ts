@@ -32,16 +32,9 @@ export async function bundleNode(main: string, directory: string): Promise<strin
     logLevel: "silent",
   });
   await build.write({ dir: directory, entryFileNames: "main.mjs", chunkFileNames: "[name]-[hash].mjs" });
+  // The command runs only if process.argv names it as the main script.
   const script = bundledNodeIn(directory);
-  const lines = [
-    `import { setFlagsFromString } from "node:v8";`,
-    // A node that lives for seconds spends more time in the optimizing compilers than they save.
-    `setFlagsFromString("--no-turbofan --no-maglev");`,
-    // The command runs only if process.argv names it as the main script.
-    `process.argv[1] = ${JSON.stringify(main)};`,
-    `await import("./main.mjs");`,
-  ];
-  writeFileSync(script, lines.join("\n"));
+  writeFileSync(script, `process.argv[1] = ${JSON.stringify(main)};\nawait import("./main.mjs");\n`);
   // Node writes its compile cache at a normal exit, which a node that is killed never has.
   execFileSync(process.execPath, [script, "serve", "--help"]);
   return script;
