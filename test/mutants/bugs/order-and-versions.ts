@@ -32,7 +32,7 @@ export const orderAndVersionMutants: readonly Mutant[] = [
   {
     name: "version-rises-without-all",
     bug: "the cluster version rises although a server has not answered",
-    edits: [["service/versions.ts", "others.length === asked || isNewCluster", "true"]],
+    edits: [["service/versions.ts", "const mayChoose = others.length === asked ||", "const mayChoose = true ||"]],
     scripts: ["test/server/simulated/upgrades.test.ts"],
     sweep: 400,
   },
