@@ -1,9 +1,11 @@
 // Finds the cause of a file system error whose code misleads: ENOSPC on a disk with free space, or EACCES after a run as root.
+// A diagnosis can be wrong, so it only chooses the message. It never decides whether a remedy, such as the reserve, is tried.
 
 import { stat, statfs } from "node:fs/promises";
 import { dirname } from "node:path";
 
 import { NO_INODES, noteDiagnosis } from "./errors.js";
+import { lacksInodes } from "./free-space.js";
 
 type SystemError = Error & { readonly code?: string | undefined; readonly path?: string | undefined };
 
@@ -19,12 +21,8 @@ export async function diagnose(error: SystemError, path = error.path): Promise<v
   noteDiagnosis(error, `${found.path} belongs to uid ${found.uid}, and this process runs as uid ${user}; ${remedy}`);
 }
 
-/** A file system that allocates inodes on demand, such as Btrfs, reports a total of 0. */
 export function isOutOfInodes(directory: string): Promise<boolean> {
-  return statfs(directory).then(
-    ({ files, ffree }) => files > 0 && ffree === 0,
-    () => false,
-  );
+  return statfs(directory).then(lacksInodes, () => false);
 }
 
 /** Returns the owner of a path, or of the nearest directory above it that this process can see. */

@@ -6,7 +6,7 @@ import { resolve as absolute } from "node:path";
 
 import { DirectoryLockedError, InvalidArgumentError, processWide, type DiskLock } from "../runtime/index.js";
 import { diagnose } from "./diagnosis.js";
-import { diagnosisOf } from "./errors.js";
+import { diagnosisOf, DiskFullError, isDiskFull } from "./errors.js";
 
 /**
  * An exclusive lock on a data directory, built on Unix sockets. Each contender listens on its own socket in the directory,
@@ -105,15 +105,18 @@ function listen(directory: string, path: string): Promise<Server> {
     const server = createServer((socket) => socket.destroy());
     server.unref();
     server.on("error", (cause: NodeJS.ErrnoException) => {
-      const reason = `cannot lock the data directory ${directory} with a socket (${String(cause.code)})`;
-      void diagnose(cause, `${directory}/lock`).then(() => {
-        const remedy = diagnosisOf(cause) ?? "use a writable directory on a local file system";
-        reject(new InvalidArgumentError(`${reason}; ${remedy}`));
-      });
+      void diagnose(cause, `${directory}/lock`).then(() => reject(lockError(directory, cause)));
     });
     // Without `exclusive`, a worker of node:cluster would ask the primary process to listen in its place.
     server.listen({ path, exclusive: true }, () => resolve(server));
   });
+}
+
+function lockError(directory: string, cause: NodeJS.ErrnoException): Error {
+  if (isDiskFull(cause)) return new DiskFullError(directory, cause, "then start again");
+  const reason = `cannot lock the data directory ${directory} with a socket (${String(cause.code)})`;
+  const remedy = diagnosisOf(cause) ?? "use a writable directory on a local file system";
+  return new InvalidArgumentError(`${reason}; ${remedy}`);
 }
 
 /** A named pipe exists only while its process lives. These errors mean that it is busy, or belongs to another user. */

@@ -5,6 +5,7 @@ import type { Disk, DiskFile, DiskLock } from "../runtime/index.js";
 import { diagnose } from "./diagnosis.js";
 import { lockDirectory } from "./directory-lock.js";
 import { isDiskFull } from "./errors.js";
+import { freeBytesOf } from "./free-space.js";
 
 type Callback<T> = (error: NodeJS.ErrnoException | null, value?: T) => void;
 
@@ -226,11 +227,7 @@ class NodeDisk implements Disk {
   }
 
   async freeBytes(directory: string): Promise<number> {
-    const { bavail, bfree, blocks, bsize } = await call<fs.StatsFs>((callback) => fs.statfs(directory, callback));
-    // A file system without a fixed size, such as some that use FUSE, reports no blocks at all.
-    if (blocks === 0) return Infinity;
-    // Root goes on writing into the reserved blocks when all others are used.
-    return (bavail === 0 && process.geteuid?.() === 0 ? bfree : bavail) * bsize;
+    return freeBytesOf(await call<fs.StatsFs>((callback) => fs.statfs(directory, callback)));
   }
 
   lock(directory: string): Promise<DiskLock> {

@@ -3,7 +3,7 @@
 // gets much of the space. The logs may not take the part that the next snapshots need, because only a snapshot can free a log.
 
 import type { Disk, DiskFile } from "../runtime/index.js";
-import { diagnosisOf, isDiskFull, NO_INODES } from "./errors.js";
+import { DiskFullError, isDiskFull } from "./errors.js";
 
 /** The groups have their directories beside the file, and no group's name begins with an underscore. */
 const NAME = "_reserve";
@@ -13,7 +13,7 @@ const OWN_SNAPSHOT = /^snapshot-.*-\d+\.tmp$/;
 const CHUNK_BYTES = 256 << 10;
 /** File systems free whole blocks, and a write may need some more for metadata. */
 const MIN_DRAW_BYTES = 16 << 10;
-/** If a change of a directory still fails after this many draws, it lacks something else than space, such as a quota of files. */
+/** If a change of a directory still fails after this many draws, it lacks something else than space, such as inodes. */
 const MAX_DIRECTORY_DRAWS = 64;
 
 export class Reserve {
@@ -55,7 +55,7 @@ export class Reserve {
       rename: (from, to) => this.#withRoom(() => inner.rename(from, to)),
       remove: (path) => this.#withRoom(() => inner.remove(path)),
       syncDirectory: (path) => inner.syncDirectory(path),
-      lock: (path) => inner.lock(path),
+      lock: (path) => this.#withRoom(() => inner.lock(path)),
       ...(freeBytes && { freeBytes: async (path: string) => (await freeBytes.call(inner, path)) + this.bytes }),
     };
   }
@@ -126,10 +126,10 @@ export class Reserve {
 
   #withRoom<T>(step: () => Promise<T>, floor = () => 0, bytes = 0, draws = 0): Promise<T> {
     return step().catch(async (error: unknown) => {
-      if (!/^(ENOSPC|EDQUOT)$/.test((error as NodeJS.ErrnoException).code ?? "")) throw error;
+      if (!lacksSpace(error)) throw error;
       this.#draws++;
       this.onShortage();
-      if (diagnosisOf(error) === NO_INODES || (bytes === 0 && draws === MAX_DIRECTORY_DRAWS)) throw error;
+      if (bytes === 0 && draws === MAX_DIRECTORY_DRAWS) throw error;
       const hasDrawn = await this.#inTurn(() => this.#draw(floor(), bytes)).catch(() => false);
       if (!hasDrawn) throw error;
       return this.#withRoom(step, floor, bytes, draws + 1);
@@ -187,6 +187,12 @@ export class Reserve {
     // A fault of the reserve is not one of the log, so the write goes ahead either way.
     return this.bytes >= floor() ? append() : this.fill(floor()).then(append, append);
   }
+}
+
+/** A lock wraps the system's error, and the other calls throw it as it is. */
+function lacksSpace(error: unknown): boolean {
+  const { code } = (error instanceof DiskFullError ? error.cause : error) as NodeJS.ErrnoException;
+  return code === "ENOSPC" || code === "EDQUOT";
 }
 
 let noise: Uint8Array | undefined;

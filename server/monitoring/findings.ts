@@ -47,6 +47,7 @@ export function findingsOf(health: Health): Finding[] {
         ? []
         : [
             ...smallNodeWarnings(status),
+            ...inodesOf(status),
             ...spaceOf(status),
             ...expiriesOf(status),
             ...connectionsOf(status),
@@ -196,8 +197,11 @@ function expiriesOf({ id, expiryWarnings = [] }: NodeStatus): Finding[] {
   return expiryWarnings.map((warning) => ({ severity: "warning", text: `node ${id}: ${warning}`, node: id }));
 }
 
-function spaceOf({ id, diskSpace, isOutOfInodes }: NodeStatus): Finding[] {
-  if (isOutOfInodes === true) return [{ severity: "warning", text: `node ${id}: ${NO_INODES}`, node: id }];
+function inodesOf({ id, isOutOfInodes }: NodeStatus): Finding[] {
+  return isOutOfInodes === true ? [{ severity: "warning", text: `node ${id}: ${NO_INODES}`, node: id }] : [];
+}
+
+function spaceOf({ id, diskSpace }: NodeStatus): Finding[] {
   if (diskSpace !== "freeing") return [];
   const text = `node ${id} is short of disk space, and is freeing its log`;
   return [{ severity: "warning", text, advice: "enlarge its disk, or remove other files from it", node: id }];

@@ -158,6 +158,18 @@ test("repeated rebuilds through a temporary file fit on a disk of three times th
     { settings: { logMemoryBytes: 10_000 } },
   ));
 
+test("a lack of inodes does not hide the advice for a lack of space", () =>
+  withNodes(
+    async (net) => {
+      const [sample] = await (await begin(net)).status();
+      const status = { ...sample.status!, diskSpace: "freeing", isOutOfInodes: true } as const;
+      expect(findingsOf(healthOf([{ ...sample, status }])).map(({ text }) => text)).toEqual(
+        expect.arrayContaining([expect.stringContaining("no free inodes"), expect.stringContaining("short of disk")]),
+      );
+    },
+    { nodes: 1 },
+  ));
+
 test("a file that may be the last copy outlasts a full disk, and the status names it", () =>
   withNodes(
     async (net) => {
