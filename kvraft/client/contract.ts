@@ -178,8 +178,8 @@ export interface Clerk {
    *
    * In a sharded store, a prefix that spans folders merges all shards. It holds one page of each, reads each at its own revision,
    * and refuses `at` and `onRevision`.
-   * @throws CompactedError from the iterator, if the revision has been compacted and a key that was still to come has changed. With
-   * `limit` or `at`, or in cluster version 1, the compaction alone is enough.
+   * @throws CompactedError from the iterator, if the revision has been compacted and a key that was still to come has changed. In
+   * cluster version 1, the compaction alone may be enough.
    *
    * @example
    * ```ts

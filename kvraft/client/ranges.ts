@@ -2,11 +2,13 @@
 //
 // The first page fixes the revision. If that is compacted before the last page, the reader continues at the latest revision: a key
 // that was not modified since is still the same, and a key that was created since is skipped. The first page's count of the whole
-// range reveals a key that was deleted. So only a change to a key that has not been read yet fails the read.
+// range reveals a key that was deleted, so a read with a limit then counts on to the end of the range. Only a change to a key that
+// has not been read yet fails the read.
 
 import { InvalidArgumentError, type CallOptions, type Clock } from "../../runtime/index.js";
 import type { ServiceCallOptions } from "../../service/internal.js";
 import {
+  KeyValueAt,
   ListFlag,
   ListResultAt,
   QueryKind,
@@ -69,47 +71,63 @@ export function rangeOf(prefix: string, options: ListOptions): Range {
 export class PageReader {
   /** The revision that all pages show, or 0 before the first page of a read at the latest revision. */
   revision: number;
-  /** Whether the range has keys beyond those that were read. */
-  more = true;
   readonly #client: StoreClient;
   readonly #name: string;
   readonly #range: Range;
   readonly #at: number | undefined;
   /** The part of the range that has not been read. */
   #rest: Span;
+  #isAtEnd = false;
+  /** The number of keys that the caller wants, and the number that have been found, which may be higher. */
+  #limit: number;
   #count = 0;
   #previous: ListResult | undefined;
-  /** The number of keys in the range, if the first page had it. */
+  /** The number of keys in the range, if it is known. */
   #total: number | undefined;
+  /** The key at the limit, if `countAhead` has stopped there. */
+  #lastKey: string | undefined;
   /** Set once the revision has been compacted, and thrown if a key turns out to have changed. */
   #compacted: CompactedError | undefined;
 
-  constructor(client: StoreClient, name: string, prefix: string, options: ListOptions) {
+  constructor(client: StoreClient, name: string, range: Range, at: number | undefined) {
     this.#client = client;
     this.#name = name;
-    this.#range = rangeOf(prefix, options);
-    this.#rest = this.#range.span;
-    this.#at = options.at;
-    this.revision = options.at === undefined ? 0 : options.at;
+    this.#range = range;
+    this.#rest = range.span;
+    this.#limit = range.limit || Infinity;
+    this.#at = at;
+    this.revision = at === undefined ? 0 : at;
     checkCount("at", this.revision);
   }
 
+  /** Whether the range has keys beyond those that were returned. */
+  get more(): boolean {
+    return !this.#isAtEnd || this.#count > this.#limit;
+  }
+
   get isDone(): boolean {
-    return !this.more || (this.#range.limit > 0 && this.#count === this.#range.limit);
+    return this.#isAtEnd || (this.#count >= this.#limit && !this.#mustCountOn);
+  }
+
+  get #mustCountOn(): boolean {
+    return this.#compacted !== undefined && this.#lastKey === undefined;
   }
 
   /** Reads the next page. It may be empty although more follow. */
   async next(call: ServiceCallOptions): Promise<readonly TimedKeyValue[]> {
-    const { limit, keysOnly, flags } = this.#range;
+    const { flags } = this.#range;
     const at = this.#compacted === undefined ? this.revision : 0;
+    const wanted = Math.max(0, this.#limit - this.#count);
+    // The server's limit would count the keys that were created since, too.
+    const limit = wanted === Infinity || this.#compacted !== undefined ? 0 : wanted;
+    const keysOnly = this.#range.keysOnly || wanted === 0;
     const [prefix, from, to] = this.#rest;
-    const plain = [QueryKind.list, prefix, from, to, limit && limit - this.#count, keysOnly, at] as const;
+    const plain = [QueryKind.list, prefix, from, to, limit, keysOnly, at] as const;
     const query: ListQuery = flags === 0 ? plain : [...plain, flags];
     const result = (await this.#client.query(query, call)) as ListResult | Compacted;
     if (result.length === 1) {
       this.#compacted = new CompactedError(this.#name, at, result[0]);
-      // A read with a limit may stop before the end of the range, so the count cannot reveal a deleted key.
-      if (this.#total === undefined || limit > 0) throw this.#compacted;
+      if (this.#total === undefined) throw this.#compacted;
       return [];
     }
     const [revision, page, more, total] = result;
@@ -122,7 +140,7 @@ export class PageReader {
       throw new CompactedError(this.#name, this.revision, this.revision + 1);
     this.#previous = result;
     // In the query 0 means the latest revision, but the caller means revision 0: the empty store.
-    this.more = more && this.#at !== 0;
+    this.#isAtEnd = !more || this.#at === 0;
     if (this.#at === 0) return [];
     if (this.#count === 0) {
       this.revision = revision;
@@ -132,9 +150,35 @@ export class PageReader {
       const [last] = page.at(-1) as TimedKeyValue;
       this.#rest = (flags & ListFlag.reverse) === 0 ? [prefix, keyAfter(last), to] : [prefix, from, last];
     }
-    if (this.#compacted !== undefined) return this.#unchanged(page, this.#compacted);
+    if (this.#compacted !== undefined) return this.#unchanged(page, wanted, this.#compacted);
     this.#count += page.length;
     return page;
+  }
+
+  /**
+   * Counts the keys that are still to come, up to the limit, so that the read can outlast a compaction. Call it after the first page.
+   * It does nothing unless that was read at an earlier revision, for which the server gives no count.
+   */
+  async countAhead(call: ServiceCallOptions): Promise<void> {
+    if (this.#at === undefined || this.#total !== undefined || this.isDone) return;
+    const { limit, flags } = this.#range;
+    const range = {
+      span: this.#rest,
+      limit: limit && limit - this.#count,
+      keysOnly: true,
+      flags: flags & ListFlag.reverse,
+    };
+    const ahead = new PageReader(this.#client, this.#name, range, this.#at);
+    let page: readonly TimedKeyValue[] = [];
+    while (!ahead.isDone) page = await ahead.next(call);
+    this.#total = this.#count + ahead.#count;
+    if (ahead.more) this.#lastKey = page.at(-1)?.[KeyValueAt.key];
+  }
+
+  /** Ends the read early. @throws CompactedError if the rows so far may lack a key that was deleted. */
+  async end(call: ServiceCallOptions): Promise<void> {
+    this.#limit = Math.min(this.#limit, this.#count);
+    while (!this.isDone) await this.next(call);
   }
 
   /** Throws if the read's revision has been recalled since the previous page. */
@@ -145,12 +189,15 @@ export class PageReader {
     if (index > known && this.revision <= revision) throw new RecalledError(this.#name, revision + 1);
   }
 
-  /** Returns the rows of a later revision that existed at the read's own, and throws if one has changed or is missing. */
-  #unchanged(page: readonly TimedKeyValue[], error: CompactedError): readonly TimedKeyValue[] {
-    const rows = page.filter(([, , , created]) => created <= this.revision);
-    this.#count += rows.length;
+  /** Returns the `wanted` first rows of a later revision that existed at the read's own, and throws if one has changed or is missing. */
+  #unchanged(page: readonly TimedKeyValue[], wanted: number, error: CompactedError): readonly TimedKeyValue[] {
+    const found = page.filter(([, , , created]) => created <= this.revision);
+    const rows = found.slice(0, wanted);
+    this.#count += found.length;
     if (rows.some(([, , , , modified]) => modified > this.revision)) throw error;
-    if (!this.more && this.#count !== this.#total) throw error;
+    if (this.#lastKey !== undefined && rows.length === wanted) {
+      if (rows.at(-1)?.[KeyValueAt.key] !== this.#lastKey) throw error;
+    } else if (this.#isAtEnd && this.#count !== this.#total) throw error;
     return rows;
   }
 }
@@ -166,7 +213,7 @@ export function list(
   return client.track(async () => {
     let limits: CallOptions = options;
     for (let restarts = 0; ; restarts++) {
-      const reader = new PageReader(client, "list", prefix, options);
+      const reader = new PageReader(client, "list", rangeOf(prefix, options), options.at);
       const entries: Entry[] = [];
       try {
         while (!reader.isDone) {

@@ -1,6 +1,7 @@
 // `Clerk.scan`. In a sharded store, a scan of several folders is a k-way merge of one scan per shard, each at its own revision.
 
 import { Internal, refusal } from "../../runtime/index.js";
+import type { ServiceCallOptions } from "../../service/internal.js";
 import type { TimedKeyValue } from "../commands.js";
 import { entryOf, type Entry } from "../entry.js";
 import { CrossFolderError } from "../errors.js";
@@ -30,11 +31,14 @@ async function* pagesOf(
   prefix: string,
   options: ListOptions,
 ): AsyncGenerator<readonly TimedKeyValue[]> {
-  const reader = new PageReader(client, "scan", prefix, options);
+  const reader = new PageReader(client, "scan", rangeOf(prefix, options), options.at);
   try {
     for (let isFirst = true; !reader.isDone; isFirst = false) {
       const rows = await reader.next(callOf("scan", options));
-      if (isFirst) options.onRevision?.(reader.revision);
+      if (isFirst) {
+        await reader.countAhead(callOf("scan", options));
+        options.onRevision?.(reader.revision);
+      }
       yield rows;
     }
   } catch (error) {
@@ -54,11 +58,11 @@ class Cursor {
   #rows: readonly TimedKeyValue[] = [];
   #index = -1;
   readonly #reader: PageReader;
-  readonly #read: () => Promise<readonly TimedKeyValue[]>;
+  readonly #call: ServiceCallOptions;
 
   constructor(reader: PageReader, shard: number, options: ListOptions) {
     this.#reader = reader;
-    this.#read = () => reader.next(callOf("scan", options, undefined, undefined, shard));
+    this.#call = callOf("scan", options, undefined, undefined, shard);
   }
 
   get row(): TimedKeyValue {
@@ -75,11 +79,16 @@ class Cursor {
   /** Moves to the first row of the next page. Returns false at the end of the shard. */
   async turnPage(): Promise<boolean> {
     while (!this.#reader.isDone) {
-      this.#rows = await this.#read();
+      this.#rows = await this.#reader.next(this.#call);
       this.#index = -1;
       if (this.advance()) return true;
     }
     return false;
+  }
+
+  /** See `PageReader.end`. */
+  end(): Promise<void> {
+    return this.#reader.end(this.#call);
   }
 }
 
@@ -94,7 +103,7 @@ async function* merge(
   while (all.length < (client[Internal.router]?.shardCount ?? 1)) {
     const opened = all.length;
     for (let shard = opened; shard < (client[Internal.router]?.shardCount ?? 1); shard++)
-      all.push(new Cursor(new PageReader(client, "scan", prefix, options), shard, options));
+      all.push(new Cursor(new PageReader(client, "scan", rangeOf(prefix, options), undefined), shard, options));
     hasRows.push(...(await Promise.all(all.slice(opened).map((cursor) => cursor.turnPage()))));
   }
   const precedes = (a: Cursor, b: Cursor): boolean => (options.reverse === true ? a.key > b.key : a.key < b.key);
@@ -114,4 +123,5 @@ async function* merge(
     cursors.splice(cursors.findLastIndex((other) => precedes(moved, other)) + 1, 0, cursor);
   }
   yield rows;
+  await Promise.all(all.map((cursor) => cursor.end()));
 }

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import { makeClerk, type Clerk, type Entry, type Transaction } from "../../kvraft/index.js";
+import { makeClerk, type Clerk, type Entry, type ListOptions, type Transaction } from "../../kvraft/index.js";
 import { NO_LIMITS } from "../../service/index.js";
 import { clerkStory, type ClerkWorld } from "../harness/sim/clerk-story.js";
 
@@ -245,21 +245,94 @@ describe("ranges of many pages", () => {
     }, SMALL_PAGES),
   );
 
-  test.each(["put", "delete"] as const)(
-    "a scan fails if compaction hides a %s of a key that was still to come",
-    (kind) =>
-      clerkStory(1, SMALL_PAGES, async ({ clerk }) => {
-        await fill(clerk);
-        const scan = async (): Promise<void> => {
-          for await (const { key, value } of clerk.scan("k/")) {
-            expect(value).toBe(VALUE);
-            if (key === "k/10") await (kind === "put" ? clerk.put("k/45", "changed") : clerk.delete("k/45"));
-            await clerk.put(key, "migrated");
+  describe.each<[string, ListOptions]>([
+    ["no option", {}],
+    ["a limit", { limit: 30 }],
+    ["a limit beyond the range", { limit: 500 }],
+    ["a limit that ends with the range", { limit: 160 }],
+    ["reverse", { reverse: true }],
+    ["bounds", { after: "k/101", before: "k/255" }],
+    ["keysOnly", { keysOnly: true }],
+    ["withTtl", { withTtl: true }],
+    ["an earlier revision", { at: 1 }],
+    ["an earlier revision and a limit", { at: 1, limit: 30 }],
+    [
+      "every option",
+      { at: 1, limit: 150, reverse: true, after: "k/255", before: "k/101", keysOnly: true, withTtl: true },
+    ],
+  ])("with %s", (_, options) => {
+    // The keys are so long that a page has about twenty, also without their values.
+    const keys = Array.from({ length: 160 }, (_, i) => `k/${100 + i}`.padEnd(400, "."));
+    const { after, before, limit = Infinity, reverse = false } = options;
+    const [low = "", high = "z"] = reverse ? [before, after] : [after, before];
+    const range = (reverse ? keys.toReversed() : keys).filter((key) => key > low && key < high);
+    const wanted = range.slice(0, limit);
+    const late = wanted.at(-2)!;
+    const changes: [name: string, change: (clerk: Clerk) => Promise<unknown>, isFatal: boolean][] = [
+      ["nothing", async () => {}, false],
+      ["a delete behind it", (clerk) => clerk.delete(wanted[0]!), false],
+      ["a new key ahead", (clerk) => clerk.put(`${late}!`, ""), false],
+      ["a put beyond the limit", (clerk) => clerk.put(range[limit] ?? "other", ""), false],
+      ["a put ahead", (clerk) => clerk.put(late, ""), true],
+      ["a delete ahead", (clerk) => clerk.delete(late), true],
+      ["a delete of the last key", (clerk) => clerk.delete(wanted.at(-1)!), true],
+      ["a key ahead that is created again", (clerk) => clerk.delete(late).then(() => clerk.put(late, "v")), true],
+    ];
+    const prepare = async (clerk: Clerk): Promise<number> => {
+      await clerk.deleteRange("k/");
+      for (let i = 0; i < keys.length; i += 40)
+        await Promise.all(keys.slice(i, i + 40).map((key) => clerk.put(key, "v")));
+      const { revision } = await clerk.list("other");
+      await clerk.put("other", "");
+      return revision;
+    };
+    const compact = async (clerk: Clerk): Promise<void> => {
+      for (let i = 0; i < 3; i++) await clerk.put("blob", "x".repeat(2000));
+    };
+
+    test(
+      "a scan outlasts a compaction, unless a key that was still to come has changed",
+      { tags: "slow" },
+      story(
+        async ({ clerk }) => {
+          for (const [name, change, isFatal] of changes) {
+            const at = await prepare(clerk);
+            const seen: Entry[] = [];
+            const scan = async (): Promise<void> => {
+              for await (const entry of clerk.scan("k/", options.at ? { ...options, at } : options))
+                if (seen.push(entry) === 1) await change(clerk).then(() => compact(clerk));
+            };
+            const outcome = await scan().then(
+              () => keysOf(seen),
+              ({ code }) => code,
+            );
+            expect(outcome, name).toEqual(isFatal ? "COMPACTED" : wanted);
+            expect(
+              seen.filter(({ modified, value }) => modified > at || value !== (options.keysOnly ? "" : "v")),
+              name,
+            ).toEqual([]);
           }
-        };
-        await fails(scan(), "COMPACTED");
-      }),
-  );
+        },
+        { ...SMALL_PAGES, size: 1 },
+      ),
+    );
+
+    test(
+      "a list outlasts a compaction after each page",
+      { tags: "slow" },
+      story(
+        async (world) => {
+          const writer = another(world);
+          await prepare(writer);
+          world.tap.onReply = (reply) => compact(writer).then(() => reply);
+          const { at: _at, ...latest } = options;
+          const { entries, more } = await world.clerk.list("k/", latest);
+          expect([keysOf(entries), more]).toEqual([wanted, range.length > limit]);
+        },
+        { ...SMALL_PAGES, size: 1 },
+      ),
+    );
+  });
 });
 
 describe("locks and loops", () => {

@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 
 import { makeClerk } from "../../kvraft/index.js";
+import { NO_LIMITS } from "../../service/index.js";
 import { joinGroups, leaveGroups, shardOf } from "../../shards/index.js";
 import { SHARDS, shardStory } from "../harness/sim/shard-story.js";
 
@@ -62,6 +63,32 @@ describe("the clerk of a sharded store", () => {
         expect(await scan({ after: keys[9], limit: 25 })).toEqual(keys.slice(10, 35));
       },
       () => ({ config: { maxEntryBytes: 2000 } }),
+    ),
+  );
+
+  test(
+    "ends a scan with a limit as compacted only if it has skipped a deleted key",
+    { tags: "slow" },
+    shardStory(
+      async (scene) => {
+        const clerk = scene.clerk();
+        const keys = ["acme", folder(false)].flatMap((name) =>
+          Array.from({ length: 30 }, (_, i) => `${name}/${10 + i}`),
+        );
+        for (const key of keys) await clerk.put(key, "x".repeat(200));
+        const scan = async (deleted: string): Promise<string[]> => {
+          const found: string[] = [];
+          for await (const { key } of clerk.scan("", { limit: 40 })) {
+            if (found.push(key) > 1) continue;
+            await clerk.delete(deleted);
+            for (let i = 0; i < 60; i++) await clerk.put(keys[i % 2 === 0 ? 0 : 30]!, "x".repeat(200));
+          }
+          return found;
+        };
+        expect(await scan("acme/absent")).toEqual(keys.slice(0, 40));
+        expect(await codeOf(scan(keys[37]!))).toBe("COMPACTED");
+      },
+      () => ({ config: { maxEntryBytes: 2000 }, limits: { ...NO_LIMITS, historyBytes: 2000 } }),
     ),
   );
 
