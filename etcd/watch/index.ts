@@ -47,9 +47,14 @@ class Hub implements StreamHost {
   size = 0;
   isClosed = false;
   readonly #streams = new Set<WatchStream>();
-  /** The streams that have work, served round-robin, and the same streams as a set. */
-  readonly #queue = new Queue<WatchStream>();
+  /**
+   * The streams that have work: those with a backlog, the others, and both as a set. The two queues take turns, so that a new lock
+   * waiter does not wait for every client that is behind.
+   */
+  readonly #behind = new Queue<WatchStream>();
+  readonly #upToDate = new Queue<WatchStream>();
   readonly #queued = new Set<WatchStream>();
+  #isBehindNext = false;
   /** The stream that has paused inside a page of the history. It goes first, so that only one partial page is in memory. */
   #current: { readonly stream: WatchStream; readonly work: Generator<void>; readonly signal: AbortSignal } | undefined;
   #isScheduled = false;
@@ -83,7 +88,7 @@ class Hub implements StreamHost {
   wake(stream: WatchStream): void {
     if (this.#queued.has(stream)) return;
     this.#queued.add(stream);
-    this.#queue.push(stream);
+    (stream.isBehind ? this.#behind : this.#upToDate).push(stream);
     this.#schedule();
   }
 
@@ -127,14 +132,20 @@ class Hub implements StreamHost {
     this.#serveStreams();
     this.slice.renew();
     this.feed.work();
-    this.#isScheduled = this.#current !== undefined || this.#queue.length > 0 || this.feed.hasBacklog;
+    this.#isScheduled = this.#current !== undefined || this.#queued.size > 0 || this.feed.hasBacklog;
     if (this.#isScheduled) void this.replica.pause().then(this.#work);
   };
+
+  #nextStream(): WatchStream | undefined {
+    const isBehind = this.#upToDate.length === 0 || (this.#isBehindNext && this.#behind.length > 0);
+    this.#isBehindNext = !isBehind;
+    return (isBehind ? this.#behind : this.#upToDate).shift();
+  }
 
   #serveStreams(): void {
     while (!this.slice.isSpent) {
       if (this.#current === undefined) {
-        const stream = this.#queue.shift();
+        const stream = this.#nextStream();
         if (stream === undefined) return;
         this.#queued.delete(stream);
         const { view: work, signal } = this.replica.server.freeze(() => stream.work());

@@ -17,6 +17,7 @@ import { oldestWatchable, readPage } from "./catch-up.js";
 import type { Batch } from "./events.js";
 import type { Feed } from "./feed.js";
 import { Inbox } from "./inbox.js";
+import { LaggingWatches } from "./lagging.js";
 import { Outbox } from "./outbox.js";
 import { Watch, type WatchOwner } from "./watch.js";
 
@@ -27,6 +28,8 @@ const RETRY_MS = 100;
 /** The bounds of the size at which a page of the history ends. Between them it depends on the free memory. */
 const MIN_PAGE_BYTES = 8 << 10;
 const MAX_PAGE_BYTES = 16 << 20;
+/** The page of a first turn, which goes ahead of other watches, ends at this size. */
+const FIRST_PAGE_BYTES = 1 << 10;
 /** The id in a response that belongs to no watch. */
 const NO_WATCH = -1;
 /** Creating or removing a watch takes this many steps. */
@@ -54,8 +57,7 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
   readonly #inbox: Inbox;
   readonly #outbox: Outbox;
   readonly #watches = new Map<Int64, Watch>();
-  /** The watches that read the history, served round-robin. */
-  readonly #lagging = new Set<Watch>();
+  readonly #lagging = new LaggingWatches();
   /** The watches whose start revision was in the future when it was last checked. */
   readonly #future = new Set<Watch>();
   /** The watches with `progress_notify`, and those that the current round of notifications has yet to visit. */
@@ -82,6 +84,11 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
       onReady: () => host.wake(this),
       onError: (error) => this.end(error),
     });
+  }
+
+  /** Whether the stream has a backlog of its own. */
+  get isBehind(): boolean {
+    return this.#lagging.size > 0 || this.#outbox.canFlush;
   }
 
   onRequest(request: WatchRequest): void {
@@ -117,9 +124,16 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
 
   /** Works until the slice is over, and wakes the stream again if more is left. It yields only inside a page of the history. */
   *work(): Generator<void> {
+    try {
+      yield* this.#work();
+    } finally {
+      this.#lagging.rewind();
+    }
+  }
+
+  *#work(): Generator<void> {
     const { slice } = this.#host;
     const outbox = this.#outbox;
-    let lagging: Iterator<Watch> | undefined;
     while (!this.#isClosed) {
       if (slice.isSpent) return this.#host.wake(this);
       if (this.#holdIfUnconfirmed()) return;
@@ -129,7 +143,7 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
       else if (this.#round !== undefined) this.#notifyNext(this.#round);
       else if (this.#lagging.size === 0) return this.#scheduleProgress();
       else if (!outbox.hasRoom(this.#neededBytes)) return this.#retryLater();
-      else yield* this.#catchUp((lagging ??= this.#lagging.values()).next().value as Watch);
+      else yield* this.#catchUp(this.#lagging.next());
     }
     for (const watch of this.#watches.values()) {
       if (slice.isSpent) return this.#host.wake(this);
@@ -214,6 +228,7 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     this.#watches.set(watch.id, watch);
     host.size++;
     host.weights.change(this.#call.holder, watch.weight);
+    watch.awaitsLock = this.#awaitsLock(watch);
     if (watch.next > revision) host.feed.add(watch);
     else this.#lagging.add(watch);
     if (watch.next > revision + 1) this.#future.add(watch);
@@ -320,10 +335,11 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     this.#neededBytes = 0;
     const oldest = oldestWatchable(store);
     if (watch.next < oldest) return this.#endAsCompacted(watch, oldest);
-    const maxBytes = Math.max(MIN_PAGE_BYTES, Math.min(MAX_PAGE_BYTES, responses.free / 2));
+    const usualBytes = Math.max(MIN_PAGE_BYTES, Math.min(MAX_PAGE_BYTES, responses.free / 2));
+    const maxBytes = this.#lagging.size > 1 && this.#lagging.isFirstTurn(watch) ? FIRST_PAGE_BYTES : usualBytes;
     const page = yield* readPage(store, watch, maxBytes, slice);
-    if (!this.#lagging.delete(watch) || this.#isClosed) return;
-    this.#lagging.add(watch);
+    if (!this.#lagging.has(watch) || this.#isClosed) return;
+    this.#lagging.requeue(watch, page?.batch.bytes ?? 0);
     if (page === undefined || this.#holdIfUnconfirmed()) return;
     const { batch, revision } = page;
     if (batch.bytes > responses.maxBytes) return this.#endAsCompacted(watch, revision + 1);

@@ -27,6 +27,8 @@ export class Watch implements Subscriber, Sender {
   next: number;
   /** Whether the watch has had no events since the last round of progress notifications. */
   isIdle = true;
+  /** Whether the watch was a lock waiter's when it was created. */
+  awaitsLock = false;
   /** Whether the caller has lost the right to read the range, and has been told so. */
   isDenied = false;
 

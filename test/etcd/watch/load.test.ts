@@ -2,6 +2,8 @@
 
 import { describe, expect, test } from "vitest";
 
+import type { WatchCreateRequest } from "../../../etcd/messages.js";
+import { OpKind } from "../../../kvraft/index.js";
 import { type Range, RangeTree } from "../../../kvraft/store/range-tree.js";
 import { byDepth } from "../../harness/runner/depth.js";
 import { forSeeds } from "../../harness/sim/seeds.js";
@@ -128,6 +130,87 @@ describe("work in slices", () => {
       node.apply(txn(deleteStep("k/", "k0")));
       expect(await eachTurn(node, () => client.responses.length, 2)).toHaveLength(2);
       expect(client.lines()).toEqual(["0 @14 delete k/000007@14", "1 @14 delete k/009000@14 delete k/009001@14"]);
+    }),
+  );
+});
+
+describe("beside a backlog", () => {
+  const BULK = 100;
+  const LOCK = "lock/a";
+  /** Takes one response at a time, as on a slow link, and returns how many came before the first event of `watchId`. */
+  async function responsesBefore(node: Node, client: Client, watchId: number): Promise<number> {
+    client.take();
+    const isWanted = (response: Client["responses"][number]) => response.watchId === watchId && !!response.events;
+    for (let i = 0; i < 1000 && !client.responses.some(isWanted); i++, await node.settle()) client.drain(1);
+    expect(client.responses.some(isWanted)).toBe(true);
+    return client.responses.findIndex(isWanted);
+  }
+  /** Opens a stream whose watches have ten values of 10 KB to read from the history. */
+  async function behind(node: Node, count = BULK): Promise<Client> {
+    const client = await node.watch();
+    client.credit = 1;
+    for (let i = 0; i < count; i++) client.create({ key: "bulk", startRevision: 1 });
+    await node.settle();
+    client.drain(count - 1);
+    await node.settle();
+    return client;
+  }
+  function prepare(node: Node): void {
+    node.apply([OpKind.grant, 0xa, 60_000]);
+    node.apply(txn(putStep(LOCK, "", 0xa), putStep("quiet")));
+    for (let i = 0; i < 10; i++) node.apply(put("bulk", "x".repeat(10_000)));
+  }
+
+  test.each<[string, Partial<WatchCreateRequest>, turnsTaken: number]>([
+    ["a new lock waiter goes first", { key: LOCK, startRevision: 3 }, 0],
+    ["a synced lock waiter goes first", { key: LOCK }, 0],
+    ["a new quiet watch goes before the second turns", { key: "quiet", startRevision: 3 }, BULK],
+    ["a synced quiet watch goes before the second turns", { key: "quiet" }, BULK],
+  ])("%s", (_, request, turnsTaken) =>
+    nodeStory(async (node) => {
+      prepare(node);
+      const client = await behind(node);
+      client.drain(turnsTaken + 1);
+      await node.settle();
+      client.create({ ...request, watchId: 1000 });
+      await node.settle();
+      node.apply(txn(deleteStep(request.key!)));
+      await node.settle();
+      expect(await responsesBefore(node, client, 1000)).toBeLessThan(3);
+    })(),
+  );
+
+  test(
+    "watches that keep falling behind do not starve it",
+    nodeStory(async (node) => {
+      prepare(node);
+      const client = await behind(node, 2);
+      client.drain(2);
+      for (let i = 0; i < 3; i++) client.create({ key: "busy" });
+      await node.settle();
+      client.take();
+      for (let i = 0; i < 20; i++, await node.settle()) {
+        node.apply(put("busy", "x".repeat(200_000)));
+        await node.settle();
+        client.drain(3);
+      }
+      expect(client.lines().filter((line) => line.endsWith("put bulk@12"))).toHaveLength(2);
+    }),
+  );
+
+  test(
+    "a lock waiter does not wait for the streams of other clients",
+    nodeStory(async (node) => {
+      prepare(node);
+      node.apply(txn(deleteStep(LOCK)));
+      const others: Client[] = [];
+      for (let i = 0; i < 20; i++) others.push(await behind(node, 30));
+      for (const other of others) other.take();
+      for (const other of others) other.drain();
+      const client = new Client(node.service);
+      client.create({ key: LOCK, startRevision: 3 });
+      await eachTurn(node, () => client.responses.length, 2);
+      expect(others.filter(({ responses }) => responses.length > 0).length).toBeLessThan(10);
     }),
   );
 });
