@@ -54,7 +54,21 @@ export type SubscribeResult = readonly [epoch: number, maxWatches?: number];
 /** Null if the stream is gone. `next`: each synced watch has now received all its changes before this revision. */
 export type PollResult = readonly [next: number, events: readonly StreamEvent[]] | null;
 
-export const EventKind = { changes: 0, synced: 1, lagging: 2, compacted: 3, denied: 4, permit: 5 } as const;
+export const EventKind = {
+  changes: 0,
+  synced: 1,
+  lagging: 2,
+  compacted: 3,
+  denied: 4,
+  permit: 5,
+  repeated: 6,
+} as const;
+
+/**
+ * A client that understands `EventKind.repeated` ends its tokens with this character, which no random token has. A further field
+ * would not do, because release 0.4.0 refuses a query that has one.
+ */
+export const REPEATS_SUFFIX = "~";
 
 export type StreamEvent =
   | readonly [id: number, kind: typeof EventKind.changes, changes: RevisionRow]
@@ -66,7 +80,9 @@ export type StreamEvent =
   | readonly [id: number, kind: typeof EventKind.compacted, wanted: number, oldest: number, recall?: number]
   | readonly [id: number, kind: typeof EventKind.denied, why: string]
   /** A lock waiter's wait is over. `isAdmitted` is true if it has a permit, and false if its key was deleted. */
-  | readonly [id: number, kind: typeof EventKind.permit, isAdmitted: boolean];
+  | readonly [id: number, kind: typeof EventKind.permit, isAdmitted: boolean]
+  /** The watch has the same changes as the event at this earlier position of the reply. */
+  | readonly [id: number, kind: typeof EventKind.repeated, position: number];
 
 export const StreamEventAt = { id: 0 } as const;
 /** A plain constant, because TypeScript narrows a union by no other kind of named index. */
@@ -75,6 +91,7 @@ export const ChangesEventAt = { id: 0, kind: 1, changes: 2 } as const;
 export const SyncedEventAt = { id: 0, kind: 1, recall: 2 } as const;
 export const LaggingEventAt = { id: 0, kind: 1, next: 2 } as const;
 export const CompactedEventAt = { id: 0, kind: 1, wanted: 2, oldest: 3, recall: 4 } as const;
+export const RepeatedEventAt = { id: 0, kind: 1, position: 2 } as const;
 export const DeniedEventAt = { id: 0, kind: 1, why: 2 } as const;
 
 /** A leader that serves streams appends this to its reply to `[QueryKind.changes, prefix, 0]`. Older clients ignore it. */

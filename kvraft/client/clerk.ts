@@ -66,7 +66,11 @@ export class KVClerk implements Clerk {
     this.#client = new Client({ ...options, sizeOf, gate: VERSION_GATE }, batchers);
     this.#runtime = { ...options.runtime, random: forkRandom(options.runtime.random, "clerk") };
     this.#leases = new RenewedLeases(options.runtime);
-    this.#watches = new Watches(this.#client, streams ?? new ClientStreams(this.#client as never, this.#runtime));
+    this.#watches = new Watches(
+      this.#client,
+      streams ?? new ClientStreams(this.#client as never, this.#runtime),
+      this.#runtime,
+    );
   }
 
   static {

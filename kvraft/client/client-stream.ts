@@ -13,12 +13,16 @@ import {
   type Client,
 } from "../../service/internal.js";
 import type { ServiceCallOptions } from "../../service/internal.js";
+import type { RevisionRow } from "../commands.js";
 import { TooManyWatchesError } from "../errors.js";
 import {
+  ChangesEventAt,
   DeniedEventAt,
   EVENT_KIND_AT,
   EventKind,
   MAX_UNSUBSCRIBE_IDS,
+  RepeatedEventAt,
+  REPEATS_SUFFIX,
   StreamEventAt,
   StreamKind,
 } from "../stream-protocol.js";
@@ -28,10 +32,13 @@ import type { PollResult, StreamEvent, StreamQuery, SubscribeQuery, SubscribeRes
 export interface StreamListener {
   /** The call's name in error messages. */
   readonly name: string;
+  /** Whether the subscription is sent ahead of the watches that wait to be sent. */
+  readonly isWaiter?: boolean;
   /** Whether a leader has accepted this subscription before. */
   wasAccepted: boolean;
   query(token: string, id: number, isResumed: boolean): SubscribeQuery;
-  onEvent(event: StreamEvent): void;
+  /** `next` is the position that the event's reply has reported. */
+  onEvent(event: StreamEvent, next: number): void;
   /** Called after an error has removed the subscription from the stream. */
   onError(error: Error): void;
   /** Called when the stream is lost, before its position (`ClientStream.next`) is reset, so that a watch can resume from there. */
@@ -48,7 +55,7 @@ interface Session {
   epoch: number;
   readonly calls: Set<Call>;
   /** Ids of subscriptions that wait to be sent, that the leader has confirmed, and that it should drop. */
-  readonly unsent: Queue<number>;
+  readonly unsent: { readonly waiters: Queue<number>; readonly watches: Queue<number> };
   readonly confirmed: Set<number>;
   readonly cancelled: Set<number>;
   subscribing: number;
@@ -116,7 +123,7 @@ export class ClientStream {
     this.#listeners.set(id, listener);
     if (listener.wantsProgress === true) this.#withProgress.add(listener);
     const session = (this.#session ??= this.#newSession());
-    session.unsent.push(id);
+    enqueue(session, id, listener);
     this.#sendSubscriptions(session);
     return id;
   }
@@ -136,7 +143,8 @@ export class ClientStream {
   #newSession(): Session {
     const sets = { calls: new Set<Call>(), confirmed: new Set<number>(), cancelled: new Set<number>() };
     const idle = { subscribing: 0, isCancelling: false };
-    return { token: randomToken(this.#runtime), epoch: 0, unsent: new Queue(), ...sets, ...idle };
+    const unsent = { waiters: new Queue<number>(), watches: new Queue<number>() };
+    return { token: randomToken(this.#runtime) + REPEATS_SUFFIX, epoch: 0, unsent, ...sets, ...idle };
   }
 
   #endSession(session: Session): void {
@@ -153,7 +161,7 @@ export class ClientStream {
     for (const listener of this.#listeners.values()) listener.onReset?.();
     this.#endSession(lost);
     const session = (this.#session = this.#newSession());
-    for (const id of this.#listeners.keys()) session.unsent.push(id);
+    for (const [id, listener] of this.#listeners) enqueue(session, id, listener);
     this.#sendSubscriptions(session);
   }
 
@@ -178,8 +186,9 @@ export class ClientStream {
   }
 
   #sendSubscriptions(session: Session): void {
-    while (session === this.#session && session.subscribing < MAX_SUBSCRIBING && session.unsent.length > 0) {
-      const id = session.unsent.shift() as number;
+    while (session === this.#session && session.subscribing < MAX_SUBSCRIBING) {
+      const id = session.unsent.waiters.shift() ?? session.unsent.watches.shift();
+      if (id === undefined) return;
       const listener = this.#listeners.get(id);
       if (listener === undefined) continue;
       session.subscribing++;
@@ -239,7 +248,7 @@ export class ClientStream {
     const onResult = (result: PollResult): void => {
       if (result === null) return this.#reset(session);
       const [next, events] = result;
-      for (const event of events) if (session === this.#session) this.#deliver(session, event);
+      for (const event of events) if (session === this.#session) this.#deliver(session, inFull(event, events), next);
       if (session !== this.#session) return;
       this.next = Math.max(this.next, next);
       this.#reportProgress();
@@ -251,13 +260,13 @@ export class ClientStream {
     });
   }
 
-  #deliver(session: Session, event: StreamEvent): void {
+  #deliver(session: Session, event: StreamEvent, next: number): void {
     const listener = this.#listeners.get(event[StreamEventAt.id]);
     // The leader has a subscription that this client has cancelled: a delayed duplicate of the request may have recreated it.
     if (listener === undefined) this.#cancel(session, event[StreamEventAt.id]);
     else if (event[EVENT_KIND_AT] === EventKind.denied)
       this.#fail(event[StreamEventAt.id], new NotPermittedError(event[DeniedEventAt.why]));
-    else listener.onEvent(event);
+    else listener.onEvent(event, next);
   }
 
   #reportProgress(): void {
@@ -265,4 +274,17 @@ export class ClientStream {
     this.#progressAt = this.#clock.now() + PROGRESS_INTERVAL_MS;
     for (const listener of this.#withProgress) listener.onProgress?.();
   }
+}
+
+function enqueue({ unsent }: Session, id: number, { isWaiter }: StreamListener): void {
+  (isWaiter === true ? unsent.waiters : unsent.watches).push(id);
+}
+
+/** Gives a repeated event the changes that it refers to. Bytes are copied, because the reader of a watch may modify them. */
+function inFull(event: StreamEvent, events: readonly StreamEvent[]): StreamEvent {
+  if (event[EVENT_KIND_AT] !== EventKind.repeated) return event;
+  const original = events[event[RepeatedEventAt.position]] as StreamEvent;
+  const [revision, ...rows] = original[ChangesEventAt.changes] as RevisionRow;
+  const copies = rows.map((row) => row.map((cell) => (cell instanceof Uint8Array ? cell.slice() : cell)));
+  return [event[StreamEventAt.id], EventKind.changes, [revision, ...(copies as unknown as typeof rows)]];
 }

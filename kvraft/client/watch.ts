@@ -3,7 +3,7 @@
 // A watch always knows the next revision that it wants, so it can continue at any leader, by either means. A watch whose reader
 // falls behind leaves the stream, and subscribes again when its buffer is empty.
 
-import { AbortError, InvalidArgumentError, onAbort, Queue } from "../../runtime/index.js";
+import { AbortError, InvalidArgumentError, onAbort, Queue, type Runtime } from "../../runtime/index.js";
 import { ClosedError, endEarly, type Call, type Client, type ServiceCallOptions } from "../../service/internal.js";
 import type { ClientStream, StreamListener } from "./client-stream.js";
 import type { ClientStreams } from "./client-streams.js";
@@ -16,7 +16,7 @@ import {
   type RevisionRow,
 } from "../commands.js";
 import { changesOf, type Changes } from "../entry.js";
-import { CompactedError } from "../errors.js";
+import { CompactedError, show } from "../errors.js";
 import {
   ChangesEventAt,
   CompactedEventAt,
@@ -32,7 +32,10 @@ import {
 
 /** Options of `Clerk.watch`. */
 export interface WatchOptions {
-  /** The first revision to report. Default: the next one, so the watch sees every later write of the same clerk. */
+  /**
+   * The first revision to report. Default: the next one, so the watch sees every later write of the same clerk. A revision beyond
+   * the next one is allowed, but causes a process warning.
+   */
   readonly from?: number;
   /**
    * Enables progress notifications: every few seconds an idle watch yields an item without changes, whose `revision` says how
@@ -53,12 +56,14 @@ const CHANGE_BYTES = 100;
 export class Watches {
   readonly client: Client<never, unknown, Query>;
   readonly streams: ClientStreams;
+  readonly runtime: Runtime;
   readonly open = new Set<Watch>();
   isClosed = false;
 
-  constructor(client: Watches["client"], streams: ClientStreams) {
+  constructor(client: Watches["client"], streams: ClientStreams, runtime: Runtime) {
     this.client = client;
     this.streams = streams;
+    this.runtime = runtime;
   }
 
   /** The watch begins at once, and not when its first item is requested. */
@@ -91,6 +96,7 @@ export class Watches {
       });
       const id = stream.subscribe({
         name: "lock",
+        isWaiter: true,
         wasAccepted: false,
         query: (token, own, isResumed) => [StreamKind.awaitPermit, token, own, key, created, permits, isResumed],
         onEvent: ([, , isAdmitted]) => {
@@ -139,6 +145,8 @@ class Watch implements StreamListener {
   #wake: (() => void) | undefined;
   readonly #removeAbortListener: (() => void) | undefined;
   #isRead = false;
+  /** Whether the revision that the caller has asked for may be one that the store has not reached. */
+  #mayBeAhead: boolean;
   /** Whether the clerk was closed before the watch began. That is an error, unlike a close that ends a running watch. */
   readonly #isTooLate: boolean;
   /** Whether the consumer has left its `for await` loop, in which case ending the watch throws no error. */
@@ -149,6 +157,7 @@ class Watch implements StreamListener {
     this.#prefix = prefix;
     this.#stream = owner.streams.of(prefix);
     this.#next = from === undefined ? 0 : Math.max(from, 1);
+    this.#mayBeAhead = this.#next > 1;
     this.wantsProgress = progress;
     this.#isTooLate = owner.isClosed;
     if (signal?.aborted === true) this.#abort(signal);
@@ -231,8 +240,26 @@ class Watch implements StreamListener {
     this.#await(this.#owner.probe(this.#prefix, options), (next) => {
       if (this.#next === 0 && this.wantsProgress) this.#put([next - 1]);
       this.#next ||= next;
+      if (this.#mayBeAhead && next < this.#next) this.#warnAhead(next - 1);
+      this.#mayBeAhead = false;
       this.#fill();
     });
+  }
+
+  /**
+   * Checks the start of the watch against the position in its first reply. That may be out of date, for example at a new leader, so
+   * only a probe, which is a linearizable read, can tell that the watch is ahead.
+   */
+  #checkStart(next: number): void {
+    this.#mayBeAhead &&= next < this.#next;
+    if (this.#mayBeAhead && !this.#isQuerying) this.#probe();
+  }
+
+  #warnAhead(revision: number): void {
+    this.#owner.runtime.warn?.(
+      `watch(${show(this.#prefix)}) starts at revision ${this.#next}, but the store is at revision ${revision}, so it skips ` +
+        "the changes in between; if that revision comes from another or a re-created store, list the keys and watch from there",
+    );
   }
 
   #longPoll(): void {
@@ -241,6 +268,7 @@ class Watch implements StreamListener {
     this.#await(reply as Promise<ChangesResult | Compacted>, (result) => {
       if (result.length === 1) return this.onError(new CompactedError(this.name, this.#next, result[0]));
       const [next, revisions] = result;
+      this.#checkStart(next);
       // The server that replied is still behind the revision that the watch needs, so ignore the reply.
       if (next < this.#next) return;
       for (const changes of revisions) this.#put(changes);
@@ -277,9 +305,10 @@ class Watch implements StreamListener {
     return [StreamKind.watch, token, id, this.#prefix, this.#next, isResumed];
   }
 
-  onEvent(event: StreamEvent): void {
+  onEvent(event: StreamEvent, next: number): void {
     switch (event[EVENT_KIND_AT]) {
       case EventKind.changes:
+        this.#mayBeAhead = false;
         this.#next = event[ChangesEventAt.changes][0];
         if (this.#isFull) return this.#unsubscribe();
         this.#next++;
@@ -287,7 +316,7 @@ class Watch implements StreamListener {
       case EventKind.synced:
         this.#isSynced = true;
         this.#recall = event[SyncedEventAt.recall] ?? this.#recall;
-        return;
+        return this.#checkStart(next);
       case EventKind.lagging:
         this.#isSynced = false;
         this.#next = event[LaggingEventAt.next];

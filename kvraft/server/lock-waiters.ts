@@ -247,6 +247,8 @@ export class LockWaiter implements Subscription {
   readonly id: number;
   readonly prefix: string;
   queuedBytes = 0;
+  unsentBytes = 0;
+  isBacklogged = false;
 
   constructor(stream: ServerStream, indexes: QueueIndexes, id: number, prefix: string, key: string, permits: number) {
     this.#stream = stream;

@@ -2,25 +2,26 @@
 //
 // A synced watch gets its changes from the fan-out as they are applied. When the client falls behind, the watch stops queuing
 // and catches up from the history later, at the client's pace. That backpressure applies per watch, so a busy watch cannot push
-// a quiet one on the same stream out of the history.
+// a quiet one on the same stream out of the history. A new subscription gets its first step at once, however full the stream is.
 
-import { Internal, Queue } from "../../runtime/index.js";
+import { Internal } from "../../runtime/index.js";
 import { ChangesResultAt } from "../commands.js";
 import type { Subscriber } from "../store/fanout.js";
 import type { KvStore } from "../store/kv-store.js";
 import { bytesOfRow, storedChangesFrom } from "../store/reads.js";
-import { decodedRevision, type StoredRevision } from "../store/stored-rows.js";
-import { EVENT_KIND_AT, EventKind, type StreamEvent } from "../stream-protocol.js";
+import type { StoredRevision } from "../store/stored-rows.js";
+import { EventKind, REPEATS_SUFFIX, type StreamEvent } from "../stream-protocol.js";
+import { GUARANTEED_BYTES, StreamOutbox, type ReadCheck, type Sender, type StoredEvent } from "./stream-outbox.js";
 
 /** The overhead in bytes of each event and each changed key. The CPU budget per event loop turn is measured in these bytes too. */
 export const STEP_BYTES = 100;
-/** A watch may always queue this many bytes. Beyond that, the limits per watch, per stream and for all streams apply. */
-const GUARANTEED_BYTES = 1024;
+/** Beyond the bytes that each watch is guaranteed, these limits per watch, per stream and for all streams apply. */
 const MAX_WATCH_BYTES = 4 << 20;
 const MAX_STREAM_BYTES = 16 << 20;
 const MAX_GROUP_BYTES = 64 << 20;
 /** A stream may queue this many bytes even if other clients have used up the limit for all streams. */
 const GUARANTEED_STREAM_BYTES = 64 << 10;
+const LIGHT_STREAM_BYTES = 16 << 10;
 /** Indexing this many changes of the history takes a few milliseconds. */
 export const MAX_INDEXED_AT_ONCE = 4096;
 
@@ -36,32 +37,17 @@ export interface StreamHost {
 }
 
 /** A watch or a lock waiter. */
-export interface Subscription {
-  readonly id: number;
-  /** The subscription's events are sent only to a caller that may read this prefix. */
-  readonly prefix: string;
+export interface Subscription extends Sender {
   /** The number of watches that the subscription counts as, toward `maxWatches`. */
   readonly weight: number;
-  queuedBytes: number;
-  /** Does one step of catching up with the store, and returns its cost. Once caught up, the subscription leaves `lagging`. */
-  catchUp(): number;
+  /**
+   * Does one step of catching up with the store, and returns its cost. Once caught up, the subscription leaves `lagging`. Without
+   * `hasRoom`, it queues only the bytes that it is guaranteed.
+   */
+  catchUp(hasRoom: boolean): number;
   /** Stops listening to the store. */
   detach(): void;
 }
-
-/** An event as it is queued. */
-type StoredEvent = StreamEvent | readonly [id: number, kind: typeof EventKind.changes, changes: StoredRevision];
-
-interface QueuedEvent {
-  readonly event: StoredEvent;
-  readonly subscription: Subscription;
-  readonly bytes: number;
-  /** When the event was queued, the watches had been handed every revision before this one. */
-  readonly next: number;
-}
-
-/** Returns the reason why the polling client may not read a prefix, or null if it may. */
-export type ReadCheck = (prefix: string) => string | null;
 
 export class ServerStream {
   readonly host: StreamHost;
@@ -69,102 +55,111 @@ export class ServerStream {
   readonly key: string;
   readonly epoch: number;
   readonly subscriptions = new Map<number, Subscription>();
+  /** Subscriptions that have not had their first step of catching up. */
+  readonly newcomers = new Set<Subscription>();
   /** Subscriptions that have to catch up, served round-robin. */
   readonly lagging = new Set<Subscription>();
   /** When the client last used the stream. */
   usedAt = 0;
   isClosed = false;
-  readonly #events = new Queue<QueuedEvent>();
-  #acknowledged = 0;
-  #bytes = 0;
+  readonly #outbox: StreamOutbox;
+  /** The ids of the subscriptions that have ended, until their last event is acknowledged. */
+  readonly #ending = new Set<number>();
 
   constructor(host: StreamHost, user: string, key: string, epoch: number) {
     this.host = host;
     this.user = user;
     this.key = key;
     this.epoch = epoch;
+    this.#outbox = new StreamOutbox(key.endsWith(REPEATS_SUFFIX));
   }
 
   get hasEvents(): boolean {
-    return this.#events.length > 0;
+    return this.#outbox.hasEvents;
   }
 
-  /** Whether a synced watch may queue a change of this size. Its first one always fits, whatever other watches have queued. */
-  hasCapacity(watch: Subscription, bytes: number): boolean {
-    return watch.queuedBytes === 0 || watch.queuedBytes + bytes <= GUARANTEED_BYTES || this.#isBelowLimits(watch);
+  /** Whether any subscription has to catch up. */
+  get isBehind(): boolean {
+    return this.newcomers.size > 0 || this.lagging.size > 0;
+  }
+
+  /** Whether the stream has a new subscription or a permit, or so little to send that it need not wait behind busy streams. */
+  get isUrgent(): boolean {
+    const isLight = this.lagging.size === 0 && this.#outbox.bytes < LIGHT_STREAM_BYTES;
+    return isLight || this.newcomers.size > 0 || this.#outbox.hasPermits;
+  }
+
+  /** An ended subscription counts too: if a retry created it again, its events could overtake those that are queued. */
+  has(id: number): boolean {
+    return this.subscriptions.has(id) || this.#ending.has(id);
+  }
+
+  /** Whether a synced watch may queue a change. A watch with little queued always may, whatever other watches have queued. */
+  hasCapacity(watch: Subscription): boolean {
+    return watch.queuedBytes < GUARANTEED_BYTES || this.#isBelowLimits(watch);
   }
 
   #isBelowLimits({ queuedBytes }: Subscription): boolean {
-    if (this.#bytes < GUARANTEED_STREAM_BYTES) return true;
-    return queuedBytes < MAX_WATCH_BYTES && this.#bytes < MAX_STREAM_BYTES && this.host.queuedBytes < MAX_GROUP_BYTES;
+    const { bytes } = this.#outbox;
+    if (bytes < GUARANTEED_STREAM_BYTES) return true;
+    return queuedBytes < MAX_WATCH_BYTES && bytes < MAX_STREAM_BYTES && this.host.queuedBytes < MAX_GROUP_BYTES;
   }
 
   push(subscription: Subscription, event: StoredEvent, bytes = STEP_BYTES): void {
     if (this.isClosed) return;
-    this.#events.push({ event, subscription, bytes, next: this.#nextToDispatch() });
-    this.#count(subscription, bytes);
+    this.#outbox.push(subscription, event, bytes, this.#nextToDispatch());
+    this.host.queuedBytes += bytes;
     this.host.onReady(this);
   }
 
   /** Queues the last event of a subscription. */
   end(subscription: Subscription, event: StreamEvent): void {
     this.push(subscription, event);
+    this.#ending.add(subscription.id);
     this.host.onEnded(this, subscription);
   }
 
   /** Drops the events that the client has. Returns false for a delayed duplicate of an earlier poll. */
   acknowledge(received: number): boolean {
-    for (; this.#acknowledged < received && this.hasEvents; this.#acknowledged++) {
-      const { subscription, bytes } = this.#events.shift() as QueuedEvent;
-      this.#count(subscription, -bytes);
-    }
-    return received === this.#acknowledged;
+    const { bytes } = this.#outbox;
+    const isCurrent = this.#outbox.acknowledge(received, ({ id }) => this.#ending.delete(id));
+    this.host.queuedBytes += this.#outbox.bytes - bytes;
+    return isCurrent;
   }
 
-  /** Lets lagging subscriptions catch up until `maxWork` is done or they run out of capacity. Returns the work done. */
+  /** Lets subscriptions catch up until `maxWork` is done or they run out of capacity. Returns the work done. */
   catchUp(maxWork: number): number {
     let work = 0;
+    for (const subscription of this.newcomers) {
+      if (work >= maxWork) break;
+      this.newcomers.delete(subscription);
+      this.lagging.add(subscription);
+      work += subscription.catchUp(this.#isBelowLimits(subscription));
+    }
     for (const subscription of this.lagging) {
       if (work >= maxWork) break;
-      if (this.#isBelowLimits(subscription)) work += subscription.catchUp();
+      if (this.#isBelowLimits(subscription)) work += subscription.catchUp(true);
       // This subscription has room, so the stream's or the server's buffer is full, and no other subscription can catch up either.
       else if (subscription.queuedBytes < MAX_WATCH_BYTES) break;
     }
     return work;
   }
 
-  /** Returns the oldest events that fit into `maxBytes`, but at least one. They stay queued until they are acknowledged. */
+  /** Returns the next reply; see `StreamOutbox.peek`. Its events stay queued until they are acknowledged. */
   peek(maxBytes: number, check: ReadCheck): { events: StreamEvent[]; next: number; bytes: number } {
-    const events: StreamEvent[] = [];
-    let bytes = 0;
-    let queued = this.#events.at(0);
-    for (
-      ;
-      queued !== undefined && (bytes === 0 || bytes + queued.bytes <= maxBytes);
-      queued = this.#events.at(events.length)
-    ) {
-      const why = check(queued.subscription.prefix);
-      events.push(why === null ? decodedEvent(queued.event) : [queued.subscription.id, EventKind.denied, why]);
-      bytes += queued.bytes;
-    }
-    return { events, next: queued?.next ?? this.#nextToDispatch(), bytes };
+    const { events, bytes } = this.#outbox.peek(maxBytes, check);
+    return { events, next: this.#outbox.next ?? this.#nextToDispatch(), bytes };
   }
 
   /** Closes the stream and discards its queued events. The server detaches its subscriptions later, a batch at a time. */
   close(): void {
-    this.host.queuedBytes -= this.#bytes;
+    this.host.queuedBytes -= this.#outbox.bytes;
     this.isClosed = true;
   }
 
   #nextToDispatch(): number {
     const { fanout, revision } = this.host.store;
     return fanout.firstPending ?? revision + 1;
-  }
-
-  #count(subscription: Subscription, bytes: number): void {
-    subscription.queuedBytes += bytes;
-    this.#bytes += bytes;
-    this.host.queuedBytes += bytes;
   }
 }
 
@@ -179,6 +174,8 @@ export class StreamWatch implements Subscription, Subscriber {
   readonly prefix: string;
   next: number;
   queuedBytes = 0;
+  unsentBytes = 0;
+  isBacklogged = false;
 
   constructor(stream: ServerStream, id: number, prefix: string, from: number) {
     this.#stream = stream;
@@ -194,7 +191,7 @@ export class StreamWatch implements Subscription, Subscriber {
   onChanges(changes: StoredRevision, bytes: number): void {
     const stream = this.#stream;
     const size = bytes + changes.length * STEP_BYTES;
-    if (stream.hasCapacity(this, size)) return stream.push(this, [this.id, EventKind.changes, changes], size);
+    if (stream.hasCapacity(this)) return stream.push(this, [this.id, EventKind.changes, changes], size);
     this.detach();
     this.next = changes[0];
     stream.lagging.add(this);
@@ -205,9 +202,9 @@ export class StreamWatch implements Subscription, Subscriber {
     this.#stream.end(this, [this.id, EventKind.compacted, revision, revision + 1]);
   }
 
-  catchUp(): number {
+  catchUp(hasRoom: boolean): number {
     const stream = this.#stream;
-    const { fanout, history, revision, view } = stream.host.store;
+    const { fanout, history, revision } = stream.host.store;
     if (history.unindexedFor(this.next) > MAX_INDEXED_AT_ONCE) {
       history.index(MAX_INDEXED_AT_ONCE);
       stream.host.onReady(stream);
@@ -215,7 +212,7 @@ export class StreamWatch implements Subscription, Subscriber {
     }
     const stepsBefore = history.steps;
     const bytesBefore = this.queuedBytes;
-    const page = this.next > revision ? ([this.next, []] as const) : storedChangesFrom(view, this.prefix, this.next);
+    const page = this.#nextPage(hasRoom);
     stream.lagging.delete(this);
     if (page.length === 1) stream.end(this, [this.id, EventKind.compacted, this.next, page[0]]);
     else {
@@ -233,15 +230,19 @@ export class StreamWatch implements Subscription, Subscriber {
     return this.queuedBytes - bytesBefore + ((history.steps - stepsBefore) / 8 + 4) * STEP_BYTES;
   }
 
+  #nextPage(hasRoom: boolean): ReturnType<typeof storedChangesFrom> {
+    const { history, revision, view } = this.#stream.host.store;
+    const nothing = [this.next, []] as const;
+    if (this.next > revision) return nothing;
+    if (hasRoom || this.next < history.oldest) return storedChangesFrom(view, this.prefix, this.next);
+    // A revision that is too large for this small reply is not compacted. It only has to wait for room.
+    const page = storedChangesFrom({ ...view, maxReplyBytes: GUARANTEED_BYTES }, this.prefix, this.next);
+    return page.length === 1 ? nothing : page;
+  }
+
   detach(): void {
     this.#stream.host.store.fanout.delete(this);
   }
-}
-
-function decodedEvent(event: StoredEvent): StreamEvent {
-  if (event[EVENT_KIND_AT] !== EventKind.changes) return event;
-  const [id, kind, changes] = event;
-  return [id, kind, decodedRevision(changes)];
 }
 
 function bytesOfRevision([, ...rows]: StoredRevision): number {

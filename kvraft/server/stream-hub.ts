@@ -99,7 +99,11 @@ export class StreamHub implements StreamHost {
   readonly #streams = new Map<string, ServerStream>();
   readonly #streamShares: Shares;
   readonly #polls = new Map<ServerStream, Poll>();
+  /** The streams that have work, served round-robin, and those among them that go first. */
   readonly #ready = new Set<ServerStream>();
+  readonly #urgent = new Set<ServerStream>();
+  /** If the urgent streams have used up a slice, the next one goes by the order of `#ready`, so that no stream starves. */
+  #hasBypassedAll = false;
   /** Closed streams whose subscriptions are not all detached yet. */
   readonly #closed = new Queue<ServerStream>();
   readonly #queues: QueueIndexes;
@@ -201,11 +205,13 @@ export class StreamHub implements StreamHost {
 
   onReady(stream: ServerStream): void {
     this.#ready.add(stream);
+    if (stream.isUrgent) this.#urgent.add(stream);
     this.#schedule();
   }
 
   onEnded(stream: ServerStream, subscription: Subscription): void {
     if (!stream.subscriptions.delete(subscription.id)) return;
+    stream.newcomers.delete(subscription);
     stream.lagging.delete(subscription);
     subscription.detach();
     this.totals.watches.change(stream.user, -subscription.weight);
@@ -213,7 +219,7 @@ export class StreamHub implements StreamHost {
 
   #subscribe(user: string, key: string, known: ServerStream | undefined, query: SubscribeQuery): SubscribeResult {
     const id = query[SubscribeQueryAt.id];
-    if (known?.subscriptions.has(id) === true) return [known.epoch];
+    if (known?.has(id) === true) return [known.epoch];
     if (known === undefined && !this.#streamShares.fits(user, 1)) return [0, this.#streamShares.limit];
     const stream = known ?? new ServerStream(this, user, key, this.#newEpoch());
     const subscription =
@@ -231,7 +237,7 @@ export class StreamHub implements StreamHost {
     if (known === undefined) this.#open(stream);
     this.totals.watches.change(user, subscription.weight);
     stream.subscriptions.set(id, subscription);
-    stream.lagging.add(subscription);
+    stream.newcomers.add(subscription);
     if (query[0] === StreamKind.watch)
       this.#endIfRecalled(stream, subscription, query[WatchQueryAt.from], query[WatchQueryAt.isResumed]);
     this.onReady(stream);
@@ -284,7 +290,7 @@ export class StreamHub implements StreamHost {
     this.#polls.get(stream)?.resolve([0, []]);
     return new Promise((resolve) => {
       this.#polls.set(stream, { resolve, caller, dueAt: stream.usedAt + this.#holdMs - TICK_MS });
-      if (stream.hasEvents || stream.lagging.size > 0) this.onReady(stream);
+      if (stream.hasEvents || stream.isBehind) this.onReady(stream);
     });
   }
 
@@ -296,6 +302,7 @@ export class StreamHub implements StreamHost {
     stream.close();
     if (this.#streams.delete(stream.key)) this.#streamShares.change(stream.user, -1);
     this.#ready.delete(stream);
+    this.#urgent.delete(stream);
     this.#polls.get(stream)?.resolve(null);
     this.#polls.delete(stream);
     this.#closed.push(stream);
@@ -329,6 +336,8 @@ export class StreamHub implements StreamHost {
     if (this.#isStopped) return;
     if (this.replica?.isReadable === false) return this.replica.whenReadable(this.#work);
     this.#detachClosed();
+    if (!this.#hasBypassedAll) this.#serveUrgent();
+    this.#hasBypassedAll = !this.#hasBypassedAll && this.#slicer.isSpent;
     for (const stream of this.#ready) {
       if (this.#slicer.isSpent) break;
       this.#serve(stream);
@@ -349,12 +358,21 @@ export class StreamHub implements StreamHost {
     }
   }
 
+  #serveUrgent(): void {
+    for (const stream of this.#urgent) {
+      if (this.#slicer.isSpent) return;
+      if (stream.isUrgent) this.#serve(stream);
+      else this.#urgent.delete(stream);
+    }
+  }
+
   #serve(stream: ServerStream): void {
     const poll = this.#polls.get(stream);
     this.#slicer.spend(stream.catchUp(this.#slicer.left));
     this.#ready.delete(stream);
+    this.#urgent.delete(stream);
     // A stream whose watches are still catching up when the work budget runs out goes to the back of the queue.
-    if (this.#slicer.isSpent && stream.lagging.size > 0) this.#ready.add(stream);
+    if (this.#slicer.isSpent && stream.isBehind) this.onReady(stream);
     if (poll === undefined || !(stream.hasEvents || this.#clock.now() >= poll.dueAt)) return;
     const { events, next, bytes } = stream.peek(pageBytesOf(this.store.view.maxReplyBytes), (prefix) =>
       poll.caller === undefined ? null : (this.#guard?.question(poll.caller, [QueryKind.changes, prefix, 0]) ?? null),

@@ -6,7 +6,7 @@ import { describe, expect, test } from "vitest";
 
 import { type Changes, type Clerk, Clerks, makeClerk, startKVServer } from "../../kvraft/index.js";
 import { STREAM_TIMEOUT_MS } from "../../kvraft/server/stream-hub.js";
-import { isStreamQuery, StreamKind } from "../../kvraft/stream-protocol.js";
+import { isStreamQuery, REPEATS_SUFFIX, StreamKind } from "../../kvraft/stream-protocol.js";
 import { encode } from "../../runtime/index.js";
 import { NO_LIMITS } from "../../service/index.js";
 import { ServiceCluster } from "../../tools/labs/service-cluster.js";
@@ -209,6 +209,148 @@ test("a watch gets its change although other watches of its client have filled t
     await world.clerk.put("k", "small");
     for (const watch of watches) expect(await revisionOf(watch)).toBe(1);
   }));
+
+describe("beside a backlog of 40 MB", () => {
+  const WATCHES = 40;
+  const VALUES = 10;
+  const value = new Uint8Array(100_000);
+  type Party = (clerk: Clerk, other: Clerk) => Promise<[waiting: Promise<unknown>, cause: () => Promise<unknown>]>;
+  const waiter: Party = async (clerk, other) => {
+    const held = await other.lock("door");
+    return [clerk.lock("door"), () => held.release()];
+  };
+  const watcher =
+    (earlier: number): Party =>
+    async (clerk, other) => {
+      const { revision } = await other.list("quiet");
+      for (let i = 0; i < earlier; i++) await other.put("quiet", "");
+      await other.put("unwatched", "");
+      const watch = open(clerk, "quiet", { from: revision + 1 });
+      const readAll = async () => {
+        for (let i = 0; i <= earlier; i++) await watch.next();
+      };
+      return [readAll(), () => other.put("quiet", "x".repeat(5000))];
+    };
+  const newWatcher: Party = async (clerk, other) => [open(clerk, "quiet").next(), () => other.put("quiet", "")];
+
+  test.each<[string, Party, isEarly: boolean]>([
+    ["an earlier lock waiter", waiter, true],
+    ["a new lock waiter", waiter, false],
+    ["an earlier quiet watch", newWatcher, true],
+    ["a new watch", newWatcher, false],
+    ["a new watch from a list's revision", watcher(0), false],
+    ["a new watch that has missed a small change", watcher(1), false],
+  ])("%s waits for a reply or two, and the backlog loses nothing", { tags: "slow" }, (_, party, isEarly) =>
+    clerkStory(1, { size: 1 }, async (world) => {
+      const { clerk, runtime } = world;
+      const other = otherClerk(world);
+      const key = "k".repeat(WATCHES);
+      const revisions = Array.from({ length: WATCHES }, (): number[] => []);
+      // The prefixes differ, so that no event repeats another.
+      const readers = revisions.map(async (seen, i) => {
+        for await (const { revision } of clerk.watch(key.slice(i))) if (seen.push(revision) === VALUES) return;
+      });
+      const early = isEarly ? await party(clerk, other) : undefined;
+      await runtime.clock.sleep(100);
+      delayPolls(world, 100);
+      const written: number[] = [];
+      for (let i = 0; i < VALUES; i++) await other.put(key, value, { onRevision: (each) => written.push(each) });
+      await runtime.clock.sleep(600);
+      const [waiting, cause] = early ?? (await party(clerk, other));
+      await runtime.clock.sleep(50);
+      await cause();
+      const causedAt = runtime.clock.now();
+      await waiting;
+      expect(runtime.clock.now() - causedAt).toBeLessThan(350);
+      expect(revisions.flat().length).toBeLessThan((WATCHES * VALUES) / 2);
+      await Promise.all(readers);
+      expect(revisions).toEqual(revisions.map(() => written));
+    }),
+  );
+});
+
+test("a steady flow of small changes does not starve a backlog, and a failover in between loses nothing", () =>
+  clerkStory(1, { config: { maxEntryBytes: 20_000 } }, async (world) => {
+    const { clerk, cluster, runtime } = world;
+    const other = otherClerk(world);
+    const bulk = open(clerk, "bulk");
+    const busy = open(clerk, "busy");
+    await eventually(runtime, () => watchersIn(world) === 2);
+    delayPolls(world, 100);
+    for (let i = 0; i < 8; i++) await other.put("bulk", "x".repeat(15_000));
+    const received = track(
+      (async () => {
+        for (let revision = 1; revision <= 8; revision++) expect(await revisionOf(bulk)).toBe(revision);
+      })(),
+    );
+    for (let revision = 9; revision < 30; revision++) {
+      await other.put("busy", "");
+      expect(await revisionOf(busy)).toBe(revision);
+      if (revision === 11) cluster.isolate(await cluster.leader());
+    }
+    expect(received).toEqual({ settled: true });
+  }));
+
+test("a lock waiter does not wait for the backlogs of other clients", { tags: "slow" }, () =>
+  clerkStory(1, { size: 1 }, async (world) => {
+    const { clerk, runtime } = world;
+    const held = await clerk.lock("door");
+    let events = 0;
+    for (let i = 0; i < 40; i++)
+      void open(otherClerk(world), "k")
+        .next()
+        .then(() => events++);
+    const waiting = otherClerk(world).lock("door");
+    await eventually(runtime, () => watchersIn(world) === 41);
+    await Promise.all([clerk.put("k", new Uint8Array(MIB)), held.release()]);
+    await waiting;
+    expect(events).toBeLessThan(10);
+  }),
+);
+
+test("after a failover a lock waiter subscribes before the watches", () =>
+  clerkStory(1, { size: 1 }, async (world) => {
+    const { clerk, cluster, runtime, tap } = world;
+    open(clerk, "k");
+    await clerk.lock("door");
+    track(clerk.lock("door"));
+    await eventually(runtime, () => watchersIn(world) === 2);
+    tap.calls.length = 0;
+    cluster.shutdownAll();
+    cluster.startAll();
+    await eventually(runtime, () => watchersIn(world) === 2, 10_000);
+    const kinds = tap.calls
+      .flatMap((call) => (kindOf(call) ? (call.args as number[][][])[0]! : []))
+      .map(([kind]) => kind);
+    expect(kinds.find((kind) => kind === StreamKind.watch || kind === StreamKind.awaitPermit)).toBe(
+      StreamKind.awaitPermit,
+    );
+  }));
+
+test.each([
+  ["once", REPEATS_SUFFIX, 1],
+  ["once for each watch of an older client", "", 10],
+])("the changes that the watches of one prefix share cross the connection %s", (_, suffix, copies) =>
+  clerkStory(1, { size: 1 }, async (world) => {
+    const { clerk, runtime, tap } = world;
+    tap.onCall = (call) => {
+      if (kindOf(call)! < StreamKind.watch) return;
+      for (const query of (call.args as string[][][])[0]!) query[1] = query[1]!.replace(REPEATS_SUFFIX, suffix);
+    };
+    const watches = Array.from({ length: 10 }, () => open(clerk, "k"));
+    await eventually(runtime, () => watchersIn(world) === 10);
+    let bytes = 0;
+    tap.onReply = (reply) => ((bytes += encode(reply).length), reply);
+    const value = new Uint8Array(10_000).fill(7);
+    await clerk.put("k", value);
+    for (const watch of watches) {
+      const [{ entry }] = (await watch.next()).value.changes;
+      expect(Buffer.compare(entry.value, value)).toBe(0);
+      entry.value.fill(0);
+    }
+    expect(Math.round(bytes / value.length)).toBe(copies);
+  }),
+);
 
 test("a running watch moves to the stream when the cluster version rises", () => {
   const options = { maxClusterVersion: 1 };

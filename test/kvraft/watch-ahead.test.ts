@@ -2,6 +2,7 @@
 
 import { expect, test } from "vitest";
 
+import { makeClerk } from "../../kvraft/index.js";
 import { NO_LIMITS } from "../../service/index.js";
 import { clerkStory } from "../harness/sim/clerk-story.js";
 import { track } from "../harness/waiting.js";
@@ -17,6 +18,30 @@ test.each([1, 2])("a watch from a future revision reports nothing earlier (clust
     await runtime.clock.sleep(100);
     expect(first.value?.value).toMatchObject({ revision: 3, changes: [{ entry: { value: "3" } }] });
   }),
+);
+
+test.each([1, 2])(
+  "a watch warns once if it starts beyond the next revision (cluster version %i)",
+  (maxClusterVersion) =>
+    clerkStory(1, { maxClusterVersion }, async ({ cluster, runtime }) => {
+      const warnings: string[] = [];
+      const warn = (text: string): void => void warnings.push(text);
+      const clerk = makeClerk(cluster.clientEnds(), { runtime: { ...runtime, warn } });
+      for (let i = 0; i < 3; i++) await clerk.put("other", "");
+      // The first watch of a clerk begins with a probe, and the others do not.
+      for (const from of [501, 1, 3, 4, 5]) {
+        track(clerk.watch("k", { from })[Symbol.asyncIterator]().next());
+        await runtime.clock.sleep(100);
+      }
+      await runtime.clock.sleep(5000);
+      cluster.isolate(await cluster.leader());
+      await runtime.clock.sleep(20_000);
+      expect(warnings).toEqual(
+        [501, 5].map((from) =>
+          expect.stringContaining(`watch("k") starts at revision ${from}, but the store is at revision 3`),
+        ),
+      );
+    }),
 );
 
 test.each([1, 2])("a watch from a future revision leaves nothing behind (cluster version %i)", (maxClusterVersion) =>

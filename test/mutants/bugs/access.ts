@@ -207,7 +207,7 @@ export const accessMutants: readonly Mutant[] = [
   {
     name: "stream-ignores-permissions",
     bug: "a stream delivers changes after the permission to read them has ended",
-    edits: [["kvraft/server/server-stream.ts", "why === null ? decodedEvent(", "why !== undefined ? decodedEvent("]],
+    edits: [["kvraft/server/stream-outbox.ts", "if (why !== null) return", "if (why === undefined) return"]],
     scripts: ["test/security/restarts.test.ts"],
   },
   {
