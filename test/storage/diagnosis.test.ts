@@ -87,7 +87,7 @@ function runAs(uid: number): void {
 describe.each(FILE_SYSTEMS)("%s", (_, stats, freeBytes, lack) => {
   async function diagnosedError(): Promise<Error> {
     const error = errorWith("ENOSPC", "/data/snapshot");
-    const statfs = vi.spyOn(fs, "statfs").mockResolvedValue(stats as never);
+    const statfs = vi.spyOn(fs, "statfs").mockResolvedValue(stats);
     syncBuiltinESMExports();
     await diagnose(error);
     statfs.mockRestore();
