@@ -4,16 +4,18 @@ const MIB = 1 << 20;
 /** The largest default young generation of Node 20 to 26. V8 does not report its size. */
 const MAX_YOUNG_BYTES = 192 * MIB;
 const PERCENTAGE_FLAG = /--max[-_]old[-_]space[-_]size[-_]percentage/;
-const SEMI_SPACE_FLAG = /--max[-_]semi[-_]space[-_]size/;
+const OLD_SPACE_FLAG = /--max[-_]old[-_]space[-_]size=(\d+)/g;
+const SEMI_SPACE_FLAG = /--max[-_]semi[-_]space[-_]size=(\d+)/g;
+const SEMI_SPACES = 3;
 
 /**
  * Returns the size of V8's old generation, where all lasting data must fit, or a little less. `limit` includes the young generation,
  * which can be larger than a small old one.
  */
 export function oldGenerationBytes(limit: number, flags: string): number {
-  if (PERCENTAGE_FLAG.test(flags)) return Math.max(limit - MAX_YOUNG_BYTES, limit / 4);
   // Without a flag, V8 sizes the young generation in proportion to the heap.
-  return requestedOldBytes(limit, flags) ?? limit - Math.min(MAX_YOUNG_BYTES, limit / 4);
+  const defaultYoung = Math.min(MAX_YOUNG_BYTES, limit * (PERCENTAGE_FLAG.test(flags) ? 3 / 4 : 1 / 4));
+  return requestedOldBytes(limit, flags) ?? limit - Math.max(defaultYoung, requestedYoungBytes(limit, flags));
 }
 
 /**
@@ -23,14 +25,24 @@ export function oldGenerationBytes(limit: number, flags: string): number {
 export function flaggedOldBytes(limit: number, flags: string): number | undefined {
   const requested = requestedOldBytes(limit, flags);
   if (requested === undefined) return undefined;
-  return limit - requested <= MAX_YOUNG_BYTES || SEMI_SPACE_FLAG.test(flags) ? requested : undefined;
+  return limit - requested <= MAX_YOUNG_BYTES || requestedYoungBytes(limit, flags) > 0 ? requested : undefined;
 }
 
-/** Of several flags the last counts. */
 function requestedOldBytes(limit: number, flags: string): number | undefined {
-  const [, mebibytes] = [...flags.matchAll(/--max[-_]old[-_]space[-_]size=(\d+)/g)].at(-1) ?? [];
-  const given = Number(mebibytes) * MIB;
+  const given = bytesOfFlag(OLD_SPACE_FLAG, flags);
   return given > 0 && given < limit && !PERCENTAGE_FLAG.test(flags) ? given : undefined;
+}
+
+/** Returns 0 unless a flag gives the size. V8 rounds a semi-space up to a power of two. */
+function requestedYoungBytes(limit: number, flags: string): number {
+  const given = SEMI_SPACES * 2 ** Math.ceil(Math.log2(bytesOfFlag(SEMI_SPACE_FLAG, flags)));
+  return given < limit ? given : 0;
+}
+
+/** Returns the size that the last such flag gives in MiB, or 0 if there is none. */
+function bytesOfFlag(pattern: RegExp, flags: string): number {
+  const [, mebibytes = 0] = [...flags.matchAll(pattern)].at(-1) ?? [];
+  return Number(mebibytes) * MIB;
 }
 
 /** The state that is being loaded does not fit into V8's heap. Code `HEAP_TOO_SMALL`. */

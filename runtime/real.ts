@@ -1,10 +1,12 @@
 import { randomFillSync, randomInt } from "node:crypto";
 import { tracingChannel } from "node:diagnostics_channel";
+import { readFileSync } from "node:fs";
 import os from "node:os";
 import { performance } from "node:perf_hooks";
 import { scheduler } from "node:timers/promises";
 
 import * as Internal from "./internal-keys.js";
+import { cgroupMemoryBytes } from "./cgroups.js";
 import { isFakeDate, isFakeTimer, MAX_TIMEOUT_MS, realFunction } from "./fake-timers.js";
 import { guardHeap, heapBytesOfProcess } from "./heap-guard.js";
 import { SeededRandom } from "./random.js";
@@ -152,6 +154,23 @@ function suspendedMs(): number {
   return totalSuspendedMs;
 }
 
+let cgroupBytes: number | undefined;
+
+function memoryBytesOfProcess(): number {
+  // Each client makes a runtime, so the files are read only once.
+  cgroupBytes ??= PLATFORM === "linux" ? cgroupMemoryBytes(readOrEmpty) : Infinity;
+  // Without a limit, constrainedMemory gives 0, undefined or 2^64, depending on the version of Node.
+  return Math.min(os.totalmem(), process.constrainedMemory() || Infinity, cgroupBytes);
+}
+
+function readOrEmpty(path: string): string {
+  try {
+    return readFileSync(path, "utf8");
+  } catch {
+    return "";
+  }
+}
+
 /** Emits a process warning. A browser has no process, so there the warning goes to the console. */
 export function emitWarning(message: string): void {
   if (typeof globalThis.process?.emitWarning === "function") process.emitWarning(message, "KvraftWarning");
@@ -177,8 +196,7 @@ export function realRuntime(seed?: number): Runtime {
     pid: process.pid,
     heapBytes: heapBytesOfProcess(),
     [Internal.guardHeap]: guardHeap,
-    // Without a limit, constrainedMemory gives 0, undefined or 2^64, depending on the version of Node.
-    memoryBytes: Math.min(os.totalmem(), process.constrainedMemory() || Infinity),
+    memoryBytes: memoryBytesOfProcess(),
   };
 }
 

@@ -77,6 +77,10 @@ test.each([
   ["Node 20", 176, "--max-old-space-size=128", 128],
   ["Node 26", 224, "--max-old-space-size=4096 --max_old_space_size=128", 128],
   ["a large young generation", 320, "--max-old-space-size=128 --max-semi-space-size=64", 128],
+  ["a semi-space alone", 4864, "--max-semi-space-size=256", 4096],
+  ["a semi-space that V8 rounds up", 640, "--max-semi-space-size=1 --max_semi_space_size=100", 256],
+  ["a semi-space that is not in force", 4288, "--max-semi-space-size=2048", 4096],
+  ["a semi-space and a percentage", 896, "--max-old-space-size-percentage=10 --max-semi-space-size=256", 128],
   ["a percentage", 320, "--max-old-space-size-percentage=10", 128],
   ["no flag", 4288, "", 4096],
 ])("the young generation is no room for the store: %s", (_, limit, flags, old) => {
