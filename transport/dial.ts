@@ -67,7 +67,7 @@ const TLS_CODE = /^ERR_(TLS|SSL)|^(CERT|SELF_SIGNED|UNABLE_TO|DEPTH_ZERO|INVALID
 
 function connectionError(cause: NodeJS.ErrnoException, wasReady: boolean): Error {
   if (cause instanceof RefusedError) return cause;
-  // If several addresses were tried, the AggregateError has an empty message.
+  // If a user's sockets have tried several addresses, the AggregateError has an empty message.
   const what = cause.message === "" ? (cause.code ?? cause.name) : cause.message;
   if (TLS_CODE.test(cause.code ?? ""))
     return new RefusedError("auth", `TLS: ${what}; both sides need certificates signed by ca`);
@@ -90,8 +90,8 @@ export class Dial implements ChannelOwner {
   #isOver = false;
   readonly #timer;
 
-  /** `addresses` are those of the target's host name, if the caller has resolved it. */
-  constructor(target: DialTarget, credential: Credential, owner: DialOwner, addresses?: readonly string[]) {
+  /** `address` is an IP address of the target's host name, if the caller has resolved it. */
+  constructor(target: DialTarget, credential: Credential, owner: DialOwner, address?: string) {
     this.#target = target;
     this.#credential = credential;
     this.#owner = owner;
@@ -102,10 +102,10 @@ export class Dial implements ChannelOwner {
       limits.handshakeMs,
     );
     if (tls === undefined) {
-      this.#socket = addresses ? sockets.connect({ host, port }, addresses) : sockets.connect({ host, port });
+      this.#socket = address ? sockets.connect({ host, port }, [address]) : sockets.connect({ host, port });
       this.#socket.once("connect", () => this.#onConnect());
     } else {
-      const socket = connectTls({ host, port, ...resolvedTo(addresses), ...clientTls(tls, target.expectNodeId) });
+      const socket = connectTls({ host, port, ...resolvedTo(address), ...clientTls(tls, host, target.expectNodeId) });
       socket.setNoDelay(true);
       socket.once("secureConnect", () => this.#onConnect());
       this.#socket = socket;
@@ -141,6 +141,11 @@ export class Dial implements ChannelOwner {
 
   get isUnused(): boolean {
     return this.#owner.isUnused === true;
+  }
+
+  /** Whether the server has answered the hello. */
+  get hasChallenge(): boolean {
+    return this.#transcript !== null;
   }
 
   #onConnect(): void {

@@ -1,7 +1,8 @@
 import type { TimerHandle } from "../runtime/index.js";
+import { AddressRace } from "./address-race.js";
 import type { Channel } from "./channel.js";
 import type { Credential } from "./credentials.js";
-import { Dial, type CalledNode, type DialOwner, type DialTarget } from "./dial.js";
+import type { CalledNode, DialOwner, DialTarget } from "./dial.js";
 import { DisconnectedError, RefusedError } from "./errors.js";
 import type { Welcome } from "./handshake.js";
 import type { NameCache, WatchedName } from "./name-cache.js";
@@ -22,7 +23,7 @@ export class NamedDial implements DialOwner {
   readonly #owner: DialOwner;
   readonly #name: WatchedName;
   readonly #timer: TimerHandle;
-  #dial: Dial | null = null;
+  #dial: AddressRace | null = null;
   #dialled: readonly string[] = [];
   #hasAnswer = false;
   #isReady = false;
@@ -84,7 +85,7 @@ export class NamedDial implements DialOwner {
   #connect(): void {
     this.#dialled = this.#name.addresses();
     if (this.#dialled.length > 0) {
-      this.#dial = new Dial(this.#target, this.#credential, this, this.#dialled);
+      this.#dial = new AddressRace(this.#target, this.#credential, this, this.#dialled);
       return;
     }
     const trouble = this.#name.trouble() ?? `the DNS lookup of ${this.#target.host} has no answer yet`;

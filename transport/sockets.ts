@@ -9,17 +9,16 @@ import { MICROTASK, type Sockets } from "../runtime/index.js";
 const buffer = Buffer.allocUnsafeSlow(64 << 10);
 
 /**
- * Returns the option that makes a socket use these addresses instead of a lookup. The socket still gets the name, so Node checks
- * certificates against that, and tries the addresses in turn (Happy Eyeballs).
+ * Returns the option that makes a socket use this address instead of a lookup. The socket still gets the name, so Node checks
+ * certificates against that.
  */
-export function resolvedTo(addresses: readonly string[] = []): { lookup?: LookupFunction } {
-  const all = addresses.map((address) => ({ address, family: isIP(address) }));
-  const [first] = all;
-  if (first === undefined) return {};
+export function resolvedTo(address: string | undefined): { lookup?: LookupFunction } {
+  if (address === undefined) return {};
+  const family = isIP(address);
   return {
     // A TLS socket is not set up until `connect` has returned, so the answer must come later.
     lookup: (_name, options, answer) =>
-      void MICROTASK.then(() => (options.all ? answer(null, all) : answer(null, first.address, first.family))),
+      void MICROTASK.then(() => (options.all ? answer(null, [{ address, family }]) : answer(null, address, family))),
   };
 }
 
@@ -30,7 +29,7 @@ export const nodeSockets: Sockets = {
     const socket: Socket = connect({
       host,
       port,
-      ...resolvedTo(addresses),
+      ...resolvedTo(addresses?.[0]),
       noDelay: true,
       onread: { buffer, callback },
     });

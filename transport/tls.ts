@@ -1,7 +1,7 @@
 // The options of TLS sockets, and the log lines about handshakes that fail.
 
 import { constants, X509Certificate } from "node:crypto";
-import type { Socket } from "node:net";
+import { isIP, type Socket } from "node:net";
 import { checkServerIdentity, type ConnectionOptions, type TlsOptions, type TLSSocket } from "node:tls";
 
 import { asTrustAnchors, oneLine, type Chain } from "./authorities.js";
@@ -29,10 +29,12 @@ export function serverTls({ ca, cert, key, trustsIntermediates }: TransportTls):
   };
 }
 
-export function clientTls(tls: TransportTls, expectNodeId: string): ConnectionOptions {
+export function clientTls(tls: TransportTls, calledHost: string, expectNodeId: string): ConnectionOptions {
   const { ca, cert, key, nodeName } = tls;
   const options: ConnectionOptions = { ca, cert, key, rejectUnauthorized: true, minVersion: "TLSv1.2" };
+  // Node sends no SNI unless it is given one. RFC 6066 allows neither an IP address nor a trailing dot.
   if (expectNodeId !== "") options.servername = expectNodeId;
+  else if (isIP(calledHost) === 0) options.servername = calledHost.replace(/\.$/, "");
   options.checkServerIdentity = (host, peer) => {
     const mismatch = checkServerIdentity(host, peer);
     if (mismatch === undefined && nodeName === undefined) return undefined;

@@ -1,11 +1,17 @@
 import dns from "node:dns";
+import { once } from "node:events";
 import { isIP } from "node:net";
+import { createServer } from "node:tls";
 
-import { afterEach, expect, test, vi } from "vitest";
+import { afterEach, describe, expect, test, vi } from "vitest";
 
+import { simulate, startCluster, type Cluster, type Process, type SimRuntime } from "../../sim/index.js";
+import { NameServer, SimResolver } from "../../sim/net/names.js";
+import { connectTo, listen, type ConnectOptions, type ListenOptions, type TcpEnd } from "../../transport/index.js";
 import { nodeSockets } from "../../transport/sockets.js";
+import { needs } from "../harness/platform.js";
 import { Authority } from "./certificates.js";
-import { World } from "./world.js";
+import { CLUSTER, serverOf, World } from "./world.js";
 
 afterEach(() => void vi.restoreAllMocks());
 
@@ -49,3 +55,132 @@ test("a user's sockets get the name, and nothing is looked up", async () => {
   expect(connect.mock.calls).toStrictEqual([[{ host: "tunnel.test", port }]]);
   expect(asked).toEqual([]);
 });
+
+test.each([
+  ["kv.test", "kv.test"],
+  ["kv.test.", "kv.test"],
+  ["127.0.0.1", false],
+])("a client that calls %s sends the server name %s", async (host, servername) => {
+  await using world = new World();
+  const authority = new Authority("test authority");
+  const { cert, key } = authority.issue("kv.test", "127.0.0.1");
+  const server = createServer({ cert, key });
+  const port = await world.bare((socket) => server.emit("connection", socket));
+  resolveTo(["127.0.0.1"]);
+  world.connect(port, { host, tls: authority.issue("somebody") });
+  const [socket] = await once(server, "secureConnection");
+  socket.destroy();
+  expect(socket.servername).toBe(servername);
+});
+
+test("TLS passes over an address that is silent, and one with a foreign certificate", async () => {
+  // Other systems have only one loopback address.
+  needs("linux");
+  await using world = new World();
+  const authority = new Authority("test authority");
+  const port = await world.bare(() => {});
+  await world.listen({ host: "127.0.0.2", port, tls: new Authority("another authority").issue("three.test") });
+  await world.listen({ host: "127.0.0.3", port, tls: authority.issue("three.test") });
+  resolveTo(["127.0.0.1", "127.0.0.2", "127.0.0.3"]);
+  await expect(
+    world.connect(port, { host: "three.test", tls: authority.issue("somebody") }).ready(),
+  ).resolves.toBeUndefined();
+});
+
+const PORT = 7000;
+const SECRET = "sixteen bytes or more";
+const OTHER_SECRET = "another secret of that length";
+
+/** One name has the addresses of machines 0 and 1, in that order. Machine 2 calls it. */
+class TwoAddresses {
+  readonly cluster: Cluster;
+  readonly #processes: Process[] = [];
+
+  constructor(runtime: SimRuntime) {
+    this.cluster = startCluster(runtime, {
+      servers: 3,
+      run: (process) => void (this.#processes[process.me] = process),
+    });
+    const names = new NameServer(this.cluster.network);
+    vi.spyOn(SimResolver.prototype, "lookup").mockResolvedValue(["s0", "s1"].map((host) => names.addressOf(host)));
+  }
+
+  serve(machine: number, options: Partial<ListenOptions> = {}) {
+    const runtime = this.#processes[machine];
+    const server = serverOf({ Where: () => ({ machine }) });
+    const identity = { clusterId: CLUSTER, nodeId: "n1", secret: SECRET };
+    return listen({
+      runtime,
+      sockets: runtime.sockets,
+      host: `s${machine}`,
+      port: PORT,
+      server,
+      ...identity,
+      ...options,
+    });
+  }
+
+  connect(options: Partial<ConnectOptions> = {}): TcpEnd {
+    const runtime = this.#processes[2];
+    const to = { host: "both", port: PORT, as: "client", clusterId: CLUSTER, secret: SECRET } as const;
+    return connectTo({ runtime, sockets: runtime.sockets, ...to, expectNodeId: "n1", ...options });
+  }
+}
+
+const withTwoAddresses = (story: (world: TwoAddresses, runtime: SimRuntime) => Promise<void>): Promise<void> =>
+  simulate({ seed: 1 }, (runtime) => story(new TwoAddresses(runtime), runtime));
+
+/** What can be wrong at the first address. */
+const FAULTS: [string, (world: TwoAddresses) => unknown][] = [
+  ["nothing listens", () => {}],
+  ["no packet arrives", (world) => world.cluster.link(2, 0).cut()],
+  ["the node is frozen", (world) => world.serve(0).then(() => world.cluster.machine(0).pause())],
+  ["another node answers", (world) => world.serve(0, { nodeId: "n2" })],
+  ["another cluster answers", (world) => world.serve(0, { clusterId: "another" })],
+  ["the secret differs", (world) => world.serve(0, { secret: OTHER_SECRET })],
+];
+
+describe.each([
+  ["a client", "client"],
+  ["a peer", { nodeId: "n3" }],
+] as const)("%s of a name with two addresses", (_, as) => {
+  test.each(FAULTS)("reaches the second if at the first %s", (_name, spoil) =>
+    withTwoAddresses(async (world) => {
+      await spoil(world);
+      await world.serve(1);
+      const end = world.connect({ as });
+      await end.ready({ timeoutMs: 500 });
+      expect(await end.call("Test.Where", {})).toEqual({ machine: 1 });
+    }),
+  );
+
+  test.each(FAULTS)("is told of the second's refusal of its secret if at the first %s", (_name, spoil) =>
+    withTwoAddresses(async (world) => {
+      await spoil(world);
+      await world.serve(1, { secret: OTHER_SECRET });
+      await expect(world.connect({ as }).ready()).rejects.toMatchObject({ reason: "auth" });
+    }),
+  );
+});
+
+test("a race of addresses leaves only its winner open, and nothing if it is cancelled", () =>
+  withTwoAddresses(async (world, { clock }) => {
+    const servers = [await world.serve(0), await world.serve(1)];
+    const connectionsAfterThaw = async (): Promise<number[]> => {
+      world.cluster.machine(0).resume();
+      await clock.sleep(1000);
+      return servers.map((server) => server.connections().length);
+    };
+    world.cluster.machine(0).pause();
+    const cancelled = world.connect();
+    await clock.sleep(100);
+    await cancelled.close();
+    expect(await connectionsAfterThaw()).toEqual([0, 0]);
+
+    world.cluster.machine(0).pause();
+    await world.connect().ready();
+    expect(await connectionsAfterThaw()).toEqual([0, 1]);
+
+    await world.connect().ready();
+    expect(await connectionsAfterThaw()).toEqual([1, 1]);
+  }));
