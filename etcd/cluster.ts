@@ -34,6 +34,8 @@ const PROBE_DEADLINE = { timeoutMs: 1000 };
 const POLL_MS = 10;
 /** A small store counts as full if less than this fraction of it is free. */
 const FREE_FRACTION = 0.1;
+/** One page. etcd's database is never empty, and `etcdctl endpoint status` divides by its size from version 3.6 on. */
+const MIN_DB_BYTES = 4096;
 
 /** A member id is the node's id. Node 0 gets one that no node can have, because 0 means "no member" to etcd's clients. */
 export function memberIdOf(node: number): number {
@@ -78,6 +80,7 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
     const errors = await troubles();
     if (isFull()) errors.push(`memberID:${memberId} alarm:NOSPACE `);
     const { bytes, historyBytes, lastApplied } = server.status();
+    const dbSize = Math.max(bytes + historyBytes, MIN_DB_BYTES);
     const { commitIndex, term } = server.raft.status();
     const { leader } = replica;
     return {
@@ -85,8 +88,8 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
       version: ETCD_VERSION,
       errors,
       leader: leader === null ? 0 : memberIdOf(leader),
-      dbSize: bytes + historyBytes,
-      dbSizeInUse: bytes + historyBytes,
+      dbSize,
+      dbSizeInUse: dbSize,
       raftIndex: commitIndex,
       raftTerm: term,
       raftAppliedIndex: lastApplied,

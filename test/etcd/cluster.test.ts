@@ -37,6 +37,8 @@ describe("the Cluster and Maintenance services", () => {
       expect(replica(leader).store.revision).toBe(0);
       const expected = { header: { revision: 1 }, version: "3.5.30", leader: memberIdOf(leader), errors: [] };
       expect(await service.status({}, callOf())).toMatchObject(expected);
+      // etcdctl divides by the size, also by that of an empty store.
+      expect(await service.status({}, callOf())).toMatchObject({ dbSize: 4096, dbSizeInUse: 4096 });
 
       cluster.isolate(follower);
       expect(await service.health()).toBe(false);
