@@ -18,6 +18,7 @@ export {
 export { memoryFor, transportLimits, resolveLimits, type TransportLimits } from "./limits.js";
 export { ConnectionBudget, type ConnectionLimits } from "./connection-budget.js";
 export { HandshakeLimiter } from "./handshake-limiter.js";
+export { listenOn } from "./listening.js";
 export { silentLogger, isAuditLine, RateLimitedLogger, type Logger } from "./logger.js";
 export { COVERED_BYTES, holderOf, Memory, Reservation } from "./memory.js";
 export { Keyring, type Keys, type TransportTls } from "./keyring.js";

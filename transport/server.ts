@@ -14,11 +14,12 @@ import type { CallOptions, Listener, Socket } from "../runtime/index.js";
 import type { AuthPolicy, Users } from "./auth-policy.js";
 import { chainOf, type Chain } from "./authorities.js";
 import type { ConnectionBudget } from "./connection-budget.js";
-import { authorityWithdrawn, DisconnectedError, FrameError, ListenError, RefusedError } from "./errors.js";
+import { authorityWithdrawn, DisconnectedError, FrameError, RefusedError } from "./errors.js";
 import { MIN_PROTOCOL_VERSION, type Hello, type Role } from "./handshake.js";
 import { addressOf, HandshakeLimiter } from "./handshake-limiter.js";
 import { checkNodeSecret, type TransportTls } from "./keyring.js";
 import { portLimitsOf, type PortLimits } from "./limits.js";
+import { listenOn } from "./listening.js";
 import { RateLimitedLogger } from "./logger.js";
 import { Session, type SessionHost } from "./session.js";
 import { checkBind, checkName, resolveEndpoint, type Endpoint, type EndpointOptions } from "./settings.js";
@@ -179,25 +180,18 @@ class TcpServer implements TransportServer, SessionHost {
     }
   }
 
-  listen(): Promise<void> {
+  async listen(): Promise<void> {
     const { host = DEFAULT_HOST, port = 0 } = this.#options;
-    return new Promise((resolve, reject) => {
-      const onError = (cause: Error): void => {
-        this.#unfollowKeyring();
-        reject(new ListenError(host, port, cause));
-      };
-      this.#listener.on("error", onError);
-      // Without `exclusive`, a `node:cluster` worker would share its listening socket with the other workers.
-      const at = { host, port, backlog: BACKLOG, exclusive: true };
-      this.#listener.listen(at, () => {
-        this.#listener.off("error", onError);
-        // An accept error, such as too many open files, loses one connection. The next accept may succeed.
-        this.#listener.on("error", (error) => this.#logger.error({ err: error }, "accepting a connection failed"));
-        const bound = this.#listener.address() as AddressInfo;
-        this.address = { host: bound.address, port: bound.port };
-        resolve();
-      });
-    });
+    try {
+      await listenOn(this.#listener, { host, port, backlog: BACKLOG });
+    } catch (error) {
+      this.#unfollowKeyring();
+      throw error;
+    }
+    // An accept error, such as too many open files, loses one connection. The next accept may succeed.
+    this.#listener.on("error", (error) => this.#logger.error({ err: error }, "accepting a connection failed"));
+    const bound = this.#listener.address() as AddressInfo;
+    this.address = { host: bound.address, port: bound.port };
   }
 
   close(options: CallOptions = {}): Promise<void> {

@@ -13,7 +13,7 @@ import {
   certificateRefusal,
   chainOf,
   handshakeFailure,
-  ListenError,
+  listenOn,
   RateLimitedLogger,
   serverTls,
 } from "../../transport/index.js";
@@ -154,11 +154,7 @@ class Listener implements WireServer {
     const { host, port, keyring } = this.#options;
     if (this.#tls !== undefined) this.#unfollowKeyring = keyring?.onChange(() => this.#renew(keyring));
     try {
-      await new Promise<void>((resolve, reject) => {
-        // Errors after the server listens concern single connections that could not be accepted, and are ignored.
-        this.#tcp.on("error", (cause) => reject(new ListenError(host, port, cause)));
-        this.#tcp.listen({ host, port, exclusive: true }, resolve);
-      });
+      await listenOn(this.#tcp, { host, port });
     } catch (error) {
       this.#unfollowKeyring?.();
       this.#host.budget.close();

@@ -138,7 +138,7 @@ export function resolveNode(values: object): ResolvedNode {
       throw new ConfigError("replaceLostData", `replaceLostData: there is no other node to copy from; ${or}`);
     }
     const bind = { host: address.host, port: address.port, ...config.bind };
-    const http = httpOf(httpHost, httpPort, given);
+    const http = httpOf(httpHost, httpPort, bind.host, given);
     const etcd = resolveEtcd(given, config.groups, { "the node itself": bind, httpPort: http });
     const etcdTls = config.etcdTls && etcdTlsOf(config.etcdTls, cluster.tls);
     checkEtcdLogin(given.etcdAllowPassword, etcdTls, cluster.secret !== undefined);
@@ -170,6 +170,7 @@ export function resolveNode(values: object): ResolvedNode {
 function httpOf(
   host: string | undefined,
   port: number | undefined,
+  bindHost: string,
   {
     allowUnauthenticated,
     exposeMetrics,
@@ -182,7 +183,8 @@ function httpOf(
       throw mustBe("httpPort", "a port number, because exposeMetrics is set", undefined);
     return undefined;
   }
-  if (exposeMetrics) return { host: host ?? "0.0.0.0", port, isStatusLocal: !allowUnauthenticated };
+  const wildcard = bindHost === "::" ? "::" : "0.0.0.0";
+  if (exposeMetrics) return { host: host ?? wildcard, port, isStatusLocal: !allowUnauthenticated };
   if (host !== undefined && !LOOPBACK.test(host) && !allowUnauthenticated) {
     throw new ConfigError(
       "httpHost",

@@ -201,7 +201,7 @@ export const nodeSettings = {
   /** The address to listen on, if it differs from the advertised one in `nodes`. */
   bind: setting(
     someOf({
-      /** The host to listen on, such as `0.0.0.0` behind NAT or in a container. Default: the host in `nodes`. */
+      /** The host to listen on, such as `::` (all addresses) or `0.0.0.0` (those of IPv4) in a container. Default: the host in `nodes`. */
       host: setting(nonEmpty, undefined, "<host>", "host to listen on (default: the one in nodes)"),
       /** The port to listen on; 0 picks a free one. Default: the port in `nodes`. */
       port: setting(
@@ -353,7 +353,8 @@ export const nodeSettings = {
   httpPort: setting(portNumber, undefined, "<port>", "HTTP port for health, status and metrics (default: none)"),
   /**
    * The host that the HTTP server listens on. It has no authentication, so a non-loopback host requires `exposeMetrics`, or
-   * `allowUnauthenticated` for the status page too. Default: `127.0.0.1`, or `0.0.0.0` with `exposeMetrics`.
+   * `allowUnauthenticated` for the status page too. Default: `127.0.0.1`, or `0.0.0.0` with `exposeMetrics` (`::` if that is
+   * `bind.host`).
    */
   httpHost: setting(nonEmpty, undefined, "<host>", "host of the HTTP server (default: 127.0.0.1)"),
   /**

@@ -1,7 +1,7 @@
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
 import { isIP, type AddressInfo } from "node:net";
 
-import { ListenError, HandshakeLimiter } from "../../transport/index.js";
+import { HandshakeLimiter, listenOn } from "../../transport/index.js";
 import type { ClientFlags } from "../config/client-flags.js";
 import { overviewOf } from "../membership/member-overview.js";
 import { notHealthy, notReady, type NodeStatus } from "../protocol/status.js";
@@ -66,12 +66,7 @@ export async function serveHttp(options: HttpOptions, maxConnections = MAX_CONNE
   server.headersTimeout = 5000;
   const limiter = new HandshakeLimiter(Math.min(maxConnections, MAX_CONNECTIONS));
   server.on("connection", (socket) => void limiter.enter(socket));
-  await new Promise<void>((resolve, reject) => {
-    // Errors after the server listens concern single connections that could not be accepted, and are ignored.
-    server.on("error", (cause) => reject(new ListenError(host, port, cause)));
-    // Without `exclusive`, the workers of node:cluster would share one port, and a probe would reach any of their nodes.
-    server.listen({ port, host, exclusive: true }, resolve);
-  });
+  await listenOn(server, { host, port });
   const bound = server.address() as AddressInfo;
   return {
     address: { host: bound.address, port: bound.port },

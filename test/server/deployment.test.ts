@@ -91,6 +91,8 @@ describe("settings", () => {
     expect(() => resolveNode({ ...ONE, exposeMetrics: true })).toThrow(/httpPort/);
     const exposed = { ...ONE, exposeMetrics: true, httpPort: 80 };
     expect(resolveNode(exposed)).toMatchObject({ allowUnauthenticated: false, http: { host: "0.0.0.0" } });
+    const dualStack = { ...exposed, bind: { host: "::" }, secret: "sixteen bytes or more" };
+    expect(resolveNode(dualStack).http).toMatchObject({ host: "::", isStatusLocal: true });
     const probes = ["/healthz", "/livez", "/readyz", "/metrics"];
     const paths = [...probes, "/", "/cluster", "/flags", "/status"];
     const served = (settings: object, host: string, isLocal: boolean): string[] => {

@@ -1,4 +1,6 @@
-import { describe, expect, test } from "vitest";
+import { Server } from "node:net";
+
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 
 import { encode } from "../../runtime/index.js";
 import { UnsafeBindError } from "../../transport/index.js";
@@ -221,6 +223,23 @@ describe("binding", () => {
     const closed = await world.listen({ host: "0.0.0.0", secret: SECRET });
     expect([open.address.host, closed.address.host]).toEqual(["0.0.0.0", "0.0.0.0"]);
     expect(await world.connect(closed.address.port, { secret: SECRET }).call("Test.Echo", 1)).toEqual({ args: 1 });
+  });
+
+  test('to "::" serves IPv4 too, also on a kernel without IPv6', async () => {
+    await using world = new World();
+    const dualStack = await world.listen({ host: "::", secret: SECRET });
+    await world.connect(dualStack.address.port, { secret: SECRET }).ready();
+
+    const listen = vi.spyOn(Server.prototype, "listen");
+    onTestFinished(() => listen.mockRestore());
+    function lacksIpv6(this: Server): Server {
+      process.nextTick(() => this.emit("error", Object.assign(new Error("no IPv6"), { code: "EAFNOSUPPORT" })));
+      return this;
+    }
+    listen.mockImplementationOnce(lacksIpv6);
+    expect((await world.listen({ host: "::", secret: SECRET })).address.host).toBe("0.0.0.0");
+    listen.mockImplementationOnce(lacksIpv6);
+    await expect(world.listen({ host: "::1" })).rejects.toMatchObject({ code: "LISTEN_FAILED" });
   });
 });
 
