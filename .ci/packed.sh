@@ -104,7 +104,7 @@ install_from_git() {
 # Installs the package with the Dockerfile's command, and the tools that check deploy/, all into one folder.
 install_deployment() {
   local to=$scratch/deployment install
-  install=$(sed -n 's/^RUN \(npm install .*\) \/tmp\/kvraft.tgz$/\1/p' deploy/docker/Dockerfile)
+  install=$(sed -n 's/^RUN \(npm install .*\) \/tmp\/package\/\*.tgz$/\1/p' deploy/docker/Dockerfile)
   # shellcheck disable=SC2086 -- the words of a command
   npm_config_prefix=$to $install "$scratch"/kvraft-*.tgz yaml@2.9.1 || return
   type -P systemd-analyze >/dev/null || { apt-get update -qq && apt-get install -y -qq systemd >/dev/null; } || return

@@ -83,6 +83,10 @@ spec:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
           whenUnsatisfiable: DoNotSchedule
+          # Otherwise a tainted machine, such as the control plane's, counts as an empty one, and keeps a pod pending.
+          nodeTaintsPolicy: Honor
+          # With three workers or more, set this, so that two pods never share one, not even after a drain.
+          # minDomains: 3
           labelSelector:
             matchLabels:
               app.kubernetes.io/name: kvraft

@@ -145,7 +145,20 @@ async function reloads(nodes, execReload) {
   await serves(nodes);
 }
 
+/** Runs the Dockerfile's check of its build context. */
+async function needsOneTarball() {
+  const folder = mkdtempSync(join(scratch, "package-"));
+  const [, script] = /^RUN (set -- .*)$/m.exec(dockerfile);
+  const check = () => run(["sh", "-c", script.replace("/tmp/package", folder)]);
+  await assert.rejects(check(), { stderr: /exactly one/ });
+  write(join(folder, "kvraft-0.9.0.tgz"), "");
+  await check();
+  write(join(folder, "kvraft-0.10.0.tgz"), "");
+  await assert.rejects(check(), { stderr: /exactly one .*0\.10\.0.*0\.9\.0/ });
+}
+
 async function compose() {
+  await needsOneTarball();
   const config = ["docker-compose", "--file", join(deploy, "docker/compose.yaml"), "config", "--format", "json"];
   await assert.rejects(run(config, { KVRAFT_SECRET: "" }), /put KVRAFT_SECRET in .env/);
   const { services } = JSON.parse(await run(config, { KVRAFT_SECRET: secret }));
@@ -155,7 +168,8 @@ async function compose() {
     const env = { ...image.env, ...environment };
     assert.equal(volumes[0].target, env.KVRAFT_DATA_DIR);
     assert.ok(env.KVRAFT_NODES.includes(`=${host}:${ports[0].target}`));
-    const { http, maxMemoryBytes } = await settingsOf(env);
+    const { bind, http, maxMemoryBytes } = await settingsOf(env);
+    assert.deepEqual([bind.host, http.host], ["::", "::"], "a network may have only IPv6");
     assert.equal(maxMemoryBytes, 2 ** 30, "a node must not size its store for the whole machine");
     const { published, host_ip: hostIp } = ports.find(({ target }) => target === http.port);
     // Docker passes a request to a published port on to the container's own address.

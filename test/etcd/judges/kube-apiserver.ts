@@ -68,6 +68,12 @@ export class ApiServer {
     return new Child(this.#programs.kubectl, args, { env: this.#env });
   }
 
+  /** Starts a kube-scheduler that opens no port. */
+  spawnScheduler(): Child {
+    const flags = [`--kubeconfig=${this.#env.KUBECONFIG}`, "--leader-elect=false", "--secure-port=0"];
+    return new Child(program("kube-scheduler"), flags);
+  }
+
   /** Sends one request to a path of the API, and returns the parsed response. An error names its reason as kubectl does. */
   async raw<T>(verb: keyof typeof METHODS, path: string, body?: object): Promise<T> {
     return JSON.parse(await this.#send(METHODS[verb], path, body)) as T;

@@ -48,7 +48,14 @@ const failsWith = (call: Promise<unknown>, reason: string): Promise<boolean> =>
     (error: Error) => error.message.includes(`(${reason})`),
   );
 
-export function kubernetesStory(options: { readonly engine: Engine; readonly watchCache: boolean }): void {
+interface StoryOptions {
+  readonly engine: Engine;
+  readonly watchCache: boolean;
+  /** Declares further tests that need an API server, which is expensive to start. */
+  readonly addTests?: (api: ApiServer) => void;
+}
+
+export function kubernetesStory(options: StoryOptions): void {
   const api = new ApiServer();
   const flags = [`--watch-cache=${options.watchCache}`, "--event-ttl=2s", "--lease-reuse-duration-seconds=1"];
   let cluster: CertificateCluster;
@@ -131,6 +138,8 @@ export function kubernetesStory(options: { readonly engine: Engine; readonly wat
     );
     await eventually("the event is gone", async () => (await api.raw<List>("get", events)).items.length === 0);
   });
+
+  options.addTests?.(api);
 
   // Each update is conditional, so the counter takes each value once, whatever becomes of the calls that a kill breaks.
   test("loses no update while leaders are killed and nodes restart, and a watch shows each one once and in order", async () => {

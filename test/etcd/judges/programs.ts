@@ -22,6 +22,7 @@ const INSTALL = {
   go: INSTALLER,
   jq: apt("jq"),
   "kube-apiserver": INSTALLER,
+  "kube-scheduler": INSTALLER,
   kubeadm: INSTALLER,
   kubectl: INSTALLER,
   patroni: apt("patroni python3-etcd"),
