@@ -1,6 +1,6 @@
 // Converts the store's undo records to etcd's events.
 
-import { beforeAppend, undecoded, type ByteString, type Item, type Past } from "../../kvraft/internal.js";
+import { itemBeforeAppend, undecoded, type ByteString, type Item, type Past } from "../../kvraft/internal.js";
 import { EventType, FilterType, type KeyValue, type WatchCreateRequest, type WatchEvent } from "../messages.js";
 import { MAX_REQUEST_BYTES } from "../rpc.js";
 
@@ -24,8 +24,6 @@ export class Change {
   readonly #event: WatchEvent;
   readonly #bytes: number;
   readonly #before: Item | null;
-  readonly #value: Item["value"];
-  readonly #appendedAt: number;
   #eventWithPrevKv: WatchEvent | undefined;
 
   /** Copies `after`, which the store changes in place. It is null for a delete. */
@@ -34,11 +32,9 @@ export class Change {
     this.#event =
       after === null
         ? { type: EventType.delete, kv: { key, modRevision: revision }, prevKv: undefined }
-        : { type: EventType.put, kv: keyValueOf(after, after.value), prevKv: undefined };
+        : { type: EventType.put, kv: keyValueOf(after), prevKv: undefined };
     this.#bytes = KV_BYTES + key.length + (after?.bytes ?? 0);
-    this.#before = before;
-    this.#value = after?.value ?? "";
-    this.#appendedAt = appendedAt;
+    this.#before = appendedAt < 0 ? before : itemBeforeAppend(before as Item, appendedAt, (after as Item).value);
   }
 
   /** The size of the larger event. */
@@ -58,15 +54,12 @@ export class Change {
     if ((format & (type === EventType.put ? Format.noPut : Format.noDelete)) !== 0) return undefined;
     const before = this.#before;
     if ((format & Format.prevKv) === 0 || before === null) return this.#event;
-    if (this.#eventWithPrevKv !== undefined) return this.#eventWithPrevKv;
-    // An append records only the length of the previous value, which is a prefix of the new one.
-    const value = this.#appendedAt < 0 ? before.value : beforeAppend(this.#value, this.#appendedAt);
-    return (this.#eventWithPrevKv = { type, kv, prevKv: keyValueOf(before, value) });
+    return (this.#eventWithPrevKv ??= { type, kv, prevKv: keyValueOf(before) });
   }
 }
 
 /** A key of release 0.1 has revision 0, which means "absent" to etcd's clients, so it shows 1. */
-function keyValueOf({ base, created, key, lease, modified, version }: Item, value: Item["value"]): KeyValue {
+function keyValueOf({ base, created, key, lease, modified, value, version }: Item): KeyValue {
   return {
     key,
     createRevision: created || 1,

@@ -3,7 +3,8 @@
 import { ChunkedArray } from "../../runtime/index.js";
 import { utf16LengthOf } from "../keys.js";
 import { ITEM_RECORD } from "./item-record.js";
-import { costOf, offHeapBytesOf, surchargeOf, type Item } from "./items.js";
+import { costOf, offHeapBytesOf, sizeOf, surchargeOf, type Item } from "./items.js";
+import { beforeAppend, type StoredValue } from "./stored-value.js";
 import { Packer, Page } from "./tree/page.js";
 import { allocate, reader, type RecordFormat, type RecordReader, type RecordWriter } from "./tree/records.js";
 
@@ -13,7 +14,10 @@ export interface Past {
   readonly key: string;
   /** The previous item, or null if the key was absent. */
   readonly before: Item | null;
-  /** If the change was an append, the old text's length, which is stored instead of the text (`before.value` is empty). Else -1. */
+  /**
+   * If the change was an append, the old text's length, and otherwise -1. A snapshot keeps nothing else of that text. So `before` has
+   * neither its value nor its size on any replica, and a reader gets both from `itemBeforeAppend`.
+   */
   readonly appendedAt: number;
   /** The estimated memory of this record. */
   readonly bytes: number;
@@ -21,11 +25,18 @@ export interface Past {
 
 const PAST_BYTES = 100;
 
-export function pastOf(revision: number, key: string, before: Item | null, appendedAt = -1): Past {
+export function pastOf(revision: number, key: string, item: Item | null, appendedAt = -1): Past {
+  const before = item === null || appendedAt < 0 ? item : { ...item, value: "", bytes: 0 };
   // Cluster version 1 counts the UTF-16 length of the key, and so decides which changes its snapshots hold.
   if (before === null) return { revision, key, before, appendedAt, bytes: PAST_BYTES + 2 * utf16LengthOf(key) };
-  const valueBytes = appendedAt < 0 ? surchargeOf(before.value, before.bytes) : -before.bytes;
-  return { revision, key, before, appendedAt, bytes: PAST_BYTES + costOf(before) + valueBytes };
+  const bytes = PAST_BYTES + costOf(before) + surchargeOf(before.value, before.bytes);
+  return { revision, key, before, appendedAt, bytes };
+}
+
+/** Returns the whole item from before an append. `laterText` is the key's value after it, or after further appends. */
+export function itemBeforeAppend(before: Item, appendedAt: number, laterText: StoredValue): Item {
+  const value = beforeAppend(laterText, appendedAt);
+  return { ...before, value, bytes: sizeOf(value) };
 }
 
 /** What compaction needs to know of a change. It is cheaper to read than the change. */
@@ -36,8 +47,8 @@ export interface Summary {
   readonly offHeapBytes: number;
 }
 
-export function summaryOf({ revision, bytes, before, appendedAt }: Past): Summary {
-  const offHeapBytes = before === null || appendedAt >= 0 ? 0 : offHeapBytesOf(before.value, before.bytes);
+export function summaryOf({ revision, bytes, before }: Past): Summary {
+  const offHeapBytes = before === null ? 0 : offHeapBytesOf(before.value, before.bytes);
   return { revision, bytes, offHeapBytes };
 }
 
@@ -46,7 +57,7 @@ function readSummary(input: RecordReader): Summary {
 }
 
 const PAST_RECORD: RecordFormat<Past> = {
-  fits: ({ before, appendedAt }: Past): boolean => before === null || appendedAt >= 0 || ITEM_RECORD.fits(before),
+  fits: ({ before }: Past): boolean => before === null || ITEM_RECORD.fits(before),
   write(past: Past, output: RecordWriter): void {
     const { revision, bytes, offHeapBytes } = summaryOf(past);
     output.number(revision);
@@ -54,16 +65,13 @@ const PAST_RECORD: RecordFormat<Past> = {
     output.number(offHeapBytes);
     if (past.before === null) return;
     output.number(past.appendedAt + 1);
-    output.number(past.before.bytes);
     ITEM_RECORD.write(past.before, output);
   },
   read(key: string, input: RecordReader): Past {
     const { revision, bytes } = readSummary(input);
     if (input.bytesLeft === 0) return { revision, key, before: null, appendedAt: -1, bytes };
     const appendedAt = input.number() - 1;
-    const valueBytes = input.number();
-    const item = ITEM_RECORD.read(key, input);
-    return { revision, key, before: appendedAt < 0 ? item : { ...item, bytes: valueBytes }, appendedAt, bytes };
+    return { revision, key, before: ITEM_RECORD.read(key, input), appendedAt, bytes };
   },
 };
 

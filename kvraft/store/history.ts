@@ -6,9 +6,16 @@
 
 import { charge, KeyMap, KeySet, mustPause, type Steps } from "../../runtime/index.js";
 import { isVersion1Key, prefixEnd, upgradedKey } from "../keys.js";
-import { ChangeLog, pastOf, summaryOf, type Past, type PastChanges, type Summary } from "./change-log.js";
+import {
+  ChangeLog,
+  itemBeforeAppend,
+  pastOf,
+  summaryOf,
+  type Past,
+  type PastChanges,
+  type Summary,
+} from "./change-log.js";
 import type { Item, Lookup } from "./items.js";
-import { beforeAppend } from "./stored-value.js";
 import type { RecordFormat } from "./tree/records.js";
 import { SortedList } from "./tree/sorted-list.js";
 
@@ -296,7 +303,7 @@ export class History {
       text = { position: next || Infinity, value: ((next === 0 ? now(key) : this.#at(next).before) as Item).value };
       texts?.set(key, text);
     }
-    return { ...before, value: beforeAppend(text.value, appendedAt) };
+    return itemBeforeAppend(before, appendedAt, text.value);
   }
 
   // ---- reads: no revision may be compacted --------------------------------------------------------------------------------

@@ -5,7 +5,7 @@
 // valid until the next write, or for good once the map has been frozen. A lazy item has getters, which a spread omits.
 
 import type { Int64 } from "../etcd-commands.js";
-import { PastChanges } from "./change-log.js";
+import { itemBeforeAppend, PastChanges } from "./change-log.js";
 import { isShort, ITEM_RECORD } from "./item-record.js";
 import type { Item } from "./items.js";
 import { NumberList } from "./number-list.js";
@@ -116,8 +116,9 @@ export function lazyItemBefore(changes: PastChanges, index: number, laterItem?: 
   if (before === null) return null;
   if (appendedAt < 0) return isShort(before.key, before.bytes) ? new PastItem(before, changes, index) : before;
   const later = laterItem?.() as Item;
-  if (!isShort(later.key, later.bytes)) return { ...before, value: beforeAppend(later.value, appendedAt) };
-  return new PastItem(before, changes, index, later instanceof PastItem ? (later.whole ?? later) : later);
+  const item = itemBeforeAppend(before, appendedAt, later.value);
+  if (!isShort(later.key, later.bytes)) return item;
+  return new PastItem(item, changes, index, later instanceof PastItem ? (later.whole ?? later) : later);
 }
 
 /** Returns a value for an encoder, which must not pass it on: it may be a view of a page, also if it is text. */

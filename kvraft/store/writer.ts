@@ -419,9 +419,7 @@ export class Writer {
     // The history keeps only the old length. A transaction needs the old text for a rollback, and so do snapshots of version 1.
     const isBrief = supports(context.rules, "boundedWork") && !this.leases.isInTransaction;
     const revision = this.#next();
-    this.#steps.push(
-      isBrief ? pastOf(revision, key, { ...item, value: "" }, value.length) : pastOf(revision, key, item),
-    );
+    this.#steps.push(pastOf(revision, key, item, isBrief ? value.length : -1));
     return this.#change(item, joined, bytes, context, lease);
   }
 

@@ -251,6 +251,7 @@ class Run {
     const hashes = sim.core.servers.map((i) => hashBytes(sim.cluster.machine(i).stateBytes()));
     if (new Set(hashes).size > 1) return sim.fail("stateEqual", "healed servers end in different states");
     for (const server of sim.core.servers) sim.histories?.compare(server, "the end");
+    this.#coordination?.checkPast();
     // One history in a hundred thousand takes a minute.
     const { verdict, explanation } = checkLinearizable(load.history.events, {
       maxNodes: 1e8,

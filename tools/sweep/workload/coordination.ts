@@ -12,6 +12,7 @@ import type { Invariant } from "../invariant-list.js";
 import type { ScaleLoad } from "./scale-load.js";
 import { Transfers } from "../cluster/transfers.js";
 import { changesOf, type ModelStore, type Revision } from "../invariants/model-store.js";
+import { wrongPastIn } from "../invariants/past-reads.js";
 import { ReferenceModel, type StoreModel } from "../invariants/reference-model.js";
 import { WatchLoad } from "./watch-load.js";
 import { describe, Watching } from "./watching.js";
@@ -125,6 +126,15 @@ export class Coordination implements WorkloadContext {
     for (const one of [...this.#watchers, ...this.#loads]) one.stop?.();
     const problem = this.transfers.check(this.modelOf(COUNTER).store);
     if (problem !== null) this.fail("transactions", problem);
+  }
+
+  /** Reads the past from each server of a plain store. The servers must have converged. */
+  checkPast(): void {
+    for (const server of this.#sim.core.servers) {
+      const store = this.#sim.cluster.machine(server).kv?.store;
+      const problem = store === undefined ? null : wrongPastIn(store, this.model.store);
+      if (problem !== null) this.fail("lists", `server ${server} ${problem}`);
+    }
   }
 
   checkList(prefix: string, found: { before: number; revision: number; entries: readonly Entry[] }): void {
