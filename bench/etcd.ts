@@ -38,7 +38,8 @@ const HELP = `npm run bench -- etcd [options]
   --scale 1              multiplies the watchers, waiters and keys of the last two parts
   --loads 256,256x256,64,1   clients; with x and how many connections they have, else one for all
   --mixes put,get        gets are linearizable; there are also list (of 100 keys), lock and transaction;
-                         beside another version also watch (a put with its event), and the default is put,get,list,watch
+                         beside another version also touch and watch (a put with its event);
+                         the default is then put,get,list,watch
   --seconds 1            of each turn, after a quarter of that to warm up
   --rounds 5             number of rounds per side and load
   --warm-up 10           seconds of load for each side before all that, in which V8 compiles
@@ -180,7 +181,8 @@ async function main(): Promise<void> {
   if (rival === "etcd" && !(await hasEtcd())) throw new Error(`install ${PACKAGES}, or name another --rival`);
   const delayMs = Number(options.delay);
   if (rival === "etcd" && delayMs > 0) throw new Error("--delay needs another version as --rival");
-  if (rival === "etcd" && mixes.includes("watch")) throw new Error("the mix watch needs another version as --rival");
+  const ownMix = mixes.find((mix) => mix === "watch" || mix === "touch");
+  if (rival === "etcd" && ownMix !== undefined) throw new Error(`the mix ${ownMix} needs another version as --rival`);
   const isPort = options.parts === "port";
   if (!isPort && parts.includes(PARTS["port"]!)) throw new Error("the part port needs a run of its own");
   if (options.tls && !isPort) throw new Error("--tls needs --parts port");

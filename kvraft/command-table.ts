@@ -3,7 +3,7 @@
 import { isCount } from "../runtime/index.js";
 import { SINCE } from "../service/internal.js";
 import { AppendAt, CheckpointAt, DeleteRangeAt, ExpireAt, GrantAt, IncrementAt, OpAt, OpKind } from "./commands.js";
-import { isRange, keepsLease, leaseOfPut, ttlOfPut } from "./commands.js";
+import { isQueueKey, isRange, keepsLease, leaseOfPut, ttlOfPut } from "./commands.js";
 import { PutAt, PutForAt, PutIfAt, RevokeAt, TouchAt, TransactionAt } from "./commands.js";
 import type { LeaderOp, Touched, TransactionOp, WriteOp } from "./commands.js";
 import { isEtcdOp } from "./etcd-checks.js";
@@ -30,6 +30,8 @@ interface Facts<Op> {
   readonly usesLease: (op: Op) => boolean;
   /** Whether it may give a key a TTL. The leases of locks and those that clients grant are no such TTLs. */
   readonly setsTtl: (op: Op) => boolean;
+  /** Whether a lock, an election or a lease may wait for it. The leader never holds it back to let expiry catch up. */
+  readonly servesLock: (op: Op) => boolean;
   /** The position of the leader's timestamp (stamps.ts), if it may have one. */
   readonly stampAt: number | null;
 }
@@ -48,7 +50,11 @@ const writesKey = (op: Command): Touched => ({ read: [], write: [op[OpAt.key] as
 const MAX_V1_TTL_MS = 2 ** 31 - 1;
 const versionForTtl = (ttlMs: number): number => (ttlMs > MAX_V1_TTL_MS ? SINCE.generalTtls : 1);
 
-const ONE_KEY = { keysAt: [OpAt.key], touches: writesKey };
+const ONE_KEY = {
+  keysAt: [OpAt.key],
+  touches: writesKey,
+  servesLock: (op: Command) => isQueueKey(op[OpAt.key] as string),
+};
 const NO_KEY = { keysAt: [], touches: noKeys };
 const NO_TTL = { usesLease: never, setsTtl: never, stampAt: null };
 
@@ -61,8 +67,8 @@ const PUT = {
   setsTtl: (op: TransactionOp) => ttlOfPut(op) !== undefined,
 };
 const SIMPLE = { ...ONE_KEY, ...NO_TTL, places: ANYWHERE, minVersion: fromTheStart };
-const OF_LEASE = { ...NO_KEY, ...NO_TTL, places: NO_STEP };
-const OF_LEADER = { ...NO_KEY, ...NO_TTL, places: [], isValid: never, addsData: never };
+const OF_LEASE = { ...NO_KEY, ...NO_TTL, places: NO_STEP, servesLock: always };
+const OF_LEADER = { ...NO_KEY, ...NO_TTL, places: [], isValid: never, addsData: never, servesLock: never };
 const OF_ETCD = {
   ...NO_TTL,
   // No shard takes them, because etcd's API has one revision for all keys.
@@ -72,6 +78,8 @@ const OF_ETCD = {
   minVersion: () => SINCE.etcdApi,
   // A node checks these for its etcd clients. Any other caller needs the right to every key.
   touches: () => ({ read: [""], write: [""] }),
+  // etcd's clients build their locks from plain transactions.
+  servesLock: always,
 };
 
 const COMMANDS: { readonly [Kind in Exclude<(typeof OpKind)[keyof typeof OpKind], 0>]: Facts<CommandOf<Kind>> } = {
@@ -118,6 +126,7 @@ const COMMANDS: { readonly [Kind in Exclude<(typeof OpKind)[keyof typeof OpKind]
     addsData: (op) => stepsIn(op).some(addsData),
     usesLease: (op) => stepsIn(op).some(usesLease),
     setsTtl: (op) => stepsIn(op).some(setsTtl),
+    servesLock: (op) => stepsIn(op).some(servesLock),
     stampAt: TransactionAt.otherwiseOps + 1,
   },
   [OpKind.putFor]: {
@@ -130,6 +139,7 @@ const COMMANDS: { readonly [Kind in Exclude<(typeof OpKind)[keyof typeof OpKind]
     addsData: always,
     usesLease: never,
     setsTtl: (op) => op[PutForAt.queue] === undefined,
+    servesLock: (op) => op[PutForAt.queue] !== undefined,
     stampAt: null,
   },
   [OpKind.increment]: {
@@ -202,6 +212,12 @@ export const touchedByWrite = (op: Command): Touched => factsOf(op).touches(op);
 export const addsData = (op: Command): boolean => factsOf(op).addsData(op);
 export const usesLease = (op: Command | null): boolean => op !== null && factsOf(op).usesLease(op);
 export const setsTtl = (op: Command | null): boolean => op !== null && factsOf(op).setsTtl(op);
+export const servesLock = (op: Command | null): boolean => op !== null && factsOf(op).servesLock(op);
+
+/** Returns how many keys a command may give a TTL. */
+export function ttlsIn(op: Command | null): number {
+  return op?.[0] === OpKind.transaction ? stepsIn(op).filter(setsTtl).length : Number(setsTtl(op));
+}
 
 const isBranch = (branch: unknown): boolean => isListOf(branch, (step) => isCommandFor("transaction", step));
 

@@ -342,6 +342,11 @@ export const LOCKS = "locks/";
 /** The prefix of the keys of periodic jobs (`Clerk.every`): each job's wait queue and its last completed period. */
 export const JOBS = "every/";
 
+/** Whether a key may belong to a wait queue. Replicas count their heap by this. */
+export function isQueueKey(key: string): boolean {
+  return key.startsWith(LOCKS) || key.startsWith(JOBS);
+}
+
 /**
  * Whether a key is a member of the wait queue with this prefix. The queue "jobs/" excludes the keys of the nested queue
  * "jobs/nightly/", and metadata keys such as "jobs/.last".

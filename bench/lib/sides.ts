@@ -51,13 +51,20 @@ const VALUE = "v".repeat(PLAN.valueBytes);
 const LIST_KEYS = 100;
 const anyKey = (): string => keyOf(Math.floor(Math.random() * PLAN.keys));
 
-/** The operations that client i repeats. etcd/load.go has the same ones. */
+const SESSION_TTL_MS = 3_600_000;
+let touches = 0;
+
+/** The operations that client i repeats. etcd/load.go has the same ones, apart from `touch`. */
 const RECIPES = {
   async list(clerk: Clerk): Promise<void> {
     await clerk.list("bench", { after: anyKey(), limit: LIST_KEYS });
   },
   async lock(clerk: Clerk, i: number): Promise<void> {
     await (await clerk.lock(`lock${i}`)).release();
+  },
+  /** The keys take turns, so each call replaces the TTL that would end first, as with sliding sessions. */
+  async touch(clerk: Clerk): Promise<void> {
+    await clerk.touch(keyOf(touches++ % PLAN.keys), SESSION_TTL_MS);
   },
   transaction(clerk: Clerk): Promise<void> {
     const keys = [anyKey(), anyKey(), anyKey()];

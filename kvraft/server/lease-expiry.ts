@@ -21,6 +21,11 @@ export class LeaseExpiry implements LeaseListener {
     this.#options = options;
   }
 
+  /** See `TermExpiry.lagMs`. It is 0 unless this server leads. */
+  get lagMs(): number {
+    return this.#expiry?.lagMs ?? 0;
+  }
+
   /** Starts or stops expiring leases. Call it whenever this server may have gained or lost leadership. */
   check(): void {
     const term = this.#options.leadingTerm();

@@ -27,6 +27,8 @@ import { DEFAULT_MAX_REPLY_BYTES } from "../store/reads.js";
 import type { Retention } from "../store/retention.js";
 import { StoreHost, type HostLog } from "./store-host.js";
 import { emptyTotals, StreamHub, withStreams } from "./stream-hub.js";
+import { expiryWindowOf } from "./term-expiry.js";
+import { TtlThrottle } from "./ttl-throttle.js";
 import { isStreamQuery } from "../stream-protocol.js";
 import { KV_SERVICE } from "../service-name.js";
 
@@ -78,6 +80,8 @@ export interface KVServerStatus {
   readonly bytes: number;
   /** The part of `bytes` that lies on V8's heap, which `limits.heapBytes` bounds. */
   readonly heapBytes: number;
+  /** The memory that long text and the long keys of leases take beyond `bytes`. A node lowers its default limit by it. */
+  readonly uncountedBytes?: number;
   /** The estimated memory of the history, which serves watches and reads at earlier revisions. */
   readonly historyBytes: number;
   readonly limits: StateLimits;
@@ -85,6 +89,8 @@ export interface KVServerStatus {
   readonly revision: number;
   readonly sessions: number;
   readonly leases: number;
+  /** How long the earliest lease or TTL that has not expired yet is overdue. It is 0 unless this server leads. */
+  readonly expiryLagMs?: number;
   /** Watches and lock waiters that this server holds. */
   readonly watchers: number;
   /** The index of the last log entry applied to the store. */
@@ -139,8 +145,9 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     const { entries: pendingEntries, bytes: pendingBytes } = this.pending;
     const { limits, sessions, lastApplied } = this;
     const counts = { sessions, leases: leases.size, watchers: watchers.size + this.host.streams.size };
-    const sizes = { keys, bytes, heapBytes, historyBytes };
-    return { ...sizes, limits, revision, ...counts, lastApplied, pendingEntries, pendingBytes };
+    const sizes = { keys, bytes, heapBytes, uncountedBytes: this.store[Internal.uncountedBytes], historyBytes };
+    const { expiryLagMs } = this.host;
+    return { ...sizes, limits, revision, ...counts, expiryLagMs, lastApplied, pendingEntries, pendingBytes };
   }
 
   /** Completes all waiting watches with "no changes", so that their clients poll again and find the current leader. */
@@ -178,6 +185,7 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     return {
       wallClocks: ttlIgnoresDowntime || runtime.timeOfDay === undefined ? undefined : new WallClocks(clockOptions),
       clock: runtime.clock,
+      throttle: new TtlThrottle(expiryWindowOf(maxReplyBytesOf(options))),
       maxEntryBytes: maxReplyBytesOf(options),
       leadingTerm,
       clusterVersion: () => this.versions.cluster,

@@ -3,7 +3,7 @@
 
 import { Internal, SLICE_WORK, TimeSlicer, turnsOf, workDone, type TimerHandle } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
-import { supports, type Host } from "../../service/internal.js";
+import { supports, type Host, type Permit } from "../../service/internal.js";
 import { setsTtl } from "../command-table.js";
 import { ChangesQueryAt, LeaseTtlQueryAt, ListQueryAt, QueryKind, RenewLeaseQueryAt, revisionOf } from "../commands.js";
 import type {
@@ -25,6 +25,7 @@ import { withOwners } from "./lease-guard.js";
 import { MAX_INDEXED_AT_ONCE } from "./server-stream.js";
 import type { StreamHub } from "./stream-hub.js";
 import { leasesPage, sizesPage } from "./survey-pages.js";
+import type { TtlThrottle } from "./ttl-throttle.js";
 import type { SurveyPage } from "../survey.js";
 import { HAS_STREAMS, isForStream, type StreamQuery } from "../stream-protocol.js";
 
@@ -37,6 +38,7 @@ type SurveyQuery = Extract<Query, readonly [typeof QueryKind.sizes | typeof Quer
 
 /** The replicated log, as the host of a store needs it. */
 export interface HostLog extends Omit<LeaseExpiryOptions, "leases"> {
+  readonly throttle: TtlThrottle;
   /** Whether the leader records the caller as the owner of each lease. */
   readonly hasOwners: boolean;
   /** Returns a promise unless this leader has applied all entries of earlier leaders. */
@@ -72,6 +74,10 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     streams.replica = log.replica;
     store[Internal.hooks].onRestore = () => streams.reset();
     store[Internal.hooks].onWork = store.fanout.onBacklog = () => this.#slicer.defer(this.#work);
+  }
+
+  get expiryLagMs(): number {
+    return this.#expiry.lagMs;
   }
 
   /** Call it whenever this server may have gained or lost leadership. */
@@ -166,6 +172,10 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     if (renewing !== null || oldest === Infinity) return renewing;
     if (!isIndexed) return (this.#indexing ??= this.#indexHistory());
     return this.#skipNewerKeys(queries) ? null : this.log.clock.sleep(0);
+  }
+
+  throttle(ops: readonly (WriteOp | null)[]): Promise<Permit> | null {
+    return this.log.throttle.admit(ops);
   }
 
   /** A write must not find an overdue key either, and only a leader that has applied all earlier entries knows of those. */

@@ -1,8 +1,10 @@
 // Expires leases by the leader's monotonic clock.
 //
 // Due leases are proposed in batches, with a pause between batches and a bound on those in flight, so a
-// million equal TTLs delay neither heartbeats nor clients. From cluster version 2 on the leader also writes checkpoints of the
-// lease clock (leases.ts), from which the next leader learns the remaining times. In version 1 each leader restarts every TTL.
+// million equal TTLs delay neither heartbeats nor clients. If that makes expiry late, new TTLs are throttled (ttl-throttle.ts).
+//
+// From cluster version 2 on the leader also writes checkpoints of the lease clock (leases.ts), from which the next leader learns the
+// remaining times. In version 1 each leader restarts every TTL.
 //
 // From version 3 on, a new leader first catches up: it adds the downtime that a majority's wall clocks confirm to the TTL clock
 // (ttl-clock.ts), commits that reading, and expires the keys that are overdue by it. Reads and writes wait until then. From version 4
@@ -16,6 +18,7 @@ import { withStamp, type Stamp } from "../stamps.js";
 import { Deadlines } from "./deadlines.js";
 import { LeaderTime } from "./leader-time.js";
 import { endOrphanLeases, type Writers } from "./orphan-leases.js";
+import { LATE_MS, type TtlThrottle } from "./ttl-throttle.js";
 import type { Granted, Leases } from "../store/leases.js";
 
 export interface LeaseExpiryOptions {
@@ -36,11 +39,14 @@ export interface LeaseExpiryOptions {
   readonly writers?: Writers | undefined;
   /** Undefined if this server does not count downtime. */
   readonly wallClocks?: WallClocks | undefined;
+  readonly throttle?: TtlThrottle;
 }
 
 /** One batch expires about this many keys. Cluster version 1 needs an entry for each lease, so its batches are smaller. */
 const BATCH_KEYS = 1000;
 const V1_BATCH_KEYS = 100;
+/** Batches grow up to this if writers add more leases in one trip through the log than those in flight could end. */
+const MAX_BATCH_KEYS = 16_000;
 const BATCH_PAUSE_MS = 5;
 const MAX_BATCHES_IN_FLIGHT = 4;
 /** The budget per lease id in an expiry entry of the log: nine bytes for the id, and the rest for the entry's other fields. */
@@ -59,6 +65,13 @@ const MIN_CHECKPOINT_MS = 250;
 const MAX_CHECKPOINT_MS = 30_000;
 /** No timer fires when a system resumes, so an idle leader checks for a suspend at this interval. */
 const CLOCK_CHECK_MS = 1000;
+
+const maxIdsIn = (maxEntryBytes = Infinity): number => Math.max(1, Math.floor(maxEntryBytes / BYTES_PER_ID));
+
+/** Returns the number of leases that expiry may have in flight. */
+export function expiryWindowOf(maxEntryBytes: number): number {
+  return MAX_BATCHES_IN_FLIGHT * Math.min(BATCH_KEYS, maxIdsIn(maxEntryBytes));
+}
 
 /** The deadlines of one term of leadership. */
 export class TermExpiry {
@@ -83,7 +96,11 @@ export class TermExpiry {
   readonly #closing = new AbortController();
   #timer: TimerHandle | undefined;
   #timerAt = Infinity;
-  #batches = 0;
+  /** The earliest deadline in each batch in flight, oldest batch first. */
+  readonly #batches: number[] = [];
+  #batchKeys = BATCH_KEYS;
+  /** Counts the deadlines that were set. */
+  #restarts = 0;
   #nextBatchAt = 0;
   /** At most one lease clock checkpoint is in flight. leases.ts relies on that, so that no TTL starts before its grant. */
   #isCheckpointing = false;
@@ -230,6 +247,16 @@ export class TermExpiry {
     return [term, clockMs, wallMs, confirmed];
   }
 
+  /** How long the earliest lease that still exists is overdue. The time before this leader could expire it does not count. */
+  get lagMs(): number {
+    const dueAt = Math.max(Math.min(this.deadlines.next, ...this.#batches), this.#time?.countedAt ?? Infinity);
+    return Math.max(0, this.#options.clock.now() - dueAt);
+  }
+
+  #reportLag(expired = 0): void {
+    this.#options.throttle?.report(this, !this.#isClosed && this.lagMs > LATE_MS, expired);
+  }
+
   /** Takes the next step of catching up, if calls wait for that, and arms the timer. */
   #goOn(): void {
     if (this.#catchingUp !== undefined && this.#isScheduled && !this.#isClosed && !this.isCaughtUp) {
@@ -254,6 +281,7 @@ export class TermExpiry {
   /** Resets a lease's deadline to its full TTL from now. */
   restart(lease: Granted): void {
     if (this.#time === null || this.deadlines.ending.has(lease.id)) return;
+    this.#restarts++;
     // A write that was in flight during a suspend has already used some of its TTL.
     const countedDeadline = this.#time.countedDeadlineOf(lease);
     this.deadlines.set(lease, Math.min(this.#options.clock.now() + lease.ttlMs, countedDeadline));
@@ -273,6 +301,7 @@ export class TermExpiry {
   close(): void {
     this.#isClosed = true;
     this.#closing.abort();
+    this.#reportLag();
     for (const id of this.deadlines.ending) this.deadlines.release(id);
     this.#removeAlarm?.();
     if (this.#timer !== undefined) this.#options.clock.clearTimeout(this.#timer);
@@ -281,11 +310,11 @@ export class TermExpiry {
   }
 
   get #maxIds(): number {
-    return Math.max(1, Math.floor((this.#options.maxEntryBytes ?? Infinity) / BYTES_PER_ID));
+    return maxIdsIn(this.#options.maxEntryBytes);
   }
 
   get #batchAt(): number {
-    return this.#batches < MAX_BATCHES_IN_FLIGHT ? Math.max(this.deadlines.next, this.#nextBatchAt) : Infinity;
+    return this.#batches.length < MAX_BATCHES_IN_FLIGHT ? Math.max(this.deadlines.next, this.#nextBatchAt) : Infinity;
   }
 
   #checkpointAt(nowMs: number): number {
@@ -331,37 +360,54 @@ export class TermExpiry {
     const now = this.#options.clock.now();
     if (this.#checkpointAt(now) <= now) void this.#checkpoint(now);
     if (this.#batchAt <= now) void this.#expire(now);
+    this.#reportLag();
     this.#arm();
   };
 
+  /** Proposes an entry, and sizes the batches so that those in flight end twice as many leases as were added meanwhile. */
+  #propose(op: WriteOp | LeaderOp): Promise<unknown> {
+    const before = this.#restarts;
+    const applied = this.#options.propose(op);
+    const resize = (): void => {
+      const wanted = Math.ceil((2 * (this.#restarts - before)) / MAX_BATCHES_IN_FLIGHT);
+      this.#batchKeys = Math.min(Math.max(this.#batchKeys, wanted), MAX_BATCH_KEYS);
+    };
+    applied.then(resize, () => {});
+    return applied;
+  }
+
   async #expire(nowMs: number): Promise<void> {
-    const { clusterVersion, propose } = this.#options;
+    const { clusterVersion } = this.#options;
     const isBatched = supports(clusterVersion(), "leaseClock");
     const isOverdue = this.#hasOverdue;
-    const ids = this.deadlines.takeDue(nowMs, Math.min(isBatched ? BATCH_KEYS : V1_BATCH_KEYS, this.#maxIds));
+    const dueAt = this.deadlines.next;
+    const maxKeys = isBatched ? this.#batchKeys : V1_BATCH_KEYS;
+    const ids = this.deadlines.takeDue(nowMs, Math.min(maxKeys, this.#maxIds));
     if (ids.length === 0) return this.#goOn();
-    this.#batches++;
+    this.#batches.push(dueAt);
     if (isOverdue) this.#overdueBatches++;
     // Fake time would never reach the end of a pause.
     this.#nextBatchAt = nowMs + (this.#options.clock[Internal.fake]?.isInUse === true ? 0 : BATCH_PAUSE_MS);
     const ops = isBatched
       ? [[OpKind.expire, this.term, ids] as const]
       : ids.map((id) => [OpKind.revoke, id as number] as const);
-    const applied = await Promise.all(ops.map((op) => propose(op).then(() => true, ignoreExpected)));
+    const applied = await Promise.all(ops.map((op) => this.#propose(op).then(() => true, ignoreExpected)));
     this.#endBatch(ids, isBatched && applied[0] === true, isOverdue);
   }
 
   #endBatch(ids: readonly Int64[], wasApplied: boolean, isOverdue: boolean): void {
-    const { clock, leases } = this.#options;
+    const { clock, leases, throttle } = this.#options;
     if (this.#isClosed || this.#defers(() => this.#endBatch(ids, wasApplied, isOverdue))) return;
-    this.#batches--;
+    this.#batches.shift();
     if (isOverdue) this.#overdueBatches--;
+    let expired = ids.length;
     for (const id of ids) {
       this.deadlines.release(id);
       const left = leases().get(id);
       if (left === undefined) continue;
-      // After an applied expiry, this is a new lease: etcd's clients choose ids. Otherwise the expiry was refused because of
-      // overload or a leadership transfer, and is retried.
+      expired--;
+      // After an applied expiry, this is a new lease: etcd's clients choose ids. Otherwise the expiry was refused, for
+      // example during a leadership transfer, and is retried.
       if (wasApplied) this.restart(left);
       else {
         // An overdue lease must still count as such, so the pause before the retry cannot come from its deadline.
@@ -369,11 +415,13 @@ export class TermExpiry {
         this.#nextBatchAt = clock.now() + RETRY_MS;
       }
     }
+    this.#reportLag(expired);
+    if (expired === 0) throttle?.onStalled();
     this.#goOn();
   }
 
   async #checkpoint(nowMs: number): Promise<void> {
-    const { clock, clusterVersion, propose } = this.#options;
+    const { clock, clusterVersion } = this.#options;
     this.#checkpointedAt = nowMs;
     const time = this.#time;
     if (time === null || !supports(clusterVersion(), "leaseClock")) return;
@@ -385,7 +433,7 @@ export class TermExpiry {
     const op: LeaderOp = [OpKind.checkpoint, this.term, time.leaseClockAt(nowMs), renewed];
     const stamp = this.#checkpointStamp(time);
     const { confirmed } = time;
-    await propose(stamp === undefined ? op : withStamp(op, stamp)).then(
+    await this.#propose(stamp === undefined ? op : withStamp(op, stamp)).then(
       () => void (this.#hasStamped ||= stamp !== undefined && confirmed === time.confirmed),
       (error: unknown) => {
         ignoreExpected(error);

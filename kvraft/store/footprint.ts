@@ -5,10 +5,11 @@
 // its `ITEM_BYTES` stand for its metadata and the slack of its page, and little of it is on the heap.
 
 import { supports } from "../../service/internal.js";
+import { isQueueKey } from "../commands.js";
 import { isShort } from "./item-record.js";
-import { ITEM_BYTES, offHeapBytesOf, Surcharge, surchargeOf, type Item } from "./items.js";
-import { isQueueKey } from "./lock-queues.js";
-import { isStoredText, type StoredValue } from "./stored-value.js";
+import { ITEM_BYTES, LONG_TEXT_HEAP_BYTES, offHeapBytesOf, Surcharge, surchargeOf, type Item } from "./items.js";
+import { excessOfCopy } from "./key-refs.js";
+import { isStoredText, LONG_TEXT_BYTES, type StoredValue } from "./stored-value.js";
 
 export type Sized = Pick<Item, "key" | "value" | "bytes" | "lease">;
 
@@ -41,6 +42,12 @@ function packedHeapBytesOf(item: Sized): number {
   const leaseBytes = lease === 0 ? 0 : (SLOT_HEAP_BYTES + key.length) >>> 1;
   const queueBytes = isQueueKey(key) ? QUEUE_ENTRY_BYTES + key.length : 0;
   return SLOT_HEAP_BYTES + ((key.length + bytes) >>> 4) + leaseBytes + queueBytes;
+}
+
+/** Returns what an item takes beyond its count: a lease's copy of a long key, and the objects around long text. */
+function uncountedBytesOf({ key, value, bytes, lease }: Sized): number {
+  const isLongText = bytes >= LONG_TEXT_BYTES && isStoredText(value);
+  return (lease === 0 ? 0 : excessOfCopy(key.length)) + (isLongText ? LONG_TEXT_HEAP_BYTES : 0);
 }
 
 /** Whether two versions of a key are sure to count the same, as they do after most overwrites of a counter or a session. */
@@ -81,6 +88,8 @@ export const LEASE_OBJECT_BYTES = 280;
 
 /** The sums for all cluster versions at once, so that an upgrade need not visit the items. */
 export class Footprint {
+  /** The sum of `uncountedBytesOf`, which refuses no write by itself. */
+  uncountedBytes = 0;
   #plainBytes = 0;
   #objectBytes = 0;
   #objectHeapBytes = 0;
@@ -88,6 +97,7 @@ export class Footprint {
   #packedHeapBytes = 0;
 
   count(item: Sized, sign: 1 | -1): void {
+    this.uncountedBytes += sign * uncountedBytesOf(item);
     this.#plainBytes += sign * plainBytesOf(item);
     this.#objectBytes += sign * objectBytesOf(item);
     this.#objectHeapBytes += sign * objectHeapBytesOf(item);

@@ -10,6 +10,7 @@ import type { AttachedKey } from "./granted.js";
 import { ITEM_RECORD } from "./item-record.js";
 import { lazyItemAt } from "./item-refs.js";
 import { costOf, type Item } from "./items.js";
+import { KeyRefs } from "./key-refs.js";
 import type { Page } from "./tree/page.js";
 import type { ItemReader, SortedItems } from "./tree/sorted-items.js";
 import { SortedList } from "./tree/sorted-list.js";
@@ -155,6 +156,7 @@ export class VisibleItems {
 }
 
 export class ItemMap extends VisibleItems {
+  readonly keyRefs: KeyRefs;
   #replacedBytes = 0;
   readonly #map: SortedList<Item>;
   readonly #lists: Hidden<SortedList<AttachedKey>>;
@@ -163,9 +165,11 @@ export class ItemMap extends VisibleItems {
 
   /** `onPurged` is called for each lazily deleted item (see `hide` and `cut`) when its memory is released. */
   constructor(onPurged: (item: Item) => void) {
-    const map = new SortedList(ITEM_RECORD);
+    const keyRefs: KeyRefs = new KeyRefs(() => map);
+    const map = new SortedList(ITEM_RECORD, { onRebuild: (leaves) => keyRefs.follow(leaves) });
     const lists = new Map<Int64, SortedList<AttachedKey>[]>();
     super(map, lists);
+    this.keyRefs = keyRefs;
     this.#map = map;
     this.#lists = lists;
     this.#onPurged = (item) => {

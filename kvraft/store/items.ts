@@ -61,7 +61,7 @@ export function surchargeOf(value: StoredValue, bytes: number): number {
 /** V8 keeps a byte value of up to this size on its heap. */
 const MAX_HEAP_ARRAY_BYTES = 64;
 /** The objects around the bytes of long text. */
-const LONG_TEXT_HEAP_BYTES = 256;
+export const LONG_TEXT_HEAP_BYTES = 256;
 
 /** Returns how much of `bytes` and its surcharge takes no room on V8's heap. All replicas must agree on it. */
 export function offHeapBytesOf(value: StoredValue, bytes: number): number {

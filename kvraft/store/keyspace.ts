@@ -17,6 +17,7 @@ import type { AttachedKey } from "./granted.js";
 import { ItemMap, type RemovedItems } from "./item-map.js";
 import { checkText, ITEM_RECORD } from "./item-record.js";
 import type { Item } from "./items.js";
+import { isLongKey } from "./key-refs.js";
 import { LARGE_LEASE_KEYS, Leases, type Granted } from "./leases.js";
 import { LockQueues, QUEUE_ROOTS } from "./lock-queues.js";
 import type { KeyEncoder } from "./stored-commands.js";
@@ -29,7 +30,7 @@ const BLOCK_ITEMS = 128;
 
 export class Keyspace {
   readonly items = new ItemMap((item) => this.#footprint.count(item, -1));
-  readonly leases = new Leases((key) => this.items.get(key));
+  readonly leases = new Leases((key) => this.items.get(key), this.items.keyRefs);
   readonly queues = new LockQueues();
   /** The highest version of any deleted key. New keys start above it, so a version that a client remembers is never reused. */
   deletedVersion = 0;
@@ -86,6 +87,11 @@ export class Keyspace {
     return this.#footprint.heapBytes(this.leases, clusterVersion);
   }
 
+  /** The memory that long text and the copies of long keys take beyond the count. Replicas may differ in it. */
+  get uncountedBytes(): number {
+    return this.#footprint.uncountedBytes - this.items.keyRefs.savedBytes;
+  }
+
   /** Whether `bytes` stays within `limit` once all garbage is gone. Collects no more than it takes to find out. */
   hasCapacity(bytes: () => number, limit: number): boolean {
     while (bytes() > limit) if (!this.collect(1)) return bytes() <= limit;
@@ -129,14 +135,16 @@ export class Keyspace {
     this.attach(item);
   }
 
-  /** Adds the items of a saved page. If the leases of TTLs came in pages too, those know their keys already. */
+  /** Adds the items of a saved page. If the leases of TTLs came in pages too, those know their short keys already. */
   addPage(records: unknown, hasTtlPages: boolean): void {
     const leased: Item[] = [];
     const page = readPage(records, ITEM_RECORD, (item) => {
       checkText(item);
       this.queues.count(item.key, 1);
       this.#footprint.count(item, 1);
-      if (item.lease !== 0 && (!hasTtlPages || this.leases.objectOf(item.lease) !== undefined)) leased.push(item);
+      if (item.lease === 0) return;
+      const isAttached = hasTtlPages && !isLongKey(item.key.length) && this.leases.objectOf(item.lease) === undefined;
+      if (!isAttached) leased.push(item);
     });
     this.items.append(page);
     for (const item of leased) this.attach(item);
@@ -155,15 +163,15 @@ export class Keyspace {
 
   /** Replaces an item with its next version. */
   change(item: Item, next: Item): void {
+    // The old lease may point at the record that is about to be replaced.
+    if (item.lease !== next.lease) this.leases.detachStored(item.lease, item.key);
     this.items.replace(item, next);
     if (!countsTheSame(item, next)) {
       this.#footprint.count(item, -1);
       this.#footprint.count(next, 1);
     }
-    if (item.lease !== next.lease) {
-      this.leases.detachStored(item.lease, item.key);
-      this.attach(next);
-    } else if (next.lease !== 0) this.leases.get(next.lease)?.update(next);
+    if (item.lease !== next.lease) this.attach(next);
+    else if (next.lease !== 0) this.leases.get(next.lease)?.update(next);
   }
 
   delete(item: Item): void {

@@ -115,6 +115,11 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     return Math.min(this.#keys.heapBytesIn(this.#clusterVersion), this.bytes);
   }
 
+  /** @internal See `Keyspace.uncountedBytes`. */
+  get [Internal.uncountedBytes](): number {
+    return this.#keys.uncountedBytes;
+  }
+
   /** @internal Returns `bytes` and `heapBytes` as a group at any cluster version would count them. */
   memoryIn(clusterVersion: number): { readonly bytes: number; readonly heapBytes: number } {
     const bytes = this.#keys.bytesIn(clusterVersion);
@@ -329,7 +334,8 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
 
   /** Hands a revision to the history and the watches, and empties `steps`. Returns the rest of that work, if any. */
   #commit(steps: Step[], { limits }: WriteContext): Steps | undefined {
-    const spare = this.#isHistoryLasting ? spareBytes(this.#hooks.retention as Retention, this, this.#history) : 0;
+    const retention = this.#isHistoryLasting ? this.#hooks.retention : undefined;
+    const spare = retention ? spareBytes(retention, this.#keys, this.#clusterVersion, this.#history) : 0;
     const historyBytes = (limits.historyBytes ?? 0) + spare;
     const first = steps[0] as Step;
     if (steps.length > 1 || isRemoval(first) || this.#fanout.size > 0 || this.#hooks.listener !== undefined)

@@ -16,7 +16,9 @@ import { bareItemOf, Granted, type Epoch } from "./granted.js";
 import type { Int64 } from "../etcd-commands.js";
 import { fromByteString, toVersion1Key } from "../keys.js";
 import type { ConfirmedTime } from "../stamps.js";
+import { IdMap } from "./id-map.js";
 import type { Item, Lookup } from "./items.js";
+import type { KeyRefs } from "./key-refs.js";
 import type { KeyEncoder } from "./stored-commands.js";
 import { TtlClock, ttlStartOf } from "./ttl-clock.js";
 import { isTtlLease, TtlLeases } from "./ttl-leases.js";
@@ -28,12 +30,6 @@ export const Pending = { fresh: -1, closing: -2, renewing: -3 } as const;
 
 /** A lease with more keys than this is large: its keys are deleted lazily. Deleting this many takes a few milliseconds. */
 export const LARGE_LEASE_KEYS = 2048;
-
-/**
- * The number of shards of an index by id. A V8 Map holds at most 2^24 keys, and rehashing a few million blocks the thread for a
- * second, so the ids are spread over many small maps.
- */
-const SHARDS = 256;
 
 /** The work of adding or removing a lease, including its deadline on the leader. */
 const CHANGE_WORK = 4;
@@ -67,7 +63,7 @@ export class Leases {
   readonly ttls: TtlLeases;
   readonly #lookup: Lookup;
   /** The leases that are objects, by id. */
-  readonly #shards: (Map<Int64, Granted> | undefined)[] = new Array(SHARDS).fill(undefined);
+  readonly #byId = new IdMap<Granted>();
   /** The same leases in a dense array, which a snapshot can copy quickly. */
   readonly #table: Granted[] = [];
   /**
@@ -87,9 +83,9 @@ export class Leases {
   /** Leases that have ended within the open transaction. Null outside of one. */
   #held: Map<Int64, Granted> | null = null;
 
-  constructor(lookup: Lookup = () => undefined) {
+  constructor(lookup: Lookup = () => undefined, keyRefs?: KeyRefs) {
     this.#lookup = lookup;
-    this.ttls = new TtlLeases(this.ttlClock, lookup);
+    this.ttls = new TtlLeases(this.ttlClock, lookup, keyRefs);
   }
 
   get size(): number {
@@ -127,7 +123,7 @@ export class Leases {
 
   /** @internal Like `get`, but only among `objects`. */
   objectOf(id: Int64): Granted | undefined {
-    return this.#table.length === 0 ? undefined : this.#shards[shardOf(id)]?.get(id);
+    return this.#byId.get(id);
   }
 
   /** Grants a lease, or returns false if the id is in use. `isRenewed` says whether its owner sends keep-alives. */
@@ -237,7 +233,7 @@ export class Leases {
   #insert(lease: Granted): void {
     if (isTtlLease(lease)) this.ttls.save(lease);
     else {
-      (this.#shards[shardOf(lease.id)] ??= new Map()).set(lease.id, lease);
+      this.#byId.set(lease.id, lease);
       lease.slot = this.#table.push(lease) - 1;
     }
     if (lease.keyCount > LARGE_LEASE_KEYS) this.#large.add(lease);
@@ -247,7 +243,7 @@ export class Leases {
   #remove(lease: Granted): void {
     if (isTtlLease(lease)) this.ttls.delete(lease);
     else {
-      this.#shards[shardOf(lease.id)]?.delete(lease.id);
+      this.#byId.delete(lease.id);
       const last = this.#table.pop() as Granted;
       if (last !== lease) (this.#table[lease.slot] = last).slot = lease.slot;
       lease.slot = -1;
@@ -381,8 +377,4 @@ export class Leases {
 function* concat<T>(first: Iterable<T>, second: Iterable<T>): Generator<T> {
   yield* first;
   yield* second;
-}
-
-function shardOf(id: Int64): number {
-  return typeof id === "number" ? Math.abs(id % SHARDS) : Number(BigInt.asUintN(32, id)) % SHARDS;
 }

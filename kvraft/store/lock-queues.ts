@@ -1,13 +1,8 @@
 import { chargeBytes, KeyMap, KeySet } from "../../runtime/index.js";
-import { isInQueue, JOBS, LOCKS } from "../commands.js";
+import { isInQueue, isQueueKey, JOBS, LOCKS } from "../commands.js";
 
 /** The clerk keeps its wait queues below these prefixes. */
 export const QUEUE_ROOTS = [JOBS, LOCKS] as const;
-
-/** Whether the index may hold a key. Replicas count their heap by this. */
-export function isQueueKey(key: string): boolean {
-  return key.startsWith(LOCKS) || key.startsWith(JOBS);
-}
 
 /** Most queues are short, and an array takes much less heap than a set. */
 type Members = readonly string[] | KeySet;

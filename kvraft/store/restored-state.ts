@@ -136,8 +136,7 @@ export class RestoredState {
   get #maxHistoryBytes(): number {
     const { history, keyspace, retention } = this;
     if (retention === undefined) return Infinity;
-    const keys = { bytes: keyspace.bytesIn(SINCE.packedPages), heapBytes: keyspace.heapBytesIn(SINCE.packedPages) };
-    return retention.historyBytes + spareBytes(retention, keys, history);
+    return retention.historyBytes + spareBytes(retention, keyspace, SINCE.packedPages, history);
   }
 
   /**

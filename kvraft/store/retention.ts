@@ -4,6 +4,7 @@
 // use yet, and returns it as they grow. It therefore never makes a write fail, and never raises the node's peak memory.
 
 import type { History } from "./history.js";
+import type { Keyspace } from "./keyspace.js";
 
 /** The memory that a replica's keys and its additional history share. */
 export interface Retention {
@@ -19,11 +20,8 @@ export interface Retention {
 }
 
 /** Returns how many bytes of history fit into the memory that the keys leave. */
-export function spareBytes(
-  retention: Retention,
-  keys: { readonly bytes: number; readonly heapBytes: number },
-  history: History,
-): number {
-  const byHeap = Math.max(0, retention.heapBytes - keys.heapBytes) + history.offHeapBytes;
-  return Math.max(0, Math.min(retention.bytes - keys.bytes, byHeap));
+export function spareBytes(retention: Retention, keys: Keyspace, clusterVersion: number, history: History): number {
+  const byHeap = Math.max(0, retention.heapBytes - keys.heapBytesIn(clusterVersion)) + history.offHeapBytes;
+  const byMemory = retention.bytes - keys.bytesIn(clusterVersion) - keys.uncountedBytes;
+  return Math.max(0, Math.min(byMemory, byHeap));
 }

@@ -9,6 +9,7 @@ import type { Value } from "../commands.js";
 import { decodeUtf8, isAscii } from "../keys.js";
 import type { Past } from "./change-log.js";
 import { costOf, ITEM_BYTES, type Item } from "./items.js";
+import { withLongKeysUnpacked } from "./key-refs.js";
 import type { Keyspace } from "./keyspace.js";
 import type { TimedLeaseRow } from "./leases.js";
 import { fromStored } from "./stored-value.js";
@@ -110,6 +111,7 @@ export function encodePages(header: SnapshotHeader, keys: Keyspace, history: Ite
   const ttlLeaves = leases.ttls.leaves();
   const otherLeases = ttlLeaves === null ? leases.snapshot() : leases.rowsOf(leases.objects.slice());
   const itemLeaves = keys.items.copy().all.leaves();
+  const unpack = keys.items.keyRefs.size > 0 ? withLongKeysUnpacked : undefined;
   return (function* () {
     yield encodeBriefly(header);
     yield* leaseRows(otherLeases);
@@ -117,7 +119,7 @@ export function encodePages(header: SnapshotHeader, keys: Keyspace, history: Ite
       yield encodeBriefly([ChunkKind.ttlPage, records]);
       yield* leaseRows(leases.rowsOf(objects.map((record) => leases.ttls.leaseOf(record))));
     }
-    for (const { records, objects } of savedPages(itemLeaves, PAGE_CHUNK_BYTES)) {
+    for (const { records, objects } of savedPages(itemLeaves, PAGE_CHUNK_BYTES, unpack)) {
       yield encodeBriefly([ChunkKind.itemPage, records]);
       yield* itemRows(objects);
     }

@@ -7,6 +7,7 @@ import type { Int64 } from "../etcd-commands.js";
 import type { ConfirmedTime } from "../stamps.js";
 import { Granted } from "./granted.js";
 import type { Lookup } from "./items.js";
+import type { KeyRefs } from "./key-refs.js";
 import type { Leaf } from "./tree/leaf.js";
 import { PriorityList } from "./tree/priority-list.js";
 import { MAX_PACKED_KEY, type RecordFormat, type RecordReader, type RecordWriter } from "./tree/records.js";
@@ -20,7 +21,7 @@ export interface TtlRecord {
   /** The TTL in milliseconds, and its start on the TTL clock. */
   readonly version: number;
   readonly modified: number;
-  /** The lease's key, or null if it has none or several. */
+  /** The lease's key, or null if it has none, several, or a pointer to it (key-refs.ts). */
   readonly attached: string | null;
 }
 
@@ -76,15 +77,17 @@ export function isTtlLease({ id, isOwn, owner, epoch, ttlMs }: Granted): boolean
 export class TtlLeases {
   readonly #clock: TtlClock;
   readonly #lookup: Lookup;
+  readonly #keyRefs: KeyRefs | undefined;
   readonly #records = new PriorityList(TTL_RECORD, (ttlMs, startMs) => -this.#endOf(startMs, ttlMs));
   /** The rare leases to which a client has attached further keys. */
   readonly #withSeveralKeys = new Map<Int64, Granted>();
   /** The downtime that this replica has counted as the leader. It affects only the queue. */
   confirmed: ConfirmedTime | undefined;
 
-  constructor(clock: TtlClock, lookup: Lookup) {
+  constructor(clock: TtlClock, lookup: Lookup, keyRefs?: KeyRefs) {
     this.#clock = clock;
     this.#lookup = lookup;
+    this.#keyRefs = keyRefs;
   }
 
   get size(): number {
@@ -107,7 +110,8 @@ export class TtlLeases {
     const known = attached === null ? this.#withSeveralKeys.get(id) : undefined;
     if (known?.ttlMs === ttlMs && ttlStartOf(known.epoch) === startMs) return known;
     const terms = { id, ttlMs, isOwn: true, owner: undefined };
-    return new Granted(terms, ttlEpochAt(startMs), this.#lookup, attached === null ? [] : [attached]);
+    const itemKey = attached ?? this.#keyRefs?.get(id);
+    return new Granted(terms, ttlEpochAt(startMs), this.#lookup, itemKey === undefined ? [] : [itemKey]);
   }
 
   /** Adds or updates a lease, and puts it into the queue. */
@@ -115,12 +119,15 @@ export class TtlLeases {
     const { id, ttlMs, epoch, keyCount } = lease;
     if (keyCount > 1) this.#withSeveralKeys.set(id, lease);
     else this.#withSeveralKeys.delete(id);
-    const attached = keyCount === 1 ? (lease.keyFrom("") as string) : null;
+    this.#keyRefs?.delete(id);
+    const itemKey = keyCount === 1 ? (lease.keyFrom("") as string) : null;
+    const attached = itemKey !== null && this.#keyRefs?.add(id, itemKey) === true ? null : itemKey;
     this.#records.add({ key: keyOfId(id as number), version: ttlMs, modified: ttlStartOf(epoch) as number, attached });
   }
 
   delete({ id }: Granted): void {
     this.#withSeveralKeys.delete(id);
+    this.#keyRefs?.delete(id);
     this.#records.deleteKey(keyOfId(id as number));
   }
 
@@ -164,7 +171,7 @@ export class TtlLeases {
 
   // ---- snapshots ----------------------------------------------------------------------------------------------------------
 
-  /** Returns the leaves as they are now, or null if their records do not name all keys. */
+  /** Returns the leaves as they are now, or null if a lease has several keys, which its record cannot name. */
   leaves(): Iterable<Leaf<TtlRecord>> | null {
     return this.#withSeveralKeys.size > 0 ? null : this.#records.freeze().leaves();
   }

@@ -5,7 +5,7 @@
 // objects get a third of a group's share of it, and the history a sixteenth. The log keeps its bytes outside the heap, but
 // each entry has objects in it.
 
-import { DEFAULT_HISTORY_BYTES, type Retention } from "../../kvraft/internal.js";
+import { DEFAULT_HISTORY_BYTES, type KVServerStatus, type Retention } from "../../kvraft/internal.js";
 import type { Runtime } from "../../runtime/index.js";
 import type { StateLimits } from "../../service/internal.js";
 import type { ResolvedNode } from "./config.js";
@@ -80,6 +80,21 @@ export function stateLimitsOf(config: Config, heap: Heap): StateLimits {
   if (maxStateBytes !== undefined || byMemory === Infinity)
     return { valueBytes, stateBytes: maxStateBytes ?? heapBytes, keys, historyBytes };
   return { valueBytes, stateBytes: byMemory, keys, historyBytes, heapBytes };
+}
+
+/** Such a limit changes in steps of this fraction, and only in a store that is this full, because each change is a log entry. */
+const LIMIT_STEP = 1 / 32;
+const MIN_FULLNESS = 1 / 8;
+
+/** Lowers a default limit by the fraction of a store's memory that its count leaves out. Replicas must agree on the count itself. */
+export function withRoomForUncounted(
+  limits: StateLimits,
+  { bytes, uncountedBytes = 0 }: Pick<KVServerStatus, "bytes" | "uncountedBytes">,
+): StateLimits {
+  const isDefault = limits.heapBytes !== undefined;
+  if (!isDefault || bytes < MIN_FULLNESS * limits.stateBytes) return limits;
+  const counted = Math.round(bytes / (bytes + uncountedBytes) / LIMIT_STEP) * LIMIT_STEP;
+  return { ...limits, stateBytes: Math.floor(limits.stateBytes * counted) };
 }
 
 /** Returns the memory that a group's keys share with a history beyond its limit. A high `maxStateBytes` does not raise it. */

@@ -40,7 +40,8 @@ export function storeStatus(status: KVServerStatus, capacity?: MemoryCapacity): 
   const orNull = (limit: number): number | null => (limit === Infinity ? null : limit);
   const maxBytes = orNull(maxBytesOf(status));
   const sizes = { keys, maxKeys: orNull(limits.keys), bytes, maxBytes, heapBytes, historyBytes, revision, sessions };
-  return { ...sizes, ...(capacity && ownMemoryOf(status, capacity)), ...originOfLimit(status) };
+  const expiryLagMs = Math.round(status.expiryLagMs ?? 0);
+  return { ...sizes, expiryLagMs, ...(capacity && ownMemoryOf(status, capacity)), ...originOfLimit(status) };
 }
 
 function ownMemoryOf(status: KVServerStatus, capacity: MemoryCapacity): Pick<StoreStatus, "ownMemory"> {
@@ -49,7 +50,7 @@ function ownMemoryOf(status: KVServerStatus, capacity: MemoryCapacity): Pick<Sto
   const history = Math.min(status.historyBytes, status.limits.historyBytes ?? 0);
   const excess = Math.max(0, history - capacity.historyBytes);
   const byHeap = (status.heapBytes + excess) / capacity.heapBytes;
-  const byMemory = (status.bytes + excess) / capacity.stateBytes;
+  const byMemory = (status.bytes + (status.uncountedBytes ?? 0) + excess) / capacity.stateBytes;
   return { ownMemory: { fullness: Math.max(byHeap, byMemory), kind: byHeap >= byMemory ? "heap" : "memory" } };
 }
 

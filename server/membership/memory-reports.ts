@@ -5,7 +5,7 @@ import { HANDLERS, supports, type MemoryReport, type StateLimits } from "../../s
 import type { NodeShardServer } from "../../shards/internal.js";
 import { reportTo, singleFlight, type SingleFlight } from "../../transport/index.js";
 import type { NodeParts } from "../assembly/node-parts.js";
-import { memoryOf, stateLimitsOf } from "../config/state-limits.js";
+import { memoryOf, stateLimitsOf, withRoomForUncounted } from "../config/state-limits.js";
 import { JOINING_SERVICE, type Standing } from "../protocol/standing.js";
 import { sharedLimits } from "./shared-limits.js";
 
@@ -75,13 +75,15 @@ export class MemoryReports {
     const { id, config, identity, runtime } = this.#parts;
     if (!supports(server.versions.cluster, "sharedLimits")) return stateLimitsOf(config, runtime);
     const { committed, latest } = server.raft.members();
-    return sharedLimits({
+    const store = server.status();
+    const limits = sharedLimits({
       leader: { id, incarnation: identity.memberIncarnation, ...memoryOf(config, runtime) },
       heard: [...(this.#led.get(server)?.values() ?? [])],
       logged: server.limits[Internal.basis],
       lists: [committed, latest],
-      store: server.status(),
+      store,
       limitsOn: (node) => stateLimitsOf({ ...config, maxMemoryBytes: undefined }, node),
     });
+    return withRoomForUncounted(limits, store);
   }
 }

@@ -107,6 +107,10 @@ const GROUP_GAUGES: Gauges<GroupStatus> = {
     "1 while only the leader's memory limits the store, because it was too large for a majority at its upgrade",
     (group) => group.store && (group.store.keepsOldLimit ? 1 : 0),
   ],
+  kvraft_expiry_lag_seconds: [
+    "how long the earliest lease or TTL that has not expired yet is overdue; 0 on a follower",
+    (group) => group.store && (group.store.expiryLagMs ?? 0) / 1000,
+  ],
   kvraft_sessions: ["client sessions", (group) => group.store?.sessions ?? null],
   kvraft_has_shard_map: ["1 in the group with the shard map", ({ sharding }) => (sharding ? +sharding.hasMap : null)],
   kvraft_shard_moves_blocked: [

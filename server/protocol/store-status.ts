@@ -13,6 +13,8 @@ export interface StoreStatus {
   readonly historyBytes: number;
   readonly revision: number;
   readonly sessions: number;
+  /** How long the earliest lease or TTL that has not expired yet is overdue. It is 0 on a follower, and absent before 0.5.0. */
+  readonly expiryLagMs?: number;
   /**
    * The store's size as a fraction of what this node's heap or memory holds safely, whichever is scarcer. It can exceed 1.
    * Releases before 0.4.0 omit this and the next two fields.

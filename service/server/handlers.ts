@@ -64,10 +64,11 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
         node.measure,
         node.checkSpace,
         this.#checkAccess,
+        this.#joinRetry,
+        this.#throttle,
         this.#admit,
         this.#annotate,
         this.#checkVersion,
-        this.#throttle,
       ],
       (request) => this.#propose(request),
     );
@@ -93,6 +94,37 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     return this.proposer.refuseUnlessLeader() ?? this.authorize(request) ?? proceed(request);
   };
 
+  /** A retry of a request that is still in flight shares its reply, because it would only add to the load that delayed the first. */
+  readonly #joinRetry: Step<Write<C>> = (write, proceed) => {
+    const { session, token, firstSeq, calls: slots } = write;
+    const count = slots.length;
+    let gaps = 0;
+    for (const slot of slots) if (slot === null) gaps++;
+    const known = this.#inFlight.get(session);
+    const isRepeated = known?.token === token && known.firstSeq === firstSeq && known.count === count;
+    // Share the pending reply only if the retry is identical. One that cancels more commands needs its own log entry.
+    if (isRepeated && known.gaps === gaps) return known.reply;
+    const reply = proceed(write);
+    if (!(reply instanceof Promise)) return reply;
+    const pending: InFlightRequest = { token, firstSeq, count, gaps, reply };
+    const forget = (): void => {
+      if (this.#inFlight.get(session) === pending) this.#inFlight.delete(session);
+    };
+    this.#inFlight.set(session, pending);
+    reply.then(forget, forget);
+    return reply;
+  };
+
+  /** It comes before `#annotate`, so that a TTL does not run while its write waits. */
+  readonly #throttle: Step<Write<C>> = (write, proceed) =>
+    this.host.throttle?.(write.calls)?.then(async (permit) => {
+      try {
+        return await this.#checkAccess(write, proceed);
+      } finally {
+        permit?.();
+      }
+    }) ?? proceed(write);
+
   /** The leader or the caller's permissions may change while the host holds a write. */
   readonly #admit: Step<Write<C>> = (write, proceed) => {
     const held = this.host.admit?.(write.calls);
@@ -113,44 +145,15 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     return tooNew() === null ? proceed(write) : this.#withVersions(() => tooNew() ?? proceed(write));
   };
 
-  readonly #throttle: Step<Write<C>> = (write, proceed) =>
-    this.host.throttle?.(write.calls)?.then(() => proceed(write)) ?? proceed(write);
-
   readonly #answerEarly: Step<Read<Q>> = (read, proceed) => {
     if (!this.#rsm.isBacklogged || this.proposer.refuseUnlessLeader() !== null) return proceed(read);
     return this.#queries.handleEarly(read)?.then((reply) => reply ?? proceed(read)) ?? proceed(read);
   };
 
-  /**
-   * Proposes a client's request. A retry of a request that is still in flight shares its pending reply, because a second log
-   * entry would only add to the load that delayed the first.
-   */
   #propose({ session, token, firstSeq, calls: slots }: Write<C>): Promise<Reply> {
-    const count = slots.length;
-    let gaps = 0;
-    for (const slot of slots) if (slot === null) gaps++;
-    const known = this.#inFlight.get(session);
-    const isRepeated = known?.token === token && known.firstSeq === firstSeq && known.count === count;
-    // Share the pending reply only if the retry is identical. One that cancels more commands needs its own log entry.
-    if (isRepeated && known.gaps === gaps) return known.reply;
-    const forget = (): void => {
-      if (this.#inFlight.get(session) === pending) this.#inFlight.delete(session);
-    };
     const entry = [EntryKind.batch, session, this.#proofOf(session, token), firstSeq, slots] as const;
-    const reply = this.#batcher.add(entry).then(
-      (answer) => {
-        forget();
-        // A new leader may have screened the request before it had applied the entry that makes the service refuse it.
-        return this.#screen(slots) ?? this.#registrar.withReleaseRequest(answer);
-      },
-      (error: unknown) => {
-        forget();
-        throw error;
-      },
-    );
-    const pending: InFlightRequest = { token, firstSeq, count, gaps, reply };
-    this.#inFlight.set(session, pending);
-    return reply;
+    // A new leader may have screened the request before it had applied the entry that makes the service refuse it.
+    return this.#batcher.add(entry).then((reply) => this.#screen(slots) ?? this.#registrar.withReleaseRequest(reply));
   }
 
   /**

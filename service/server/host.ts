@@ -2,16 +2,19 @@ import type { Caller } from "../../labrpc/internal.js";
 import type { Slot } from "../entries.js";
 import type { Denial } from "../messages.js";
 
+/** A throttled request calls this when it has its reply. */
+export type Permit = () => void;
+
 /** The part of a service that runs on the leader and is not replicated. The default host only queries the state machine. */
 export interface Host<C, Q, A> {
   /** Returns the commands or queries of a request that the service takes from no caller, or null if there are none. */
   screen?(calls: readonly (Slot<C> | Q)[]): readonly Denial[] | null;
+  /** Backpressure: if it returns a promise, the request goes on only after that. */
+  throttle?(commands: readonly Slot<C>[]): Promise<Permit | null> | null;
   /** If it returns a promise, the commands are retried after that. The promise may reject as `Rsm.read` does. */
   admit?(commands: readonly Slot<C>[]): Promise<unknown> | null;
   /** Rewrites a caller's authorized commands before they go into the log. */
   annotate?(commands: readonly Slot<C>[], caller: Caller | undefined): readonly Slot<C>[];
-  /** Backpressure: if it returns a promise, the leader proposes the commands only after that. */
-  throttle?(commands: readonly Slot<C>[]): Promise<void> | null;
   /** Runs after the read barrier. If it returns a promise, the queries are retried after that. */
   prepare?(queries: readonly Q[]): Promise<unknown> | null;
   answer(query: Q, caller: Caller | undefined): A | Promise<A>;

@@ -167,6 +167,15 @@ export class Rsm<E, R> {
     const refusal = this.#refuse();
     if (refusal !== null) return refusal;
     if (this.#isOverloaded()) return Promise.reject(new OverloadedError(this.#pendingBytes, this.#maxPendingBytes));
+    return this.#start(entry);
+  }
+
+  /** @internal Like `submit`, without backpressure. It is for the server's own few entries, such as expiries, which must not starve. */
+  [Internal.submitOwn](entry: E): Promise<R> {
+    return this.#refuse() ?? this.#start(entry);
+  }
+
+  #start(entry: E): Promise<R> {
     return new Promise((resolve, reject) => {
       try {
         const before = this.log.stateSize();

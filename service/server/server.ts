@@ -176,7 +176,7 @@ export class ReplicatedService<C, R, Q, A> {
 
   /** @internal Like `propose`, but resolves once the command is applied. Rejects as `Rsm.submit` does. */
   protected commit(command: C): Promise<unknown> {
-    return this.#rsm.submit([EntryKind.plain, command]);
+    return this.#rsm[Internal.submitOwn]([EntryKind.plain, command]);
   }
 
   /** Stops this server at once, like a crash. Everything that it has acknowledged is in its persister. */

@@ -3,7 +3,7 @@
 
 import { Internal, SLICE_WORK, workDone } from "../../runtime/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
-import { supports, type Denial, type Host } from "../../service/internal.js";
+import { supports, type Denial, type Host, type Permit } from "../../service/internal.js";
 import { ListQueryAt, maxReplyBytesOf, OpKind, QueryAt, QueryKind, SubscribeQueryAt } from "../../kvraft/internal.js";
 import { setsTtl, StoreHost, StreamHub, StreamKind, withOwners } from "../../kvraft/internal.js";
 import type {
@@ -208,12 +208,20 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     });
   }
 
-  throttle(ops: readonly AnyOp[]): Promise<void> | null {
-    if (this.#exports.size === 0) return null;
+  /** Slows the writes that outrun the copy of their shard, and then those that outrun expiry. */
+  throttle(ops: readonly AnyOp[]): Promise<Permit | null> | null {
+    if (this.#exports.size === 0) return this.#throttleTtls(ops);
     const delayMs = this.#exports.delayOf(ops, (op) =>
       op?.[0] === ShardKind.routed ? this.#group.serving(op[RoutedAt.shard], op[RoutedAt.epoch]) : undefined,
     );
-    return delayMs > 0 ? this.#options.runtime.clock.sleep(delayMs) : null;
+    if (delayMs <= 0) return this.#throttleTtls(ops);
+    return this.#options.runtime.clock.sleep(delayMs).then(() => this.#throttleTtls(ops));
+  }
+
+  #throttleTtls(ops: readonly AnyOp[]): Promise<Permit> | null {
+    if (!this.#plain.log.throttle.isActive) return null;
+    const writes = ops.map((op) => (op?.[0] === ShardKind.routed ? op[RoutedAt.inner] : op));
+    return this.#plain.throttle(writes as (WriteOp | null)[]);
   }
 
   prepare(queries: readonly AnyQuery[]): Promise<unknown> | null {

@@ -1,6 +1,6 @@
 // One server of a key/value group that can hold shards. The replicated part is `GroupStore`, and `ShardHost` routes the requests.
 
-import { checkOptions, ignoreExpected, type TimerHandle } from "../../runtime/index.js";
+import { checkOptions, ignoreExpected, Internal, type TimerHandle } from "../../runtime/index.js";
 import type { Service } from "../../labrpc/internal.js";
 import { HANDLERS, SINCE } from "../../service/internal.js";
 import { KV_SERVER_OPTIONS, KVServerBase, maxReplyBytesOf, savedHistoryOf } from "../../kvraft/internal.js";
@@ -85,12 +85,15 @@ export class ShardServer extends KVServerBase {
 
   /** In a group with shards, the figures are sums over them. */
   override status(): KVServerStatus {
-    const status = { ...super.status() };
+    const status = { uncountedBytes: 0, expiryLagMs: 0, ...super.status() };
+    for (const { host } of this.#host.hosted.values())
+      status.expiryLagMs = Math.max(status.expiryLagMs, host.expiryLagMs);
     for (const [shard, { store }] of this.group.slots) {
       if (store === undefined || shard === MAP_SHARD) continue;
       status.keys += store.size;
       status.bytes += store.bytes;
       status.heapBytes += store.heapBytes;
+      status.uncountedBytes += store[Internal.uncountedBytes];
       status.historyBytes += store.historyBytes;
       status.revision += store.revision;
       status.leases += store.leases.size;

@@ -10,7 +10,8 @@ import { expect, test } from "vitest";
 import { DEFAULT_HISTORY_BYTES, OpKind, type WriteOp } from "../../kvraft/index.js";
 import { oldGenerationBytes } from "../../runtime/heap.js";
 import { encode } from "../../runtime/index.js";
-import { logLimitsOf, stateLimitsOf } from "../../server/config/state-limits.js";
+import { logLimitsOf, stateLimitsOf, withRoomForUncounted } from "../../server/config/state-limits.js";
+import { byDepth } from "../harness/runner/depth.js";
 import { stamped } from "../harness/stamped-store.js";
 
 const MIB = 1 << 20;
@@ -25,6 +26,10 @@ const METER = fileURLToPath(new URL("heap-meter.mjs", import.meta.url));
  * between two readings. These flags turn all of it off, which needs a new process. They do not change the layout of objects.
  */
 const EXACT_HEAP = ["--expose-gc", "--single-threaded", "--no-opt", "--no-sparkplug", "--no-flush-bytecode"];
+/** The stores of the size classes lie mostly in buffers, and filling them without optimized code would take too long. */
+const EXACT_BUFFERS = ["--expose-gc", "--single-threaded", "--no-flush-bytecode"];
+
+const CLASS_METER = fileURLToPath(new URL("class-meter.mjs", import.meta.url));
 
 function measure(writes: readonly WriteOp[], historyBytes: number) {
   const input = encode([FLOOR, historyBytes, writes.map((write) => new Uint8Array(encode(stamped(write, 1))))]);
@@ -71,6 +76,42 @@ test.each<[kind: string, writes: (i: number) => WriteOp[], historyBytes?: number
   // The limits leave room for twice the count.
   expect(freed / counted).toBeGreaterThan(0.3);
   expect(freed / counted).toBeLessThan(kind.includes("share") ? 1.7 : 1.4);
+});
+
+/** The sizes of a key and a value: on both sides of each limit at which the store changes their form. */
+const SIZE_CLASSES = byDepth(
+  [
+    [30, 100],
+    [30, 1023],
+    [160, 0],
+    [512, 0],
+    [512, 1023],
+    [513, 0],
+    [30, 1024],
+  ],
+  [16, 128, 160, 161, 512, 513].flatMap((key) => [0, 100, 500, 1023, 1024, 4096].map((value) => [key, value])),
+);
+
+test("each class of keys takes about what the store counts, after random deletes and after a refill", () => {
+  const classes = SIZE_CLASSES.flatMap((sizes) => ["plain", "ttl", "lease"].map((kind) => [...sizes, kind]));
+  const input = JSON.stringify([byDepth(600, 5000), classes]);
+  const ratios = JSON.parse(
+    execFileSync(process.execPath, [...EXACT_BUFFERS, CLASS_METER, input], { encoding: "utf8" }),
+  );
+  // A store is not full right after the deletes, so its pages may have more free space then.
+  const fits = ([thinned, refilled]) => thinned < 1.35 && refilled < 1.15 && refilled > 0.3;
+  const outliers = classes.flatMap((name, i) => (fits(ratios[i]) ? [] : `${name.join(" ")}: ${ratios[i].join(", ")}`));
+  expect(outliers).toEqual([]);
+});
+
+test("only a default limit falls by the memory that the count leaves out, and only in a store that is filling", () => {
+  const limits = { valueBytes: MIB, keys: Infinity, stateBytes: 3200, heapBytes: 1000 };
+  const limitFor = (bytes, uncountedBytes, given = limits) =>
+    withRoomForUncounted(given, { bytes, uncountedBytes }).stateBytes;
+  expect([limitFor(3000, 0), limitFor(3000, 30), limitFor(1500, 500), limitFor(300, 100)]).toEqual([
+    3200, 3200, 2400, 3200,
+  ]);
+  expect(limitFor(1500, 500, { ...limits, heapBytes: undefined })).toBe(3200);
 });
 
 test.each([

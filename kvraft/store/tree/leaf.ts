@@ -3,8 +3,9 @@
 // A copy of a leaf shares its buffer with the original. It only appends to that buffer, beyond all that the original reads, so a
 // write under a held view copies the slots but no records. When the buffer is full, the tree replaces the leaf.
 
+import { FILL, isOversized, PAGE_BYTES, takeBuffer } from "./buffers.js";
 import { Page, type Slot } from "./page.js";
-import { allocate, MAX_RECORD_BYTES, NO_BYTES, reader, writer, type PageBytes, type RecordFormat } from "./records.js";
+import { NO_BYTES, reader, writer, type RecordFormat } from "./records.js";
 
 export interface MapItem {
   readonly key: string;
@@ -14,18 +15,17 @@ export interface MapItem {
 }
 
 /** How a tree stores and weighs its items. */
-export interface Schema<T> {
+export interface Schema<T extends MapItem> {
   /** A record's first two fields must be the item's `version` and `modified`. Without a format, all items stay objects. */
   readonly format: RecordFormat<T> | null;
   /** Returns an item's weight. Each node knows the highest weight below it. */
   weigh(version: number, modified: number): number;
+  /** Whether an upper bound of that weight will do. A delete then need not weigh the rest of its leaf. */
+  readonly keepsBounds?: boolean;
+  /** Called before leaves are replaced. The function that it returns gets the new leaves, which have the same items in order. */
+  onRebuild?(oldLeaves: readonly Leaf<T>[]): ((leaves: readonly Leaf<T>[]) => void) | undefined;
 }
 
-/** The size of a full page, and the highest load of a leaf. */
-export const PAGE_BYTES = 16 << 10;
-/** A new leaf takes items until it has this load, which leaves room for its last record. */
-const FILL = PAGE_BYTES - MAX_RECORD_BYTES;
-const MIN_PAGE_BYTES = 256;
 const MIN_RECORD_LOAD = 48;
 const OBJECT_LOAD = 128;
 
@@ -47,10 +47,10 @@ export class Leaf<T extends MapItem> extends Page<T> {
   isAscending = false;
   /** The offset of the free space. */
   #end: number;
-  /** Below this load the leaf is merged with its neighbours, or moves to a smaller buffer. */
+  /** Below this load the leaf is merged with its neighbours. */
   #minLoad = 0;
-  /** Whether a record found no room, and waits in its slot as an object. */
-  #hasOverflowed = false;
+  /** Whether the buffer is far too large, or so small that a record waits in its slot as an object. */
+  #needsNewBuffer = false;
 
   constructor(owner: object | null, slots: Slot<T>[] = [], bytes = NO_BYTES, end = 0) {
     super(slots, bytes);
@@ -72,7 +72,7 @@ export class Leaf<T extends MapItem> extends Page<T> {
   }
 
   get needsRebuild(): boolean {
-    return this.#hasOverflowed || this.load > PAGE_BYTES || this.isThin;
+    return this.#needsNewBuffer || this.load > PAGE_BYTES || this.isThin;
   }
 
   copyFor(owner: object): Leaf<T> {
@@ -89,7 +89,9 @@ export class Leaf<T extends MapItem> extends Page<T> {
   put(index: number, item: T, schema: Schema<T>): void {
     const { slots } = this;
     const record = writer.encode(item, schema.format);
-    this.load += loadOf(record?.length ?? 0) - (index < 0 ? 0 : loadOf(this.sizeAt(index)));
+    const growth = loadOf(record?.length ?? 0) - (index < 0 ? 0 : loadOf(this.sizeAt(index)));
+    this.load += growth;
+    if (growth < 0) this.#checkBuffer();
     const slot = record === null ? item : (this.#store(record, index) ?? item);
     this.isAscending = ~index === slots.length;
     if (index >= 0) slots[index] = slot;
@@ -103,7 +105,7 @@ export class Leaf<T extends MapItem> extends Page<T> {
     if (index >= 0 && !this.isShared && record.length <= this.sizeAt(index)) offset = this.slots[index] as number;
     else if (offset + record.length <= this.bytes.length) this.#end += record.length;
     else {
-      this.#hasOverflowed = true;
+      this.#needsNewBuffer = true;
       return null;
     }
     this.bytes.set(record, offset);
@@ -112,13 +114,18 @@ export class Leaf<T extends MapItem> extends Page<T> {
 
   delete(index: number, schema: Schema<T>): void {
     if (index < 0) return;
-    const weight = this.weightAt(index, schema);
+    const weight = schema.keepsBounds === true ? undefined : this.weightAt(index, schema);
     this.load -= loadOf(this.sizeAt(index));
     this.slots.splice(index, 1);
+    this.#checkBuffer();
     if (weight !== this.maxWeight) return;
     let max = -Infinity;
     for (let i = 0; i < this.size && max < weight; i++) max = Math.max(max, this.weightAt(i, schema));
     this.maxWeight = max;
+  }
+
+  #checkBuffer(): void {
+    this.#needsNewBuffer ||= isOversized(this.bytes, this.load, this.size);
   }
 
   /** Removes the keys in [from, to), and returns them as a leaf that must not change. */
@@ -128,6 +135,7 @@ export class Leaf<T extends MapItem> extends Page<T> {
     const removed = new Leaf(null, this.slots.splice(start, end - start), this.bytes);
     this.isShared = true;
     this.summarize(schema);
+    this.#checkBuffer();
     removed.summarize(schema);
     return removed;
   }
@@ -162,15 +170,8 @@ export class Leaf<T extends MapItem> extends Page<T> {
     this.maxModified = Math.max(this.maxModified, modified);
   }
 
-  /**
-   * Divides a page without gaps into new leaves, each of which takes items until it has the load `share`. It takes their buffers
-   * from `spare` if it can.
-   */
-  static divide<T extends MapItem>(
-    page: Page<T>,
-    share: number,
-    { owner, schema, spare }: { owner: object; schema: Schema<T>; spare: PageBytes[] },
-  ): Leaf<T>[] {
+  /** Divides a page without gaps into new leaves, each of which takes items until it has the load `share`. */
+  static divide<T extends MapItem>(page: Page<T>, share: number, owner: object, schema: Schema<T>): Leaf<T>[] {
     const leaves: Leaf<T>[] = [];
     for (let index = 0, offset = 0; index < page.slots.length;) {
       const first = index;
@@ -182,7 +183,7 @@ export class Leaf<T extends MapItem> extends Page<T> {
       }
       const slots = page.slots.slice(first, index);
       for (let i = 0; i < slots.length; i++) if (typeof slots[i] === "number") (slots[i] as number) -= start;
-      const leaf = new Leaf(owner, slots, bufferFor(offset - start, spare), offset - start);
+      const leaf = new Leaf(owner, slots, takeBuffer(offset - start, slots.length), offset - start);
       leaf.bytes.set(page.bytes.subarray(start, offset));
       leaf.summarize(schema);
       leaf.#minLoad = Math.min(PAGE_BYTES / 2, leaf.load - (leaf.load >>> 2));
@@ -199,11 +200,3 @@ export function evenShareOf(load: number): number {
 
 /** The load of each leaf if no further keys are expected between its own. */
 export const FULL_SHARE = FILL;
-
-/** Buffers have few different sizes, so that the allocator can reuse them. */
-function bufferFor(bytes: number, spare: PageBytes[]): PageBytes {
-  if (bytes === 0) return NO_BYTES;
-  let size = MIN_PAGE_BYTES;
-  while (size < PAGE_BYTES && size * FILL < bytes * PAGE_BYTES) size *= 2;
-  return spare.at(-1)?.length === size ? (spare.pop() as PageBytes) : allocate(size);
-}

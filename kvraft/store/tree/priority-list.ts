@@ -2,10 +2,16 @@
 // takes no memory for an item. These methods change only the weights of nodes, which no view reads, so they copy nothing.
 
 import { Branch, type TreeNode } from "./branch.js";
-import type { Leaf, MapItem } from "./leaf.js";
+import type { Leaf, MapItem, Schema } from "./leaf.js";
+import type { RecordFormat } from "./records.js";
 import { SortedList } from "./sorted-list.js";
 
 export class PriorityList<T extends MapItem> extends SortedList<T> {
+  /** Deleting the heaviest item costs no more than deleting any other, because only `takeHeaviest` and `reweigh` lower a leaf's weight. */
+  constructor(format: RecordFormat<T>, weigh: Schema<T>["weigh"]) {
+    super(format, { weigh, keepsBounds: true });
+  }
+
   /** An upper bound of the weights in the queue. An item's weight may fall at any time, but must not rise without `reweigh`. */
   get maxWeight(): number {
     return this.root.maxWeight;

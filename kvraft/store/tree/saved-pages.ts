@@ -12,12 +12,16 @@ export interface SavedPage<T> {
   readonly objects: readonly T[];
 }
 
-/** Joins leaves into pages of about `maxBytes`. */
-export function* savedPages<T extends MapItem>(leaves: Iterable<Leaf<T>>, maxBytes: number): Generator<SavedPage<T>> {
+/** Joins leaves into pages of about `maxBytes`. `unpack` may turn some records of a leaf into objects. */
+export function* savedPages<T extends MapItem>(
+  leaves: Iterable<Leaf<T>>,
+  maxBytes: number,
+  unpack?: (leaf: Page<T>) => Page<T>,
+): Generator<SavedPage<T>> {
   let packer = new Packer<T>(null);
   let load = 0;
   for (const leaf of leaves) {
-    packer.add(leaf);
+    packer.add(unpack?.(leaf) ?? leaf);
     load += leaf.load;
     if (load < maxBytes) continue;
     yield savedPageOf(packer.page);

@@ -6,9 +6,10 @@
 
 import { charge } from "../../../runtime/index.js";
 import { Branch, leavesOf, type TreeNode } from "./branch.js";
+import { releaseBuffer } from "./buffers.js";
 import { evenShareOf, FULL_SHARE, Leaf, loadOf, type MapItem, type Schema } from "./leaf.js";
 import { Packer, type Page } from "./page.js";
-import { damagedPage, type PageBytes, type RecordFormat } from "./records.js";
+import { damagedPage, type RecordFormat } from "./records.js";
 import { chargeSearch, SortedItems } from "./sorted-items.js";
 
 const CHANGE_WORK = 2;
@@ -25,10 +26,10 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
 
   constructor();
   /** @internal */
-  constructor(format: RecordFormat<T>, weigh?: Schema<T>["weigh"]);
-  constructor(format: RecordFormat<T> | null = null, weigh: Schema<T>["weigh"] = byVersion) {
+  constructor(format: RecordFormat<T>, schema?: Partial<Schema<T>>);
+  constructor(format: RecordFormat<T> | null = null, schema?: Partial<Schema<T>>) {
     const owner = {};
-    super(new Leaf(owner), { format, weigh });
+    super(new Leaf(owner), { format, weigh: byVersion, ...schema });
     this.#owner = owner;
   }
 
@@ -78,7 +79,7 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
     if (this.countIn(page.keyAt(0), "") > 0) throw damagedPage("its keys are not above those of the page before");
     let load = 0;
     for (let index = 0; index < page.slots.length; index++) load += loadOf(page.sizeAt(index));
-    for (const leaf of this.#divide(page, evenShareOf(load), [])) {
+    for (const leaf of Leaf.divide(page, evenShareOf(load), this.#owner, this.schema)) {
       if (this.size === 0) this.root = leaf;
       else {
         const root = this.root instanceof Leaf ? this.#branchAbove(this.root) : (this.#own(this.root) as Branch<T>);
@@ -176,19 +177,18 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
   /** Replaces the leaves in [start, end) with new ones that have the load `share`, or by default equal loads. */
   #repack(parent: Branch<T>, start: number, end: number, share?: number): void {
     const packer = new Packer(this.schema.format);
-    const spare: PageBytes[] = [];
+    const oldLeaves = parent.children.slice(start, end) as Leaf<T>[];
+    const onRebuilt = this.schema.onRebuild?.(oldLeaves);
     let load = 0;
-    for (const leaf of parent.children.slice(start, end) as Leaf<T>[]) {
+    for (const leaf of oldLeaves) {
       charge(leaf.size >>> 4);
       packer.add(leaf);
       load += leaf.load;
-      if (leaf.owner === this.#owner && !leaf.isShared) spare.push(leaf.bytes);
+      if (leaf.owner === this.#owner && !leaf.isShared) releaseBuffer(leaf.bytes);
       else this.copiedBytes += leaf.bytes.length;
     }
-    parent.replace(start, end - start, this.#divide(packer.page, share ?? evenShareOf(load), spare));
-  }
-
-  #divide(page: Page<T>, share: number, spare: PageBytes[]): Leaf<T>[] {
-    return Leaf.divide(page, share, { owner: this.#owner, schema: this.schema, spare });
+    const leaves = Leaf.divide(packer.page, share ?? evenShareOf(load), this.#owner, this.schema);
+    parent.replace(start, end - start, leaves);
+    onRebuilt?.(leaves);
   }
 }

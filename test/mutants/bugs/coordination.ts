@@ -90,7 +90,7 @@ const leaseMutants: readonly Mutant[] = [
     "lease-outlives-its-key",
     "a rewritten key is deleted when its first lease expires",
     400,
-    [KEYSPACE, "      this.leases.detachStored(item.lease, item.key);\n", ""],
+    [KEYSPACE, "if (item.lease !== next.lease) this.leases.detachStored(item.lease, item.key);", ""],
     [WRITER, "item?.lease === id", "item !== undefined"],
   ),
   seen("put-keeps-the-lease", "a key with a TTL expires although it was rewritten without one", 400, [

@@ -42,13 +42,13 @@ export const scaleLoadMutants: readonly Mutant[] = [
   ]),
   expiring("expiry-beyond-an-entry", "a batch of expiries ignores the largest size of an entry", 100, [
     KEEPER,
-    "Math.min(isBatched ? BATCH_KEYS : V1_BATCH_KEYS, this.#maxIds)",
-    "isBatched ? BATCH_KEYS : V1_BATCH_KEYS",
+    "Math.min(maxKeys, this.#maxIds)",
+    "maxKeys",
   ]),
   expiring("expiry-proposed-again", "a leader proposes an expiry again while it is in the log", 200, [
     KEEPER,
-    "this.#batches++;",
-    "this.#batches++;\n    for (const id of ids) this.deadlines.release(id);",
+    "this.#batches.push(dueAt);",
+    "this.#batches.push(dueAt);\n    for (const id of ids) this.deadlines.release(id);",
   ]),
   expiring("deadline-heap-never-sifts-up", "a short TTL waits behind the longer ones that were put before it", 200, [
     "kvraft/server/deadline-heap.ts",
@@ -117,8 +117,18 @@ export const scaleLoadMutants: readonly Mutant[] = [
   ]),
   watched("old-append-shows-later-text", "a late watch sees text that was appended after the revision", 100, [
     HISTORY,
-    "beforeAppend(text.value, appendedAt)",
-    "text.value",
+    "itemBeforeAppend(before, appendedAt, text.value)",
+    "{ ...before, value: text.value }",
+  ]),
+  watched("old-append-has-no-size", "the value from before an append has the size 0", 20, [
+    "kvraft/store/change-log.ts",
+    "return { ...before, value, bytes: sizeOf(value) };",
+    "return { ...before, value };",
+  ]),
+  watched("restored-append-loses-length", "a restore forgets how long a text was before an append", 50, [
+    "kvraft/store/restored-state.ts",
+    'itemOf(cells.with(ITEM_VALUE_AT, "")), value);',
+    'itemOf(cells.with(ITEM_VALUE_AT, "")), 0);',
   ]),
   watched("old-list-misses-deleted-keys", "a list far in the past lacks the keys that were deleted since", 200, [
     HISTORY,

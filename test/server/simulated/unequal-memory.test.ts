@@ -58,6 +58,22 @@ test.each(["raft", "paxos"] as const)("%s: the store is full at what the leader 
   ),
 );
 
+test("the default limit falls while a lease holds copies of long keys, and rises again without them", () =>
+  withNodes(
+    async (cluster) => {
+      await restart(cluster, [LARGE, LARGE, LARGE]);
+      const { clerk } = cluster.node(1);
+      const limitSoon = () => cluster.runtime.clock.sleep(SETTLE_MS).then(() => storeOf(cluster).maxBytes);
+      const lease = await clerk.lease({ ttlMs: 60_000 });
+      const usual = await limitSoon();
+      await Promise.all(Array.from({ length: 40 }, (_, i) => clerk.put(`${i}`.padEnd(500), "", { lease })));
+      expect((await limitSoon()) / usual).toBeCloseTo(860 / (860 + 372), 1);
+      await lease.release();
+      expect(await limitSoon()).toBe(usual);
+    },
+    { settings: { maxMemoryBytes: 1 << 19 } },
+  ));
+
 test.each(["log", "snapshot"])("a silent voter's report survives a restart of all in the %s", (place) =>
   withNodes(
     async (cluster) => {
@@ -77,7 +93,7 @@ test("one majority must hold both limits, and maxStateBytes replaces them", () =
     async (cluster) => {
       await restart(cluster, [LARGE, SMALL, LARGE]);
       cluster.crash(3);
-      await cluster.start(3, { maxMemoryBytes: 1 << 20 });
+      await cluster.start(3, { maxMemoryBytes: 1 << 19 });
       await cluster.runtime.clock.sleep(2 * SETTLE_MS);
       await fill(cluster, 1);
       expect(storeOf(cluster).maxBytes).toBe(SMALL);

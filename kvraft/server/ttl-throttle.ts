@@ -1,0 +1,90 @@
+// Backpressure on the writes that add TTLs, so that they cannot outrun expiry.
+//
+// While expiry is late, this is a token bucket that expiry fills: two expired leases pay for one new TTL, so the backlog shrinks.
+// The requests that wait are served by self-clocked fair queuing, in which a small one overtakes large ones. A request that a lock may
+// depend on never waits. All shards of a group share one throttle, because they share one log.
+
+import type { Permit } from "../../service/internal.js";
+import { servesLock, ttlsIn } from "../command-table.js";
+import type { WriteOp } from "../commands.js";
+
+/** Expiry is late once the earliest key that still exists is overdue by this much. */
+export const LATE_MS = 500;
+const TTLS_PER_EXPIRY = 1 / 2;
+
+interface Waiter {
+  readonly ttls: number;
+  /** The virtual time at which its request would end. */
+  readonly finish: number;
+  readonly resolve: (permit: Permit) => void;
+}
+
+export class TtlThrottle {
+  /** The expiries, one for each store, that are late. */
+  readonly #late = new Set<object>();
+  /** Ordered by `finish`. */
+  readonly #waiters: Waiter[] = [];
+  #virtualTime = 0;
+  #credit = 0;
+  #ttlsInFlight = 0;
+  readonly #window: number;
+
+  /**
+   * `window` is the number of leases that expiry may have in flight. The requests that have waited go on with as many, because expiry
+   * would be late again behind all of them. Unused credit adds up to as much, so a light writer does not wait at all.
+   */
+  constructor(window: number) {
+    this.#window = window;
+  }
+
+  /** Whether `admit` may hold a request. */
+  get isActive(): boolean {
+    return this.#late.size > 0 || this.#waiters.length > 0;
+  }
+
+  /** Returns null if a request may enter the log now, and otherwise resolves when it may. */
+  admit(ops: readonly (WriteOp | null)[]): Promise<Permit> | null {
+    if (!this.isActive) return null;
+    const ttls = ops.reduce((sum, op) => sum + ttlsIn(op), 0);
+    if (ttls === 0 || ops.some(servesLock)) return null;
+    if (this.#waiters.length === 0 && this.#credit > 0) {
+      this.#credit -= ttls;
+      return null;
+    }
+    return new Promise((resolve) => {
+      const finish = this.#virtualTime + ttls;
+      const before = this.#waiters.findLastIndex((waiter) => waiter.finish <= finish);
+      this.#waiters.splice(before + 1, 0, { ttls, finish, resolve });
+      this.#release();
+    });
+  }
+
+  /** Notes whether a store's expiry is late, and how many leases it has ended since its last report. */
+  report(expiry: object, isLate: boolean, expired = 0): void {
+    if (isLate) this.#late.add(expiry);
+    else this.#late.delete(expiry);
+    this.#credit = this.#late.size === 0 ? 0 : Math.min(this.#credit + expired * TTLS_PER_EXPIRY, this.#window);
+    this.#release();
+  }
+
+  /** Lets one request go, because the log has refused an expiry. Writers must not stop if expiry does. */
+  onStalled(): void {
+    this.#credit = Math.max(this.#credit, 1);
+    this.#release();
+  }
+
+  #release(): void {
+    while (this.#ttlsInFlight < this.#window && (this.#late.size === 0 || this.#credit > 0)) {
+      const waiter = this.#waiters.shift();
+      if (waiter === undefined) return;
+      const { ttls, finish, resolve } = waiter;
+      this.#virtualTime = finish;
+      if (this.#late.size > 0) this.#credit -= ttls;
+      this.#ttlsInFlight += ttls;
+      resolve(() => {
+        this.#ttlsInFlight -= ttls;
+        this.#release();
+      });
+    }
+  }
+}
