@@ -17,7 +17,7 @@ describe("permissions hold for lists, watches, transactions, locks and leases", 
       owner,
       user: { clerk },
     } = await scene("locks/a/", "every/a/");
-    await using lock = await clerk.lock("a/nightly", LIMIT);
+    await using lock = await clerk.lock("a/nightly", { ...LIMIT, ttlMs: 600_000 });
     expect(await first(clerk.observe("a/nightly"))).toEqual({ token: lock.token, value: "" });
     const errors: unknown[] = [];
     await using _job = clerk.every("b/nightly", 1000, () => {}, { onError: (error) => errors.push(error) });
@@ -27,7 +27,9 @@ describe("permissions hold for lists, watches, transactions, locks and leases", 
       await expect(clerk.elect(name, "me", LIMIT)).rejects.toMatchObject(DENIED);
       await expect(first(clerk.observe(name))).rejects.toMatchObject(DENIED);
     }
-    await expect.poll(() => errors).toMatchObject([DENIED]);
+    // The job tries again after each denial.
+    await expect.poll(() => errors.length).toBeGreaterThan(0);
+    expect(errors).toMatchObject(errors.map(() => DENIED));
     expect((await owner.clerk.list("", LIMIT)).entries.map(({ key }) => key)).toEqual([
       expect.stringMatching(/^locks\/a\/nightly\/[^/]+$/),
     ]);
