@@ -40,7 +40,7 @@ export class GcPacer {
 }
 
 /** Makes V8 start an incremental collection, by exceeding its interval at once. The buffer is never touched, so it takes no memory. */
-function requestCollection(): ArrayBuffer | null {
+export function requestCollection(): ArrayBuffer | null {
   try {
     return new ArrayBuffer(2 * V8_INTERVAL_BYTES);
   } catch {

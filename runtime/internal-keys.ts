@@ -19,6 +19,7 @@ export const basis = Symbol.for("kvraft.key.basis");
 export const fake = Symbol.for("kvraft.key.fake");
 export const runningJobs = Symbol.for("kvraft.key.runningJobs");
 export const guardHeap = Symbol.for("kvraft.key.guardHeap");
+export const collectGarbage = Symbol.for("kvraft.key.collectGarbage");
 export const applySlice = Symbol.for("kvraft.key.applySlice");
 
 // Sockets

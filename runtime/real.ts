@@ -8,6 +8,7 @@ import { scheduler } from "node:timers/promises";
 import * as Internal from "./internal-keys.js";
 import { cgroupMemoryBytes } from "./cgroups.js";
 import { isFakeDate, isFakeTimer, MAX_TIMEOUT_MS, realFunction } from "./fake-timers.js";
+import { requestCollection } from "./gc-pacing.js";
 import { guardHeap, heapBytesOfProcess } from "./heap-guard.js";
 import { SeededRandom } from "./random.js";
 import type { Clock, Runtime, TimerHandle } from "./types.js";
@@ -196,6 +197,7 @@ export function realRuntime(seed?: number): Runtime {
     pid: process.pid,
     heapBytes: heapBytesOfProcess(),
     [Internal.guardHeap]: guardHeap,
+    [Internal.collectGarbage]: requestCollection,
     memoryBytes: memoryBytesOfProcess(),
   };
 }

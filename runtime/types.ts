@@ -98,6 +98,8 @@ export interface Runtime {
   readonly heapBytes?: number;
   /** @internal See heap-guard.ts. */
   readonly [Internal.guardHeap]?: (progress?: () => number, followingBytes?: () => number) => () => void;
+  /** @internal Starts an incremental garbage collection. */
+  readonly [Internal.collectGarbage]?: () => unknown;
   /** Optional. The memory of the machine, or the lower limit of the container, in bytes. */
   readonly memoryBytes?: number;
   /**

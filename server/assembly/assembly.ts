@@ -43,6 +43,7 @@ import { awaitName } from "../peers/await-name.js";
 import { logLoopbackWarning } from "../peers/loopback-name.js";
 import { Peers } from "../peers/peers.js";
 import type { NodeStatus } from "../protocol/status.js";
+import { SHRINK_CHECK_MS } from "../space/shrinker.js";
 import { linkOptionsOf, startMovers } from "../shards/node-shards.js";
 import { shareRetiredKeys } from "../shards/retired-keys.js";
 import { Access } from "../users/access.js";
@@ -301,6 +302,7 @@ export class Assembly implements NodeParts {
       tls && { name: "checking the certificates", run: () => this.credentials.logExpiries(), everyMs: EXPIRY_CHECK_MS },
       hasPort && { name: "moving shards", run: () => startMovers(this, () => this.#node.userTable()) },
       isPersistent && { name: "keeping disk space in reserve", run: () => files.space.keeper.start() },
+      { name: "freeing the space of deleted data", run: (signal) => files.shrink(signal), everyMs: SHRINK_CHECK_MS },
       isPersistent && { name: "repairing the node's files", run: (signal) => files.maintain(signal), onFatal },
       isPersistent && hasPort && { name: "sampling the free space", run: (signal) => files.sampleFreeSpace(signal) },
       // Admission runs in the background, so that a caller who starts nodes one by one does not wait for the next node.

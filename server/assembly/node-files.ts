@@ -20,6 +20,8 @@ import type { Peers } from "../peers/peers.js";
 import { SpaceGate } from "../space/gate.js";
 import { GroupSpace } from "../space/group-space.js";
 import { KeptFiles } from "../space/kept-files.js";
+import { MemoryRelease } from "../space/memory-release.js";
+import { liveBytesOf, Shrinker } from "../space/shrinker.js";
 
 export interface NodeFilesOptions {
   readonly config: ResolvedNode;
@@ -51,11 +53,15 @@ export class NodeFiles {
   isOutOfInodes = false;
   readonly #options: NodeFilesOptions;
   readonly #storages = new Map<string, GroupStorage>();
+  readonly #groups: Group[] = [];
+  readonly #shrinkers: Shrinker[] = [];
+  readonly #memoryRelease: MemoryRelease;
 
   constructor(options: NodeFilesOptions) {
     const { config, disk, logger, peers, runtime } = options;
     const dir = join(config.dataDir, `node-${config.myid}`);
     this.#options = options;
+    this.#memoryRelease = new MemoryRelease(runtime);
     this.reserve = new Reserve(dir, disk);
     this.space = new SpaceGate({ reserve: this.reserve, dir, myid: config.myid, peers, clock: runtime.clock, logger });
     this.space.keeper.kept.push(new KeptFiles({ dir, disk, clock: runtime.clock, logger }));
@@ -72,17 +78,27 @@ export class NodeFiles {
     return (this.#identity = await Identity.open(config, runtime, this.reserve.disk));
   }
 
-  /** Makes the node keep space for a group's snapshots. */
+  /** Makes the node keep space for a group's snapshots, and give back what the group deletes. */
   adopt(group: Group, takesSnapshots: boolean): Group {
     const { clock } = this.#options.runtime;
-    const storage = this.#storages.get(group.name);
-    if (storage === undefined) return group;
     const { logger } = this.#options;
+    const storage = this.#storages.get(group.name);
+    const files = storage && new GroupSpace(group, storage.durable, takesSnapshots, clock, logger);
+    this.#groups.push(group);
+    if (takesSnapshots && group.kv !== null) this.#shrinkers.push(new Shrinker(group, files, clock));
+    if (storage === undefined || files === undefined) return group;
     const { keeper } = this.space;
     const replica = { group, storage: storage.durable };
-    keeper.groups.push(new GroupSpace(group, storage.durable, takesSnapshots, clock, logger));
+    keeper.groups.push(files);
     keeper.kept.push(new KeptFiles({ dir: storage.dir, disk: this.reserve.disk, replica, clock, logger }));
     return group;
+  }
+
+  /** Frees the memory and the disk space of deleted data. Call it periodically. @throws what a snapshot throws */
+  async shrink(signal: AbortSignal): Promise<void> {
+    this.#memoryRelease.check(this.#groups.reduce((sum, group) => sum + liveBytesOf(group), 0));
+    // A node that is short of space replaces its logs anyway, in the order that frees the most.
+    for (const shrinker of this.#shrinkers) if (this.space.keeper.state === "ok") await shrinker.check(signal);
   }
 
   /** Returns a group's storage, or null if the node has no persistence. */

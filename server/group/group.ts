@@ -234,6 +234,11 @@ export class Group {
     return this.resignation.transferWhile(timeoutMs, hasTransferTarget);
   }
 
+  /** @internal */
+  get snapshotBytes(): number {
+    return this.#durable?.stats().snapshotBytes ?? this.#memory?.snapshotSize() ?? 0;
+  }
+
   status(): GroupStatus {
     const { failure, kv, service } = this;
     const { state, runtime } = this.#options;
@@ -247,7 +252,7 @@ export class Group {
       ...this.integrity.status(),
       members: this.raft.members().committed,
       ...(state.kind === "custom" && { newestRules: state.settings.rules ?? 1 }),
-      snapshotBytes: this.#durable?.stats().snapshotBytes ?? this.#memory?.snapshotSize() ?? 0,
+      snapshotBytes: this.snapshotBytes,
       disk: this.#durable && diskStatus(this.#durable, this.#options.storage?.dir as string),
       store: kv && storeStatus(kv.status(), capacity),
       ...(kv?.group.isSharded && { sharding: shardingStatus(kv) }),

@@ -16,6 +16,14 @@ const RETRY_FACTOR = 4;
 /** "behind" means that the replica has not applied its log, for example because the group has no leader. */
 export type Outcome = "freed" | "no room" | "behind";
 
+/** A snapshot also holds the shard map and the parts of arriving shards, which the store's status leaves out. */
+export function stateBytesOf({ kv }: Group): number {
+  if (kv === null) return 0;
+  let bytes = kv.status().bytes + (kv.group.slots.get(MAP_SHARD)?.store?.bytes ?? 0);
+  for (const { arrival } of kv.group.slots.values()) bytes += arrival?.received ?? 0;
+  return bytes;
+}
+
 /** The files of one group, as the node's space keeper sees them: what their next snapshot needs, and what it would free. */
 export class GroupSpace {
   readonly group: Group;
@@ -73,13 +81,8 @@ export class GroupSpace {
     return historyBytes > OVERHEAD_BYTES && this.#storage.stats().snapshotBytes > this.neededBytes;
   }
 
-  /** A snapshot also holds the shard map and the parts of arriving shards, which the store's status leaves out. */
   get #stateBytes(): number {
-    const { kv } = this.group;
-    if (kv === null) return 0;
-    let bytes = kv.status().bytes + (kv.group.slots.get(MAP_SHARD)?.store?.bytes ?? 0);
-    for (const { arrival } of kv.group.slots.values()) bytes += arrival?.received ?? 0;
-    return bytes;
+    return stateBytesOf(this.group);
   }
 
   /**

@@ -11,6 +11,7 @@ import { reportTo, type Logger } from "../../transport/index.js";
 import type { DiskSpace } from "../protocol/status.js";
 import type { GroupSpace } from "./group-space.js";
 import type { KeptFiles } from "./kept-files.js";
+import { MIN_FREED_BYTES } from "./shrinker.js";
 
 export const TICK_MS = 500;
 /** The margin is this fraction of the snapshots, so that a disk that is nearly full is not rewritten after every few writes. */
@@ -180,7 +181,10 @@ export class SpaceKeeper {
     // A node that is well may use one of its two margins, and one that was short must regain both.
     if (this.state === "ok" && !this.#isBlocked() && spare >= wanted - margin) {
       this.largestWrite = Infinity;
-      return this.#compactEarly(freeBytes ?? Infinity, margin);
+      this.#compactEarly(freeBytes ?? Infinity, margin);
+      // After a shortage, another program may be waiting for any space that is freed.
+      if (spare - wanted >= MIN_FREED_BYTES && !this.#isDistrusted()) await this.#trim(needed + 2 * margin + wanted);
+      return;
     }
     const giveUpKeptFiles = async (): Promise<void> => {
       for (const kept of this.kept) {
@@ -232,12 +236,18 @@ export class SpaceKeeper {
     if (!isInGrace && !mayFreeMore && !this.groups.some(({ isBehind }) => isBehind)) this.#enter("full");
   }
 
-  /** Moves the reserve towards `bytes` in the background. A state that is still being loaded looks small, so the files count too. */
+  /** Moves the reserve towards `bytes` in the background. */
   async #follow(bytes: number): Promise<void> {
     const { reserve } = this.#options;
     this.largestWrite = Infinity;
     if (reserve.bytes < bytes)
       return reserve.fill(Math.min(bytes * (1 + MARGIN_FRACTION), reserve.bytes + AMPLE_GROWTH_BYTES));
+    await this.#trim(bytes);
+  }
+
+  /** Shortens a reserve that is far larger than `bytes`. A state that is still being loaded looks small, so the files count too. */
+  async #trim(bytes: number): Promise<void> {
+    const { reserve } = this.#options;
     if (reserve.bytes > 2 * Math.max(bytes, this.#fileBytes())) await reserve.trim(bytes);
   }
 
