@@ -137,6 +137,8 @@ describe("work in slices", () => {
 describe("beside a backlog", () => {
   const BULK = 100;
   const LOCK = "lock/a";
+  /** With this little memory, each watch of the backlog needs several turns. */
+  const SMALL_PAGES = { memoryBytes: 200_000 };
   /** Takes one response at a time, as on a slow link, and returns how many came before the first event of `watchId`. */
   async function responsesBefore(node: Node, client: Client, watchId: number): Promise<number> {
     client.take();
@@ -177,7 +179,7 @@ describe("beside a backlog", () => {
       node.apply(txn(deleteStep(request.key!)));
       await node.settle();
       expect(await responsesBefore(node, client, 1000)).toBeLessThan(3);
-    })(),
+    }, SMALL_PAGES)(),
   );
 
   test(
