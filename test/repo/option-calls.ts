@@ -7,7 +7,7 @@ import { readText, ROOT } from "../harness/documents.js";
 
 /** Parameter types that have optional members, but are data or implementations and not options. */
 const NOT_OPTIONS =
-  /^(ShardMapState|MemberChange|Runtime|Clock|Random|Caller|HistoryToken|Replicated|\w*StateMachine|\w*Observer|ClientEnd|Storage|Slot|ShardGroup|RunRecord)$/;
+  /^(ShardMapState|MemberChange|Runtime|Clock|Random|Caller|HistoryToken|Replicated|\w*StateMachine|\w*Observer|ClientEnd|Storage|Schema|Slot|ShardGroup|RunRecord)$/;
 
 /** Returns the option names of each call, by "function", "new Class" or "Type.method". A second options object adds " 2". */
 export function findCallsWithOptions(): Map<string, string[]> {
