@@ -17,6 +17,8 @@ type LookupError = Error & { readonly code?: string | undefined };
 
 /** A caller's view of one name. */
 export interface WatchedName {
+  /** The identity of the cluster that last completed a handshake under this name, by port. Callers keep it up to date. */
+  readonly clusters: Map<number, string | null>;
   /** The result of the last lookup that has succeeded, or an empty array. */
   addresses(): readonly string[];
   /** The error of the last lookup, or null if it has succeeded. */
@@ -33,6 +35,7 @@ export interface WatchedName {
 class Entry {
   readonly name: string;
   readonly watchers = new Set<() => void>();
+  readonly clusters = new Map<number, string | null>();
   addresses: readonly string[] = [];
   error: LookupError | null = null;
   /** When the lookup that is queued or in flight was requested, or null if there is none. */
@@ -72,6 +75,7 @@ export class NameCache {
     entry.watchers.add(watcher);
     this.#unused.delete(entry);
     return {
+      clusters: entry.clusters,
       addresses: () => entry.addresses,
       error: () => entry.error,
       trouble: () => this.#troubleOf(entry),

@@ -55,6 +55,9 @@ export class NamedDial implements DialOwner {
   }
 
   onReady(channel: Channel, welcome: Welcome, called: CalledNode): void {
+    if (this.#isStranger(called))
+      return this.#dial?.close(new RefusedError("cluster", "another cluster answers there"));
+    this.#name.clusters.set(this.#target.port, called.clusterIdentity);
     this.#isReady = true;
     this.#stopWaiting();
     this.#owner.onReady(channel, welcome, called);
@@ -69,8 +72,20 @@ export class NamedDial implements DialOwner {
     this.#dial = null;
     if (this.#isReady) return this.#owner.onLost(error);
     // An old address may have gone to another machine. A refusal can end a client's calls, so the lookup must confirm the address.
-    if (isWrongServer(error) && !this.#hasAnswer && this.#name.error() === null) return;
+    const isRefusal = error instanceof RefusedError && error.reason !== "busy";
+    if (isRefusal && !this.#hasAnswer && this.#name.error() === null) return;
     this.close(this.#explain(error));
+  }
+
+  /**
+   * Whether another cluster than last time answers at an address that no lookup has confirmed. A caller that knows its cluster
+   * checks that in the handshake, but a new client accepts the first one that it meets.
+   */
+  #isStranger(called: CalledNode): boolean {
+    const isConfirmed = this.#hasAnswer && this.#name.error() === null;
+    if (isConfirmed || this.#target.clusterIdentity() !== null) return false;
+    const last = this.#name.clusters.get(this.#target.port) ?? null;
+    return last !== null && last !== called.clusterIdentity;
   }
 
   #onAnswer(): void {

@@ -95,14 +95,21 @@ const OTHER_SECRET = "another secret of that length";
 class TwoAddresses {
   readonly cluster: Cluster;
   readonly #processes: Process[] = [];
+  readonly #names: NameServer;
 
   constructor(runtime: SimRuntime) {
     this.cluster = startCluster(runtime, {
       servers: 3,
       run: (process) => void (this.#processes[process.me] = process),
     });
-    const names = new NameServer(this.cluster.network);
-    vi.spyOn(SimResolver.prototype, "lookup").mockResolvedValue(["s0", "s1"].map((host) => names.addressOf(host)));
+    this.#names = new NameServer(this.cluster.network);
+    this.resolveTo(["s0", "s1"]);
+  }
+
+  /** Gives the name the addresses of these hosts. Lookups end when `answer` settles. */
+  resolveTo(hosts: string[], answer: () => Promise<void> = async () => {}): void {
+    const addresses = hosts.map((host) => this.#names.addressOf(host));
+    vi.spyOn(SimResolver.prototype, "lookup").mockImplementation(() => answer().then(() => addresses));
   }
 
   serve(machine: number, options: Partial<ListenOptions> = {}) {
@@ -184,3 +191,49 @@ test("a race of addresses leaves only its winner open, and nothing if it is canc
     await world.connect().ready();
     expect(await connectionsAfterThaw()).toEqual([1, 1]);
   }));
+
+describe("a new client of a name whose last address has gone to another cluster", () => {
+  const OURS = { clusterIdentity: () => "0123456789abcdef" };
+  const THEIRS = { clusterIdentity: () => "fedcba9876543210" };
+
+  /** An earlier client has found our node on machine 0. The node then moves to machine 1, and a stranger takes its address. */
+  async function moveAway(world: TwoAddresses, stranger: Partial<ListenOptions>): Promise<void> {
+    world.resolveTo(["s0"]);
+    const old = await world.serve(0, OURS);
+    await world.connect({ expectNodeId: "" }).ready();
+    await old.close();
+    await world.serve(0, stranger);
+    await world.serve(1, OURS);
+  }
+
+  test.each([
+    ["the same secret", THEIRS],
+    ["another secret", { ...THEIRS, secret: OTHER_SECRET }],
+  ])("with %s waits for a slow lookup", (_name, stranger) =>
+    withTwoAddresses(async (world, { clock }) => {
+      await moveAway(world, stranger);
+      world.resolveTo(["s1"], () => clock.sleep(2000));
+      const end = world.connect({ expectNodeId: "" });
+      await end.ready();
+      expect(await end.call("Test.Where", {})).toEqual({ machine: 1 });
+    }),
+  );
+
+  test("does not use that cluster while lookups fail", () =>
+    withTwoAddresses(async (world) => {
+      await moveAway(world, THEIRS);
+      world.resolveTo([], () => Promise.reject(new Error("no name server answers")));
+      await expect(world.connect({ expectNodeId: "" }).ready({ timeoutMs: 3000 })).rejects.toThrow(
+        /DNS lookup of both/,
+      );
+    }));
+
+  test("uses that cluster if a lookup confirms the address", () =>
+    withTwoAddresses(async (world, { clock }) => {
+      await moveAway(world, THEIRS);
+      world.resolveTo(["s0"], () => clock.sleep(2000));
+      const end = world.connect({ expectNodeId: "" });
+      await end.ready();
+      expect(await end.call("Test.Where", {})).toEqual({ machine: 0 });
+    }));
+});
