@@ -25,10 +25,11 @@ export function realImmediate(fn: () => void): void {
 /** A browser has only the global one. */
 const realPerformance = performance ?? globalThis.performance;
 
-/** Like `performance.now`. It comes from the prototype, because a test's spy replaces the method on the object. */
-export const monotonicMs: () => number = (Object.getPrototypeOf(realPerformance) as typeof performance).now.bind(
-  realPerformance,
-);
+/** A test's spy replaces the method on the object, so it comes from the prototype. Bun has it only on the object. */
+const realNow = (Object.getPrototypeOf(realPerformance) as Partial<typeof performance>).now ?? realPerformance.now;
+
+/** Like `performance.now`. */
+export const monotonicMs: () => number = realNow.bind(realPerformance);
 
 /** Like `Date.now`, also while a test runner's fake timers are on. */
 export function realTimeOfDay(): number {
