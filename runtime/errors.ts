@@ -6,9 +6,39 @@ export class KvraftError extends Error {
 
   constructor(code: string, message: string, options?: { cause?: unknown }) {
     super(message, options);
-    this.name = new.target.name;
+    this.name = stableNameOf(new.target) ?? new.target.name;
     this.code = code;
   }
+
+  static {
+    Object.defineProperty(this, Symbol.hasInstance, { value: hasInstance, writable: true, configurable: true });
+  }
+}
+
+/**
+ * An application's bundler may rename classes, and may include the package twice. So the build (scripts/rolldown.config.ts) gives
+ * each error class of the package its name as this static field, which identifies the class in every copy.
+ */
+interface ErrorClass {
+  readonly name: string;
+  readonly kvraftName?: string;
+}
+
+/** Returns undefined for a user's subclass, which only inherits the field. */
+function stableNameOf(type: ErrorClass): string | undefined {
+  return Object.hasOwn(type, "kvraftName") ? type.kvraftName : undefined;
+}
+
+/** Extends `instanceof` to the errors of the same class in another copy of the package. */
+function hasInstance(this: ErrorClass, value: unknown): boolean {
+  if (typeof value !== "object" || value === null) return false;
+  if (Function.prototype[Symbol.hasInstance].call(this, value)) return true;
+  let type = (Object.getPrototypeOf(value) as object | null)?.constructor as ErrorClass | undefined;
+  while (type?.kvraftName !== undefined) {
+    if (type.kvraftName === stableNameOf(this)) return true;
+    type = Object.getPrototypeOf(type) as ErrorClass;
+  }
+  return false;
 }
 
 export interface PlainError {

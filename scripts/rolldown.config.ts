@@ -220,6 +220,14 @@ const builtins = rewrite("builtins", (code) =>
   }),
 );
 
+/** The head of KvraftError, or of a class that extends another error class of the package. */
+const ERROR_CLASS = /^(?:export )?class (KvraftError(?= )|\w+(?= extends (?:\w+Error |errorOf\())) .*?\{/gm;
+
+/** Gives each error class its name as a static field, which a minifier keeps. runtime/errors.ts uses it. */
+const errorNames = rewrite("error-names", (code, path) =>
+  path.includes("/dist/vendor/") ? code : code.replaceAll(ERROR_CLASS, '$& static kvraftName = "$1";'),
+);
+
 function libraryOutput(format: "esm" | "cjs", extension: string): OutputOptions {
   return {
     dir: `dist/bundle/${format}`,
@@ -228,7 +236,7 @@ function libraryOutput(format: "esm" | "cjs", extension: string): OutputOptions 
     chunkFileNames: `[name]-[hash].${extension}`,
     cleanDir: true,
     codeSplitting: { groups: [{ name: "shared", test: (id) => SHARED.test(slashed(id)) }] },
-    // Parsing takes most of an import's time. Names and lines stay, because errors and stack traces show them.
+    // Parsing takes most of an import's time. Names and lines stay, because stack traces show them.
     keepNames: true,
     minify: { compress: true, mangle: { keepNames: true }, codegen: { removeWhitespace: false, asciiOnly: true } },
     comments: { legal: true, annotation: true, jsdoc: false },
@@ -243,7 +251,7 @@ const library = {
   input: entryPoints(),
   platform: "node",
   logLevel: "silent",
-  plugins: [builtins],
+  plugins: [builtins, errorNames],
   external: /^(?![./]|\w:[\\/])/,
   output: [
     libraryOutput("esm", "js"),
