@@ -7,7 +7,8 @@ import { join } from "node:path";
 
 import { pagingOf } from "../../consensus/index.js";
 import { poll, withDeadline, type Disk, type Runtime } from "../../runtime/index.js";
-import { isOutOfInodes, NO_INODES, nodeDisk, isDamage, Reserve, type CorruptLogError } from "../../storage/index.js";
+import { hideNodeFromGit, isOutOfInodes, NO_INODES, nodeDisk, isDamage, Reserve } from "../../storage/index.js";
+import type { CorruptLogError } from "../../storage/index.js";
 import { reportTo, type Logger } from "../../transport/index.js";
 import type { ResolvedNode } from "../config/config.js";
 import { engines } from "../group/engines.js";
@@ -73,9 +74,11 @@ export class NodeFiles {
 
   /** Call it first. @throws what `Identity.open` throws. */
   async openIdentity(): Promise<Identity> {
-    const { config, runtime } = this.#options;
+    const { config, disk, runtime } = this.#options;
     if (config.enableDataPersistence) await this.reserve.load();
-    return (this.#identity = await Identity.open(config, runtime, this.reserve.disk));
+    this.#identity = await Identity.open(config, runtime, this.reserve.disk);
+    if (config.enableDataPersistence && disk === nodeDisk) hideNodeFromGit(join(config.dataDir, `node-${config.myid}`));
+    return this.#identity;
   }
 
   /** Makes the node keep space for a group's snapshots, and give back what the group deletes. */

@@ -14,8 +14,11 @@ import {
   Directory,
   DiskFailedError,
   DiskFullError,
+  hideNodeFromGit,
+  IGNORE_FILE,
   isDiskFull,
   NO_CHANGE,
+  nodeDisk,
   openStorage,
 } from "../../storage/index.js";
 import type { Row, StorageWrite } from "../../storage/index.js";
@@ -56,10 +59,10 @@ const directoriesOf = ({ dataDir, ids }: Pick<NewCluster, "dataDir" | "ids">): s
 
 const codeOf = (error: unknown): string | undefined => (error as NodeJS.ErrnoException).code;
 
-/** Returns the files of a node's directory and of its groups, but for locks. node.json comes last. */
+/** Returns the files of a node's directory and of its groups, but for locks and the ignore file. node.json comes last. */
 async function filesIn(directory: string, disk: Disk): Promise<string[]> {
   const list = async (path: string): Promise<string[]> =>
-    (await disk.list(path)).filter((name) => !/^lock-.*\.sock/.test(name));
+    (await disk.list(path)).filter((name) => name !== IGNORE_FILE && !/^lock-.*\.sock/.test(name));
   const names = await list(directory).catch((error: unknown) => {
     if (codeOf(error) === "ENOENT") return [];
     const advice = diagnosisOf(error) ?? "choose a directory that this process may write to";
@@ -123,6 +126,7 @@ export async function writeClusters(clusters: readonly NewCluster[], context: Wr
       await undo(directories).catch(() => {});
       throw error;
     });
+    if (disk === nodeDisk) for (const { path } of directories) hideNodeFromGit(path);
   } catch (error) {
     const cause = error instanceof DiskFullError ? error.cause : error;
     if (isDiskFull(cause)) throw new DiskFullError(dataDir, cause, RETRY_ADVICE);

@@ -101,7 +101,7 @@ test("three nodes: a damaged file, a node that does not start, and a lost majori
 
   await Promise.all(children.map((child) => child.kill()));
   for (const line of majority) await run(line);
-  expect(readdirSync(join(cwd, "rebuilt")).sort()).toEqual(["node-1", "node-2", "node-3"]);
+  expect(readdirSync(join(cwd, "rebuilt")).sort()).toEqual([".gitignore", "node-1", "node-2", "node-3"]);
   const restored = [1, 2, 3].map((id) => serve(id, nodes, "rebuilt"));
   expect(await run("npx kvraft get account --timeout 30s"), restored[0].tail).toBe("second value");
 });

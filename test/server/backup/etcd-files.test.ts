@@ -59,7 +59,7 @@ test("a stream that exceeds the memory for it goes through a temporary file, whi
   const chunks = [file.subarray(0, 5e6), file.subarray(5e6)];
   expect((await inspectBackup(chunks)).sha256).toBe(createHash("sha256").update(file).digest("hex"));
   await restore(chunks, { dataDir, engine: "paxos" });
-  expect(readdirSync(dataDir)).toEqual(["node-1"]);
+  expect(readdirSync(dataDir).sort()).toEqual([".gitignore", "node-1"]);
   await using kv = await openStore({ dataDir, engine: "paxos" });
   expect((await kv.get("b")) === value).toBe(true);
 });

@@ -16,14 +16,14 @@ import { CLUSTER_FILE } from "../../../server/config/find-cluster.js";
 import { DEFAULT_ENGINE } from "../../../server/config/settings.js";
 import type { EngineName, LogLevel, NodeAddress, NodeConfig } from "../../../server/config/settings.js";
 import { readConfigFile } from "../../../server/config/sources.js";
-import { nodeDisk } from "../../../storage/index.js";
+import { hideFromGit, nodeDisk } from "../../../storage/index.js";
 import { holdsOnly, keepSecret, writePrivately } from "../private-files.js";
 import { addressesIn, readRoster, ROSTER_FILE, type Roster } from "./roster.js";
 
 export const HOST = "127.0.0.1";
 /** The file with the cluster's secret, generated at the first start. The configurations of nodes and clients point to it. */
 export const SECRET_FILE = "secret";
-const OWN_FILES = /^(cluster\.json|members\.json|secret|g\d|node-\d+(\.json|\.log)?)$/;
+const OWN_FILES = /^(\.gitignore|cluster\.json|members\.json|secret|g\d|node-\d+(\.json|\.log)?)$/;
 /** A node's HTTP port is its RPC port plus this offset. */
 export const HTTP_OFFSET = 1000;
 export const CLOSE_TIMEOUT_MS = 5000;
@@ -98,17 +98,21 @@ function groupsOf({ dataDir, shardGroups, etcdPort }: ClusterFlags, isNew: boole
 
 async function makeDirectories(dataDir: string, groups: readonly (string | undefined)[]): Promise<void> {
   try {
-    // The user may have named a directory with other contents, which must stay readable. Only our own is made private.
-    await nodeDisk.makeDirectory(dataDir, holdsOnly(OWN_FILES, dataDir));
+    await makeDirectory(dataDir);
     keepSecret(join(dataDir, SECRET_FILE));
     for (const group of groups) {
-      const directory = directoryOf(dataDir, group);
-      if (group !== undefined) await nodeDisk.makeDirectory(directory, holdsOnly(OWN_FILES, directory));
+      if (group !== undefined) await makeDirectory(directoryOf(dataDir, group));
     }
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     throw new ConfigError("dataDir", `--data-dir: ${dataDir} cannot be created (${code}); choose another one`);
   }
+}
+
+/** The user may have named a directory with other contents, which must stay visible. Only our own is made private and hidden. */
+async function makeDirectory(directory: string): Promise<void> {
+  await nodeDisk.makeDirectory(directory, holdsOnly(OWN_FILES, directory));
+  hideFromGit(directory, ({ name }) => OWN_FILES.test(name));
 }
 
 /** Reads the previous run's ports and engine, so that nodes and clients find each other again. */
