@@ -5,11 +5,13 @@
 if (process.argv[2] === "serve") process.on("SIGHUP", () => {});
 
 const fs = require("node:fs");
-const { join } = require("node:path");
+const { basename, dirname, join } = require("node:path");
 const { pathToFileURL } = require("node:url");
 
 const compiler = join(__dirname, "scripts/build.mjs");
-if (fs.existsSync(compiler)) {
+// Bun installs a git URL with its sources, but without the tools that compile them.
+const isInstalled = basename(dirname(__dirname)) === "node_modules";
+if (!isInstalled && fs.existsSync(compiler)) {
   const { spawnSync } = require("node:child_process");
   const { status } = spawnSync(process.execPath, [compiler], { stdio: ["ignore", "ignore", "inherit"] });
   if (status !== 0) process.exit(status ?? 1);
@@ -17,6 +19,13 @@ if (fs.existsSync(compiler)) {
 // Nodes run from separate modules, which take less memory than the bundle. Other commands start faster from the bundle.
 const isForLong = ["cluster", "serve"].includes(process.argv[2]);
 const program = join(__dirname, "dist/tools/cli", isForLong ? "main.js" : "kvraft.cjs");
+if (!fs.existsSync(program)) {
+  console.error(
+    `kvraft: ${__dirname} was installed without its build, because the package manager ran no scripts; ` +
+      'run "npm ci && npm pack" in a clone of kvraft, and install that tarball (see kvraft/docs/use/node.md#install)',
+  );
+  process.exit(1);
+}
 // The program runs only if process.argv names it as the main script.
 process.argv[1] = program;
 if (isForLong) {

@@ -38,3 +38,12 @@ test("a command works on a Node without a compile cache, and writes nothing into
   expect(await run("get k")).toBe("v");
   expect(readdirSync(join(folder, "dist/tools/cli"))).toEqual(["kvraft.cjs"]);
 });
+
+test.each(["status", "serve"])("%s says what to do if the package was installed without its build", async (command) => {
+  const folder = join(scratch(), "node_modules/kvraft");
+  for (const file of ["kvraft.cjs", "scripts/build.mjs"]) cpSync(join(ROOT, file), join(folder, file));
+  await expect(promisify(execFile)(process.execPath, [join(folder, "kvraft.cjs"), command])).rejects.toMatchObject({
+    code: 1,
+    stderr: expect.stringMatching(/^kvraft: .* without its build.*npm pack.*\n$/),
+  });
+});
