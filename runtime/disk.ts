@@ -52,6 +52,8 @@ export interface DiskLock {
   release(): Promise<void>;
 }
 
+const RECIPE = "kvraft/docs/use/node.md#hot-reloading-and-build-workers";
+
 /** Another process, or another part of this one, owns the directory. Code `DIRECTORY_LOCKED`. */
 export class DirectoryLockedError extends KvraftError {
   readonly directory: string;
@@ -63,8 +65,9 @@ export class DirectoryLockedError extends KvraftError {
       "DIRECTORY_LOCKED",
       isThisProcess
         ? `the data directory ${directory} is already open in this process; close that store first, or share it ` +
-            "(if hot reloading runs your module again, keep the store on globalThis)"
-        : `the data directory ${directory} is in use by process ${pid}; stop that process, or use another directory`,
+            `(if hot reloading runs your module again, keep the store on globalThis; see ${RECIPE})`
+        : `the data directory ${directory} is in use by process ${pid}; stop that process, or use another directory ` +
+            `(if the workers of a build load your module, open the store on first use; see ${RECIPE})`,
     );
     this.directory = directory;
     this.pid = pid;

@@ -2,7 +2,9 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 
 import { KVClerk } from "../../kvraft/internal.js";
+import { DirectoryLockedError } from "../../runtime/index.js";
 import { connect, openStore } from "../../server/index.js";
+import { anchorsOf, readText } from "../harness/documents.js";
 import { scratch, TestNodes } from "../harness/process/nodes.js";
 import { withNodes } from "../harness/sim/node-story.js";
 
@@ -86,6 +88,12 @@ test("opening a directory twice says that this process has it open", async () =>
   });
   await first.close();
   await (await openStore({ dataDir })).close();
+});
+
+test.each([true, false])("DIRECTORY_LOCKED points to the recipe that the Next.js example uses (own: %s)", (isOwn) => {
+  const [, page, anchor] = /see kvraft\/(\S+)#([\w-]+)/.exec(new DirectoryLockedError("data", 1, isOwn).message)!;
+  expect(anchorsOf(readText(page))).toContain(anchor);
+  expect(readText(page)).toContain(readText("examples/next/lib/store.js"));
 });
 
 test("starting a job twice in one store warns, also through a second client", async () => {
