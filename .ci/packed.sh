@@ -1,4 +1,4 @@
-# Installs the package as its users do, for the stages "package", "deploy" and "newest" of .ci/run.
+# Installs the package as its users do, for the stages "package", "apps", "deploy" and "newest" of .ci/run.
 
 in_app() { (cd "$scratch/app" && "$@"); }
 
@@ -51,20 +51,17 @@ install_runners() {
   in_runners npm install --loglevel=error --ignore-scripts --no-audit --no-fund jest@30.5.2 vitest@4.1.12 "$scratch"/kvraft-*.tgz
 }
 
-# Installs a package with scripts allowed. It must print no warning, and bring no library that the build has inlined.
-installs_quietly() { # PACKAGE NPM...
-  local package=$1 folder installed
-  shift
-  folder=$(mktemp -d -p "$scratch") && echo '{ "private": true }' >"$folder/package.json" || return
-  (cd "$folder" && "$@" install --no-audit --no-fund "$package" >npm.log 2>&1) || { cat "$folder/npm.log"; return 1; }
-  installed=$(cd "$folder/node_modules" && echo *)
+# An install in this folder must have printed no warning about scripts, and brought no library that the build has inlined.
+is_quiet_install() { # LOG
+  local installed
+  installed=$(cd node_modules && echo *)
   echo "installed: $installed"
-  lacks scripts "$folder/npm.log" && [ "$installed" = "edn-data kvraft long protobufjs" ]
+  lacks scripts "$1" && [ "$installed" = "edn-data kvraft long protobufjs" ]
 }
 
-installs_quietly_with_newest_npm() {
-  npm install --silent --prefix "$scratch/npm" --ignore-scripts "npm@$NEWEST_NPM" &&
-    installs_quietly "$scratch"/kvraft-*.tgz node "$scratch/npm/node_modules/npm/bin/npm-cli.js"
+installs_quietly() {
+  mkdir -p "$scratch/quiet" && echo '{ "private": true }' >"$scratch/quiet/package.json" || return
+  (cd "$scratch/quiet" && npm install --no-audit --no-fund "$scratch"/kvraft-*.tgz 2>&1 | tee npm.log && is_quiet_install npm.log)
 }
 
 # Creates a project with a copy of the installed package, deletes that copy, and installs the project in another folder.
@@ -80,8 +77,10 @@ hand_in() {
   )
 }
 
+# The packages pnpm, bun and deno would only run a script that picks these binaries.
 install_tools() {
-  npm install --silent --prefix "$scratch/tools" --ignore-scripts --no-audit --no-fund esbuild@0.28.2 @yarnpkg/cli-dist@4.19.0
+  npm install --silent --prefix "$scratch/tools" --ignore-scripts --no-audit --no-fund esbuild@0.28.2 "npm@$NEWEST_NPM" \
+    @yarnpkg/cli-dist@4.19.0 @pnpm/exe.linux-x64@12.31.0 @oven/bun-linux-x64@1.5.0 @deno/linux-x64-glibc@2.9.6
 }
 
 # The bundle runs in a folder without node_modules, as in a container image.
@@ -89,16 +88,6 @@ runs_bundled() { # FORMAT EXTENSION
   local bundle=$scratch/bundles/embedded.$2
   in_app "$scratch/tools/node_modules/.bin/esbuild" embedded.mjs --bundle --platform=node --format="$1" --outfile="$bundle" &&
     (cd "$scratch/bundles" && timeout 120 node "$bundle")
-}
-
-in_git_app() { (cd "$scratch/git-app" && "$@"); }
-
-# Installs the last commit, and copies the programs that install_packed has prepared.
-install_from_git() {
-  mkdir -p "$scratch/git-app" && cp "$top"/test/package/smoke/* "$scratch"/app/{cluster,commands}.sh "$scratch/git-app/" || return
-  echo '{ "private": true, "type": "module" }' >"$scratch/git-app/package.json"
-  in_git_app npm install --no-audit --no-fund "git+file://$top#$(git rev-parse HEAD)" 2>&1 | tee "$scratch/git.log" &&
-    lacks scripts "$scratch/git.log"
 }
 
 # Installs the package with the Dockerfile's command, and the tools that check deploy/, all into one folder.
