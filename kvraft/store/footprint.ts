@@ -96,13 +96,14 @@ export class Footprint {
   #packedBytes = 0;
   #packedHeapBytes = 0;
 
-  count(item: Sized, sign: 1 | -1): void {
-    this.uncountedBytes += sign * uncountedBytesOf(item);
-    this.#plainBytes += sign * plainBytesOf(item);
-    this.#objectBytes += sign * objectBytesOf(item);
-    this.#objectHeapBytes += sign * objectHeapBytesOf(item);
-    this.#packedBytes += sign * packedBytesOf(item);
-    this.#packedHeapBytes += sign * packedHeapBytesOf(item);
+  /** Adds an item so many times. A negative number removes it. */
+  count(item: Sized, times: number): void {
+    this.uncountedBytes += times * uncountedBytesOf(item);
+    this.#plainBytes += times * plainBytesOf(item);
+    this.#objectBytes += times * objectBytesOf(item);
+    this.#objectHeapBytes += times * objectHeapBytesOf(item);
+    this.#packedBytes += times * packedBytesOf(item);
+    this.#packedHeapBytes += times * packedHeapBytesOf(item);
   }
 
   bytes(leases: LeaseCounts, clusterVersion: number): number {

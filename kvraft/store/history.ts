@@ -98,10 +98,11 @@ export class History {
     return this.#offHeapBytes;
   }
 
-  /** Compacts the oldest changes beyond `maxBytes`. */
-  add(past: Past, maxBytes: number): void {
+  /** Compacts the oldest changes beyond `maxBytes`. `usualBytes` is the limit that later calls will have. */
+  add(past: Past, maxBytes: number, usualBytes = maxBytes): void {
     charge(1);
-    this.#changes.set(this.#changes.last + 1, past, maxBytes > MAX_UNPACKED_BYTES);
+    const packs = usualBytes > MAX_UNPACKED_BYTES || this.#bytes > MAX_UNPACKED_BYTES;
+    this.#changes.set(this.#changes.last + 1, past, packs);
     this.#count(summaryOf(past), 1);
     this.#maxBytes = maxBytes;
     this.#compact();

@@ -1,7 +1,7 @@
 // An item as a record in a page (tree/records.ts). After the key come the varints `version`, `modified`, `created`, `base` and the
 // flags, then the lease's id if there is one, and last the value. Snapshots of cluster version 4 hold these records.
 
-import { isWellFormed, utf8Length } from "../../runtime/index.js";
+import { isWellFormed } from "../../runtime/index.js";
 import type { Int64 } from "../etcd-commands.js";
 import type { Item } from "./items.js";
 import { LONG_TEXT_BYTES, LongText, type StoredValue } from "./stored-value.js";
@@ -68,10 +68,4 @@ function readLease(form: number, input: RecordReader): Int64 {
     default:
       throw damagedPage(`a record has the unknown flags ${form}`);
   }
-}
-
-/** Checks what decoding a record from a snapshot does not: invalid UTF-8 decodes to text of another size. @throws InvariantError */
-export function checkText({ value, bytes }: Item): void {
-  if (typeof value === "string" && value.includes("\ufffd") && utf8Length(value) !== bytes)
-    throw damagedPage("a text is not valid UTF-8");
 }

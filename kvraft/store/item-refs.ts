@@ -26,6 +26,11 @@ class MetadataReader extends RecordReader {
 
 const metadataReader = new MetadataReader();
 
+/** Decodes the record at `offset`, with an empty key and an empty value of the right type. */
+export function metadataAt(page: PageBytes, offset: number): Item {
+  return ITEM_RECORD.read("", metadataReader.open(page, offset));
+}
+
 /** A lazy item whose record is at `offset` in a page. */
 class PageItem implements Item {
   readonly bytes: number;
@@ -41,7 +46,7 @@ class PageItem implements Item {
   #key: string | undefined;
 
   constructor(page: PageBytes, offset: number, key?: string) {
-    const item = ITEM_RECORD.read("", metadataReader.open(page, offset));
+    const item = metadataAt(page, offset);
     this.#key = key;
     this.bytes = item.bytes;
     this.version = item.version;

@@ -15,13 +15,12 @@ import { isVersion1Key, toByteString, upgradedKey } from "../keys.js";
 import { countsTheSame, Footprint } from "./footprint.js";
 import type { AttachedKey } from "./granted.js";
 import { ItemMap, type RemovedItems } from "./item-map.js";
-import { checkText, ITEM_RECORD } from "./item-record.js";
 import type { Item } from "./items.js";
 import { isLongKey } from "./key-refs.js";
 import { LARGE_LEASE_KEYS, Leases, type Granted } from "./leases.js";
 import { LockQueues, QUEUE_ROOTS } from "./lock-queues.js";
+import { readItems } from "./saved-items.js";
 import type { KeyEncoder } from "./stored-commands.js";
-import { readPage } from "./tree/saved-pages.js";
 import type { SortedList } from "./tree/sorted-list.js";
 
 /** Larger ranges are deleted lazily. */
@@ -137,17 +136,15 @@ export class Keyspace {
 
   /** Adds the items of a saved page. If the leases of TTLs came in pages too, those know their short keys already. */
   addPage(records: unknown, hasTtlPages: boolean): void {
-    const leased: Item[] = [];
-    const page = readPage(records, ITEM_RECORD, (item) => {
-      checkText(item);
-      this.queues.count(item.key, 1);
-      this.#footprint.count(item, 1);
-      if (item.lease === 0) return;
-      const isAttached = hasTtlPages && !isLongKey(item.key.length) && this.leases.objectOf(item.lease) === undefined;
-      if (!isAttached) leased.push(item);
-    });
+    const mustAttach = (keyLength: number, lease: Int64): boolean =>
+      lease !== 0 && (!hasTtlPages || isLongKey(keyLength) || this.leases.objectOf(lease) !== undefined);
+    const { page, samples } = readItems(records, mustAttach);
     this.items.append(page);
-    for (const item of leased) this.attach(item);
+    for (const { item, count } of samples) {
+      this.queues.count(item.key, 1);
+      this.#footprint.count(item, count);
+      if (mustAttach(item.key.length, item.lease)) this.attach(item);
+    }
   }
 
   #insert(item: Item): void {

@@ -10,7 +10,7 @@ import { sizeOf, type Item } from "./items.js";
 import { Keyspace } from "./keyspace.js";
 import type { Granted, LeaseRow, TimedLeaseRow } from "./leases.js";
 import { spareBytes, type Retention } from "./retention.js";
-import { ChunkKind, FORMAT, ITEM_CELLS, ITEM_VALUE_AT, LEASE_CELLS, PAST_CELLS } from "./store-snapshot.js";
+import { ChunkKind, FORMAT, ITEM_CELLS, ItemAt, LEASE_CELLS, PAST_CELLS } from "./store-snapshot.js";
 import { TIMED_LEASE_CELLS, type Cell, type SnapshotHeader } from "./store-snapshot.js";
 import { toStored } from "./stored-value.js";
 import { damagedPage } from "./tree/records.js";
@@ -25,16 +25,29 @@ function keyOfCell(cell: Value, clusterVersion: number): string {
   return supports(clusterVersion, "byteKeys") ? utf8Of(cell) : toVersion1Key(cell);
 }
 
-function itemOf([key, value, version, created, modified, lease, base = 0]: readonly Cell[]): Item {
-  const bytes = sizeOf(value as Value);
-  const numbers = { version, base, created, modified, lease } as Omit<Item, "key" | "value" | "bytes">;
-  return { key: key as string, value: toStored(value as Value, bytes), bytes, ...numbers };
+/** Reads the cells of an item from `at` on. Only a "based" row has a base. It slices no row, because a snapshot may have millions. */
+function itemAt(cells: readonly Cell[], at: number, isBased: boolean, clusterVersion: number): Item {
+  const cell = cells[at + ItemAt.value];
+  // In place of the text from before an append, a history row has its length.
+  const value = typeof cell === "number" ? "" : (cell as Value);
+  const bytes = sizeOf(value);
+  return {
+    key: keyOfCell(cells[at + ItemAt.key] as Value, clusterVersion),
+    value: toStored(value, bytes),
+    bytes,
+    version: cells[at + ItemAt.version] as number,
+    base: isBased ? (cells[at + ItemAt.base] as number) : 0,
+    created: cells[at + ItemAt.created] as number,
+    modified: cells[at + ItemAt.modified] as number,
+    lease: cells[at + ItemAt.lease] as Item["lease"],
+  };
 }
 
-function pastIn([revision, ...cells]: readonly Cell[]): Past {
-  const [key, value, version] = cells as [string, Cell, number];
-  if (typeof value === "number") return pastOf(revision as number, key, itemOf(cells.with(ITEM_VALUE_AT, "")), value);
-  return pastOf(revision as number, key, version === 0 ? null : itemOf(cells));
+function pastAt(cells: readonly Cell[], at: number, isBased: boolean, clusterVersion: number): Past {
+  const item = itemAt(cells, at + 1, isBased, clusterVersion);
+  const cell = cells[at + 1 + ItemAt.value];
+  const appendedAt = typeof cell === "number" ? cell : -1;
+  return pastOf(cells[at] as number, item.key, item.version === 0 ? null : item, appendedAt);
 }
 
 /** In MessagePack, a chunk with a long page begins with an array of two, the kind, "bin 32" and the length. */
@@ -69,13 +82,10 @@ export class RestoredState {
   add(bytes: Uint8Array): void {
     const { clusterVersion, keyspace } = this;
     const chunk = decodeChunk(bytes);
-    const rows = function* (cells: number, keyAt?: number): Generator<readonly Cell[]> {
-      for (let at = 1; at < chunk.length; at += cells) {
-        const row = chunk.slice(at, at + cells);
-        if (keyAt !== undefined) row[keyAt] = keyOfCell(row[keyAt] as Value, clusterVersion);
-        yield row;
-      }
+    const rows = function* (cells: number): Generator<readonly Cell[]> {
+      for (let at = 1; at < chunk.length; at += cells) yield chunk.slice(at, at + cells);
     };
+    const isBased = chunk[0] === ChunkKind.basedItems || chunk[0] === ChunkKind.basedHistory;
     switch (chunk[0]) {
       case FORMAT:
         return this.#addHeader(chunk as unknown as SnapshotHeader);
@@ -87,7 +97,8 @@ export class RestoredState {
         return;
       case ChunkKind.items:
       case ChunkKind.basedItems:
-        for (const row of rows(ITEM_CELLS + Number(chunk[0] === ChunkKind.basedItems), 0)) keyspace.add(itemOf(row));
+        for (let at = 1; at < chunk.length; at += ITEM_CELLS + Number(isBased))
+          keyspace.add(itemAt(chunk, at, isBased, clusterVersion));
         return;
       case ChunkKind.ttlPage:
         this.#expectPages();
@@ -98,8 +109,7 @@ export class RestoredState {
         return keyspace.addPage(chunk[PAGE_AT], this.#hasTtlPages);
       case ChunkKind.history:
       case ChunkKind.basedHistory:
-        for (const row of rows(PAST_CELLS + Number(chunk[0] === ChunkKind.basedHistory), 1)) this.#addPast(pastIn(row));
-        return;
+        return this.#addHistory(chunk, isBased);
       default:
         throw new InvariantError(
           `the snapshot is of another version: format ${String(chunk[0])}; run the release that wrote it`,
@@ -126,10 +136,22 @@ export class RestoredState {
     keyspace.leases.ttlClock.set(ttlClockMs, wallMs, deadlines);
   }
 
-  #addPast(past: Past): void {
-    if (past.revision !== this.#seen.revision) this.#seen = { revision: past.revision, keys: new KeySet() };
-    if (!this.#seen.keys.has(past.key)) this.history.add(past, this.#maxHistoryBytes);
-    this.#seen.keys.add(past.key);
+  #addHistory(chunk: readonly Cell[], isBased: boolean): void {
+    const { history, retention } = this;
+    const maxBytes = this.#maxHistoryBytes;
+    // A history that will shrink to its usual limit is held as one of that size is.
+    const usualBytes = retention?.lastsUntilCompacted === false ? retention.historyBytes : maxBytes;
+    for (let at = 1; at < chunk.length; at += PAST_CELLS + Number(isBased)) {
+      const past = pastAt(chunk, at, isBased, this.clusterVersion);
+      if (isBased || this.#isFirstOfKey(past)) history.add(past, maxBytes, usualBytes);
+    }
+  }
+
+  #isFirstOfKey({ key, revision }: Past): boolean {
+    if (revision !== this.#seen.revision) this.#seen = { revision, keys: new KeySet() };
+    const isFirst = !this.#seen.keys.has(key);
+    this.#seen.keys.add(key);
+    return isFirst;
   }
 
   /** A snapshot has its history after its keys, so their size is known by then. */

@@ -63,9 +63,9 @@ const CHUNK_BYTES = 256 << 10;
 /** The encoder would allocate a new buffer for each page of more than this. */
 const PAGE_CHUNK_BYTES = 224 << 10;
 
-/** The position of the value in an item's cells, and in those of a past, which begin with its revision. */
-export const ITEM_VALUE_AT = 1;
-const PAST_VALUE_AT = 2;
+/** The positions of an item's cells. Those of a past begin with its revision. */
+export const ItemAt = { key: 0, value: 1, version: 2, created: 3, modified: 4, lease: 5, base: 6 } as const;
+const PAST_VALUE_AT = 1 + ItemAt.value;
 
 export type Cell = Value | number | bigint | boolean | null;
 export const ITEM_CELLS = 6;

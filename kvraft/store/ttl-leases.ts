@@ -11,7 +11,7 @@ import type { KeyRefs } from "./key-refs.js";
 import type { Leaf } from "./tree/leaf.js";
 import { PriorityList } from "./tree/priority-list.js";
 import { MAX_PACKED_KEY, type RecordFormat, type RecordReader, type RecordWriter } from "./tree/records.js";
-import { readPage } from "./tree/saved-pages.js";
+import { checkedRecord, readPage } from "./tree/saved-pages.js";
 import { ttlEpochAt, ttlStartOf, type TtlClock } from "./ttl-clock.js";
 
 /** A lease under the names that the tree gives the first three fields. Snapshots of cluster version 4 hold these records. */
@@ -178,7 +178,7 @@ export class TtlLeases {
 
   /** Adds the leases of a saved page. @throws InvariantError */
   restorePage(records: unknown): void {
-    const page = readPage(records, TTL_RECORD, () => {});
+    const page = readPage<TtlRecord>(records, (bytes, offset) => checkedRecord(TTL_RECORD, bytes, offset));
     this.#records.append(page);
     this.#clock.leases += page.slots.length;
   }

@@ -76,7 +76,7 @@ class Pair {
     const pages = savedPages(this.list.leaves(), 50_000);
     this.list = new SortedList(ITEM_RECORD);
     for (const { records, objects } of pages) {
-      this.list.append(readPage(new Uint8Array(records), ITEM_RECORD, () => {}));
+      this.list.append(readPage(new Uint8Array(records), () => {}));
       for (const item of objects) this.list.add(item);
     }
   }

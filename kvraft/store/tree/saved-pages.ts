@@ -3,7 +3,7 @@
 import type { Leaf, MapItem } from "./leaf.js";
 import { Packer, Page } from "./page.js";
 import { asPageBytes, damagedPage, HEADER_BYTES, keyAt, keyLengthAt, reader, sizeAt } from "./records.js";
-import { MAX_PACKED_KEY, MAX_RECORD_BYTES, type RecordFormat } from "./records.js";
+import { MAX_PACKED_KEY, MAX_RECORD_BYTES, type PageBytes, type RecordFormat } from "./records.js";
 
 export interface SavedPage<T> {
   /** These bytes are valid only until any list changes, or the next page is requested. */
@@ -36,29 +36,43 @@ function savedPageOf<T extends MapItem>({ bytes, slots }: Page<T>): SavedPage<T>
 }
 
 /**
- * Validates the records of a saved page, and returns a view of them for `SortedList.append`. It decodes each for `onItem`.
- * @throws InvariantError
+ * Validates the sizes and the order of a saved page's records, and returns a view of them for `SortedList.append`. `onRecord` must
+ * validate their fields. @throws InvariantError
  */
 export function readPage<T extends MapItem>(
   records: unknown,
-  format: RecordFormat<T>,
-  onItem: (item: T) => void,
+  onRecord: (bytes: PageBytes, offset: number) => void,
 ): Page<T> {
   if (!(records instanceof Uint8Array)) throw damagedPage("it has no bytes");
   const bytes = asPageBytes(records);
   const slots: number[] = [];
-  let previous: string | undefined;
-  for (let offset = 0; offset < bytes.length; offset += sizeAt(bytes, offset)) {
+  for (let offset = 0, previous = -1; offset < bytes.length; previous = offset, offset += sizeAt(bytes, offset)) {
     if (!hasValidHeader(bytes, offset)) throw damagedPage(`the record at byte ${offset} has an impossible size`);
-    const key = keyAt(bytes, offset);
-    if (previous !== undefined && key <= previous) throw damagedPage(`the key at byte ${offset} is out of order`);
-    const item = format.read(key, reader.open(bytes, offset));
-    if (!format.fits(item)) throw damagedPage(`the record at byte ${offset} has an impossible field`);
-    onItem(item);
+    if (previous >= 0 && !precedes(bytes, previous, offset))
+      throw damagedPage(`the key at byte ${offset} is out of order`);
+    onRecord(bytes, offset);
     slots.push(offset);
-    previous = key;
   }
   return new Page<T>(slots, bytes);
+}
+
+/** Decodes a record of a saved page. @throws InvariantError */
+export function checkedRecord<T>(format: RecordFormat<T>, bytes: PageBytes, offset: number): T {
+  const item = format.read(keyAt(bytes, offset), reader.open(bytes, offset));
+  if (!format.fits(item)) throw damagedPage(`the record at byte ${offset} has an impossible field`);
+  return item;
+}
+
+/** Whether the key of the record at `first` is smaller than that of the record at `second`. */
+function precedes(bytes: Uint8Array, first: number, second: number): boolean {
+  const firstLength = keyLengthAt(bytes, first);
+  const secondLength = keyLengthAt(bytes, second);
+  const end = HEADER_BYTES + Math.min(firstLength, secondLength);
+  for (let i = HEADER_BYTES; i < end; i++) {
+    const order = (bytes[first + i] as number) - (bytes[second + i] as number);
+    if (order !== 0) return order < 0;
+  }
+  return firstLength < secondLength;
 }
 
 function hasValidHeader(bytes: Uint8Array, offset: number): boolean {

@@ -127,8 +127,8 @@ export const scaleLoadMutants: readonly Mutant[] = [
   ]),
   watched("restored-append-loses-length", "a restore forgets how long a text was before an append", 50, [
     "kvraft/store/restored-state.ts",
-    'itemOf(cells.with(ITEM_VALUE_AT, "")), value);',
-    'itemOf(cells.with(ITEM_VALUE_AT, "")), 0);',
+    'typeof cell === "number" ? cell : -1;',
+    'typeof cell === "number" ? 0 : -1;',
   ]),
   watched("old-list-misses-deleted-keys", "a list far in the past lacks the keys that were deleted since", 200, [
     HISTORY,

@@ -1,0 +1,68 @@
+// Validates a snapshot's page of items, and decodes as few of them as it can, because that would take most of a restore's time.
+
+import { utf8Length } from "../../runtime/index.js";
+import type { Int64 } from "../etcd-commands.js";
+import { ITEM_RECORD } from "./item-record.js";
+import { metadataAt } from "./item-refs.js";
+import type { Item } from "./items.js";
+import { QUEUE_ROOTS } from "./lock-queues.js";
+import type { Page } from "./tree/page.js";
+import { damagedPage, HEADER_BYTES, keyLengthAt, MAX_RECORD_BYTES, sizeAt, type PageBytes } from "./tree/records.js";
+import { checkedRecord, readPage } from "./tree/saved-pages.js";
+
+/** One item that stands for `count` of them. They have the same sizes and type of value, and all or none have a lease. */
+export interface Sample {
+  readonly item: Item;
+  count: number;
+}
+
+/**
+ * Returns the page, with samples that cover all its items. An item is a sample of its own if it is in a wait queue, if its text is not
+ * ASCII, or if `isWanted` says so. @throws InvariantError
+ */
+export function readItems(
+  records: unknown,
+  isWanted: (keyLength: number, lease: Int64) => boolean,
+): { readonly page: Page<Item>; readonly samples: readonly Sample[] } {
+  const samples: Sample[] = [];
+  const byShape = new Map<number, Sample>();
+  const page = readPage<Item>(records, (bytes, offset) => {
+    const { bytes: valueBytes, lease, value } = metadataAt(bytes, offset);
+    const keyLength = keyLengthAt(bytes, offset);
+    const end = offset + sizeAt(bytes, offset);
+    const isText = typeof value === "string";
+    const isUnique =
+      isWanted(keyLength, lease) || mayBeInQueue(bytes, offset) || (isText && !isAscii(bytes, end - valueBytes, end));
+    const shape = 4 * (keyLength * MAX_RECORD_BYTES + valueBytes) + 2 * Number(isText) + Number(lease !== 0);
+    const known = isUnique ? undefined : byShape.get(shape);
+    if (known !== undefined) return void known.count++;
+    const sample = { item: checkedItem(bytes, offset), count: 1 };
+    samples.push(sample);
+    if (!isUnique) byShape.set(shape, sample);
+  });
+  return { page, samples };
+}
+
+/** Invalid UTF-8 decodes without an error, to text of another size. */
+function checkedItem(bytes: PageBytes, offset: number): Item {
+  const item = checkedRecord(ITEM_RECORD, bytes, offset);
+  const { value } = item;
+  if (typeof value === "string" && value.includes("\ufffd") && utf8Length(value) !== item.bytes)
+    throw damagedPage("a text is not valid UTF-8");
+  return item;
+}
+
+function isAscii(bytes: Uint8Array, start: number, end: number): boolean {
+  let bits = 0;
+  for (let at = start; at < end; at++) bits |= bytes[at] as number;
+  return bits < 0x80;
+}
+
+function mayBeInQueue(bytes: Uint8Array, offset: number): boolean {
+  for (const root of QUEUE_ROOTS) {
+    let matched = 0;
+    while (matched < root.length && bytes[offset + HEADER_BYTES + matched] === root.charCodeAt(matched)) matched++;
+    if (matched === root.length) return true;
+  }
+  return false;
+}
