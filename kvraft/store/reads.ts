@@ -132,15 +132,22 @@ export function list(view: StoreView, query: ListQuery, maxPageBytes = Infinity)
   // A server has built the history's index in slices. For any other caller, building it must not shorten the page.
   if (revision < view.revision && view.history.unindexedFor(revision + 1) > 0) view.history.index();
   const maxWork = workDone() + SLICE_WORK;
-  for (const item of itemsAt(view, revision, ...bounds, hasFlag(query, ListFlag.reverse))) {
+  const [from, to] = bounds;
+  const isReverse = hasFlag(query, ListFlag.reverse);
+  // Most lists are of the present keys, and merging those with no changes would take a tenth of their time.
+  const isPlain = revision === view.revision && !isReverse;
+  for (const item of isPlain ? view.items.from(from) : itemsAt(view, revision, from, to, isReverse)) {
     // Tombstones and newer keys take time, but fill no page. At the limit the search goes on, because `more` must then be exact.
     const isLate = rows.length > 0 && rows.length !== limit && workDone() >= maxWork;
     if (typeof item === "string") {
       if (isLate) return [revision, rows, true];
       continue;
     }
+    if (to !== "" && item.key >= to) break;
     const row = rowOf(item, view.unknown, keysOnly);
-    const rowBytes = ITEM_BYTES + utf8Length(row[KeyValueAt.key]) + (keysOnly ? 0 : item.bytes);
+    // Only an ASCII key is the same string as text and as bytes.
+    const keyBytes = row[KeyValueAt.key] === item.key ? item.key.length : utf8Length(row[KeyValueAt.key]);
+    const rowBytes = ITEM_BYTES + keyBytes + (keysOnly ? 0 : item.bytes);
     const isFull = isLate || bytes >= pageBytes || (bytes > 0 && bytes + rowBytes > view.maxReplyBytes);
     if (isFull && revision === view.revision && supports(view.clusterVersion, "streams"))
       return [revision, rows, true, view.items.countIn(...bounds)];
