@@ -6,6 +6,7 @@
 import { EventEmitter } from "node:events";
 
 import type { Clerk } from "../kvraft/internal.js";
+import { abortingOnReturn } from "../runtime/index.js";
 import { claimDefaultPrefix } from "./default-prefix.js";
 import { prefixedKeys, textOf, type AdapterOptions, type PrefixedKeys } from "./prefixed-keys.js";
 
@@ -83,7 +84,11 @@ export class KeyvKvraft extends EventEmitter {
     await this.#keys.clear();
   }
 
-  async *iterator(): AsyncGenerator<[key: string, value: string], void> {
-    for await (const [key, { value }] of this.#keys.scan()) yield [key, textOf(value)];
+  iterator(): AsyncGenerator<[key: string, value: string], void> {
+    return abortingOnReturn("iterator", undefined, (signal) => this.#entries(signal));
+  }
+
+  async *#entries(signal: AbortSignal): AsyncGenerator<[key: string, value: string], void> {
+    for await (const [key, { value }] of this.#keys.scan({ signal })) yield [key, textOf(value)];
   }
 }

@@ -4,7 +4,7 @@
 // keys under "rate/" never mix with those under "rate/login/", whatever names the callers choose. And under a prefix without "/",
 // each name is a folder of its own, which spreads the names over the shards of a sharded store.
 
-import { JOBS, LOCKS, MAX_TTL_MS, type Clerk, type Entry, type Value } from "../kvraft/internal.js";
+import { JOBS, LOCKS, MAX_TTL_MS, type Clerk, type Entry, type ListOptions, type Value } from "../kvraft/internal.js";
 import { checkOptions, InvalidArgumentError, KvraftError, mustBe, type CallOptions } from "../runtime/index.js";
 
 /** The options that all adapters take. */
@@ -22,6 +22,10 @@ export const wallClock = { now: (): number => Date.now() };
 
 const CONCURRENT_DELETES = 512;
 const ESCAPES: Readonly<Record<string, string>> = { "%": "%25", "/": "%2F", ":": "%3A" };
+
+interface ScanOptions extends Pick<ListOptions, "keysOnly" | "signal"> {
+  readonly start?: string;
+}
 
 export class PrefixedKeys {
   readonly clerk: Clerk;
@@ -69,11 +73,12 @@ export class PrefixedKeys {
   }
 
   /** Yields the names that begin with `start`, and their entries. If the history ends during a long scan, it goes on at a later revision. */
-  async *scan({ start = "", keysOnly = false } = {}): AsyncGenerator<readonly [name: string, entry: Entry], void> {
+  async *scan(options: ScanOptions = {}): AsyncGenerator<readonly [name: string, entry: Entry], void> {
+    const { start = "", ...rest } = options;
     let position: { after?: string } = {};
     for (;;) {
       try {
-        for await (const entry of this.clerk.scan(this.keyOf(start), { ...this.limits, ...position, keysOnly })) {
+        for await (const entry of this.clerk.scan(this.keyOf(start), { ...this.limits, ...position, ...rest })) {
           position = { after: entry.key };
           const name = this.nameOf(entry.key);
           if (name !== null) yield [name, entry];

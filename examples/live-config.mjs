@@ -24,7 +24,7 @@ async function change() {
   ]);
 }
 
-for await (const { values } of client.clerk.follow("config/")) {
+for await (const { values } of client.clerk.follow("config/", { coalesce: true })) {
   console.log(values);
   assert.equal(values.has("config/database"), values.has("config/databasePort"), "never one without the other");
   if (values.size === 0) await change();

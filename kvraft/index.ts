@@ -42,7 +42,7 @@ export { KvStore } from "./store/kv-store.js";
 export type { EveryOptions, Job, JobRun } from "./client/jobs/every.js";
 export type { Lease, LeaseOptions } from "./client/lease.js";
 export type { HeldLock, Lock, LockOptions } from "./client/lock.js";
-export type { Followed } from "./client/follow.js";
+export type { Followed, FollowOptions } from "./client/follow.js";
 export type { Holder } from "./client/observe.js";
 export { oldFormat } from "./store/old-format.js";
 export { startKVServer, type KVServer, type KVServerOptions, type KVServerStatus } from "./server/server.js";

@@ -12,6 +12,7 @@ export {
   workDone,
   type Steps,
 } from "./work.js";
+export { abortingOnReturn, interruptible } from "./iterators.js";
 export { KeyMap, KeySet, MAX_HASHED_LENGTH } from "./key-map.js";
 export type { Disk, DiskFile, DiskLock } from "./disk.js";
 export type { Listener, Resolver, Socket, Sockets } from "./sockets.js";

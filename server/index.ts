@@ -87,6 +87,7 @@ export type {
   Entry,
   EveryOptions,
   Followed,
+  FollowOptions,
   Holder,
   Job,
   JobRun,

@@ -54,6 +54,7 @@ export const Known = {
   openLease: [...CALL_OPTIONS, "ttlMs", "folder"],
   tryLock: [...CALL_OPTIONS, "ttlMs", "value"],
   watch: ["from", "progress", "signal"],
+  follow: ["coalesce", "signal"],
   observe: ["signal"],
   every: ["offsetMs", "ttlMs", "skipMissed", "onError"],
   clerk: ["runtime", "maxBytes", "onWaiting"],

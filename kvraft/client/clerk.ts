@@ -32,7 +32,7 @@ import { ClientStreams } from "./client-streams.js";
 import { compare, type Comparison, type TxnOp, type TxnResult } from "./compare.js";
 import { Contention } from "./contention.js";
 import type { Clerk } from "./contract.js";
-import { follow, type Followed } from "./follow.js";
+import { follow, type Followed, type FollowOptions } from "./follow.js";
 import { deleteRange } from "./delete-range.js";
 import { newLeaseId, newLocalLeaseId, randomName } from "./ids.js";
 import { JobRunner, type EveryOptions, type Job, type JobRun } from "./jobs/every.js";
@@ -385,11 +385,12 @@ export class KVClerk implements Clerk {
     return this.#watches.watch(prefix, options);
   }
 
-  follow(prefix: string, passed?: { readonly signal?: AbortSignal }, ...surplus: unknown[]): AsyncIterable<Followed> {
+  follow(prefix: string, passed?: FollowOptions, ...surplus: unknown[]): AsyncIterable<Followed> {
     checkKey(prefix);
     refuseListener("follow", passed, "values");
-    const { signal } = optionsAfter("follow", prefix, passed, Known.observe, surplus) ?? {};
-    return follow(this.#store, prefix, signal ? { signal } : {}, this.#watches.isClosed);
+    const { coalesce, signal } = optionsAfter("follow", prefix, passed, Known.follow, surplus) ?? {};
+    checkFlag("coalesce", coalesce ?? false);
+    return follow(this.#store, prefix, { coalesce, signal }, this.#watches.isClosed);
   }
 
   async close(passed?: CallOptions, ...surplus: unknown[]): Promise<void> {

@@ -3,7 +3,7 @@ import type { Value } from "../commands.js";
 import type { Changes, Entry } from "../entry.js";
 import type { IncrementOptions, KvCallOptions, ListOptions, PutOptions } from "./call-options.js";
 import type { Comparison, TxnOp, TxnResult } from "./compare.js";
-import type { Followed } from "./follow.js";
+import type { Followed, FollowOptions } from "./follow.js";
 import type { EveryOptions, Job, JobRun } from "./jobs/every.js";
 import type { Lease, LeaseOptions } from "./lease.js";
 import type { HeldLock, Lock, LockOptions } from "./lock.js";
@@ -260,7 +260,8 @@ export interface Clerk {
   watch(prefix: string, options?: WatchOptions): AsyncIterable<Changes>;
   /**
    * Keeps a local copy of the keys that start with `prefix`. It yields their values at once, and again after each revision that
-   * changes some. If it falls behind the store's history, it lists the keys again. Closing the clerk ends the loop without an error.
+   * changes some. With `coalesce`, a slow loop skips to the present. If it falls behind the store's history, it lists the keys again.
+   * Closing the clerk ends the loop without an error.
    * @throws CrossFolderError from the iterator in a sharded store, unless `prefix` names a folder, as "config/" does.
    *
    * @example
@@ -268,7 +269,7 @@ export interface Clerk {
    * for await (const { values } of clerk.follow("config/")) console.log(values.get("config/color"));
    * ```
    */
-  follow(prefix: string, options?: { readonly signal?: AbortSignal }): AsyncIterable<Followed>;
+  follow(prefix: string, options?: FollowOptions): AsyncIterable<Followed>;
   /**
    * Grants a lease, and renews it automatically until it is released, the clerk is closed or the process dies. All keys
    * attached to the lease are then deleted in one revision. A sharded store requires the option `folder`, and the lease then

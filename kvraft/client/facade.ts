@@ -130,9 +130,10 @@ function inheritedBy(options: object): Record<string, unknown> {
 
 function after<T>(settled: Promise<void>, items: AsyncIterable<T>): AsyncIterable<T> {
   return {
-    async *[Symbol.asyncIterator](): AsyncGenerator<T> {
-      await settled;
-      yield* items;
+    [Symbol.asyncIterator](): AsyncIterator<T> {
+      const iterator = items[Symbol.asyncIterator]();
+      const step = iterator.next.bind(iterator);
+      return Object.assign(iterator, { next: () => settled.then(() => step()) });
     },
   };
 }

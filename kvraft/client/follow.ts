@@ -1,6 +1,6 @@
 // `Clerk.follow`: a list, and then a watch from the next revision. If the watch falls behind compaction, it lists again.
 
-import { KeyMap, KvraftError } from "../../runtime/index.js";
+import { abortingOnReturn, KeyMap, KvraftError } from "../../runtime/index.js";
 import { ClosedError } from "../../service/internal.js";
 import type { Value } from "../commands.js";
 import type { Change, Changes, Entry } from "../entry.js";
@@ -15,25 +15,79 @@ export interface Followed extends Changes {
 type Known = Pick<Entry, "modified" | "value">;
 type Source = Pick<LockStore, "entries" | "watch">;
 
-interface FollowOptions {
-  readonly signal?: AbortSignal;
+/** Options of `Clerk.follow`. */
+export interface FollowOptions {
+  /**
+   * Merges the revisions that arrive while the loop is busy into one item, with the last change of each key. A slow loop then always
+   * gets the present values. Default: one item for each revision.
+   */
+  readonly coalesce?: boolean | undefined;
+  /** Ends the loop with an AbortError. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 /** Keeps a local copy of the keys with a prefix. If the clerk `wasClosed` before the call, it throws. */
-export async function* follow(
+export function follow(
   store: Source,
   prefix: string,
   options: FollowOptions,
   wasClosed: boolean,
-): AsyncGenerator<Followed> {
-  const values = new Map<string, Value>();
-  for await (const { revision, changes } of listAndWatch(store, prefix, options, wasClosed)) {
-    for (const change of changes) {
-      if (change.type === "put") values.set(change.key, change.entry.value);
-      else values.delete(change.key);
-    }
-    yield { revision, changes, values };
+): AsyncIterable<Followed> {
+  return abortingOnReturn("follow", options.signal, (signal) => {
+    const items = listAndWatch(store, prefix, { signal }, wasClosed);
+    return options.coalesce === true ? coalesced(items, signal) : oneByOne(items);
+  });
+}
+
+function applied(values: Map<string, Value>, { revision, changes }: Changes): Followed {
+  for (const change of changes) {
+    if (change.type === "put") values.set(change.key, change.entry.value);
+    else values.delete(change.key);
   }
+  return { revision, changes, values };
+}
+
+async function* oneByOne(items: AsyncIterable<Changes>): AsyncGenerator<Followed> {
+  const values = new Map<string, Value>();
+  for await (const item of items) yield applied(values, item);
+}
+
+/**
+ * Reads `items` in the background until the signal aborts, and yields the net effect of those that it has read. While the loop
+ * stalls, it holds at most one change for each key that exists, or that the loop has seen.
+ */
+async function* coalesced(items: AsyncIterable<Changes>, signal: AbortSignal): AsyncGenerator<Followed> {
+  const values = new Map<string, Value>();
+  let merged = new KeyMap<Change>();
+  let latest: number | undefined;
+  let wake = (): void => {};
+  let isOver = false;
+  const read = async (): Promise<void> => {
+    for await (const { revision, changes } of items) {
+      for (const change of changes) {
+        merged.delete(change.key);
+        if (change.type === "put" || values.has(change.key)) merged.set(change.key, change);
+      }
+      latest = revision;
+      wake();
+    }
+  };
+  const reading = read().finally(() => {
+    isOver = true;
+    wake();
+  });
+  // The loop gets the error when it asks for the next item, if it ever does.
+  reading.catch(() => {});
+  for (let isFirst = true; !signal.aborted;) {
+    if (latest !== undefined && (isFirst || merged.size > 0)) {
+      const changes = [...merged.values()];
+      merged = new KeyMap();
+      isFirst = false;
+      yield applied(values, { revision: latest, changes });
+    } else if (isOver) break;
+    else await new Promise<void>((resolve) => (wake = resolve));
+  }
+  await reading;
 }
 
 /**
@@ -43,7 +97,7 @@ export async function* follow(
 export async function* listAndWatch(
   store: Source,
   prefix: string,
-  options: FollowOptions,
+  options: { readonly signal: AbortSignal },
   wasClosed: boolean,
 ): AsyncGenerator<Changes> {
   const known = new KeyMap<Known>();

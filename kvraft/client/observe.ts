@@ -1,5 +1,5 @@
-import { KeyMap } from "../../runtime/index.js";
-import type { Entry } from "../entry.js";
+import { abortingOnReturn, KeyMap } from "../../runtime/index.js";
+import type { Changes, Entry } from "../entry.js";
 import { isInQueue } from "../commands.js";
 import { listAndWatch } from "./follow.js";
 import type { LockStore } from "./lock.js";
@@ -17,17 +17,23 @@ export interface Holder {
  * skipped unless the watch falls behind compaction, in which case it continues with the current head. It ends when the clerk
  * closes, and throws if the clerk `wasClosed` before the call.
  */
-export async function* observe(
+export function observe(
   store: Pick<LockStore, "entries" | "watch">,
   prefix: string,
   options: { readonly signal?: AbortSignal },
   wasClosed: boolean,
-): AsyncGenerator<Holder | null> {
+): AsyncIterable<Holder | null> {
+  return abortingOnReturn("observe", options.signal, (signal) =>
+    headsOf(prefix, listAndWatch(store, prefix, { signal }, wasClosed)),
+  );
+}
+
+async function* headsOf(prefix: string, items: AsyncIterable<Changes>): AsyncGenerator<Holder | null> {
   // The map keeps the order of the queue, because a new key has the highest creation revision.
   const queue = new KeyMap<Entry>();
   let seen: Holder | undefined;
   let seenModified: number | undefined;
-  for await (const { changes } of listAndWatch(store, prefix, options, wasClosed)) {
+  for await (const { changes } of items) {
     for (const change of changes) {
       if (change.type === "delete") queue.delete(change.key);
       else if (isInQueue(prefix, change.key)) update(queue, change.entry);

@@ -1,6 +1,6 @@
 // `Clerk.scan`. In a sharded store, a scan of several folders is a k-way merge of one scan per shard, each at its own revision.
 
-import { Internal, refusal } from "../../runtime/index.js";
+import { abortingOnReturn, Internal, refusal, type CallOptions } from "../../runtime/index.js";
 import type { ServiceCallOptions } from "../../service/internal.js";
 import type { TimedKeyValue } from "../commands.js";
 import { entryOf, type Entry } from "../entry.js";
@@ -13,30 +13,34 @@ import { PageReader, rangeOf } from "./ranges.js";
 /** Each loop over the result reads the range anew. `timeoutMs` limits each page. */
 export function scan(client: StoreClient, prefix: string, options: ListOptions): AsyncIterable<Entry> {
   rangeOf(prefix, options);
-  return {
-    async *[Symbol.asyncIterator](): AsyncGenerator<Entry, void> {
-      for await (const rows of pagesOf(client, prefix, options)) {
-        for (const row of rows) {
-          const aborted = options.signal?.aborted === true ? refusal("scan", options) : undefined;
-          if (aborted !== undefined) throw aborted;
-          yield entryOf(row);
-        }
-      }
-    },
-  };
+  const limits = options.timeoutMs === undefined ? {} : { timeoutMs: options.timeoutMs };
+  const entries = (signal: AbortSignal): AsyncIterable<Entry> =>
+    entriesOf(pagesOf(client, prefix, options, { ...limits, signal }), options);
+  return { [Symbol.asyncIterator]: () => abortingOnReturn("scan", options.signal, entries) };
+}
+
+async function* entriesOf(pages: AsyncIterable<readonly TimedKeyValue[]>, options: ListOptions): AsyncGenerator<Entry> {
+  for await (const rows of pages) {
+    for (const row of rows) {
+      const aborted = options.signal?.aborted === true ? refusal("scan", options) : undefined;
+      if (aborted !== undefined) throw aborted;
+      yield entryOf(row);
+    }
+  }
 }
 
 async function* pagesOf(
   client: StoreClient,
   prefix: string,
   options: ListOptions,
+  limits: CallOptions,
 ): AsyncGenerator<readonly TimedKeyValue[]> {
   const reader = new PageReader(client, "scan", rangeOf(prefix, options), options.at);
   try {
     for (let isFirst = true; !reader.isDone; isFirst = false) {
-      const rows = await reader.next(callOf("scan", options));
+      const rows = await reader.next(callOf("scan", limits));
       if (isFirst) {
-        await reader.countAhead(callOf("scan", options));
+        await reader.countAhead(callOf("scan", limits));
         options.onRevision?.(reader.revision);
       }
       yield rows;
@@ -47,7 +51,7 @@ async function* pagesOf(
       throw new CrossFolderError(
         "scan: folders have no common revision; scan one folder, or leave out at and onRevision",
       );
-    yield* merge(client, prefix, options);
+    yield* merge(client, prefix, options, limits);
   }
 }
 
@@ -60,9 +64,9 @@ class Cursor {
   readonly #reader: PageReader;
   readonly #call: ServiceCallOptions;
 
-  constructor(reader: PageReader, shard: number, options: ListOptions) {
+  constructor(reader: PageReader, shard: number, limits: CallOptions) {
     this.#reader = reader;
-    this.#call = callOf("scan", options, undefined, undefined, shard);
+    this.#call = callOf("scan", limits, undefined, undefined, shard);
   }
 
   get row(): TimedKeyValue {
@@ -96,6 +100,7 @@ async function* merge(
   client: StoreClient,
   prefix: string,
   options: ListOptions,
+  limits: CallOptions,
 ): AsyncGenerator<readonly TimedKeyValue[]> {
   const all: Cursor[] = [];
   const hasRows: boolean[] = [];
@@ -103,7 +108,7 @@ async function* merge(
   while (all.length < (client[Internal.router]?.shardCount ?? 1)) {
     const opened = all.length;
     for (let shard = opened; shard < (client[Internal.router]?.shardCount ?? 1); shard++)
-      all.push(new Cursor(new PageReader(client, "scan", rangeOf(prefix, options), undefined), shard, options));
+      all.push(new Cursor(new PageReader(client, "scan", rangeOf(prefix, options), undefined), shard, limits));
     hasRows.push(...(await Promise.all(all.slice(opened).map((cursor) => cursor.turnPage()))));
   }
   const precedes = (a: Cursor, b: Cursor): boolean => (options.reverse === true ? a.key > b.key : a.key < b.key);

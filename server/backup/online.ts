@@ -3,7 +3,9 @@
 // If the cluster holds a shard map, the clusters of the store's groups follow it in the same file (sharded.ts).
 
 import {
+  AbortError,
   checkOptions,
+  interruptible,
   InvalidArgumentError,
   KvraftError,
   nonEmpty,
@@ -70,11 +72,14 @@ const TRANSIENT = ["NOT_LEADER", "TIMEOUT", "BUSY", "STOPPED"];
 export function onlineBackup(route: BackupRoute, options: BackupOptions = {}): AsyncIterable<Uint8Array> {
   checkOptions("backup", options, [...COMMON_OPTIONS, "requestTimeoutMs", "format", "group"]);
   const { format = "kvraft", group = route.shards?.group ?? DEFAULT_GROUP } = options;
-  if (oneOf(FORMATS)(format, "format") === "etcd")
-    return new Download(route, options).etcdFile(nonEmpty(group, "group"));
-  if (options.group !== undefined)
+  const isForEtcd = oneOf(FORMATS)(format, "format") === "etcd";
+  if (!isForEtcd && options.group !== undefined)
     throw new InvalidArgumentError('group needs the format "etcd"; any other backup covers all groups', "group");
-  return writeBackup(new Download(route, options).parts());
+  const download = new Download(route, options);
+  const bytes = isForEtcd ? download.etcdFile(nonEmpty(group, "group")) : writeBackup(download.parts());
+  return interruptible(bytes, () =>
+    download.cancel(new AbortError("the reader has left the backup", false, undefined)),
+  );
 }
 
 /** Copies one group's state from its leader into `store`. @throws BackupError, the signal's reason, or what `store` throws */
@@ -145,7 +150,7 @@ class Download {
     const { runtime } = this.#route;
     const refused = refusal("backup", this.#options);
     if (refused !== undefined) throw refused;
-    const stopWatching = watchDeadline(runtime.clock, "backup", this.#options, (limit) => this.#cancel(limit(false)));
+    const stopWatching = watchDeadline(runtime.clock, "backup", this.#options, (limit) => this.cancel(limit(false)));
     try {
       this.#createdAtMs = timeOfDay(runtime);
       yield* follow(await this.#plan());
@@ -156,7 +161,7 @@ class Download {
   }
 
   async copyOf(group: string, signal: AbortSignal, store: CopyStore): Promise<StateCopy> {
-    const release = onAbort(signal, () => this.#cancel(signal.reason as Error));
+    const release = onAbort(signal, () => this.cancel(signal.reason as Error));
     try {
       const [id, { index }] = await this.#capture(group);
       return { index, data: await store(index, this.#pieces(id, group)) };
@@ -166,7 +171,7 @@ class Download {
     }
   }
 
-  #cancel(error: Error): void {
+  cancel(error: Error): void {
     this.#cancelled.abort(error);
     // The reader may never ask for another part, so the generator's cleanup may never run.
     void this.#close();
@@ -201,7 +206,7 @@ class Download {
     // Closing the client must also close the connections to the other clusters.
     const unsubscribe = shards.onChange(() => {
       const error = home.fatalError();
-      if (error !== null) this.#cancel(error);
+      if (error !== null) this.cancel(error);
     });
     this.#open({ close: async () => unsubscribe() });
     const { controller } = this.#open(shards.openMap(map.name));
@@ -230,7 +235,7 @@ class Download {
     const { clock } = this.#route.runtime;
     const what = `the reader has taken nothing for ${IDLE_MS} ms, so shards may move again; take the backup again`;
     for await (const part of parts) {
-      const timer = clock.setTimeout(() => this.#cancel(new BackupError("BACKUP_INTERRUPTED", what)), IDLE_MS);
+      const timer = clock.setTimeout(() => this.cancel(new BackupError("BACKUP_INTERRUPTED", what)), IDLE_MS);
       const release = onAbort(this.#cancelled.signal, () => clock.clearTimeout(timer));
       try {
         yield part;

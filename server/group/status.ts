@@ -41,7 +41,13 @@ export function storeStatus(status: KVServerStatus, capacity?: MemoryCapacity): 
   const maxBytes = orNull(maxBytesOf(status));
   const sizes = { keys, maxKeys: orNull(limits.keys), bytes, maxBytes, heapBytes, historyBytes, revision, sessions };
   const expiryLagMs = Math.round(status.expiryLagMs ?? 0);
-  return { ...sizes, expiryLagMs, ...(capacity && ownMemoryOf(status, capacity)), ...originOfLimit(status) };
+  return {
+    ...sizes,
+    watches: status.watchers,
+    expiryLagMs,
+    ...(capacity && ownMemoryOf(status, capacity)),
+    ...originOfLimit(status),
+  };
 }
 
 function ownMemoryOf(status: KVServerStatus, capacity: MemoryCapacity): Pick<StoreStatus, "ownMemory"> {

@@ -111,6 +111,10 @@ const GROUP_GAUGES: Gauges<GroupStatus> = {
     "how long the earliest lease or TTL that has not expired yet is overdue; 0 on a follower",
     (group) => group.store && (group.store.expiryLagMs ?? 0) / 1000,
   ],
+  kvraft_watches: [
+    "watches and lock waiters of kvraft's own clients, which maxWatches limits",
+    (group) => group.store?.watches ?? null,
+  ],
   kvraft_sessions: ["client sessions", (group) => group.store?.sessions ?? null],
   kvraft_has_shard_map: ["1 in the group with the shard map", ({ sharding }) => (sharding ? +sharding.hasMap : null)],
   kvraft_shard_moves_blocked: [

@@ -13,6 +13,8 @@ export interface StoreStatus {
   readonly historyBytes: number;
   readonly revision: number;
   readonly sessions: number;
+  /** The watches and lock waiters of kvraft's own clients that this node holds. It is absent before 0.5.0. */
+  readonly watches?: number;
   /** How long the earliest lease or TTL that has not expired yet is overdue. It is 0 on a follower, and absent before 0.5.0. */
   readonly expiryLagMs?: number;
   /**

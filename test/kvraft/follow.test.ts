@@ -32,6 +32,27 @@ describe("follow", () => {
     }),
   );
 
+  test(
+    "with coalesce, a slow loop gets one item with the net effect, and its values stand still until it asks",
+    nodeStory(async ({ runtime }, _, clerk) => {
+      await clerk.put("c/gone", "1");
+      const stop = new AbortController();
+      const items = clerk.follow("c/", { coalesce: true, signal: stop.signal })[Symbol.asyncIterator]();
+      const { values } = (await items.next()).value;
+      for (const value of ["1", "2"]) for (const key of ["c/kept", "c/brief"]) await clerk.put(key, value);
+      for (const key of ["c/brief", "c/gone"]) await clerk.delete(key);
+      await runtime.clock.sleep(100);
+      expect([...values.keys()]).toEqual(["c/gone"]);
+      expect(await nextOf(items)).toEqual({ values: { "c/kept": "2" }, changes: ["put c/kept", "delete c/gone"] });
+      const next = nextOf(items);
+      await clerk.put("c/new", "3");
+      expect(await next).toMatchObject({ changes: ["put c/new"] });
+      stop.abort("enough");
+      await expect(items.next()).rejects.toMatchObject({ code: "ABORTED", cause: "enough" });
+      expect(() => clerk.follow("c/", { coalesce: "yes" })).toThrow("coalesce must be true or false");
+    }),
+  );
+
   test("yields the net effect of the revisions that were compacted before it could read them", () =>
     withNodes(
       async (cluster) => {

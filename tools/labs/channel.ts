@@ -1,3 +1,5 @@
+import { interruptible } from "../../runtime/index.js";
+
 /** An unbounded queue between two tasks, like a Go channel whose `send` never blocks. It supports only one iteration. */
 export class Channel<T> implements AsyncIterable<T> {
   readonly #values: T[] = [];
@@ -20,7 +22,11 @@ export class Channel<T> implements AsyncIterable<T> {
     this.#wake();
   }
 
-  async *[Symbol.asyncIterator](): AsyncGenerator<T, undefined> {
+  [Symbol.asyncIterator](): AsyncGenerator<T, undefined> {
+    return interruptible(this.#received(), () => this.close()) as AsyncGenerator<T, undefined>;
+  }
+
+  async *#received(): AsyncGenerator<T, undefined> {
     while (!this.#isClosed) {
       if (this.#values.length > 0) yield this.#values.shift() as T;
       else await new Promise<void>((resolve) => (this.#wake = resolve));
