@@ -15,7 +15,7 @@ export { highestNumberOf, rebasedSnapshot } from "./store/rebase.js";
 export { OpKind, QueryKind, type LeaseTtlResult } from "./commands.js";
 export { addsData, isCommandFor, minClusterVersion, setsTtl, touchedByWrite } from "./command-table.js";
 export { minVersionOfQuery, VERSION_GATE } from "./command-versions.js";
-export type { StoreClient } from "./client/calls.js";
+export { remainingOf, type StoreClient } from "./client/calls.js";
 export * from "./etcd-commands.js";
 export { MAX_COPIED_ROWS, readTxn, SLICE_WORK, type FoundItems, type LocalRangeResult } from "./store/etcd/reads.js";
 export { boundsOfRange, etcdRowOf } from "./store/etcd/ranges.js";

@@ -5,8 +5,11 @@ import { isLocalLeaseId, type KVServer } from "../kvraft/internal.js";
 import type { ClientEnd } from "../labrpc/internal.js";
 import { KvraftError } from "../runtime/index.js";
 
+/** An endpoint that says whether it still holds calls back. */
+export type GatedEnd = ClientEnd & { readonly isOpen: () => boolean };
+
 /** Returns an endpoint that passes no call on until those leases have ended. So it never ends a lease of its own clerk. */
-export function afterLocalLeases(end: ClientEnd, server: KVServer): ClientEnd {
+export function afterLocalLeases(end: ClientEnd, server: KVServer): GatedEnd {
   let isDone = false;
   let attempt: Promise<void> | undefined;
   const run = async (): Promise<void> => {
@@ -27,6 +30,7 @@ export function afterLocalLeases(end: ClientEnd, server: KVServer): ClientEnd {
   begin();
   return {
     ...end,
+    isOpen: () => isDone,
     call: <R>(...call: Parameters<ClientEnd["call"]>): Promise<R | null> =>
       // To the clerk, null is a lost request, which it sends again.
       isDone ? end.call<R>(...call) : endLeases().then(() => (isDone ? end.call<R>(...call) : null)),

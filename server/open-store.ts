@@ -1,6 +1,6 @@
 // `openStore` runs a cluster of one node without a port, and returns a Clerk that owns the node.
 
-import { closeOptionsOf, facadeOf, KVClerk, makeClerk, StoppedError } from "../kvraft/internal.js";
+import { closeOptionsOf, facadeOf, KV_SERVICE, KVClerk, remainingOf, StoppedError } from "../kvraft/internal.js";
 import type { Clerk, KVServer } from "../kvraft/internal.js";
 import type { ClientEnd } from "../labrpc/internal.js";
 import {
@@ -20,7 +20,8 @@ import { ConfigError, configured } from "./config/error.js";
 import { DEFAULT_GROUP, nodeSettings, type WithUnits } from "./config/settings.js";
 import { partOfMemory } from "./config/state-limits.js";
 import type { Group } from "./group/group.js";
-import { afterLocalLeases } from "./local-leases.js";
+import { afterLocalLeases, type GatedEnd } from "./local-leases.js";
+import { LocalReads } from "./local-reads.js";
 import type { KvNode } from "./node.js";
 import { untilClosed } from "./peers/local-end.js";
 import { makeNode } from "./start.js";
@@ -65,7 +66,8 @@ export interface Store extends Clerk {
 
 /**
  * Opens a key/value store in this process: one node, with no port and no replicas. It is in memory unless `dataDir` is given.
- * Close the clerk, or the process does not exit; that also stops the node and releases the directory.
+ * Close the clerk, or the process does not exit; that also stops the node and releases the directory. If the log is long, closing
+ * first replaces it with a snapshot, for at most three seconds, so that the next start is quick.
  *
  * TTLs also run while the directory is closed. The leases and locks of an earlier `openStore` of it end at once.
  *
@@ -127,19 +129,36 @@ function checkStoreOptions(options: WithUnits<StoreOptions>): void {
 /** Returns a clerk of the node's store. Closing it closes the node too, even if its pending calls do not finish in time. */
 function owningClerk(node: KvNode, runtime: Runtime): Clerk {
   const owner = { name: "the store", isClosed: false };
-  const end = untilClosed(untilFailed(node.groupOf(DEFAULT_GROUP)), owner);
-  const clerk = makeClerk([end], { runtime, maxBytes: resolveLimits().maxClientFrameBytes });
-  KVClerk.useLocalLeases(clerk as KVClerk);
+  const group = node.groupOf(DEFAULT_GROUP);
+  const end: GatedEnd = group.wasEmpty
+    ? { ...group.localEnd, isOpen: () => true }
+    : afterLocalLeases(group.localEnd, group.kv as KVServer);
+  const clerk = new KVClerk({
+    name: KV_SERVICE,
+    servers: [untilClosed(untilFailed(group, end), owner)],
+    runtime,
+    maxBytes: resolveLimits().maxClientFrameBytes,
+    [Internal.readLocally]: new LocalReads(group, runtime, end.isOpen).answer,
+  });
+  KVClerk.useLocalLeases(clerk);
   const close = clerk.close.bind(clerk);
   const dispose = clerk[Symbol.asyncDispose].bind(clerk);
-  const stop = (): Promise<void> => {
+  const stop = (timeoutMs?: number): Promise<void> => {
     owner.isClosed = true;
-    return node.close();
+    return node.close(timeoutMs === undefined ? {} : { timeoutMs });
   };
-  clerk.close = async (options?: CallOptions, ...surplus: unknown[]) => {
-    await close(closeOptionsOf(options, surplus)).catch(ignoreStopped).finally(stop);
+  clerk.close = async (passed?: CallOptions, ...surplus: unknown[]) => {
+    const options = closeOptionsOf(passed, surplus) ?? {};
+    const beganAt = runtime.clock.now();
+    let timeLeftMs: number | undefined = 0;
+    try {
+      await close(options).catch(ignoreStopped);
+      timeLeftMs = remainingOf(runtime.clock, beganAt, options).timeoutMs;
+    } finally {
+      await stop(timeLeftMs);
+    }
   };
-  clerk[Symbol.asyncDispose] = () => Promise.resolve(dispose()).finally(stop);
+  clerk[Symbol.asyncDispose] = () => dispose().finally(stop);
   return clerk;
 }
 
@@ -149,8 +168,7 @@ function ignoreStopped(error: unknown): void {
 }
 
 /** Returns the group's endpoint, whose calls fail once the group has stopped, because no other node can take over. */
-function untilFailed(group: Group): ClientEnd {
-  const localEnd = group.wasEmpty ? group.localEnd : afterLocalLeases(group.localEnd, group.kv as KVServer);
+function untilFailed(group: Group, localEnd: ClientEnd): ClientEnd {
   return {
     ...localEnd,
     call: (method, args, hint) => {

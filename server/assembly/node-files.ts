@@ -18,6 +18,7 @@ import { Identity } from "../identity/identity.js";
 import { isOutdated } from "../membership/outdated.js";
 import { timedDisk, type GroupObserver } from "../monitoring/observer.js";
 import type { Peers } from "../peers/peers.js";
+import { compactBeforeClose } from "../space/closing-snapshot.js";
 import { SpaceGate } from "../space/gate.js";
 import { GroupSpace } from "../space/group-space.js";
 import { KeptFiles } from "../space/kept-files.js";
@@ -102,6 +103,14 @@ export class NodeFiles {
     this.#memoryRelease.check(this.#groups.reduce((sum, group) => sum + liveBytesOf(group), 0));
     // A node that is short of space replaces its logs anyway, in the order that frees the most.
     for (const shrinker of this.#shrinkers) if (this.space.keeper.state === "ok") await shrinker.check(signal);
+  }
+
+  /** Leaves files that are small and quick to load, within about `timeoutMs`. It never rejects, because the log has all data anyway. */
+  async prepareToClose(timeoutMs: number): Promise<void> {
+    const { logger, runtime } = this.#options;
+    await compactBeforeClose(this.space.keeper, runtime.clock, timeoutMs).catch((err: unknown) =>
+      logger.warn({ err }, "the log was not compacted before closing, so the next start may take longer"),
+    );
   }
 
   /** Returns a group's storage, or null if the node has no persistence. */

@@ -27,8 +27,8 @@ export function stateBytesOf({ kv }: Group): number {
 /** The files of one group, as the node's space keeper sees them: what their next snapshot needs, and what it would free. */
 export class GroupSpace {
   readonly group: Group;
+  readonly takesSnapshots: boolean;
   readonly #storage: DurableStorage;
-  readonly #takesSnapshots: boolean;
   readonly #clock: Clock;
   readonly #report: (error: unknown) => void;
   /** The figures after the last compaction. */
@@ -40,7 +40,7 @@ export class GroupSpace {
   constructor(group: Group, storage: DurableStorage, takesSnapshots: boolean, clock: Clock, logger: Logger) {
     this.group = group;
     this.#storage = storage;
-    this.#takesSnapshots = takesSnapshots;
+    this.takesSnapshots = takesSnapshots;
     this.#clock = clock;
     this.#report = reportTo({ logger, group: group.name }, "logging a no-op entry has failed");
   }
@@ -69,7 +69,7 @@ export class GroupSpace {
 
   /** The estimated size of the next snapshot, without the history. A state is no larger than the snapshot and log that led to it. */
   get neededBytes(): number {
-    if (!this.#takesSnapshots) return 0;
+    if (!this.takesSnapshots) return 0;
     const { kv, raft, service } = this.group;
     const stored = this.#storage.stats().snapshotBytes + raft.stateSize();
     return OVERHEAD_BYTES + (kv === null || service.isRestoring ? stored : Math.min(stored, this.#stateBytes));
@@ -92,7 +92,7 @@ export class GroupSpace {
   mayFree(bytes: number, isSure: boolean): boolean {
     const last = this.#last;
     const { failure, kv, service } = this.group;
-    if (!this.#takesSnapshots || failure !== null || this.#storage.health.state === "failed") return false;
+    if (!this.takesSnapshots || failure !== null || this.#storage.health.state === "failed") return false;
     if (last === undefined) return true;
     const isLean = !this.#holdsHistory || this.#storage.stats().snapshotIndex === this.#leanIndex;
     if ((last.outcome !== "freed" || !isLean) && this.#clock.now() >= last.retryAtMs) return true;

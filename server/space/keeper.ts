@@ -109,6 +109,13 @@ export class SpaceKeeper {
     if (this.#timer !== undefined) this.#options.clock.clearTimeout(this.#timer);
   }
 
+  /** Stops, and cuts the reserve down to the one margin that a node needs, because a closed store writes nothing. @throws the disk's error */
+  async rest(): Promise<void> {
+    this.stop();
+    const needed = this.#neededBytes();
+    if (!this.isTight) await this.#options.reserve.trim(needed + marginOf(needed));
+  }
+
   /** Whether the reserve covers the state after writes of this size. */
   covers(bytes: number): boolean {
     const needed = this.#neededBytes();

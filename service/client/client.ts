@@ -41,6 +41,8 @@ export interface ClientOptions extends BatcherPoolOptions {
   readonly sizeOf?: (what: never) => number;
   /** Called once the client is closed and has no call in flight. */
   readonly onClosed?: () => void;
+  /** @internal Answers a query from a replica in this process, or returns undefined if it must be sent. */
+  readonly [Internal.readLocally]?: (query: never) => unknown;
 }
 
 /** The options of one `submit` or `query` call of a `Client`. The names `claim`, `onBegin`, `route` and `span` are reserved. */
@@ -141,6 +143,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   readonly #maxBytes: number;
   readonly #sizeOf: ClientOptions["sizeOf"];
   readonly #onClosed: ClientOptions["onClosed"];
+  readonly #readLocally: ClientOptions[typeof Internal.readLocally];
   readonly #pool: BatcherPool;
   /** The batcher pool, for subclasses. */
   protected readonly lanes: BatcherPool;
@@ -175,6 +178,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     this.#maxBytes = options.maxBytes ?? Infinity;
     this.#sizeOf = options.sizeOf;
     this.#onClosed = options.onClosed;
+    this.#readLocally = options[Internal.readLocally];
     this.#pool = this.lanes = pool ?? new BatcherPool(options, 1);
     this.#ownsPool = pool === undefined;
   }
@@ -197,7 +201,14 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
 
   /** Runs a linearizable query: the result reflects every command that completed before the call. */
   query(query: Q, options: ServiceCallOptions = {}): Promise<A> {
-    return this.#call(false, query, options);
+    const result = this.#mayReadLocally(options) ? this.#readLocally?.(query as never) : undefined;
+    return result === undefined ? this.#call(false, query, options) : Promise.resolve(result as A);
+  }
+
+  /** A query that may have to follow an earlier write of this client, or that must fail, takes the usual way. */
+  #mayReadLocally(options: ServiceCallOptions): boolean {
+    if (this.#readLocally === undefined || this.#commands > 0 || this.#closing !== undefined) return false;
+    return options.claim === undefined && refusal("query", options) === undefined;
   }
 
   // The deprecated aliases must not call their replacements: a subclass's own `query` or `track` may call the alias.

@@ -37,6 +37,8 @@ interface Compacted {
 }
 
 export class Compaction {
+  /** Whether snapshots have no throttle, because the server is about to stop. */
+  isInHurry = false;
   readonly #server: Compacted;
   readonly #machine: Replicated<never, unknown>;
   readonly #options: CompactionOptions;
@@ -112,7 +114,7 @@ export class Compaction {
     const { view: chunks, signal } = this.#server[Internal.access].freeze(() => machine.snapshot());
     this.#gainFrom = Math.max(this.#log.stateSize(), this.#targetBytes);
     this.#writtenBytes = 0;
-    const isBehind = (): boolean => this.#gain() > UNTHROTTLED_GAIN * this.#writtenBytes;
+    const isBehind = (): boolean => this.isInHurry || this.#gain() > UNTHROTTLED_GAIN * this.#writtenBytes;
     const stream = machine.hasStableSnapshots
       ? streamChunks(chunks, this.#options.runtime, machine.pieceBytes, isBehind)
       : joinChunks(chunks);

@@ -229,6 +229,11 @@ export class Rsm<E, R> {
     await this.#compaction.snapshot();
   }
 
+  /** @internal See `Compaction.isInHurry`. */
+  [Internal.hurrySnapshots](): void {
+    this.#compaction.isInHurry = true;
+  }
+
   /**
    * @internal Replaces a wrong state by a copy of another server's. Until then this server applies, proposes and answers nothing,
    * but it still votes and stores entries. It never sends a snapshot of the wrong state, so take a new one afterwards. The promise

@@ -169,6 +169,11 @@ export class ReplicatedService<C, R, Q, A> {
     return this.#rsm.snapshot();
   }
 
+  /** @internal See `Compaction.isInHurry`. */
+  [Internal.hurrySnapshots](): void {
+    this.#rsm[Internal.hurrySnapshots]();
+  }
+
   /** Proposes a command of the server itself, if it is the leader. This is fire-and-forget: errors are ignored. */
   protected propose(command: C): void {
     this.#rsm.submit([EntryKind.plain, command]).catch(() => {});
