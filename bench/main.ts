@@ -40,6 +40,10 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     about: "memory, CPU time, pauses and a restart with millions of small keys, beside Redis and etcd",
     programs: [new URL("./many-keys.js", import.meta.url)],
   },
+  embedded: {
+    about: "openStore beside SQLite and lmdb",
+    programs: [new URL("./embedded.js", import.meta.url)],
+  },
   full: {
     about: "the peak memory of a full node under load, for each class of keys",
     programs: [new URL("./full.js", import.meta.url)],

@@ -12,7 +12,7 @@ export async function GET(request) {
 /** The signal aborts when the browser disconnects, which frees the watch. */
 async function* events(store, signal) {
   try {
-    for await (const { values } of store.follow(PREFIX, { signal })) {
+    for await (const { values } of store.follow(PREFIX, { coalesce: true, signal })) {
       yield `data: ${JSON.stringify(votesIn(values))}\n\n`;
     }
   } catch (error) {

@@ -1,0 +1,107 @@
+/** Measures `openStore` beside the stores that a Node program would embed instead. All sync each write. See --help. */
+import { execFileSync } from "node:child_process";
+import { mkdirSync, mkdtempSync, readdirSync, rmSync, statSync } from "node:fs";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { parseArgs } from "node:util";
+
+import { installLmdb, keyOf, KEYS, OPEN, VALUE, type Embedded } from "./lib/embedded.js";
+import { grouped, markdownTable, percentile, timed } from "./lib/figures.js";
+
+const START_ONCE = fileURLToPath(new URL("./lib/embedded-start.js", import.meta.url));
+const WARM_UP_MS = 700;
+const TURN_MS = 300;
+
+const HELP = `npm run bench -- embedded [options]
+
+It needs Node 22.13 or newer, for node:sqlite, and installs lmdb into the folder on first use.
+
+  --stores ${Object.keys(OPEN).join()}   the ratios compare the first with the second
+  --rounds 7                    turns of each store for each load; the table has the medians
+  --dir build/bench             where the data are, on a disk; removed afterwards
+`;
+
+const { values: options } = parseArgs({
+  options: {
+    stores: { type: "string", default: Object.keys(OPEN).join() },
+    rounds: { type: "string", default: "7" },
+    dir: { type: "string", default: "build/bench" },
+    help: { type: "boolean", default: false },
+  },
+});
+const names = options.stores.split(",") as (keyof typeof OPEN)[];
+const rounds = Number(options.rounds);
+
+const keys = Array.from({ length: KEYS }, (_, i) => keyOf(i));
+const anyKey = (): string => keys[Math.floor(Math.random() * KEYS)] as string;
+
+type Load = readonly [callers: number, call: (store: Embedded) => unknown];
+const LOADS: Readonly<Record<string, Load>> = {
+  "puts/s, one at a time": [1, (store) => store.put(anyKey(), VALUE)],
+  "puts/s, 256 callers": [256, (store) => store.put(anyKey(), VALUE)],
+  "gets/s, one at a time": [1, (store) => store.get(anyKey())],
+  "gets/s, 256 callers": [256, (store) => store.get(anyKey())],
+  "lists of 100/s": [1, (store) => store.list(anyKey())],
+};
+
+async function rateOf(store: Embedded, [callers, call]: Load, ms: number): Promise<number> {
+  const begun = performance.now();
+  let done = 0;
+  const caller = async (): Promise<void> => {
+    for (; performance.now() - begun < ms; done++) await call(store);
+  };
+  await Promise.all(Array.from({ length: callers }, caller));
+  return (done * 1000) / (performance.now() - begun);
+}
+
+/** Gives each store a turn in each round. Returns a row with their medians, and the median ratio of the first two. */
+async function compare(title: string, measure: (store: number) => Promise<number>, turns = rounds): Promise<string[]> {
+  const figures: number[][] = [];
+  for (let round = 0; round < turns; round++) {
+    const own: number[] = [];
+    for (const store of names.keys()) own.push(await measure(store));
+    figures.push(own);
+  }
+  const medianOf = (pick: (own: readonly number[]) => number): number => percentile(figures.map(pick), 0.5);
+  const ratio = medianOf(([first = NaN, second = NaN]) => first / second);
+  return [title, ...names.map((_, store) => grouped(medianOf((own) => own[store] as number))), ratio.toFixed(2)];
+}
+
+function diskBytesOf(dir: string): number {
+  const files = readdirSync(dir, { recursive: true, encoding: "utf8" });
+  return files.reduce((sum, file) => sum + statSync(join(dir, file)).blocks * 512, 0);
+}
+
+async function main(folder: string): Promise<void> {
+  const lmdb = names.includes("lmdb") ? installLmdb(options.dir) : "";
+  const dirOf = (store: number): string => join(folder, names[store] as string);
+  const stores: Embedded[] = [];
+  for (const [i, name] of names.entries()) {
+    mkdirSync(dirOf(i));
+    const store = await OPEN[name](dirOf(i), lmdb);
+    await store.fill(keys);
+    stores.push(store);
+  }
+  const rows = [["", ...names, `${names[0]} / ${names[1]}`]];
+  for (const [title, load] of Object.entries(LOADS)) {
+    for (const store of stores) await rateOf(store, load, WARM_UP_MS);
+    rows.push(await compare(title, (store) => rateOf(stores[store] as Embedded, load, TURN_MS)));
+  }
+  const closeMs = async (store: number): Promise<number> => (await timed(1, () => stores[store]?.close()))[0] as number;
+  const startMs = async (store: number): Promise<number> => {
+    const args = ["--no-warnings", START_ONCE, names[store] as string, dirOf(store), lmdb];
+    return (await timed(1, () => execFileSync(process.execPath, args)))[0] as number;
+  };
+  rows.push(await compare("ms to close", closeMs, 1));
+  rows.push(await compare("ms to start, get one key and exit", startMs));
+  rows.push(await compare("MB of disk", async (store) => diskBytesOf(dirOf(store)) / 1e6, 1));
+  console.log(markdownTable(rows));
+}
+
+if (options.help) console.log(HELP);
+else {
+  mkdirSync(options.dir, { recursive: true });
+  const folder = mkdtempSync(join(options.dir, "embedded-"));
+  process.once("exit", () => rmSync(folder, { recursive: true, force: true }));
+  await main(folder);
+}

@@ -1,0 +1,8 @@
+// The program whose run the benchmark "embedded" times: it opens a store, reads one key, and closes the store.
+
+import { keyOf, OPEN, VALUE } from "./embedded.js";
+
+const [name, dir, lmdb] = process.argv.slice(2) as [keyof typeof OPEN, string, string];
+const store = await OPEN[name](dir, lmdb);
+if ((await store.get(keyOf(7))) !== VALUE) throw new Error(`${name} has lost a key`);
+await store.close();

@@ -1,0 +1,100 @@
+// The stores of the benchmark "embedded", behind one interface. Each loads its code only when it is opened, so that a start is timed
+// without the code of the others.
+
+import { execFileSync } from "node:child_process";
+import { existsSync } from "node:fs";
+import { createRequire } from "node:module";
+import { join, resolve } from "node:path";
+
+import type * as Server from "../../server/index.js";
+
+export const KEYS = 100_000;
+export const VALUE = "v".repeat(100);
+export const keyOf = (i: number): string =>
+  `session/${(Math.imul(i + 1, 0x9e3779b1) >>> 0).toString(16).padStart(8, "0")}`;
+
+const LIST_KEYS = 100;
+const FILLED_AT_ONCE = 1000;
+const LMDB = "lmdb@3.5.9";
+/** The package's own name leads to its bundle, which is what a user's program loads. */
+const KVRAFT = "kvraft/server";
+const SQLITE = "node:sqlite";
+
+export interface Embedded {
+  fill(keys: readonly string[]): unknown;
+  put(key: string, value: string): unknown;
+  get(key: string): unknown;
+  list(after: string): unknown;
+  close(): unknown;
+}
+
+interface Sqlite {
+  exec(sql: string): void;
+  prepare(sql: string): Record<"run" | "get" | "all", (...parameters: string[]) => unknown>;
+  close(): void;
+}
+
+interface Lmdb extends Pick<Embedded, "put" | "get" | "close"> {
+  getRange(range: { start: string; limit: number }): Iterable<unknown>;
+}
+
+async function putAll(store: Pick<Embedded, "put">, keys: readonly string[]): Promise<void> {
+  for (let at = 0; at < keys.length; at += FILLED_AT_ONCE)
+    await Promise.all(keys.slice(at, at + FILLED_AT_ONCE).map(async (key) => store.put(key, VALUE)));
+}
+
+/** `lmdb` is the result of `installLmdb`. */
+export const OPEN = {
+  async kvraft(dataDir: string): Promise<Embedded> {
+    const { openStore } = (await import(KVRAFT)) as typeof Server;
+    const kv = await openStore({ dataDir });
+    return {
+      fill: (keys) => putAll(kv, keys),
+      put: (key, value) => kv.put(key, value),
+      get: (key) => kv.get(key),
+      list: (after) => kv.list("session/", { after, limit: LIST_KEYS }),
+      close: () => kv.close(),
+    };
+  },
+
+  async sqlite(dir: string): Promise<Embedded> {
+    const { DatabaseSync } = (await import(SQLITE)) as { DatabaseSync: new (path: string) => Sqlite };
+    const db = new DatabaseSync(join(dir, "db"));
+    db.exec("PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL");
+    db.exec("CREATE TABLE IF NOT EXISTS kv (key TEXT PRIMARY KEY, value TEXT) WITHOUT ROWID");
+    const put = db.prepare("INSERT OR REPLACE INTO kv VALUES (?, ?)");
+    const get = db.prepare("SELECT value FROM kv WHERE key = ?");
+    const list = db.prepare(`SELECT key, value FROM kv WHERE key > ? ORDER BY key LIMIT ${LIST_KEYS}`);
+    return {
+      fill(keys) {
+        db.exec("BEGIN");
+        for (const key of keys) put.run(key, VALUE);
+        db.exec("COMMIT");
+      },
+      put: (key, value) => put.run(key, value),
+      get: (key) => (get.get(key) as { value: string }).value,
+      list: (after) => list.all(after),
+      close: () => db.close(),
+    };
+  },
+
+  async lmdb(path: string, lmdb: string): Promise<Embedded> {
+    const { open } = createRequire(import.meta.url)(lmdb) as { open(options: object): Lmdb };
+    const db = open({ path, noSubdir: false, encoding: "string", overlappingSync: false });
+    return {
+      fill: (keys) => putAll(db, keys),
+      put: (key, value) => db.put(key, value),
+      get: (key) => db.get(key),
+      list: (start) => [...db.getRange({ start, limit: LIST_KEYS })],
+      close: () => db.close(),
+    };
+  },
+} satisfies Record<string, (dir: string, lmdb: string) => Promise<Embedded>>;
+
+/** Installs lmdb below a folder unless it is there, and returns the path of the package. */
+export function installLmdb(folder: string): string {
+  const prefix = resolve(folder, LMDB);
+  const path = join(prefix, "node_modules", "lmdb");
+  if (!existsSync(path)) execFileSync("npm", ["install", "--silent", "--ignore-scripts", "--prefix", prefix, LMDB]);
+  return path;
+}
