@@ -1,10 +1,11 @@
 // `Clerk.follow`: a list, and then a watch from the next revision. If the watch falls behind compaction, it lists again.
 
-import { abortingOnReturn, KeyMap, KvraftError } from "../../runtime/index.js";
+import { abortingOnReturn, Internal, KeyMap, KvraftError } from "../../runtime/index.js";
 import { ClosedError } from "../../service/internal.js";
 import type { Value } from "../commands.js";
 import type { Change, Changes, Entry } from "../entry.js";
 import type { LockStore } from "./lock.js";
+import type { WatchIterator } from "./watch.js";
 
 /** The keys with a prefix at one revision, and how they differ from the previous item. The first item has a put for each key. */
 export interface Followed extends Changes {
@@ -12,6 +13,8 @@ export interface Followed extends Changes {
   readonly values: ReadonlyMap<string, Value>;
 }
 
+/** `hasMore` is true if the next item has already arrived. */
+type Received = Changes & { readonly hasMore: boolean };
 type Known = Pick<Entry, "modified" | "value">;
 type Source = Pick<LockStore, "entries" | "watch">;
 
@@ -56,19 +59,20 @@ async function* oneByOne(items: AsyncIterable<Changes>): AsyncGenerator<Followed
  * Reads `items` in the background until the signal aborts, and yields the net effect of those that it has read. While the loop
  * stalls, it holds at most one change for each key that exists, or that the loop has seen.
  */
-async function* coalesced(items: AsyncIterable<Changes>, signal: AbortSignal): AsyncGenerator<Followed> {
+async function* coalesced(items: AsyncIterable<Received>, signal: AbortSignal): AsyncGenerator<Followed> {
   const values = new Map<string, Value>();
   let merged = new KeyMap<Change>();
+  /** The revision that `merged` leads to, or undefined until all that has arrived is merged. */
   let latest: number | undefined;
   let wake = (): void => {};
   let isOver = false;
   const read = async (): Promise<void> => {
-    for await (const { revision, changes } of items) {
+    for await (const { revision, changes, hasMore } of items) {
       for (const change of changes) {
         merged.delete(change.key);
         if (change.type === "put" || values.has(change.key)) merged.set(change.key, change);
       }
-      latest = revision;
+      latest = hasMore ? undefined : revision;
       wake();
     }
   };
@@ -99,14 +103,14 @@ export async function* listAndWatch(
   prefix: string,
   options: { readonly signal: AbortSignal },
   wasClosed: boolean,
-): AsyncGenerator<Changes> {
+): AsyncGenerator<Received> {
   const known = new KeyMap<Known>();
-  const remember = (item: Changes): Changes => {
+  const remember = (item: Changes, watch: WatchIterator): Received => {
     for (const change of item.changes) {
       if (change.type === "put") known.set(change.key, { modified: change.entry.modified, value: change.entry.value });
       else known.delete(change.key);
     }
-    return item;
+    return { ...item, hasMore: watch[Internal.hasUnread]?.() === true };
   };
   for (;;) {
     try {
@@ -114,8 +118,9 @@ export async function* listAndWatch(
       // The watch begins before the caller gets the list, so that a recall reaches it however long the caller takes.
       const watch = store.watch(prefix, { from: revision + 1, ...options })[Symbol.asyncIterator]();
       try {
-        yield remember({ revision, changes: differenceOf(known, entries) });
-        for (let item = await watch.next(); item.done !== true; item = await watch.next()) yield remember(item.value);
+        yield remember({ revision, changes: differenceOf(known, entries) }, watch);
+        for (let item = await watch.next(); item.done !== true; item = await watch.next())
+          yield remember(item.value, watch);
       } finally {
         await watch.return?.();
       }

@@ -3,7 +3,7 @@
 // A watch always knows the next revision that it wants, so it can continue at any leader, by either means. A watch whose reader
 // falls behind leaves the stream, and subscribes again when its buffer is empty.
 
-import { AbortError, InvalidArgumentError, onAbort, Queue, type Runtime } from "../../runtime/index.js";
+import { AbortError, Internal, InvalidArgumentError, onAbort, Queue, type Runtime } from "../../runtime/index.js";
 import { ClosedError, endEarly, type Call, type Client, type ServiceCallOptions } from "../../service/internal.js";
 import type { ClientStream, StreamListener } from "./client-stream.js";
 import type { ClientStreams } from "./client-streams.js";
@@ -120,6 +120,11 @@ export class Watches {
   }
 }
 
+/** The iterator of a watch, which also tells whether its next item has already arrived. */
+export interface WatchIterator extends AsyncIterator<Changes> {
+  [Internal.hasUnread]?(): boolean;
+}
+
 class Watch implements StreamListener {
   readonly name = "watch";
   readonly wantsProgress: boolean;
@@ -170,11 +175,12 @@ class Watch implements StreamListener {
     }
   }
 
-  iterator(): AsyncIterator<Changes> {
+  iterator(): WatchIterator {
     if (this.#isRead) throw new InvalidArgumentError("a watch can be read once; call watch() again");
     this.#isRead = true;
     const items = this.#items();
     return {
+      [Internal.hasUnread]: () => this.#unread.length > 0,
       next: () => items.next(),
       // Abort the watch first: on its own, the generator's `return` would block until the next change arrives.
       return: (value?: unknown) => {

@@ -53,6 +53,19 @@ describe("follow", () => {
     }),
   );
 
+  test(
+    "with coalesce, the revisions of one reply are one item, also for a loop that never awaits",
+    nodeStory(async (_cluster, _, clerk) => {
+      const seen: unknown[] = [];
+      for await (const { values } of clerk.follow("c/", { coalesce: true })) {
+        if (values.size === 0) for (let i = 1; i <= 200; i++) void clerk.put("c/count", `${i}`);
+        seen.push(values.get("c/count"));
+        if (seen.at(-1) === "200") break;
+      }
+      expect(seen.length).toBeLessThan(5);
+    }),
+  );
+
   test("yields the net effect of the revisions that were compacted before it could read them", () =>
     withNodes(
       async (cluster) => {
