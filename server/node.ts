@@ -213,6 +213,11 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     return this.#parts.group(name);
   }
 
+  /** @internal See `NodeFiles.prepareToClose`. Only `openStore` calls it. */
+  prepareToClose(limits: CallOptions): Promise<void> {
+    return this.#parts.files.prepareToClose(limits);
+  }
+
   /** @internal Called once by `startNode`, or by `openStore`, whose node has no port. */
   async start({ hasPort = true } = {}): Promise<this> {
     await this.#parts.start(hasPort);

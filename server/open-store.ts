@@ -67,7 +67,7 @@ export interface Store extends Clerk {
 /**
  * Opens a key/value store in this process: one node, with no port and no replicas. It is in memory unless `dataDir` is given.
  * Close the clerk, or the process does not exit; that also stops the node and releases the directory. If the log is long, closing
- * first replaces it with a snapshot, for at most three seconds, so that the next start is quick.
+ * first replaces it with a snapshot, so that the next start is quick.
  *
  * TTLs also run while the directory is closed. The leases and locks of an earlier `openStore` of it end at once.
  *
@@ -143,22 +143,23 @@ function owningClerk(node: KvNode, runtime: Runtime): Clerk {
   KVClerk.useLocalLeases(clerk);
   const close = clerk.close.bind(clerk);
   const dispose = clerk[Symbol.asyncDispose].bind(clerk);
-  const stop = (timeoutMs?: number): Promise<void> => {
+  let stopping: Promise<void> | undefined;
+  const stop = (limits: CallOptions): Promise<void> => {
     owner.isClosed = true;
-    return node.close(timeoutMs === undefined ? {} : { timeoutMs });
+    return (stopping ??= node.prepareToClose(limits).then(() => node.close()));
   };
   clerk.close = async (passed?: CallOptions, ...surplus: unknown[]) => {
     const options = closeOptionsOf(passed, surplus) ?? {};
     const beganAt = runtime.clock.now();
-    let timeLeftMs: number | undefined = 0;
+    let timeLeft: CallOptions = { timeoutMs: 0 };
     try {
       await close(options).catch(ignoreStopped);
-      timeLeftMs = remainingOf(runtime.clock, beganAt, options).timeoutMs;
+      timeLeft = remainingOf(runtime.clock, beganAt, options);
     } finally {
-      await stop(timeLeftMs);
+      await stop(timeLeft);
     }
   };
-  clerk[Symbol.asyncDispose] = () => dispose().finally(stop);
+  clerk[Symbol.asyncDispose] = () => dispose().finally(() => stop({}));
   return clerk;
 }
 

@@ -6,7 +6,7 @@
 import { join } from "node:path";
 
 import { pagingOf } from "../../consensus/index.js";
-import { poll, withDeadline, type Disk, type Runtime } from "../../runtime/index.js";
+import { poll, withDeadline, type CallOptions, type Disk, type Runtime } from "../../runtime/index.js";
 import { hideNodeFromGit, isOutOfInodes, NO_INODES, nodeDisk, isDamage, Reserve } from "../../storage/index.js";
 import type { CorruptLogError } from "../../storage/index.js";
 import { reportTo, type Logger } from "../../transport/index.js";
@@ -105,10 +105,10 @@ export class NodeFiles {
     for (const shrinker of this.#shrinkers) if (this.space.keeper.state === "ok") await shrinker.check(signal);
   }
 
-  /** Leaves files that are small and quick to load, within about `timeoutMs`. It never rejects, because the log has all data anyway. */
-  async prepareToClose(timeoutMs: number): Promise<void> {
+  /** Leaves files that are small and quick to load. It never rejects, because the log has all data anyway. */
+  async prepareToClose(limits: CallOptions): Promise<void> {
     const { logger, runtime } = this.#options;
-    await compactBeforeClose(this.space.keeper, runtime.clock, timeoutMs).catch((err: unknown) =>
+    await compactBeforeClose(this.space.keeper, runtime.clock, limits).catch((err: unknown) =>
       logger.warn({ err }, "the log was not compacted before closing, so the next start may take longer"),
     );
   }

@@ -2,7 +2,7 @@
 // none, because a follower that lags would then need that snapshot in place of a few entries.
 
 import { ITEM_BYTES, type KVServerStatus } from "../../kvraft/internal.js";
-import { Internal, withDeadline, type Clock } from "../../runtime/index.js";
+import { Internal, withDeadline, type CallOptions, type Clock } from "../../runtime/index.js";
 import type { GroupSpace } from "./group-space.js";
 import type { SpaceKeeper } from "./keeper.js";
 
@@ -14,41 +14,50 @@ const NS_PER_BYTE = 3;
 const WRITE_OVERHEAD_BYTES = 16;
 /** A replay that is shorter than this is not worth the snapshot's syncs. */
 const MIN_REPLAY_NS = 20e6;
-/** A store that takes longer than this to load would also take too long to write. */
-const MAX_LOAD_NS = 1.5e9;
 /** A slow disk can make a snapshot take far longer than the estimate, so it is given up after this. */
 const MAX_WAIT_MS = 3000;
+/** A snapshot takes about this many times as long to write as to load. */
+const WRITE_FACTOR = 2;
 
 type Sizes = Pick<KVServerStatus, "keys" | "bytes" | "historyBytes">;
 
-/** Whether a log takes longer to replay than a snapshot would to load, and that snapshot is quick to write. */
-export function isWorthSnapshot(logBytes: number, { keys, bytes, historyBytes }: Sizes): boolean {
-  // The log does not know how many writes it has, so they are taken to be as large as the keys are.
+/** The log since the last snapshot. */
+interface LogSize {
+  readonly bytes: number;
+  readonly commands: number;
+}
+
+/** Whether a log takes longer to replay than a snapshot would to load, and that snapshot can be written in time. */
+export function isWorthSnapshot(log: LogSize, { keys, bytes, historyBytes }: Sizes, timeoutMs = MAX_WAIT_MS): boolean {
+  // A command may be a transaction of many writes, so the log is also divided by the mean size of a key.
   const itemBytes = keys === 0 ? 0 : bytes / keys - ITEM_BYTES;
-  const replayNs = (logBytes / (itemBytes + WRITE_OVERHEAD_BYTES)) * REPLAY_NS_PER_WRITE + logBytes * NS_PER_BYTE;
+  const writes = Math.max(log.commands, log.bytes / (itemBytes + WRITE_OVERHEAD_BYTES));
+  const replayNs = writes * REPLAY_NS_PER_WRITE + log.bytes * NS_PER_BYTE;
   const loadNs = keys * LOAD_NS_PER_KEY + (bytes + historyBytes) * NS_PER_BYTE;
-  return replayNs > Math.max(loadNs, MIN_REPLAY_NS) && loadNs <= MAX_LOAD_NS;
+  return replayNs > Math.max(loadNs, MIN_REPLAY_NS) && WRITE_FACTOR * loadNs <= timeoutMs * 1e6;
 }
 
 /**
- * Replaces the log with a snapshot if that is worth it, and trims the reserve. It waits at most `timeoutMs`. The snapshot is an ordinary
- * one, so a crash at any moment leaves either it or the log. @throws TimeoutError, or what the snapshot throws
+ * Replaces the log with a snapshot if that is worth it, and trims the reserve. The snapshot is an ordinary one, so a crash at any moment
+ * leaves either it or the log. @throws TimeoutError, AbortError, or what the snapshot throws
  */
-export async function compactBeforeClose(keeper: SpaceKeeper, clock: Clock, timeoutMs: number): Promise<void> {
+export async function compactBeforeClose(keeper: SpaceKeeper, clock: Clock, limits: CallOptions): Promise<void> {
   const [files] = keeper.groups;
+  const timeoutMs = Math.min(limits.timeoutMs ?? Infinity, MAX_WAIT_MS);
   if (files === undefined || keeper.state !== "ok" || timeoutMs <= 0) return;
   const gaveUp = new AbortController();
-  const compacted = snapshotIfWorth(files, gaveUp.signal).then(() => keeper.rest());
-  const limit = { timeoutMs: Math.min(timeoutMs, MAX_WAIT_MS) };
-  await withDeadline(clock, "the snapshot before closing", limit, compacted).finally(() => gaveUp.abort());
+  const compacted = snapshotIfWorth(files, timeoutMs, gaveUp.signal).then(() => keeper.rest());
+  const waiting = withDeadline(clock, "the snapshot before closing", { ...limits, timeoutMs }, compacted);
+  await waiting.finally(() => gaveUp.abort());
 }
 
-async function snapshotIfWorth(files: GroupSpace, signal: AbortSignal): Promise<void> {
+async function snapshotIfWorth(files: GroupSpace, timeoutMs: number, signal: AbortSignal): Promise<void> {
   const { failure, kv, raft } = files.group;
   if (kv === null || failure !== null || kv.isRestoring || !files.takesSnapshots) return;
   // A state that is still being replayed looks smaller than it is.
   const { appliedIndex, lastIndex } = raft.status();
-  if (appliedIndex < lastIndex || !isWorthSnapshot(raft.stateSize(), kv.status())) return;
+  const log = { bytes: raft.stateSize(), commands: kv[Internal.newCommands] };
+  if (appliedIndex < lastIndex || !isWorthSnapshot(log, kv.status(), timeoutMs)) return;
   kv[Internal.hurrySnapshots]();
   await files.compactEarly(signal);
 }

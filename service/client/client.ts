@@ -205,10 +205,10 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     return result === undefined ? this.#call(false, query, options) : Promise.resolve(result as A);
   }
 
-  /** A query that may have to follow an earlier write of this client, or that must fail, takes the usual way. */
+  /** A query that may have to follow an earlier call of this client, or that must fail, takes the usual way. */
   #mayReadLocally(options: ServiceCallOptions): boolean {
     if (this.#readLocally === undefined || this.#commands > 0 || this.#closing !== undefined) return false;
-    return options.claim === undefined && refusal("query", options) === undefined;
+    return options.claim === undefined && this.#barrier?.isOpen !== false && refusal("query", options) === undefined;
   }
 
   // The deprecated aliases must not call their replacements: a subclass's own `query` or `track` may call the alias.

@@ -206,6 +206,10 @@ export class OrderBarrier {
   /** The blocking queries and the held calls, oldest first. The first element is always a pending query. */
   readonly #calls = new Queue<Call>();
 
+  get isOpen(): boolean {
+    return this.#calls.length === 0;
+  }
+
   close(query: Call): void {
     this.#calls.push(query);
   }

@@ -169,6 +169,11 @@ export class ReplicatedService<C, R, Q, A> {
     return this.#rsm.snapshot();
   }
 
+  /** @internal See `Sessions`. */
+  get [Internal.newCommands](): number {
+    return this.#state[Internal.newCommands];
+  }
+
   /** @internal See `Compaction.isInHurry`. */
   [Internal.hurrySnapshots](): void {
     this.#rsm[Internal.hurrySnapshots]();

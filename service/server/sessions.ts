@@ -97,6 +97,8 @@ const MAX_ENTRY_RESULT_BYTES = 16 << 20;
 export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   /** @internal Called while an entry is applied that asks the replicas to compare their states. */
   [Internal.onCompare]: ((index: number, isUrgent: boolean) => void) | undefined;
+  /** @internal The number of client commands since the last snapshot or backup. It is not replicated. */
+  [Internal.newCommands] = 0;
   readonly #machine: StateMachine<C, R>;
   readonly #newestVersion: number;
   readonly #old: OldFormat<C>;
@@ -242,6 +244,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
         all.push(null);
         continue;
       }
+      this[Internal.newCommands] += slots.length;
       const results = new Array<Result>(slots.length);
       const maxBytes = isBounded ? Math.min(bytes + MAX_REPLY_BYTES, MAX_ENTRY_RESULT_BYTES) : Infinity;
       for (let i = 0; i < slots.length; i++) {
@@ -319,6 +322,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
 
   /** Captures the state at the time of the call. It must not be a generator, which would read the state only when iterated. */
   snapshot(): Iterable<Uint8Array> {
+    this[Internal.newCommands] = 0;
     return this.#withSessions(snapshotOf(this.#machine));
   }
 

@@ -194,6 +194,7 @@ describe("a durable store", { tags: "slow" }, () => {
   test.each([
     ["snapshots are disabled", { maxRaftState: -1 }, {}],
     ["the caller has no time", {}, { timeoutMs: 0 }],
+    ["the caller has aborted", {}, { signal: AbortSignal.abort() }],
   ])("takes no snapshot if %s", (_, options, limits) =>
     story(async ({ open, snapshots }) => {
       const kv = await open(options);
@@ -202,6 +203,15 @@ describe("a durable store", { tags: "slow" }, () => {
       expect(await snapshots()).toEqual([]);
     }),
   );
+
+  test("counts the small writes of its log beside a large value", () =>
+    story(async ({ open, snapshots }) => {
+      const kv = await open();
+      await kv.put("large", "x".repeat(1_000_000));
+      await fill(kv);
+      await kv.close();
+      expect(await snapshots()).toHaveLength(1);
+    }));
 
   test("loses nothing if the power fails at any moment of closing", async () => {
     const isClosedBy = (atMs: number) =>
@@ -244,6 +254,7 @@ test.each([
   ["a few large values among many", 20e6, storeOf(400, 500_000), false],
   ["a store that was emptied", 12e6, storeOf(0, 0), true],
   ["a store that takes long to write", 2e9, storeOf(20e6, 100), false],
-])("the snapshot before closing, after %s", (_, logBytes, store, isWorth) => {
-  expect(isWorthSnapshot(logBytes, store)).toBe(isWorth);
+])("the snapshot before closing, after %s", (_, bytes, store, isWorth) => {
+  expect(isWorthSnapshot({ bytes, commands: 1 }, store)).toBe(isWorth);
+  expect(isWorthSnapshot({ bytes, commands: 1 }, { ...store, historyBytes: 1e6 }, 1)).toBe(false);
 });
