@@ -59,5 +59,6 @@ export const isBatching = Symbol.for("kvraft.key.isBatching");
 export const isBuffered = Symbol.for("kvraft.key.isBuffered");
 export const prefetch = Symbol.for("kvraft.key.prefetch");
 export const pauseIfLong = Symbol.for("kvraft.key.pauseIfLong");
+export const prepareToClose = Symbol.for("kvraft.key.prepareToClose");
 export const newCommands = Symbol.for("kvraft.key.newCommands");
 export const hasUnread = Symbol.for("kvraft.key.hasUnread");

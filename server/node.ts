@@ -3,7 +3,7 @@
 import { EventEmitter } from "node:events";
 
 import type { Clerk } from "../kvraft/internal.js";
-import { checkOptions, InvalidArgumentError, KvraftError, type CallOptions } from "../runtime/index.js";
+import { checkOptions, Internal, InvalidArgumentError, KvraftError, type CallOptions } from "../runtime/index.js";
 import { supports, VersionError, versionTooLow } from "../service/internal.js";
 import { Assembly } from "./assembly/assembly.js";
 import type { CloseOptions, NodeEvents, NodeOptions } from "./assembly/node-options.js";
@@ -214,7 +214,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
   }
 
   /** @internal See `NodeFiles.prepareToClose`. Only `openStore` calls it. */
-  prepareToClose(limits: CallOptions): Promise<void> {
+  [Internal.prepareToClose](limits: CallOptions): Promise<void> {
     return this.#parts.files.prepareToClose(limits);
   }
 

@@ -146,7 +146,7 @@ function owningClerk(node: KvNode, runtime: Runtime): Clerk {
   let stopping: Promise<void> | undefined;
   const stop = (limits: CallOptions): Promise<void> => {
     owner.isClosed = true;
-    return (stopping ??= node.prepareToClose(limits).then(() => node.close()));
+    return (stopping ??= node[Internal.prepareToClose](limits).then(() => node.close()));
   };
   clerk.close = async (passed?: CallOptions, ...surplus: unknown[]) => {
     const options = closeOptionsOf(passed, surplus) ?? {};
