@@ -1,7 +1,7 @@
 // A data directory often lies inside a project. Git must not stage its data or its secret. Tools that read every file that git does
 // not ignore, such as Tailwind, also fail on the lock's socket. So the directory gets an ignore file that covers itself.
 
-import { readdirSync, readFileSync, rmSync, writeFileSync, type Dirent } from "node:fs";
+import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 
 /** A directory that has only this file counts as empty. */
@@ -11,11 +11,17 @@ const TEXT = "# kvraft wrote this file, because its data does not belong in git.
 const IN_DATA_DIRECTORY = /^(node-\d+|lost\+found)$/;
 const IN_NODE_DIRECTORY = /^(node\.json|_reserve|damaged-|lock-\d+-)/;
 
+/** Node's `Dirent` would make the package's types depend on those of Node. */
+interface Entry {
+  readonly name: string;
+  isDirectory(): boolean;
+}
+
 /**
  * Writes the ignore file if `isOwn` accepts every entry of the directory. It never replaces one. Returns whether the directory
  * has kvraft's ignore file afterwards. It does not throw, because a node must also start on a full disk.
  */
-export function hideFromGit(directory: string, isOwn: (entry: Dirent) => boolean): boolean {
+export function hideFromGit(directory: string, isOwn: (entry: Entry) => boolean): boolean {
   const file = join(directory, IGNORE_FILE);
   try {
     const entries = readdirSync(directory, { withFileTypes: true });
