@@ -53,6 +53,8 @@ export {
   processWide,
   realClockOf,
   realRuntime,
+  refuseIfSimulated,
+  simulatorFence,
   sleepOn,
   timeOfDay,
 } from "./real.js";
@@ -90,5 +92,5 @@ export {
   type Resolved,
 } from "./settings.js";
 export { shell, shellWord } from "./shell.js";
-export { isFakeTimer, MAX_TIMEOUT_MS, REAL_FUNCTION, realFunction } from "./fake-timers.js";
+export { isFakeDate, isFakeTimer, MAX_TIMEOUT_MS, REAL_FUNCTION, realFunction } from "./fake-timers.js";
 export * as Internal from "./internal-keys.js";

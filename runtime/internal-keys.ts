@@ -62,3 +62,4 @@ export const pauseIfLong = Symbol.for("kvraft.key.pauseIfLong");
 export const prepareToClose = Symbol.for("kvraft.key.prepareToClose");
 export const newCommands = Symbol.for("kvraft.key.newCommands");
 export const hasUnread = Symbol.for("kvraft.key.hasUnread");
+export const refuseSimulated = Symbol.for("kvraft.key.refuseSimulated");

@@ -179,6 +179,15 @@ export function emitWarning(message: string): void {
   else console.warn(message);
 }
 
+/** The simulator fills this in. See `Runtime`. */
+export const simulatorFence = processWide<{ refusal?: () => Error | undefined }>("simulatorFence", () => ({}));
+
+/** @throws KvraftError (NOT_DETERMINISTIC) if simulated code is about to start a node or a client on the real runtime. */
+export function refuseIfSimulated(runtime: Runtime): void {
+  const error = runtime[Internal.refuseSimulated]?.();
+  if (error !== undefined) throw error;
+}
+
 /**
  * Returns the production runtime: the monotonic clock of the process, and a random source seeded from the system's entropy.
  * `seed` fixes only `random`; the time and `randomBytes` stay real. A test runner's fake timers do not affect it, and neither
@@ -199,6 +208,7 @@ export function realRuntime(seed?: number): Runtime {
     heapBytes: heapBytesOfProcess(),
     [Internal.guardHeap]: guardHeap,
     [Internal.collectGarbage]: requestCollection,
+    [Internal.refuseSimulated]: () => simulatorFence.refusal?.(),
     memoryBytes: memoryBytesOfProcess(),
   };
 }

@@ -98,6 +98,8 @@ export interface Runtime {
   readonly heapBytes?: number;
   /** @internal See heap-guard.ts. */
   readonly [Internal.guardHeap]?: (progress?: () => number, followingBytes?: () => number) => () => void;
+  /** @internal Returns an error if the caller is simulated code, which must not reach a real store. Its run then fails. */
+  readonly [Internal.refuseSimulated]?: () => Error | undefined;
   /** @internal Starts an incremental garbage collection. */
   readonly [Internal.collectGarbage]?: () => unknown;
   /** Optional. The memory of the machine, or the lower limit of the container, in bytes. */

@@ -10,6 +10,7 @@ import {
   number,
   poll,
   realRuntime,
+  refuseIfSimulated,
   resolveSettings,
   setting,
   withDeadline,
@@ -91,6 +92,7 @@ export class KvClient implements AsyncDisposable {
   constructor(options: SeedOptions, keyring?: Keyring, identity?: string) {
     configured(() => checkSettingNames("connect", options, CLIENT_OPTIONS));
     const { group = DEFAULT_GROUP, logger = silentLogger, runtime = realRuntime(), ...others } = options;
+    refuseIfSimulated(runtime);
     const { sockets, limits, connectTimeoutMs, timeoutMs: callTimeoutMs, onWaiting, useReserve, ...settings } = others;
     const seeds = resolveSeeds(settings.nodes);
     const { clusterId, secret, tls } = resolveCluster({ ...settings, nodes: [ANY_NODE] });

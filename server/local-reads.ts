@@ -2,7 +2,7 @@
 // no copy of text. If any condition for that is in doubt, the clerk sends the query as it would to a cluster.
 
 import { minVersionOfQuery, QueryKind, type Query, type QueryResult } from "../kvraft/internal.js";
-import { decode, encode, ignoreExpected, type Runtime } from "../runtime/index.js";
+import { decode, encode, ignoreExpected, Internal, type Runtime } from "../runtime/index.js";
 import { HANDLERS } from "../service/internal.js";
 import type { NodeShardServer } from "../shards/internal.js";
 import type { Group } from "./group/group.js";
@@ -52,6 +52,7 @@ export class LocalReads {
     const { clock } = this.#runtime;
     if (this.#slice !== undefined) return this.#slice.readsLeft-- > 0 && clock.now() < this.#slice.endMs;
     if (this.#runtime.atTurnEnd === undefined || !this.#isOpen() || !this.#isConfirmed()) return false;
+    if (this.#runtime[Internal.refuseSimulated]?.() !== undefined) return false;
     this.#slice = { endMs: clock.now() + SLICE_MS, readsLeft: SLICE_READS };
     this.#runtime.atTurnEnd(() => (this.#slice = undefined));
     return true;

@@ -1,8 +1,10 @@
 import { InvalidArgumentError, sleepOn, type Clock, type TimerHandle } from "../runtime/index.js";
 import { EventHeap, type SimEvent } from "./heap.js";
 
-/** Maximum chain of events at one instant. Each further event in the chain takes a millisecond. */
+/** Maximum chain of events at one instant. Each further event in the chain takes time, up to a millisecond. */
 export const MAX_INSTANT_CHAIN = 1000;
+/** Ordinary code may yield once for each row of a job, so its events reach that millisecond only after this many more. */
+export const VIRTUAL_GLOBALS_RAMP = 400_000;
 
 /** The virtual time of a simulation. It stands still while code runs, and jumps from event to event. */
 export class VirtualClock implements Clock {
@@ -11,6 +13,12 @@ export class VirtualClock implements Clock {
   #seq = 0;
   #depth = 0;
   #stopped = false;
+  readonly #rampEvents: number;
+
+  /** The cost of an event in a long chain rises evenly over `rampEvents`. */
+  constructor(rampEvents = 1) {
+    this.#rampEvents = rampEvents;
+  }
 
   now(): number {
     return this.#now;
@@ -30,7 +38,7 @@ export class VirtualClock implements Clock {
     let depth = 0;
     if (time === this.#now) {
       depth = this.#depth + 1;
-      if (depth > MAX_INSTANT_CHAIN) time++;
+      if (depth > MAX_INSTANT_CHAIN) time += Math.min(1, (depth - MAX_INSTANT_CHAIN) / this.#rampEvents);
     }
     const event: SimEvent = { time, seq: this.#seq++, depth, fn };
     // A timer at Infinity never fires, and must not keep alive a simulation that waits for nothing else.

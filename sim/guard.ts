@@ -8,11 +8,15 @@ import { syncBuiltinESMExports } from "node:module";
 import { promisify } from "node:util";
 import { runInThisContext } from "node:vm";
 
-import { isFakeTimer, REAL_FUNCTION, realFunction, type Clock } from "../runtime/index.js";
+import { isFakeDate, isFakeTimer, REAL_FUNCTION, simulatorFence, realFunction, type Clock } from "../runtime/index.js";
 import { SimulationGuardError } from "./errors.js";
-import { callerOf, isCalledByErrorHandler, TEST_RUNNER } from "./globals/callers.js";
+import { callerOf, isCalledByErrorHandler, TEST_RUNNER, type AnyFunction } from "./globals/callers.js";
+import { CLOCK_PATCHES } from "./globals/clocks.js";
+import { installFence } from "./globals/fence.js";
 import { Patch } from "./globals/patch.js";
-import type { Scopes } from "./globals/scope.js";
+import { installVirtualProcess } from "./globals/process.js";
+import { REAL_STORE, refusalOf } from "./globals/real-io.js";
+import { enteredScopes, isUnwinding, type Scopes } from "./globals/scope.js";
 import { CLOCK, GLOBAL_FUNCTIONS, USE_REAL, VIRTUAL_TIME_ORIGIN, type GlobalFunction } from "./globals/table.js";
 
 /** A simulation, as the guard sees it. */
@@ -42,6 +46,22 @@ const P_RETRY = /[\\/]node_modules[\\/]p-retry[\\/]/;
 /** Returns the scopes of the running simulation, or null unless it has virtual globals. */
 export function runningScopes(): Scopes | null {
   return running?.scopes ?? null;
+}
+
+function callingRun(): Scopes | null {
+  return running === null ? enteredScopes() : running.scopes;
+}
+
+function refuseRealStore(): Error | undefined {
+  const scopes = callingRun();
+  return scopes === null ? undefined : refusalOf(scopes, REAL_STORE, refuseRealStore);
+}
+
+/** Keeps simulated code from real I/O, and from the real process. This stays for good, and leaves all other code alone. */
+export function fenceOffRealWorld(): void {
+  installFence(callingRun);
+  installVirtualProcess(callingRun);
+  simulatorFence.refusal = refuseRealStore;
 }
 
 function refuse(run: GuardedRun, name: string, instead: string): never {
@@ -74,23 +94,30 @@ function stubPatch({ holder, key, name, instead, virtual }: GlobalFunction): Pat
   return patch;
 }
 
-/** Returns the arguments that make a Date show the present time. */
-function presentDate(name: string, trap: (...args: never[]) => unknown): number[] {
+/** Returns a stand-in for `Date`. `present` returns the arguments that make a date show the present time. */
+function dateWith(present: (name: string, trap: AnyFunction) => number[]): DateConstructor {
+  const construct = (target: DateConstructor, args: unknown[], newTarget: unknown): Date => {
+    const time = args.length > 0 ? args : present("new Date()", construct);
+    return Reflect.construct(target, time, newTarget === standIn ? target : (newTarget as Callable)) as Date;
+  };
+  const apply = (target: DateConstructor): string => String(Reflect.construct(target, present("Date()", apply)));
+  const standIn = new Proxy(Date, { construct, apply });
+  return standIn;
+}
+
+const VirtualDate = dateWith(() => (running?.scopes ? [running.scopes.current.timeOfDay()] : []));
+
+const StrictDate = dateWith((name, trap) => {
   if (running?.scopes) return [running.scopes.current.timeOfDay()];
   if (running !== null && !TEST_RUNNER.test(callerOf(trap))) refuse(running, name, CLOCK);
   return [];
-}
+});
 
-function constructDate(target: DateConstructor, args: unknown[], newTarget: Callable): Date {
-  const time = args.length > 0 ? args : presentDate("new Date()", constructDate);
-  return Reflect.construct(target, time, newTarget === (GuardedDate as unknown) ? target : newTarget) as Date;
-}
-
-function callDate(target: DateConstructor): string {
-  return String(Reflect.construct(target, presentDate("Date()", callDate)));
-}
-
-const GuardedDate: DateConstructor = new Proxy(Date, { construct: constructDate, apply: callDate });
+/** Libraries recognize a date by `value.constructor === Date`. */
+const virtualDatePatches = (): Patch[] => [
+  new Patch(globalThis, "Date", VirtualDate),
+  new Patch(Date.prototype, "constructor", VirtualDate),
+];
 
 /** Stands in for `process.emit`. A listener would not do, because the test runner's own listeners would hear the error too. */
 function emit(this: unknown, event: string, ...args: unknown[]): unknown {
@@ -103,7 +130,7 @@ function divert(run: GuardedRun, event: string, args: unknown[]): boolean {
   switch (event) {
     case "unhandledRejection": {
       const [reason, promise] = args;
-      run.rejections.set(promise, reason);
+      if (!followsExit(run, reason)) run.rejections.set(promise, reason);
       return true;
     }
     case "rejectionHandled":
@@ -111,7 +138,7 @@ function divert(run: GuardedRun, event: string, args: unknown[]): boolean {
     case "uncaughtException": {
       const [error, origin] = args;
       // With --unhandled-rejections=strict, Node reports a rejection as both events.
-      if (origin !== "unhandledRejection") run.fail(error);
+      if (origin !== "unhandledRejection" && !followsExit(run, error)) run.fail(error);
       return true;
     }
     default:
@@ -119,20 +146,24 @@ function divert(run: GuardedRun, event: string, args: unknown[]): boolean {
   }
 }
 
+function followsExit({ scopes }: GuardedRun, error: unknown): boolean {
+  return isUnwinding(error) || scopes?.hasExited === true;
+}
+
 /** Jest gives each test file a copy of `process`, on which Node emits nothing. */
 const emitPatch = new Patch(runInThisContext("process") as object, "emit", emit);
 
 const PATCHES = [
   ...GLOBAL_FUNCTIONS.filter(({ instead }) => instead !== null).map(stubPatch),
-  new Patch(globalThis, "Date", GuardedDate),
+  new Patch(globalThis, "Date", StrictDate),
   emitPatch,
 ];
 
 /** Virtual globals need these too. */
 const VIRTUAL_PATCHES = [
   ...GLOBAL_FUNCTIONS.filter(({ instead }) => instead === null).map(stubPatch),
-  // Libraries recognize a date by `value.constructor === Date`.
-  new Patch(Date.prototype, "constructor", GuardedDate),
+  ...virtualDatePatches(),
+  ...CLOCK_PATCHES,
   new Patch(performance, "timeOrigin", VIRTUAL_TIME_ORIGIN),
 ];
 
@@ -159,7 +190,7 @@ function install(patches: readonly Patch[]): void {
 
 export function uninstallGuard(): void {
   running = null;
-  for (const patch of installed) patch.uninstall();
+  for (const patch of installed.toReversed()) patch.uninstall();
   if (installed.length > 0) syncBuiltinESMExports();
   installed = [];
 }
@@ -199,5 +230,6 @@ export function installStubsEarly(): void {
     });
     return [new Patch(holder, key, wrapper)];
   });
-  install(patches);
+  install(isFakeDate(Date) ? patches : [...patches, ...virtualDatePatches()]);
+  fenceOffRealWorld();
 }

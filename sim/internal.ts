@@ -2,6 +2,7 @@
 
 export * from "./index.js";
 export { describeData } from "./describe.js";
+export { exitError } from "./globals/scope.js";
 export { installStubsEarly, runningScopes, keepGuard } from "./guard.js";
 export type { MachineContext } from "./cluster/machine.js";
 export { entryIn, HOLE, logChanges, storedLog } from "./record/logs.js";

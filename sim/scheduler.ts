@@ -87,7 +87,15 @@ export class Scheduler implements GuardedRun {
     this.clock = options.clock;
     this.scopes = options.scopes;
     this.#nextPauseMs = options.pace?.everyMs ?? Infinity;
-    this.#realWork = this.scopes && realWorkHook((what) => this.fail(new KvraftError("NOT_DETERMINISTIC", what)));
+    this.#realWork = this.scopes && realWorkHook(this.scopes);
+    if (this.scopes !== null) this.scopes.fail = (error) => this.#onMisconduct(error);
+  }
+
+  /** A promise from outside can wake a program after its run has passed. That gets one warning. */
+  #onMisconduct(error: Error): void {
+    const isLate = this.scopes?.hasEnded === true && this.#outcome?.ok === true;
+    if (isLate) emitWarning(`seed ${this.#options.seed} had already passed, but then ${error.message}`);
+    this.fail(error);
   }
 
   start(): void {
@@ -134,8 +142,12 @@ export class Scheduler implements GuardedRun {
       if (this.#outcome === undefined) this.#mainHasFailed = true;
       this.fail(error);
     };
+    let result: Promise<unknown> | undefined;
+    const start = (): void => void (result = this.#options.main());
     try {
-      Promise.resolve(this.#options.main()).then(onReturn, onError);
+      if (this.scopes === null) start();
+      else this.scopes.enter(this.scopes.main, start);
+      Promise.resolve(result).then(onReturn, onError);
     } catch (error) {
       this.fail(error);
     }
@@ -217,7 +229,7 @@ export class Scheduler implements GuardedRun {
     this.#checkRejections();
     this.#leaveBatch();
     this.clock.stop();
-    this.scopes?.close();
+    if (this.scopes !== null) this.scopes.hasEnded = true;
     const { seed, onEnd } = this.#options;
     const outcome = this.#outcome as Outcome;
     if (this.#wasWokenFromOutside) emitWarning(`seed ${seed}: ${WOKEN_FROM_OUTSIDE}`);

@@ -6,9 +6,10 @@ import {
   type Random,
   type Runtime,
 } from "../runtime/index.js";
-import { VirtualClock } from "./clock.js";
+import { VIRTUAL_GLOBALS_RAMP, VirtualClock } from "./clock.js";
 import { nameSeed } from "./errors.js";
 import { Scopes, VIRTUAL_EPOCH_MS } from "./globals/scope.js";
+import { fenceOffRealWorld } from "./guard.js";
 import { Scheduler, type Outcome, type Pace } from "./scheduler.js";
 import { Trace } from "./trace.js";
 
@@ -62,7 +63,8 @@ export interface SimulateOptions {
  * - Timers due at the same time run in the order in which they were set; between two events all promises settle and all
  *   `process.nextTick` callbacks run.
  * - Code takes no time. So that a loop over a network without delay cannot keep time from passing, chains of more than
- *   1,000 events without delay, each set off by the one before, go on at one event a millisecond.
+ *   1,000 events without delay, each set off by the one before, go on at one event a millisecond. With virtual globals,
+ *   the cost of an event rises to that slowly, so 20,000 turns of `setImmediate` take half a second.
  * - Several simulations may run at once in a process; they do not affect each other.
  *
  * @example
@@ -75,13 +77,14 @@ export function simulate<T>(options: SimulateOptions, main: (runtime: SimRuntime
   return new Promise<T>((resolve, reject) => {
     checkSimulateOptions(options);
     const { seed, limitMs = Infinity, pace, signal } = options;
-    const clock = new VirtualClock();
+    const clock = new VirtualClock(options.globals === "virtual" ? VIRTUAL_GLOBALS_RAMP : 1);
     const random = new SeededRandom(seed);
     const trace = new Trace();
     const reporters = new Set<Reporter>();
     const runtime: SimRuntime = new Simulation(clock, random, trace, reporters);
     let scopes: Scopes | null = null;
     if (options.globals === "virtual") {
+      fenceOffRealWorld();
       const timeOfDay = (): number => Math.floor(VIRTUAL_EPOCH_MS + clock.now());
       runtime.timeOfDay = timeOfDay;
       scopes = new Scopes({ clock, random: random.fork("globals"), timeOfDay });

@@ -36,7 +36,7 @@ export interface SimulatedMachine {
 
 /** The machine of a program that `spawn` has started. */
 export interface SimulatedProgram<T = unknown> extends SimulatedMachine {
-  /** Resolves to the program's result when it returns for the first time. */
+  /** Resolves to the program's result when it returns for the first time, or to undefined if it exits with 0 before. */
   readonly result: Promise<T>;
 }
 
@@ -55,7 +55,7 @@ export interface SimulatedCluster {
   readonly random: Random;
   /** Returns a new Clerk for the test itself. It reaches every running server, unless a partition names it. */
   clerk(): Clerk;
-  /** Runs a program on a machine of its own, with a new Clerk at each start. If the program throws, the seed fails. */
+  /** Runs a program on a machine of its own, with a new Clerk at each start. If it throws, or exits with a code other than 0, the seed fails. */
   spawn<T>(program: (clerk: Clerk) => T, options?: SpawnOptions): SimulatedProgram<Awaited<T>>;
   /** Returns a server's machine. */
   machine(server: number): SimulatedMachine;

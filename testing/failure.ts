@@ -58,26 +58,31 @@ export function failureError(original: Run, shrunk: Shrunk, recorded: Run, pageD
   const { run } = shrunk;
   const { seed, onlyFaults } = run.plan;
   const source = run.failure?.program === undefined ? "" : ` in ${run.failure.program}`;
-  const lines = [
-    `seed ${seed} failed${source} at ${seconds(run.report.virtualMs)}: ${errorLines(recorded).join("\n  ")}`,
-  ];
+  // Only a recorded run knows the calls that wait. But if the first run did real work, the recorded one may not even have failed.
+  const error = errorLines({ ...run, waiting: recorded.waiting });
+  const lines = [`seed ${seed} failed${source} at ${seconds(run.report.virtualMs)}: ${error.join("\n  ")}`];
   if (codeOf(run) === "SIMULATION_TIMEOUT") lines.push("If the test needs more virtual time, raise limitMs.");
   lines.push(
     "",
     faultsHeading(original, shrunk),
     ...truncated(run.faults.map(describeFault), MAX_FAULT_LINES).map((line) => `  ${line}`),
     "",
-    `Replay: run this test with ${replayVariables(seed, onlyFaults)}`,
+    `Replay: run this test with ${replayVariables(seed, onlyFaults)} TZ=${timeZone()}`,
   );
   let page: string | undefined;
   try {
-    page = writePage(recorded, pageDir);
+    page = writePage(recorded, error.join(" "), pageDir);
     lines.push(`Page:   ${page}`);
   } catch (error) {
     lines.push(`Page:   none, because ${(error as Error).message}`);
   }
   const code = codeOf(run) === "NOT_DETERMINISTIC" ? "NOT_DETERMINISTIC" : "SEED_FAILED";
   return new SeedFailedError(code, lines.join("\n"), { seed, cause: run.failure?.error, page });
+}
+
+/** A run has the time zone of its process, so a job for a local time fires at another moment elsewhere. */
+function timeZone(): string {
+  return process.env["TZ"] ?? new Intl.DateTimeFormat().resolvedOptions().timeZone;
 }
 
 function faultsHeading(original: Run, { run, isMinimal }: Shrunk): string {
@@ -121,10 +126,9 @@ function seconds(ms: number): string {
 }
 
 /** The file's name holds the run's hash, so that two tests which fail with one seed keep their own pages. */
-function writePage(run: Run, pageDir: string): string {
+function writePage(run: Run, text: string, pageDir: string): string {
   const { clientNames, report } = run;
   const recorder = run.recorder as RunRecorder;
-  const text = errorLines(run).join(" ");
   recorder.violation(run.failure?.program ?? "the test", text);
   const record = recorder.finish({ outcome: { ok: false, text }, illegal: null, hash: report.traceHash });
   const path = resolve(pageDir, `seed-${run.plan.seed}-${report.traceHash.slice(0, 8)}.html`);

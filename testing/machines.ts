@@ -25,19 +25,29 @@ export interface Program extends MachineMember {
   earlyReads: number;
 }
 
+interface ProgramMain {
+  run(process: Process): void;
+  onExit(code: number): void;
+}
+
 /** The machine of a program. */
 export class AppMachine extends Machine {
   readonly #calls: CallObserver;
-  readonly #main: (process: Process) => void;
+  readonly #main: ProgramMain;
 
-  constructor(number: number, context: MachineContext, calls: CallObserver, main: (process: Process) => void) {
+  constructor(number: number, context: MachineContext, calls: CallObserver, main: ProgramMain) {
     super(number, context);
     this.#calls = calls;
     this.#main = main;
   }
 
   protected override run(process: Process): void {
-    this.#main(process);
+    this.#main.run(process);
+  }
+
+  protected override exit(code: number): void {
+    this.crash(false);
+    this.#main.onExit(code);
   }
 
   override crash(power: boolean): void {

@@ -1,3 +1,5 @@
+import { createHash } from "node:crypto";
+
 import { KvraftError, refusal } from "../runtime/index.js";
 import { MessageRecorder, RunRecorder, simulate } from "../sim/internal.js";
 import type { CheckResult, NetObserver, SimReport, SimRuntime } from "../sim/internal.js";
@@ -14,6 +16,8 @@ export interface RunPlan {
   readonly seed: number;
   /** If present, `chaos` injects only the faults with these numbers. */
   readonly onlyFaults: readonly number[] | undefined;
+  /** Whether the run is compared with another one, and so needs a `messageHash`. It does not change the run. */
+  readonly isCompared?: boolean;
 }
 
 export interface Failure {
@@ -35,6 +39,8 @@ export interface Run {
   hasSkippedChaos?: boolean;
   /** Whether a program has called a Clerk of the test. */
   hasBorrowedClerk?: boolean;
+  /** The hash of the bytes of all messages. The trace has their times, but only a part of their content. */
+  messageHash?: string;
   failure?: Failure;
   check?: CheckResult;
   recorder?: RunRecorder;
@@ -61,10 +67,11 @@ export async function runOnce(
     waiting: [],
   };
   let started: StoreCluster | undefined;
+  const sent = createHash("sha256");
 
   const main = (runtime: SimRuntime): Promise<StoreHistory> => {
     const { clock } = runtime;
-    let messages: NetObserver = {};
+    let messages: NetObserver = plan.isCompared === true ? { sent: ({ bytes }) => void sent.update(bytes) } : {};
     if (messagesFromMs !== undefined) {
       const replay = replayVariables(seed, onlyFaults);
       run.recorder = new RunRecorder({ title: `Seed ${seed}`, servers, clients: 0, seed, replay, clock });
@@ -99,6 +106,7 @@ export async function runOnce(
   const cancellation = signal === undefined ? {} : { signal };
   const onEnd = (report: SimReport): void => {
     run.report = report;
+    run.messageHash = sent.copy().digest("hex");
     run.waiting = started?.waiting() ?? [];
     run.hasSkippedChaos = started?.isInChaos === true && chaosFaultsOf(run).length === 0;
   };

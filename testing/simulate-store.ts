@@ -36,11 +36,16 @@ export async function simulateStore(
   let faultlessSeeds = 0;
   let hasBorrowedClerk = false;
   for (let i = 0; i < settings.seeds; i++) {
-    const run = await runOnce(settings, body, { seed: settings.firstSeed + i, onlyFaults: settings.onlyFaults });
+    const plan = { seed: settings.firstSeed + i, onlyFaults: settings.onlyFaults, isCompared: i === 0 };
+    const run = await runOnce(settings, body, plan);
     if (run.failure !== undefined) throw await investigate(settings, body, run);
-    if (i === 0) {
-      const again = await runOnce(settings, body, run.plan);
+    if (plan.isCompared) {
+      const again = await runOnce(settings, body, plan);
       if (differ(run, again)) throw divergenceError(run, again);
+      if (run.messageHash !== again.messageHash) {
+        const remedy = "look for state that outlives a run, such as a counter or a pool of random bytes in a module";
+        emitWarning(`seed ${plan.seed} ran twice and sent different values, so its failures may not replay; ${remedy}`);
+      }
     }
     calls += run.counts.calls;
     successfulCalls += run.counts.successfulCalls;

@@ -11,7 +11,7 @@ import {
   type Random,
   type Runtime,
 } from "../runtime/index.js";
-import { clientActor, clientName, runningScopes, type NetObserver, type Process } from "../sim/internal.js";
+import { clientActor, clientName, exitError, runningScopes, type NetObserver, type Process } from "../sim/internal.js";
 import { CallObserver, type CallContext } from "./calls.js";
 import { APP_FAULTS, Chaos, SERVER_FAULTS } from "./chaos.js";
 import type { ChaosOptions, FaultKind, PartitionSide, SimulatedCluster } from "./contract.js";
@@ -155,7 +155,11 @@ export class StoreCluster implements SimulatedCluster {
     };
     const servers = this.#handles.length;
     const context = { runtime, network: this.#servers.cluster.network, servers, name: clientName(client) };
-    const machine: AppMachine = new AppMachine(servers + client, context, calls, (process) => void run(process));
+    const machine: AppMachine = new AppMachine(servers + client, context, calls, {
+      run: (process) => void run(process),
+      onExit: (code) =>
+        code === 0 ? onResult(undefined as Awaited<T>) : onProgramError(member.name, exitError("the program", code)),
+    });
     const program: Program = { ...member, machine, calls, isKeptDown: false, earlyReads: 0 };
     const handle = Object.assign(new MachineHandle(program, log), { result });
     this.#members.set(handle, program);

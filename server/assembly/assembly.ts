@@ -5,7 +5,7 @@ import type { EventEmitter } from "node:events";
 
 import type { Member } from "../../consensus/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
-import { InvalidArgumentError, KvraftError, realRuntime } from "../../runtime/index.js";
+import { InvalidArgumentError, KvraftError, realRuntime, refuseIfSimulated } from "../../runtime/index.js";
 import type { Runtime } from "../../runtime/index.js";
 import { nodeDisk } from "../../storage/index.js";
 import { ConnectionBudget, memoryFor, resolveLimits, silentLogger, type Keyring } from "../../transport/index.js";
@@ -120,6 +120,7 @@ export class Assembly implements NodeParts {
     this.config = config;
     this.options = options;
     this.runtime = options.runtime ?? realRuntime();
+    refuseIfSimulated(this.runtime);
     this.logger = options.logger ?? silentLogger;
     this.files = new NodeFiles({
       config,

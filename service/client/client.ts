@@ -282,6 +282,8 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     const isOpen = this.#closing === undefined || (isTracked && this.#pending > 0);
     const refused = isOpen ? refusal(name, options) : new ClosedError();
     if (refused) return Promise.reject(refused);
+    // Like all real I/O of simulated code, the call never completes.
+    if (this.#runtime[Internal.refuseSimulated]?.() !== undefined) return new Promise(() => {});
     return new Promise((resolve, reject) => {
       // Copy the argument, because the caller may mutate it before it is sent or resent.
       const copy = this.#sizeOf === undefined ? encode(what, name) : null;

@@ -1,7 +1,15 @@
 import { Server, type ClientEnd, type Service } from "../../labrpc/internal.js";
-import { checkOptions, forkRandom, type Disk, type Random, type Runtime, type Sockets } from "../../runtime/index.js";
+import {
+  checkOptions,
+  emitWarning,
+  forkRandom,
+  type Disk,
+  type Random,
+  type Runtime,
+  type Sockets,
+} from "../../runtime/index.js";
 import { DiskTiming, instantDisk, SimDisk, type DiskTimes, type SimDiskOptions } from "../disk/index.js";
-import { VIRTUAL_EPOCH_MS, type Scope } from "../globals/scope.js";
+import { exitError, VIRTUAL_EPOCH_MS, type Scope } from "../globals/scope.js";
 import { runningScopes } from "../guard.js";
 import { socketsOf, type Host, type LinkNetwork } from "../net/index.js";
 import { MachineClock } from "./clock.js";
@@ -24,8 +32,8 @@ export interface Process extends Runtime {
   /** RPC endpoints of all servers, including this one, indexed by server number. */
   readonly servers: readonly ClientEnd[];
   /**
-   * Starts serving requests with these services, beside those of earlier calls. A service replaces an earlier one of its name. A call
-   * without any service withdraws them all.
+   * Starts serving requests with these services. A call without any withdraws them all. Earlier services of other names stay, with a
+   * warning: pass them again to keep them, or call `serve()` first to withdraw them.
    */
   serve(...services: Service[]): void;
 }
@@ -52,6 +60,17 @@ export interface MachineContext {
 type DiskShape = Pick<SimDiskOptions, "blockBytes" | "bytesPerMs" | "writesSynced">;
 
 const DISK_OPTIONS = [...Object.keys(instantDisk), "blockBytes", "bytesPerMs", "writesSynced"];
+
+let hasWarnedOfServe = false;
+
+/** Release 0.3.0 replaced the earlier services, so a program may mean either. */
+function warnOfSecondServe(): void {
+  if (hasWarnedOfServe) return;
+  hasWarnedOfServe = true;
+  emitWarning(
+    "serve(b) keeps serving the earlier a; write serve(a, b) to serve both, or call serve() first to withdraw a",
+  );
+}
 
 /** A simulated machine with a clock, a disk and a network host. It runs at most one process at a time. */
 export abstract class Machine {
@@ -141,6 +160,12 @@ export abstract class Machine {
   /** Runs the program. Called each time the machine starts. */
   protected abstract run(process: Process): void;
 
+  /** @internal Called when the program calls `process.exit`, which only virtual globals allow. */
+  protected exit(code: number): void {
+    this.crash(false);
+    if (code !== 0) this.#scopes?.fail(exitError(this.host.name, code));
+  }
+
   /** Starts the program with the data that earlier boots left on the disk. Does nothing if the program is running. */
   start(): void {
     if (this.isOn) return;
@@ -168,6 +193,7 @@ export abstract class Machine {
         if (this.boot !== boot) return;
         const kept = served.filter((earlier) => !services.some(({ name }) => name === earlier.name));
         served = services.length === 0 ? [] : [...kept, ...services];
+        if (served.length > services.length) warnOfSecondServe();
         host.serve(new Server(...served));
       },
       describeWaiting: (reporter) => {
@@ -178,7 +204,8 @@ export abstract class Machine {
     if (this.#scopes !== null) {
       const timeOfDay = (): number => Math.floor(VIRTUAL_EPOCH_MS + this.clock.wallMs());
       process.timeOfDay = timeOfDay;
-      this.#scope = { clock, random: forkRandom(process.random, "globals"), timeOfDay };
+      const random = forkRandom(process.random, "globals");
+      this.#scope = { clock, random, timeOfDay, isAlive: () => this.boot === boot, exit: (code) => this.exit(code) };
     }
     this.#enter(() => this.run(process));
   }

@@ -1,6 +1,6 @@
 // Finds out from the stack which code has called a global.
 
-type AnyFunction = (...args: never[]) => unknown;
+export type AnyFunction = (...args: never[]) => unknown;
 
 /** vitest reads the clock and sets timers to report a console.log or the result of an expect. */
 export const TEST_RUNNER = /[\\/]node_modules[\\/](?:vitest|@vitest)[\\/]/;

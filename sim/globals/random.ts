@@ -1,36 +1,49 @@
-// The random functions of `crypto`, on a seeded source.
+// The random functions of `crypto`, on a seeded source. Each calls the real function first, so that it refuses what Node refuses.
 
+import nodeCrypto from "node:crypto";
+
+import { realFunction } from "../../runtime/index.js";
 import type { Scopes } from "./scope.js";
 
 type Bytes = ArrayBufferView | ArrayBuffer;
 
+const real = {
+  randomBytes: realFunction(nodeCrypto.randomBytes),
+  randomFillSync: realFunction(nodeCrypto.randomFillSync),
+  randomInt: realFunction(nodeCrypto.randomInt) as (first: number, second?: number) => void,
+  getRandomValues: realFunction(Reflect.get(crypto, "getRandomValues")).bind(crypto) as (target: Bytes) => void,
+};
+
+export function randomFillSync<T extends Bytes>(scopes: Scopes, target: T, offset?: number, size?: number): T {
+  real.randomFillSync(target as Uint8Array, offset, size);
+  return fill(scopes, target, offset, size);
+}
+
+export function getRandomValues<T extends Bytes>(scopes: Scopes, target: T): T {
+  real.getRandomValues(target);
+  return fill(scopes, target);
+}
+
 /** `offset` and `size` count elements, as in Node. */
-export function randomFillSync<T extends Bytes>(scopes: Scopes, target: T, offset = 0, size?: number): T {
+function fill<T extends Bytes>(scopes: Scopes, target: T, offset = 0, size?: number): T {
   const { random } = scopes.current;
   const view: ArrayBufferView = ArrayBuffer.isView(target) ? target : new Uint8Array(target);
   const bytes = new Uint8Array(view.buffer, view.byteOffset, view.byteLength);
   const { BYTES_PER_ELEMENT: width = 1 } = view as { BYTES_PER_ELEMENT?: number };
   const start = offset * width;
   const end = size === undefined ? bytes.length : start + size * width;
-  if (!(start >= 0 && start <= end && end <= bytes.length)) {
-    throw outOfRange(`bytes ${start} to ${end} are not within a buffer of ${bytes.length}`);
-  }
   for (let at = start; at < end; at++) bytes[at] = random.int(0, 255);
   return target;
 }
 
 export function randomBytes(scopes: Scopes, size: number): Uint8Array {
-  return randomFillSync(scopes, Buffer.alloc(size));
+  return fill(scopes, real.randomBytes(size));
 }
 
 /** With one argument, that is the upper bound. The upper bound is excluded. */
 export function randomInt(scopes: Scopes, first: number, second?: number): number {
-  const min = second === undefined ? 0 : first;
-  const max = second ?? first;
-  if (!Number.isSafeInteger(min) || !Number.isSafeInteger(max) || min >= max) {
-    throw outOfRange(`randomInt needs integers with min below max, not ${min} and ${max}`);
-  }
-  return scopes.current.random.int(min, max - 1);
+  real.randomInt(first, second);
+  return scopes.current.random.int(second === undefined ? 0 : first, (second ?? first) - 1);
 }
 
 /** Replaces each x with a random digit, and y with one that marks the UUID's variant. */
@@ -58,8 +71,4 @@ export function withCallback(
     process.nextTick(callback, null, draw(scopes, ...args.slice(0, -1)));
     return undefined;
   };
-}
-
-function outOfRange(message: string): Error {
-  return Object.assign(new RangeError(message), { code: "ERR_OUT_OF_RANGE" });
 }

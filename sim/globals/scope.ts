@@ -1,8 +1,9 @@
-// Decides whose clock and randomness a virtual global uses. An AsyncLocalStorage carries that along with the calling code.
+// Decides whose clock, randomness and process a virtual global uses. An AsyncLocalStorage carries that along with the calling code.
 
 import { AsyncLocalStorage } from "node:async_hooks";
+import { EventEmitter } from "node:events";
 
-import type { Clock, Random } from "../../runtime/index.js";
+import { getOrMake, KvraftError, type Clock, type Random } from "../../runtime/index.js";
 
 /** The date at which every run with virtual globals begins. */
 export const VIRTUAL_EPOCH_MS = Date.UTC(2030, 0, 1);
@@ -13,37 +14,99 @@ export interface Scope {
   readonly random: Random;
   /** Returns whole milliseconds since 1970. */
   timeOfDay(): number;
+  /** False once the boot has crashed or exited. */
+  isAlive(): boolean;
+  /** Ends the boot, because its code has called `process.exit`. */
+  exit(code: number): void;
 }
 
 /** All runs share one storage, because Node 20 keeps a property name for each. */
-let storage: AsyncLocalStorage<{ readonly owner: Scopes; readonly scope: Scope }> | undefined;
-let openCount = 0;
+const storage = new AsyncLocalStorage<{ readonly owner: Scopes; readonly scope: Scope }>();
+let reachableRuns = 0;
+
+/** Before Node 24, an enabled storage slows down every promise. It is needed as long as some code of a run could still wake up. */
+const forgottenRuns = new FinalizationRegistry(() => {
+  if (--reachableRuns === 0) storage.disable();
+});
+
+const unwinding = new WeakSet<object>();
+
+/** Marks an error whose cause has been dealt with, and which only stops the code that gets it. Nobody needs to handle it. */
+export function asUnwinding(error: Error): Error {
+  unwinding.add(error);
+  return error;
+}
+
+export const isUnwinding = (error: unknown): boolean => unwinding.has(error as object);
+
+/** Returns the run that has started the calling code, also between its batches and after its end. */
+export function enteredScopes(): Scopes | null {
+  return storage.getStore()?.owner ?? null;
+}
+
+/** Runs `act`, and all that it starts, as code of no run. */
+export function outsideScopes<T>(act: () => T): T {
+  return storage.exit(act);
+}
+
+/** The error of a run in which `who` has called `process.exit`. */
+export function exitError(who: string, code: number): KvraftError {
+  const remedy = "a run goes on only if a machine's program exits with 0";
+  return new KvraftError("PROCESS_EXITED", `${who} has exited with code ${code}; ${remedy}`);
+}
 
 /** The scopes of one run. */
 export class Scopes {
-  readonly #storage = (storage ??= new AsyncLocalStorage());
-  readonly #main: Scope;
+  readonly main: Scope;
+  readonly realExitCode = process.exitCode;
   /** The timers whose number the program has asked for, by that number. */
   readonly numberedTimers = new Map<number, object>();
   timerCount = 0;
+  hasEnded = false;
+  /** Fails the run. Its scheduler sets this. */
+  fail: (error: Error) => void = () => {};
+  readonly #signals = new Map<Scope, EventEmitter>();
+  readonly #exited = new WeakSet<Scope>();
 
-  constructor(main: Scope) {
-    this.#main = main;
-    openCount++;
+  constructor(main: Omit<Scope, "isAlive" | "exit">) {
+    this.main = { ...main, isAlive: () => true, exit: (code) => this.fail(exitError("the test", code)) };
+    reachableRuns++;
+    forgottenRuns.register(this, undefined);
   }
 
   get current(): Scope {
-    const entered = this.#storage.getStore();
-    return entered?.owner === this ? entered.scope : this.#main;
+    const entered = storage.getStore();
+    return entered?.owner === this ? entered.scope : this.main;
+  }
+
+  /** Whether the calling code runs on after its `process.exit`, because that can only throw. Its errors then mean nothing. */
+  get hasExited(): boolean {
+    return this.#exited.has(this.current);
   }
 
   /** Runs `act`, and all that it starts, in `scope`. */
   enter(scope: Scope, act: () => void): void {
-    this.#storage.run({ owner: this, scope }, act);
+    try {
+      storage.run({ owner: this, scope }, act);
+    } catch (error) {
+      if (!this.#exited.has(scope)) throw error;
+    }
   }
 
-  /** Before Node 24, an enabled storage slows down every promise of the process. */
-  close(): void {
-    if (--openCount === 0) this.#storage.disable();
+  /** Ends the caller's boot, and stops its code. */
+  exit(code: number): never {
+    const scope = this.current;
+    this.#exited.add(scope);
+    if (scope.isAlive()) scope.exit(code);
+    throw asUnwinding(new Error("the simulated process has exited"));
+  }
+
+  /** Returns the emitter that holds a scope's listeners for signals. */
+  signalsOf(scope: Scope): EventEmitter {
+    return getOrMake(this.#signals, scope, () => new EventEmitter());
+  }
+
+  allSignals(): [Scope, EventEmitter][] {
+    return [...this.#signals].filter(([scope]) => scope.isAlive());
   }
 }

@@ -4,7 +4,16 @@ import nodeCrypto from "node:crypto";
 import nodeTimers from "node:timers";
 import timersPromises from "node:timers/promises";
 
-import { randomBytes, randomFillSync, randomInt, randomUUID, randomUUIDv7, withCallback } from "./random.js";
+import { temporal, TEMPORAL_NOW } from "./clocks.js";
+import {
+  getRandomValues,
+  randomBytes,
+  randomFillSync,
+  randomInt,
+  randomUUID,
+  randomUUIDv7,
+  withCallback,
+} from "./random.js";
 import { VIRTUAL_EPOCH_MS, type Scopes } from "./scope.js";
 import {
   clearTimer,
@@ -37,7 +46,9 @@ const DEADLINE = "an AbortController and runtime.clock.setTimeout(fn, ms)";
 
 /** A real program never reads an uptime of 0, and libraries such as lru-cache take that for "no time". */
 const INITIAL_UPTIME_MS = 1000;
-export const VIRTUAL_TIME_ORIGIN = VIRTUAL_EPOCH_MS - INITIAL_UPTIME_MS;
+/** A module may have read `performance.now` before the run, and that clock must not go back. */
+const INITIAL_PERFORMANCE_MS = 86_400_000;
+export const VIRTUAL_TIME_ORIGIN = VIRTUAL_EPOCH_MS - INITIAL_PERFORMANCE_MS;
 
 const uptimeMs = (scopes: Scopes): number => INITIAL_UPTIME_MS + scopes.current.clock.now();
 const uptimeNs = (scopes: Scopes): bigint => BigInt(Math.round(uptimeMs(scopes) * 1e6));
@@ -55,8 +66,11 @@ const SET: Record<string, Virtual> = {
   setImmediate: (scopes, callback, ...args) => new VirtualTimer(scopes, "Immediate", callback, 0, args),
 };
 
-const clear: Virtual = (scopes, timer) => (clearTimer(scopes, timer) ? undefined : USE_REAL);
-const CLEAR = { clearTimeout: clear, clearInterval: clear, clearImmediate: clear };
+const clear =
+  (isOfImmediates: boolean): Virtual =>
+  (scopes, timer) =>
+    clearTimer(scopes, timer, isOfImmediates) ? undefined : USE_REAL;
+const CLEAR = { clearTimeout: clear(false), clearInterval: clear(false), clearImmediate: clear(true) };
 
 /** Leaves out the functions that this version of Node lacks. */
 function functionsOf(
@@ -72,13 +86,16 @@ function functionsOf(
 
 export const GLOBAL_FUNCTIONS: readonly GlobalFunction[] = [
   functionsOf(Date, "Date.", CLOCK, { now: (scopes) => scopes.current.timeOfDay() }),
-  functionsOf(performance, "performance.", CLOCK, { now: uptimeMs }),
+  functionsOf(performance, "performance.", CLOCK, {
+    now: (scopes) => INITIAL_PERFORMANCE_MS + scopes.current.clock.now(),
+  }),
+  functionsOf(temporal?.Now ?? {}, "Temporal.Now.", null, TEMPORAL_NOW),
   functionsOf(process.hrtime, "process.hrtime.", CLOCK, { bigint: uptimeNs }),
   functionsOf(process, "process.", CLOCK, { hrtime, uptime: (scopes) => uptimeMs(scopes) / 1000 }),
 
   functionsOf(Math, "Math.", RANDOM, { random: (scopes) => scopes.current.random.next() }),
   // The getRandomValues of node:crypto calls this one.
-  functionsOf(globalThis.crypto, "crypto.", RANDOM, { randomUUID, getRandomValues: randomFillSync }),
+  functionsOf(globalThis.crypto, "crypto.", RANDOM, { randomUUID, getRandomValues }),
   functionsOf(nodeCrypto, "crypto.", RANDOM, {
     randomUUID,
     randomFillSync,

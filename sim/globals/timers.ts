@@ -1,8 +1,9 @@
 // Node's timers on a simulated clock, in their callback and promise forms.
 
 import { AsyncResource } from "node:async_hooks";
+import timersPromises from "node:timers/promises";
 
-import { MAX_TIMEOUT_MS, type Clock, type TimerHandle } from "../../runtime/index.js";
+import { MAX_TIMEOUT_MS, realFunction, type Clock, type TimerHandle } from "../../runtime/index.js";
 import type { Scopes } from "./scope.js";
 
 export type TimerKind = "Timeout" | "Interval" | "Immediate";
@@ -25,6 +26,7 @@ export class VirtualTimer {
   #handle: TimerHandle;
   #hasRef = true;
   #isClosed = false;
+  #hasFired = false;
 
   constructor(scopes: Scopes, kind: TimerKind, callback: unknown, delay: unknown, args: readonly unknown[] = []) {
     if (typeof callback !== "function") {
@@ -42,6 +44,7 @@ export class VirtualTimer {
   }
 
   readonly #fire = (): void => {
+    this.#hasFired = true;
     if (this.#kind === "Interval") this.refresh();
     else this.#scopes.numberedTimers.delete(this.#number);
     this.#context.runInAsyncScope(this.#callback, this, ...this.#args);
@@ -49,6 +52,7 @@ export class VirtualTimer {
 
   refresh(): this {
     if (this.#isClosed) return this;
+    this.#hasFired = false;
     this.#clock.clearTimeout(this.#handle);
     this.#handle = this.#clock.setTimeout(this.#fire, this.#delayMs);
     return this;
@@ -84,9 +88,13 @@ export class VirtualTimer {
     this.close();
   }
 
-  /** Keeps the real `clearImmediate` from counting this timer as one of its own, if a test calls it after the run. */
+  /** After the run, this keeps the real `clearImmediate` from counting the timer as one of its own. */
   get _destroyed(): boolean {
-    return true;
+    return this.#isClosed || this.#hasFired || this.#scopes.hasEnded;
+  }
+
+  static isImmediate(timer: VirtualTimer): boolean {
+    return timer.#kind === "Immediate";
   }
 }
 
@@ -96,11 +104,11 @@ function delayOf(delay: unknown): number {
   return ms >= 1 && ms <= MAX_TIMEOUT_MS ? Math.trunc(ms) : 1;
 }
 
-/** Clears a timer, given itself or its number. Returns false if it is not a virtual one. */
-export function clearTimer(scopes: Scopes, timerOrNumber: unknown): boolean {
+/** Clears a timer, given itself or its number, if it is of the kind that the caller clears. Returns false if it is not a virtual one. */
+export function clearTimer(scopes: Scopes, timerOrNumber: unknown, isImmediate: boolean): boolean {
   const timer = typeof timerOrNumber === "object" ? timerOrNumber : scopes.numberedTimers.get(Number(timerOrNumber));
   if (!(timer instanceof VirtualTimer)) return false;
-  timer.close();
+  if (VirtualTimer.isImmediate(timer) === isImmediate) timer.close();
   return true;
 }
 
@@ -117,7 +125,17 @@ async function sleep(clock: Clock, ms: number, signal: AbortSignal | undefined):
   }
 }
 
+const realSleep = realFunction(timersPromises.setTimeout);
+
+/** Versions of Node differ in whether a delay must be a number. With an aborted signal, the real function only checks that. */
+async function checkDelay(delay: unknown): Promise<void> {
+  await realSleep(delay as number, null, { signal: AbortSignal.abort() }).catch((error: Error) => {
+    if (error.name !== "AbortError") throw error;
+  });
+}
+
 export async function timeoutPromise<T>(scopes: Scopes, delay: unknown, value: T, options?: WaitOptions): Promise<T> {
+  if (typeof delay !== "number") await checkDelay(delay);
   await sleep(scopes.current.clock, delayOf(delay), options?.signal);
   return value;
 }
@@ -127,7 +145,7 @@ export async function immediatePromise<T>(scopes: Scopes, value: T, options?: Wa
   return value;
 }
 
-/** As in Node, the ticks that pass while the consumer is busy are delivered afterwards. */
+/** As in Node, the ticks that pass while the consumer is busy are delivered afterwards, also those before an abort. */
 export async function* intervalIterator<T>(
   scopes: Scopes,
   delay: unknown,
@@ -136,7 +154,10 @@ export async function* intervalIterator<T>(
 ): AsyncGenerator<T> {
   let ticks = 0;
   let wake: (() => void) | undefined;
-  const onAbort = (): void => wake?.();
+  const onAbort = (): void => {
+    timer.close();
+    wake?.();
+  };
   const onTick = (): void => {
     ticks++;
     wake?.();
@@ -146,12 +167,8 @@ export async function* intervalIterator<T>(
   try {
     for (;;) {
       if (signal?.aborted === true) throw abortError(signal);
-      if (ticks === 0) {
-        await new Promise<void>((resolve) => (wake = resolve));
-      } else {
-        ticks--;
-        yield value;
-      }
+      if (ticks === 0) await new Promise<void>((resolve) => (wake = resolve));
+      for (; ticks > 0; ticks--) yield value;
     }
   } finally {
     timer.close();

@@ -1,7 +1,6 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import nodeCrypto from "node:crypto";
 import { readFile } from "node:fs/promises";
-import { createServer } from "node:net";
 import nodeTimers from "node:timers";
 import timersPromises from "node:timers/promises";
 import { promisify } from "node:util";
@@ -67,6 +66,16 @@ describe("timers", () => {
       const error = await timersPromises.setTimeout(HOUR, 0, { signal: AbortSignal.timeout(5) }).catch((each) => each);
       expect([error.name, error.code, error.cause.name]).toEqual(["AbortError", "ABORT_ERR", "TimeoutError"]);
     }));
+
+  test("a job that yields for each row takes little time, but a loop that polls still ends", { tags: "slow" }, () =>
+    virtually(async ({ clock }) => {
+      for (let row = 0; row < 20_000; row++) await timersPromises.setImmediate();
+      expect(clock.now()).toBeLessThan(500);
+      let turns = 0;
+      for (; clock.now() < 2000; turns++) await timersPromises.setImmediate();
+      expect(turns).toBeLessThan(25_000);
+    }),
+  );
 
   test("keep the program's own async context", () =>
     virtually(async () => {
@@ -208,12 +217,6 @@ describe("real work fails the run", () => {
       await sleep(HOUR);
     });
     await expect(run).rejects.toMatchObject({ code: "NOT_DETERMINISTIC", message: expect.stringMatching(message) });
-  });
-
-  test("a socket", async () => {
-    const server = createServer();
-    await expect(virtually(async () => server.listen(0, "127.0.0.1"))).rejects.toThrow("real I/O with a socket");
-    server.close();
   });
 
   test("but the synchronous forms do not", () =>

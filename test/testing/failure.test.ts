@@ -4,7 +4,7 @@ import { fileURLToPath } from "node:url";
 
 import { afterEach, expect, test, vi } from "vitest";
 
-import { KvStore } from "../../kvraft/index.js";
+import { KvStore, type Clerk } from "../../kvraft/index.js";
 import { EventKind, ROLES } from "../../sim/internal.js";
 import { simulateStore, type SimulatedCluster } from "../../testing/index.js";
 import { failureOf, recordOf, sleep } from "./helpers.js";
@@ -32,6 +32,8 @@ test.each(["raft", "paxos"] as const)("a failure on %s is shrunk, drawn and repl
   const error = await failureOf({ seeds: 20, engine }, failsAtRestart);
   expect(error).toMatchObject({ code: "SEED_FAILED", cause: { message: "started twice" } });
   expect(error.message).toMatch(/failed in greeter.*\n\n.*\(1 of \d+ random ones\):\n.*greeter crashes/);
+
+  expect(error.message).toMatch(/Replay: .* TZ=\S+\n/);
 
   const { clientNames, events, texts } = recordOf(error);
   expect(clientNames).toEqual(["greeter"]);
@@ -65,6 +67,26 @@ test("state that outlives a run is detected, even if only a value differs", asyn
 test("real I/O is detected", async () => {
   const error = await failureOf({ limitMs: 5000 }, (cluster) => cluster.spawn(() => readFile(thisFile)).result);
   expect(error.code).toBe("NOT_DETERMINISTIC");
+});
+
+test("real work that only the first run does is named in the message", async () => {
+  let loading: unknown;
+  const error = await failureOf({}, (cluster) => cluster.spawn(() => void (loading ??= readFile(thisFile))).result);
+  expect(error.message.split("\n")[0]).toContain("real I/O on a file");
+});
+
+test.each<[string, (clerk: Clerk, run: number) => Promise<unknown>]>([
+  ["JSON", (clerk, run) => clerk.putJSON("a", { run })],
+  ["bytes", (clerk, run) => clerk.put("a", Uint8Array.of(run))],
+  ["an increment", (clerk, run) => clerk.increment("a", run)],
+  ["a transaction", (clerk, run) => clerk.transaction((tx) => tx.put("a", String(run)))],
+])("warns if two runs differ only in %s", async (_, write) => {
+  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+  await simulateStore({}, (cluster) => write(cluster.clerk(), 1));
+  expect(warn).not.toHaveBeenCalled();
+  let runs = 0;
+  await simulateStore({}, (cluster) => write(cluster.clerk(), ++runs));
+  expect(String(warn.mock.calls)).toContain("sent different values");
 });
 
 test("a rejected call that the program ignores fails the seed", async () => {

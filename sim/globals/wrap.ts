@@ -1,0 +1,50 @@
+// Wraps functions of Node for good. The guard's stubs stand only during a run's batches, but a library may save a function earlier, and
+// a promise from outside may wake a program after its run has ended.
+
+import { Patch } from "./patch.js";
+import type { Scopes } from "./scope.js";
+
+/** Returns the run with virtual globals whose code is calling, or null. That run may have ended. */
+export type CallingRun = () => Scopes | null;
+
+/** One call of a wrapped function. */
+export interface WrappedCall<This = unknown> {
+  readonly self: This;
+  readonly args: unknown[];
+  /** The frame below which the caller's stack begins. */
+  readonly callee: (...args: never[]) => unknown;
+  /** Makes the real call. */
+  readonly proceed: () => unknown;
+}
+
+export type Answer<This = unknown> = (call: WrappedCall<This>) => unknown;
+
+type Callable = ((...args: unknown[]) => unknown) & { mock?: unknown; isSinonProxy?: unknown };
+
+/** Lets `answer` serve the calls of a function. Returns false if it is absent, or a test's mock, which must keep its calls. */
+export function wrap<This>(holder: object, key: string, answer: Answer<This>): boolean {
+  const real = Reflect.get(holder, key) as Callable | undefined;
+  if (typeof real !== "function" || real.mock !== undefined || real.isSinonProxy === true) return false;
+  const apply = (target: Callable, self: This, args: unknown[]): unknown =>
+    answer({ self, args, callee: apply, proceed: () => Reflect.apply(target, self, args) });
+  const construct = (target: Callable, args: unknown[], newTarget: Callable): object =>
+    answer({
+      self: undefined as This,
+      args,
+      callee: construct,
+      proceed: () => Reflect.construct(target, args, newTarget),
+    }) as object;
+  new Patch(holder, key, new Proxy(real, { apply, construct })).install();
+  return true;
+}
+
+/** Returns an answer for the calls of simulated code. All others proceed. */
+export function ifSimulated<This>(
+  callingRun: CallingRun,
+  answer: (call: WrappedCall<This>, scopes: Scopes) => unknown,
+): Answer<This> {
+  return (call) => {
+    const scopes = callingRun();
+    return scopes === null ? call.proceed() : answer(call, scopes);
+  };
+}

@@ -1,0 +1,231 @@
+// Simulated code reaches neither the files and sockets of the real world, nor the test's process.
+import { execFile, execFileSync } from "node:child_process";
+import { createSocket } from "node:dgram";
+import dns from "node:dns";
+import { once } from "node:events";
+import fs from "node:fs";
+import http from "node:http";
+import net from "node:net";
+import { join } from "node:path";
+import { PassThrough } from "node:stream";
+import { promisify } from "node:util";
+import { Worker } from "node:worker_threads";
+
+import { describe, expect, onTestFinished, test, vi } from "vitest";
+
+import { connect, openStore, startNode } from "../../server/index.js";
+import { simulate, startCluster, type SimRuntime } from "../../sim/index.js";
+import { simulateStore } from "../../testing/index.js";
+import { failureOf, sleep, temporaryDirectory } from "../testing/helpers.js";
+
+const virtually = <T>(main: (runtime: SimRuntime) => Promise<T>) => simulate({ seed: 1, globals: "virtual" }, main);
+
+function warnings(): string[] {
+  const heard: string[] = [];
+  const spy = vi.spyOn(process, "emitWarning").mockImplementation((text) => void heard.push(String(text)));
+  onTestFinished(() => spy.mockRestore());
+  return heard;
+}
+
+/** Real things that were opened before the run. `traces` returns what has reached them. */
+async function openWorld() {
+  const directory = temporaryDirectory();
+  const file = join(directory, "escaped");
+  const handle = await fs.promises.open(join(directory, "open"), "w");
+  const store = await openStore();
+  const received: string[] = [];
+  const server = net.createServer((peer) => {
+    received.push("connection");
+    peer.on("data", (data) => received.push(String(data))).on("end", () => server.emit("ended"));
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const { port } = server.address() as net.AddressInfo;
+  const socket = net.connect(port, "127.0.0.1");
+  await Promise.all([once(socket, "connect"), once(server, "connection")]);
+  received.length = 0;
+  async function traces() {
+    await sleep(20);
+    await once(server, "ended", void socket.end("still usable"));
+    const { entries } = await store.list("");
+    await Promise.all([store.close(), handle.close(), promisify(server.close).call(server)]);
+    const files = fs
+      .readdirSync(directory)
+      .filter((name) => name !== "open" || fs.statSync(join(directory, name)).size);
+    return [...files, ...received, ...entries];
+  }
+  return { file, handle, store, port, socket, traces };
+}
+
+const writing = (file: string): string => `require("node:fs").writeFileSync(${JSON.stringify(file)}, "")`;
+
+const ESCAPES: Record<string, (world: Awaited<ReturnType<typeof openWorld>>) => unknown> = {
+  "a file, with a promise": ({ file }) => fs.promises.writeFile(file, "x"),
+  "a file, with a callback": ({ file }) => fs.mkdir(file, () => {}),
+  "a file, with a stream": ({ file }) => fs.createWriteStream(file).end("x"),
+  "an open file": ({ handle }) => handle.write("x"),
+  "an open descriptor": ({ handle }) => fs.write(handle.fd, "x", () => {}),
+  "a new socket": ({ port }) => net.connect(port, "127.0.0.1").write("x"),
+  "an open socket": ({ socket }) => socket.write("x"),
+  "the end of an open socket": ({ socket }) => socket.end(),
+  "an HTTP request": ({ port }) => http.get({ host: "127.0.0.1", port, agent: false }),
+  "a listener": () => net.createServer().listen(0, "127.0.0.1"),
+  "a datagram": ({ port }) => createSocket("udp4").send("x", port, "127.0.0.1"),
+  "a lookup": () => dns.promises.lookup("localhost"),
+  "a process": ({ file }) => execFile(process.execPath, ["-e", writing(file)]),
+  "a thread": ({ file }) => new Worker(writing(file), { eval: true }),
+  "a new client": ({ port }) => connect(`127.0.0.1:${port}`).clerk.put("k", "x"),
+  "a new node": ({ file, port }) => startNode({ nodes: [{ id: 1, host: "127.0.0.1", port }], myid: 1, dataDir: file }),
+  "an open store": ({ store }) => store.put("k", "x"),
+};
+
+describe.each(Object.entries(ESCAPES))("%s", (_, escape) => {
+  test("fails the run, and does not happen", async () => {
+    const world = await openWorld();
+    const run = virtually(async () => {
+      void escape(world);
+      await sleep(1000);
+    });
+    await expect(run).rejects.toMatchObject({ code: "NOT_DETERMINISTIC" });
+    expect(await world.traces()).toEqual(["still usable"]);
+  });
+
+  test("does not happen after the run has ended, and causes one warning", async () => {
+    const heard = warnings();
+    const world = await openWorld();
+    let wake = (): void => {};
+    const woken = new Promise<void>((resolve) => (wake = resolve));
+    await virtually(async () => void woken.then(() => escape(world)));
+    wake();
+    expect(await world.traces()).toEqual(["still usable"]);
+    expect(heard).toEqual([expect.stringMatching(/^seed 1 had already passed, but then .* real I\/O/)]);
+  });
+});
+
+test("a loop that retries real I/O at once does not keep the run from failing", async () => {
+  const run = virtually(async () => {
+    for (;;) await fs.promises.readFile(import.meta.filename).catch(() => {});
+  });
+  await expect(run).rejects.toThrow(/real I\/O on a file in .*real-world/);
+});
+
+test("synchronous calls, output, mocks and HTTP in memory work", async () => {
+  const file = join(temporaryDirectory(), "file");
+  onTestFinished(() => void vi.restoreAllMocks());
+  vi.spyOn(fs.promises, "readFile").mockResolvedValue("mocked");
+  await virtually(async () => {
+    fs.writeFileSync(file, execFileSync("git", ["--version"]));
+    expect(await fs.promises.readFile(file)).toBe("mocked");
+    for (const descriptor of [1, 2])
+      expect(await promisify(fs.write)(descriptor, "")).toMatchObject({ bytesWritten: 0 });
+    process.stdout.write("");
+    const wire = new PassThrough();
+    const response = new http.ServerResponse({ method: "GET", httpVersionMajor: 1, httpVersionMinor: 1 } as never);
+    response.assignSocket(wire as never);
+    response.end("hello");
+    expect(String(wire.read())).toMatch(/Date: Tue, 01 Jan 2030 00:00:00 GMT[^]*hello/);
+  });
+  expect(fs.readFileSync(file, "utf8")).toContain("git");
+});
+
+describe("process.exit", () => {
+  test.each<[string, (exit: () => never) => unknown]>([
+    ["at once", (exit) => exit()],
+    ["in a timer", (exit) => setTimeout(exit, 10)],
+    ["in a tick", (exit) => process.nextTick(exit)],
+    ["in a promise", (exit) => void sleep(10).then(exit)],
+    [
+      "before a handler that exits with 1",
+      (exit) =>
+        void sleep(10)
+          .then(exit)
+          .catch(() => process.exit(1)),
+    ],
+    [
+      "before a handler that throws",
+      (exit) =>
+        void sleep(10)
+          .then(exit)
+          .catch(() => Promise.reject(new Error("late"))),
+    ],
+  ])("%s ends only its machine, and fails the run unless its code is 0", async (_, end) => {
+    const exitWith = (code: number) =>
+      virtually(async (runtime) => {
+        let ticks = 0;
+        const run = (): void => {
+          setInterval(() => ticks++, 100);
+          end(() => process.exit(code));
+        };
+        const machine = startCluster(runtime, { servers: 1, run }).machine(0);
+        await sleep(1000);
+        return { isOn: machine.isOn, ticks };
+      });
+    expect(await exitWith(0)).toEqual({ isOn: false, ticks: 0 });
+    await expect(exitWith(3)).rejects.toMatchObject({
+      code: "PROCESS_EXITED",
+      message: expect.stringContaining("code 3"),
+    });
+  });
+
+  test("with 0 ends a program, which can start again", () =>
+    simulateStore({}, async (cluster) => {
+      const program = cluster.spawn(async (clerk) => process.exit(0 * (await clerk.increment("starts"))));
+      expect([await program.result, program.isOn]).toEqual([undefined, false]);
+      program.start();
+      await sleep(1000);
+      expect(await cluster.clerk().get("starts")).toBe("2");
+    }));
+
+  test("takes its code from exitCode, which the test's process does not keep", async () => {
+    const before = process.exitCode;
+    const migrate = (): never => {
+      process.exitCode = 2;
+      return process.exit();
+    };
+    const { message } = await failureOf({}, (cluster) => cluster.spawn(migrate, { name: "migration" }).result);
+    expect(message).toMatch(/failed in migration .* exited with code 2/);
+    expect(process.exitCode).toBe(before);
+  });
+
+  test("in the body fails the seed, even with 0 and if the body catches it", async () => {
+    const error = await failureOf({}, () => expect(() => process.exit(0)).toThrow());
+    expect(error.cause).toMatchObject({ code: "PROCESS_EXITED" });
+  });
+});
+
+describe("signals", () => {
+  test("a listener belongs to its boot, and process.emit reaches each one that lives", async () => {
+    const before = process.listenerCount("SIGTERM");
+    await simulateStore({ seeds: 2 }, async (cluster) => {
+      const heard: number[] = [];
+      const programs = [0, 1, 2].map((i) =>
+        cluster.spawn(() => {
+          const removed = (): number => heard.push(-1);
+          process.on("SIGTERM", removed).off("SIGTERM", removed);
+          process.once("SIGTERM", () => process.exit(0 * heard.push(i)));
+          expect(process.listenerCount("SIGTERM")).toBe(1);
+        }),
+      );
+      programs[0]!.crash();
+      programs[1]!.crash();
+      programs[1]!.start();
+      expect(process.emit("SIGTERM")).toBe(true);
+      expect([heard, programs.map(({ isOn }) => isOn)]).toEqual([
+        [2, 1],
+        [false, false, false],
+      ]);
+    });
+    expect(process.listenerCount("SIGTERM")).toBe(before);
+  });
+
+  test("a program that signals its own process reaches its listener, or dies", async () => {
+    const { message } = await failureOf({}, async (cluster) => {
+      const program = cluster.spawn(() => {
+        process.once("SIGHUP", () => process.kill(process.pid, "SIGHUP"));
+        process.kill(process.pid, "SIGHUP");
+      });
+      expect(program.isOn).toBe(true);
+      await sleep(10);
+    });
+    expect(message).toContain("exited with code 129");
+  });
+});
