@@ -230,6 +230,18 @@ export function installStubsEarly(): void {
     });
     return [new Patch(holder, key, wrapper)];
   });
-  install(isFakeDate(Date) ? patches : [...patches, ...virtualDatePatches()]);
+  install(patches);
+  if (!isFakeDate(Date)) keepVirtualDate();
   fenceOffRealWorld();
+}
+
+function keepVirtualDate(): void {
+  const original = Date;
+  if (original === VirtualDate) return;
+  install(virtualDatePatches());
+  // After `setSystemTime`, vitest puts back the Date that it saved at its own start. Other runners cannot cope with a setter here.
+  if (!("__vitest_worker__" in globalThis)) return;
+  let present = VirtualDate;
+  const set = (date: DateConstructor): void => void (present = date === original ? VirtualDate : date);
+  Object.defineProperty(globalThis, "Date", { get: () => present, set, configurable: true });
 }

@@ -16,6 +16,7 @@ const callingRun: CallingRun = () => (shared[LATEST] as CallingRun)();
 
 /** The calls that a logger makes with descriptor 1 or 2. */
 const OUTPUT_CALLS = new Set(["write", "writev", "writeFile", "appendFile", "fsync"]);
+const GLOBAL_DISPATCHER = Symbol.for("undici.globalDispatcher.1");
 const DNS_CALL = /^(lookup|resolve|reverse)/;
 
 /** What a refused call does in place of its work. */
@@ -27,18 +28,29 @@ const throws: Refused = (_self, error) => {
   throw error;
 };
 
+/** A function that a test has put in the place of one of these since is its fake, and does no real I/O. */
+const loaded = new Map<object, object>([
+  [fs, Object.getOwnPropertyDescriptors(fs)],
+  [fs.promises, Object.getOwnPropertyDescriptors(fs.promises)],
+  [globalThis, { fetch: { value: globalThis.fetch } }],
+]);
+
+/** Attempts to wrap the functions that were fakes the last time. */
+let postponed: (() => void)[] = [];
+
+function fence<This>(holder: object, key: string, answer: Answer<This>): void {
+  const original: unknown = (loaded.get(holder) as PropertyDescriptorMap | undefined)?.[key]?.value;
+  const isFake = original !== undefined && original !== Reflect.get(holder, key);
+  if (isFake || (key in holder && !wrap(holder, key, answer))) postponed.push(() => fence(holder, key, answer));
+}
+
 /** Wraps Node's functions for I/O, unless that has been done. */
 export function installFence(ownRun: CallingRun): void {
-  const isInstalled = LATEST in shared;
+  const attempts = LATEST in shared ? postponed : [fenceFiles, fenceSockets, fenceNames, fenceOthers];
   Object.defineProperty(shared, LATEST, { value: ownRun, configurable: true });
-  if (isInstalled) return;
-  fenceFiles();
-  fenceSockets();
-  fenceNames();
-  wrap(process.getBuiltinModule("node:child_process").ChildProcess.prototype, "spawn", refusing(NETWORK_IO, throws));
-  wrap(process.getBuiltinModule("node:worker_threads"), "Worker", refusing(NETWORK_IO, throws));
-  wrap(process.getBuiltinModule("node:http").ServerResponse.prototype, "writeHead", withVirtualDate);
-  syncBuiltinESMExports();
+  postponed = [];
+  for (const attempt of attempts) attempt();
+  if (attempts.length > 0) syncBuiltinESMExports();
 }
 
 function refusing(work: RealWork, instead: Refused): Answer {
@@ -52,11 +64,17 @@ function fenceFiles(): void {
   const refuse = refusing(FILE_IO, neverCallsBack);
   for (const name of Object.keys(fs).filter((each) => `${each}Sync` in fs)) {
     const output = ifSimulated(callingRun, (call) => writeAtOnce(name, call));
-    wrap(fs, name, (call) => (OUTPUT_CALLS.has(name) && isOutput(call.args[0]) ? output(call) : refuse(call)));
-    if (name !== "open" && name !== "glob") wrap(fs.promises, name, refusing(FILE_IO, neverSettles));
+    fence(fs, name, (call) => (OUTPUT_CALLS.has(name) && isOutput(call.args[0]) ? output(call) : refuse(call)));
+    if (name !== "open" && name !== "glob") fence(fs.promises, name, refusing(FILE_IO, neverSettles));
   }
   const open = refusing(FILE_IO, neverSettles);
-  wrap(fs.promises, "open", (call) => (open(call) as Promise<object>).then(fenceHandles));
+  fence(fs.promises, "open", (call) => (open(call) as Promise<object>).then(fenceHandles));
+  // A stream would queue the data, and write it later.
+  const queue = refusing(FILE_IO, returnsSelf);
+  for (const name of ["write", "end"])
+    fence<{ fd?: number }>(fs.WriteStream.prototype, name, (call) =>
+      isOutput(call.self.fd) ? call.proceed() : queue(call),
+    );
 }
 
 function isOutput(descriptor: unknown): boolean {
@@ -85,26 +103,28 @@ function fenceHandles(handle: object): object {
   hasFencedHandles = true;
   const methods = Object.getPrototypeOf(handle) as object;
   for (const name of ["appendFile", "chmod", "chown", "truncate", "utimes", "write", "writeFile", "writev"])
-    wrap(methods, name, refusing(FILE_IO, neverSettles));
+    fence(methods, name, refusing(FILE_IO, neverSettles));
   return handle;
 }
 
 function fenceSockets(): void {
   const net = process.getBuiltinModule("node:net");
   const refuse = refusing(NETWORK_IO, returnsSelf);
-  // A socket may also be the pipe of a child process, or a fake in memory. Those that have dialled include Unix sockets.
   const dialled = new WeakSet<Socket>();
-  const isOfNetwork = (socket: Socket & { fd?: number }): boolean =>
-    !isOutput(socket.fd) && (dialled.has(socket) || socket.connecting || socket.remoteAddress !== undefined);
+  // A socket may also be the pipe of a child process, or a fake in memory. One on a Unix socket has dialled, or has a server.
+  const isOfNetwork = (socket: Socket & { fd?: number; server?: unknown }): boolean => {
+    if (isOutput(socket.fd) || socket._write !== net.Socket.prototype._write) return false;
+    return dialled.has(socket) || Boolean(socket.server) || socket.connecting || socket.remoteAddress !== undefined;
+  };
   const write = ifSimulated<Socket>(callingRun, (call) => (isOfNetwork(call.self) ? refuse(call) : call.proceed()));
-  wrap<Socket>(net.Socket.prototype, "connect", (call) => {
+  fence<Socket>(net.Socket.prototype, "connect", (call) => {
     dialled.add(call.self);
     return refuse(call);
   });
-  for (const name of ["write", "end"]) wrap(net.Socket.prototype, name, write);
-  wrap(net.Server.prototype, "listen", refuse);
+  for (const name of ["write", "end"]) fence(net.Socket.prototype, name, write);
+  fence(net.Server.prototype, "listen", refuse);
   for (const name of ["bind", "connect", "send"])
-    wrap(process.getBuiltinModule("node:dgram").Socket.prototype, name, refuse);
+    fence(process.getBuiltinModule("node:dgram").Socket.prototype, name, refuse);
 }
 
 function fenceNames(): void {
@@ -116,8 +136,26 @@ function fenceNames(): void {
     [dns.promises.Resolver.prototype, neverSettles],
   ] as const;
   for (const [holder, instead] of holders) {
-    for (const name of Object.keys(holder)) if (DNS_CALL.test(name)) wrap(holder, name, refusing(NETWORK_IO, instead));
+    for (const name of Object.keys(holder)) if (DNS_CALL.test(name)) fence(holder, name, refusing(NETWORK_IO, instead));
   }
+}
+
+function fenceOthers(): void {
+  fence(process.getBuiltinModule("node:child_process").ChildProcess.prototype, "spawn", refusing(NETWORK_IO, throws));
+  fence(process.getBuiltinModule("node:worker_threads"), "Worker", refusing(NETWORK_IO, throws));
+  fence(process.getBuiltinModule("node:http").ServerResponse.prototype, "writeHead", withVirtualDate);
+  // Its pool of connections would send a request later, as code of no run.
+  const refuse = refusing(NETWORK_IO, neverSettles);
+  fence(globalThis, "fetch", (call) =>
+    callingRun() !== null && usesNetwork(call.args) ? refuse(call) : call.proceed(),
+  );
+}
+
+/** A `data:` URL does not, and neither does undici's MockAgent. */
+function usesNetwork([input, options]: readonly unknown[]): boolean {
+  const dispatcher: unknown = Reflect.get(Object(options), "dispatcher") ?? Reflect.get(globalThis, GLOBAL_DISPATCHER);
+  const url = String(Reflect.get(Object(input), "url") ?? input);
+  return /^\s*https?:/i.test(url) && !Object(dispatcher).constructor.name.startsWith("Mock");
 }
 
 /** Node would take the header from the real clock, and cache it with a real timer. That would fail HTTP in memory. */

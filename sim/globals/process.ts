@@ -4,7 +4,8 @@ import { EventEmitter } from "node:events";
 import { syncBuiltinESMExports } from "node:module";
 import { constants } from "node:os";
 
-import { isUnwinding, type Scopes } from "./scope.js";
+import { getOrMake } from "../../runtime/index.js";
+import { isUnwinding, type Scope, type Scopes } from "./scope.js";
 import { ifSimulated, wrap, type CallingRun, type WrappedCall } from "./wrap.js";
 
 const ADDING = ["on", "once", "addListener", "prependListener", "prependOnceListener", "removeAllListeners"] as const;
@@ -19,6 +20,14 @@ const SIGNAL_EXIT_BASE = 128;
 
 let hasWrappedExit = false;
 let hasWrappedSignals = false;
+
+const listenersByRun = new WeakMap<Scopes, Map<Scope, EventEmitter>>();
+
+/** Returns the emitter that holds the calling machine's listeners for signals. */
+function ownListeners(scopes: Scopes): EventEmitter {
+  if (!listenersByRun.has(scopes)) listenersByRun.set(scopes, new Map());
+  return getOrMake(listenersByRun.get(scopes) as Map<Scope, EventEmitter>, scopes.current, () => new EventEmitter());
+}
 
 const isSignal = (event: unknown): event is NodeJS.Signals =>
   typeof event === "string" && Object.hasOwn(constants.signals, event);
@@ -45,7 +54,7 @@ function wrapSignals(callingRun: CallingRun): void {
     wrap(process, name, (call) => (isSignal(call.args[0]) ? simulated(call) : call.proceed()));
   };
   const onOwn = (name: ListenerMethod, { args }: WrappedCall, scopes: Scopes): unknown => {
-    const listeners = scopes.signalsOf(scopes.current);
+    const listeners = ownListeners(scopes);
     const result: unknown = Reflect.apply(Reflect.get(listeners, name), listeners, args);
     return result === listeners ? process : result;
   };
@@ -63,21 +72,22 @@ function wrapSignals(callingRun: CallingRun): void {
 /** A test emits a signal to shut its programs down, so each running one gets it, as code of its own machine. */
 function emitEverywhere({ args: [signal, ...rest], proceed }: WrappedCall, scopes: Scopes): boolean {
   let wasHeard = false;
-  for (const [scope, listeners] of scopes.allSignals()) {
+  for (const [scope, listeners] of [...(listenersByRun.get(scopes) ?? [])]) {
+    if (!scope.isAlive()) continue;
     wasHeard ||= listeners.listenerCount(signal as string) > 0;
     scopes.enter(scope, () => void listeners.emit(signal as string, ...rest));
   }
   return proceed() === true || wasHeard;
 }
 
-/** A signal to the own process goes to the caller's machine, unless only the test's process listens for it. */
+/** A signal to the own process goes to the caller's machine. A listener from before the run counts as that machine's too. */
 function kill({ args: [pid, passed = "SIGTERM"], proceed }: WrappedCall, scopes: Scopes): unknown {
   const found = Object.entries(constants.signals).find((signal) => (signal as unknown[]).includes(passed));
   if (pid !== process.pid || found === undefined) return proceed();
   const [name, number] = found;
-  const listeners = scopes.signalsOf(scopes.current);
-  if (listeners.listenerCount(name) > 0) scopes.current.clock.setTimeout(() => listeners.emit(name, name, number), 0);
-  else if (EventEmitter.prototype.listenerCount.call(process, name) > 0) return proceed();
+  const { emit, listenerCount } = EventEmitter.prototype;
+  const target = [ownListeners(scopes), process].find((each) => listenerCount.call(each, name) > 0);
+  if (target !== undefined) scopes.current.clock.setTimeout(() => emit.call(target, name, name, number), 0);
   else if (!HARMLESS_SIGNALS.has(name)) scopes.exit(SIGNAL_EXIT_BASE + number);
   return true;
 }

@@ -81,14 +81,11 @@ function errorOf(work: typeof REAL_STORE, frames: readonly NodeJS.CallSite[]): E
 export function refusalOf(scopes: Scopes, work: typeof REAL_STORE, callee: AnyFunction): Error | undefined {
   if (!isWatching) return undefined;
   const frames = framesBelow(callee, STACK_DEPTH);
-  const names = frames.map((frame) => frame.getFileName() ?? "");
-  // node:test runs a hook in the context in which it was registered.
-  if (scopes.hasEnded && names.some((name) => name.startsWith("node:internal/test_runner/"))) return undefined;
   const error = errorOf(work, frames);
   if (error === undefined) return undefined;
   scopes.fail(error);
   // A module whose loading hangs could never be imported again.
-  return names[0]?.startsWith("node:internal/modules/") === true ? undefined : asUnwinding(error);
+  return frames[0]?.getFileName()?.startsWith("node:internal/modules/") === true ? undefined : asUnwinding(error);
 }
 
 /** Runs a call that `refusalOf` has let through, so that none of its steps is judged again. */
@@ -106,6 +103,7 @@ export function unwatched<T>(call: () => T): T {
 export function realWorkHook(scopes: Scopes): AsyncHook {
   function init(_id: number, type: string): void {
     if (type === "PROMISE" || type === "TickObject" || type === "VirtualTimer" || !isWatching) return;
+    if (type === "Test") scopes.hasTestHooks = true;
     const work = REAL_WORK.find(({ types }) => types.test(type));
     if (work === undefined) return;
     const frames = framesBelow(init, STACK_DEPTH);

@@ -1,9 +1,8 @@
 // Decides whose clock, randomness and process a virtual global uses. An AsyncLocalStorage carries that along with the calling code.
 
 import { AsyncLocalStorage } from "node:async_hooks";
-import { EventEmitter } from "node:events";
 
-import { getOrMake, KvraftError, type Clock, type Random } from "../../runtime/index.js";
+import { KvraftError, type Clock, type Random } from "../../runtime/index.js";
 
 /** The date at which every run with virtual globals begins. */
 export const VIRTUAL_EPOCH_MS = Date.UTC(2030, 0, 1);
@@ -41,7 +40,10 @@ export const isUnwinding = (error: unknown): boolean => unwinding.has(error as o
 
 /** Returns the run that has started the calling code, also between its batches and after its end. */
 export function enteredScopes(): Scopes | null {
-  return storage.getStore()?.owner ?? null;
+  const entered = storage.getStore();
+  if (entered === undefined) return null;
+  const { owner, scope } = entered;
+  return owner.hasEnded && owner.hasTestHooks && scope === owner.main ? null : owner;
 }
 
 /** Runs `act`, and all that it starts, as code of no run. */
@@ -58,14 +60,15 @@ export function exitError(who: string, code: number): KvraftError {
 /** The scopes of one run. */
 export class Scopes {
   readonly main: Scope;
-  readonly realExitCode = process.exitCode;
+  readonly realExitCode: number | string | undefined = process.exitCode;
   /** The timers whose number the program has asked for, by that number. */
   readonly numberedTimers = new Map<number, object>();
   timerCount = 0;
   hasEnded = false;
+  /** Whether the run has registered a hook of node:test, which will run in its context. */
+  hasTestHooks = false;
   /** Fails the run. Its scheduler sets this. */
   fail: (error: Error) => void = () => {};
-  readonly #signals = new Map<Scope, EventEmitter>();
   readonly #exited = new WeakSet<Scope>();
 
   constructor(main: Omit<Scope, "isAlive" | "exit">) {
@@ -99,14 +102,5 @@ export class Scopes {
     this.#exited.add(scope);
     if (scope.isAlive()) scope.exit(code);
     throw asUnwinding(new Error("the simulated process has exited"));
-  }
-
-  /** Returns the emitter that holds a scope's listeners for signals. */
-  signalsOf(scope: Scope): EventEmitter {
-    return getOrMake(this.#signals, scope, () => new EventEmitter());
-  }
-
-  allSignals(): [Scope, EventEmitter][] {
-    return [...this.#signals].filter(([scope]) => scope.isAlive());
   }
 }

@@ -32,6 +32,7 @@ async function openWorld() {
   const directory = temporaryDirectory();
   const file = join(directory, "escaped");
   const handle = await fs.promises.open(join(directory, "open"), "w");
+  const stream = fs.createWriteStream(join(directory, "open"), { flags: "a" });
   const store = await openStore();
   const received: string[] = [];
   const server = net.createServer((peer) => {
@@ -47,13 +48,18 @@ async function openWorld() {
     await sleep(20);
     await once(server, "ended", void socket.end("still usable"));
     const { entries } = await store.list("");
-    await Promise.all([store.close(), handle.close(), promisify(server.close).call(server)]);
+    await Promise.all([
+      store.close(),
+      handle.close(),
+      once(stream.end(), "close"),
+      promisify(server.close).call(server),
+    ]);
     const files = fs
       .readdirSync(directory)
       .filter((name) => name !== "open" || fs.statSync(join(directory, name)).size);
     return [...files, ...received, ...entries];
   }
-  return { file, handle, store, port, socket, traces };
+  return { file, handle, stream, store, port, socket, traces };
 }
 
 const writing = (file: string): string => `require("node:fs").writeFileSync(${JSON.stringify(file)}, "")`;
@@ -64,6 +70,8 @@ const ESCAPES: Record<string, (world: Awaited<ReturnType<typeof openWorld>>) => 
   "a file, with a stream": ({ file }) => fs.createWriteStream(file).end("x"),
   "an open file": ({ handle }) => handle.write("x"),
   "an open descriptor": ({ handle }) => fs.write(handle.fd, "x", () => {}),
+  "an open stream": ({ stream }) => stream.write("x"),
+  fetch: ({ port }) => fetch(`http://127.0.0.1:${port}/`),
   "a new socket": ({ port }) => net.connect(port, "127.0.0.1").write("x"),
   "an open socket": ({ socket }) => socket.write("x"),
   "the end of an open socket": ({ socket }) => socket.end(),
@@ -108,6 +116,16 @@ test("a loop that retries real I/O at once does not keep the run from failing", 
   await expect(run).rejects.toThrow(/real I\/O on a file in .*real-world/);
 });
 
+class FakeSocket extends net.Socket {
+  override get remoteAddress(): string {
+    return "10.0.0.1";
+  }
+
+  override _write(_chunk: unknown, _encoding: unknown, done: () => void): void {
+    done();
+  }
+}
+
 test("synchronous calls, output, mocks and HTTP in memory work", async () => {
   const file = join(temporaryDirectory(), "file");
   onTestFinished(() => void vi.restoreAllMocks());
@@ -118,6 +136,7 @@ test("synchronous calls, output, mocks and HTTP in memory work", async () => {
     for (const descriptor of [1, 2])
       expect(await promisify(fs.write)(descriptor, "")).toMatchObject({ bytesWritten: 0 });
     process.stdout.write("");
+    expect(await new Promise((resolve) => new FakeSocket().write("x", () => resolve("written")))).toBe("written");
     const wire = new PassThrough();
     const response = new http.ServerResponse({ method: "GET", httpVersionMajor: 1, httpVersionMinor: 1 } as never);
     response.assignSocket(wire as never);
@@ -215,6 +234,17 @@ describe("signals", () => {
       ]);
     });
     expect(process.listenerCount("SIGTERM")).toBe(before);
+  });
+
+  test("a listener from before the run cannot end the test's process", async () => {
+    const shutDown = (): never => process.exit(0);
+    process.on("SIGHUP", shutDown);
+    onTestFinished(() => void process.off("SIGHUP", shutDown));
+    await simulateStore({}, async (cluster) => {
+      const program = cluster.spawn(() => process.kill(process.pid, "SIGHUP"));
+      await sleep(10);
+      expect(program.isOn).toBe(false);
+    });
   });
 
   test("a program that signals its own process reaches its listener, or dies", async () => {

@@ -3,7 +3,7 @@ import crypto from "node:crypto";
 import { promisify } from "node:util";
 import timers from "node:timers/promises";
 
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 
 import { installStubsEarly, simulate } from "../../sim/internal.js";
 
@@ -98,4 +98,10 @@ async function outcomeOf(program: () => unknown): Promise<unknown> {
 test.each(Object.entries(PROGRAMS))("%s", async (_, program) => {
   const simulated = await simulate({ seed: 1, globals: "virtual" }, () => outcomeOf(program));
   expect(simulated).toEqual(await outcomeOf(program));
+});
+
+test("there is still one Date after vitest has set the time", () => {
+  vi.setSystemTime(0);
+  vi.useRealTimers();
+  expect([new Date().constructor === Date, copiers.has(Date)]).toEqual([true, true]);
 });

@@ -1,4 +1,7 @@
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createWriteStream } from "node:fs";
+import { devNull } from "node:os";
 import { mock, test } from "node:test";
 
 import register from "./scenarios.cjs";
@@ -35,3 +38,8 @@ void test("it is enough to fake setTimeout", async (t) => {
   t.mock.timers.tick(1);
   assert.equal(await kv.get("a"), "");
 });
+
+void test("a hook that a simulated body registers may do real I/O", (t) =>
+  testing.simulateStore({}, () =>
+    t.after(() => once(createWriteStream(devNull).end("x"), "close"), { timeout: 30_000 }),
+  ));
