@@ -63,3 +63,4 @@ export const prepareToClose = Symbol.for("kvraft.key.prepareToClose");
 export const newCommands = Symbol.for("kvraft.key.newCommands");
 export const hasUnread = Symbol.for("kvraft.key.hasUnread");
 export const refuseSimulated = Symbol.for("kvraft.key.refuseSimulated");
+export const exit = Symbol.for("kvraft.key.exit");

@@ -59,8 +59,8 @@ export function failureError(original: Run, shrunk: Shrunk, recorded: Run, pageD
   const { seed, onlyFaults } = run.plan;
   const source = run.failure?.program === undefined ? "" : ` in ${run.failure.program}`;
   // Only a recorded run knows the calls that wait. But if the first run did real work, the recorded one may not even have failed.
-  const error = errorLines({ ...run, waiting: recorded.waiting });
-  const lines = [`seed ${seed} failed${source} at ${seconds(run.report.virtualMs)}: ${error.join("\n  ")}`];
+  const thrown = errorLines({ ...run, waiting: recorded.waiting });
+  const lines = [`seed ${seed} failed${source} at ${seconds(run.report.virtualMs)}: ${thrown.join("\n  ")}`];
   if (codeOf(run) === "SIMULATION_TIMEOUT") lines.push("If the test needs more virtual time, raise limitMs.");
   lines.push(
     "",
@@ -71,7 +71,7 @@ export function failureError(original: Run, shrunk: Shrunk, recorded: Run, pageD
   );
   let page: string | undefined;
   try {
-    page = writePage(recorded, error.join(" "), pageDir);
+    page = writePage(recorded, thrown.join(" "), pageDir);
     lines.push(`Page:   ${page}`);
   } catch (error) {
     lines.push(`Page:   none, because ${(error as Error).message}`);

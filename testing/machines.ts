@@ -1,4 +1,4 @@
-import { InvalidArgumentError, number as numberBetween, positive } from "../runtime/index.js";
+import { Internal, InvalidArgumentError, number as numberBetween, positive } from "../runtime/index.js";
 import { Machine, type Host, type MachineContext, type Process } from "../sim/internal.js";
 import type { CallObserver } from "./calls.js";
 import type { SimulatedMachine } from "./contract.js";
@@ -45,7 +45,7 @@ export class AppMachine extends Machine {
     this.#main.run(process);
   }
 
-  protected override exit(code: number): void {
+  protected override [Internal.exit](code: number): void {
     this.crash(false);
     this.#main.onExit(code);
   }

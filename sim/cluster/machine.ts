@@ -3,6 +3,7 @@ import {
   checkOptions,
   emitWarning,
   forkRandom,
+  Internal,
   type Disk,
   type Random,
   type Runtime,
@@ -161,7 +162,7 @@ export abstract class Machine {
   protected abstract run(process: Process): void;
 
   /** @internal Called when the program calls `process.exit`, which only virtual globals allow. */
-  protected exit(code: number): void {
+  protected [Internal.exit](code: number): void {
     this.crash(false);
     if (code !== 0) this.#scopes?.fail(exitError(this.host.name, code));
   }
@@ -205,7 +206,13 @@ export abstract class Machine {
       const timeOfDay = (): number => Math.floor(VIRTUAL_EPOCH_MS + this.clock.wallMs());
       process.timeOfDay = timeOfDay;
       const random = forkRandom(process.random, "globals");
-      this.#scope = { clock, random, timeOfDay, isAlive: () => this.boot === boot, exit: (code) => this.exit(code) };
+      this.#scope = {
+        clock,
+        random,
+        timeOfDay,
+        isAlive: () => this.boot === boot,
+        exit: (code) => this[Internal.exit](code),
+      };
     }
     this.#enter(() => this.run(process));
   }

@@ -83,11 +83,12 @@ function isOutput(descriptor: unknown): boolean {
 
 /** Serves an asynchronous call by its synchronous form. */
 function writeAtOnce(name: string, { args }: WrappedCall): void {
+  const [, data] = args;
   const callback = args.at(-1) as (error: unknown, ...results: unknown[]) => void;
   const write = Reflect.get(fs, `${name}Sync`) as (...args: unknown[]) => unknown;
   for (;;) {
     try {
-      return process.nextTick(callback, null, write(...args.slice(0, -1)), args[1]);
+      return process.nextTick(callback, null, write(...args.slice(0, -1)), data);
     } catch (error) {
       // Whether a pipe is full depends on real time, so the program must not learn of it.
       if ((error as NodeJS.ErrnoException).code !== "EAGAIN") return process.nextTick(callback, error);

@@ -187,7 +187,7 @@ describe("process.exit", () => {
 
   test("with 0 ends a program, which can start again", () =>
     simulateStore({}, async (cluster) => {
-      const program = cluster.spawn(async (clerk) => process.exit(0 * (await clerk.increment("starts"))));
+      const program = cluster.spawn((clerk) => clerk.increment("starts").then(() => process.exit(0)));
       expect([await program.result, program.isOn]).toEqual([undefined, false]);
       program.start();
       await sleep(1000);
@@ -220,7 +220,10 @@ describe("signals", () => {
         cluster.spawn(() => {
           const removed = (): number => heard.push(-1);
           process.on("SIGTERM", removed).off("SIGTERM", removed);
-          process.once("SIGTERM", () => process.exit(0 * heard.push(i)));
+          process.once("SIGTERM", () => {
+            heard.push(i);
+            process.exit(0);
+          });
           expect(process.listenerCount("SIGTERM")).toBe(1);
         }),
       );

@@ -15,7 +15,7 @@ class Stamp extends Date {}
 
 const isNow = (ms: number): boolean => Math.abs(ms - Date.now()) < 60_000;
 const sleep = (ms: number): Promise<void> => timers.setTimeout(ms);
-const { Temporal } = globalThis as { Temporal?: any };
+const Temporal = Reflect.get(globalThis, "Temporal");
 
 async function fires(start: (fire: () => void) => unknown): Promise<boolean> {
   let hasFired = false;
@@ -29,13 +29,14 @@ const PROGRAMS: Record<string, () => unknown> = {
   "a sleep with a text for its delay": () => timers.setTimeout("1" as never, "done"),
   "a sleep without a delay": () => timers.setTimeout(),
   "a sleep that is aborted already": () => timers.setTimeout(1, 0, { signal: AbortSignal.abort() }),
-  "a timer without a function": () => setTimeout("code" as never),
+  "a timer without a function": () => setImmediate(5 as never),
   "a timeout of a fraction": () => AbortSignal.timeout(1.5),
   "clearTimeout of a timeout": () => fires((fire) => clearTimeout(setTimeout(fire))),
   "clearTimeout of an interval": () => fires((fire) => clearTimeout(setInterval(fire))),
   "clearTimeout of an immediate": () => fires((fire) => clearTimeout(setImmediate(fire) as never)),
   "_destroyed of a timer": async () => {
-    const [fired, cleared] = [setTimeout(() => {}), setTimeout(() => {})];
+    const fired = setTimeout(() => {});
+    const cleared = setTimeout(() => {});
     const states = () => [fired, cleared].map((timer) => Reflect.get(timer, "_destroyed"));
     const before = states();
     clearTimeout(cleared);
@@ -62,8 +63,10 @@ const PROGRAMS: Record<string, () => unknown> = {
 
   "randomInt beyond 2^48": () => crypto.randomInt(2 ** 50),
   "randomInt of an empty range": () => crypto.randomInt(3, 3),
-  "randomInt of one number": () =>
-    Promise.all([crypto.randomInt(1), promisify<number, number, number>(crypto.randomInt)(3, 4)]),
+  "randomInt of one number": async () => [
+    crypto.randomInt(1),
+    await promisify<number, number, number>(crypto.randomInt)(3, 4),
+  ],
   "randomBytes of a text": () => crypto.randomBytes("8" as never),
   "randomFillSync beyond its buffer": () => crypto.randomFillSync(new Uint8Array(4), 2, 3),
   "randomFillSync of a part": () => crypto.randomFillSync(new Uint16Array(4), 1, 2).filter((_, i) => i % 3 === 0),
