@@ -16,7 +16,9 @@ const modeOf = (path: string): number => statSync(path).mode & 0o777;
 function openToOthers(directory: string): string[] {
   return readdirSync(directory, { withFileTypes: true }).flatMap((entry) => {
     const path = join(directory, entry.name);
-    const found = entry.isSocket() || (modeOf(path) & 0o077) === 0 ? [] : [path];
+    // A running node may have renamed a temporary file since the listing.
+    const mode = statSync(path, { throwIfNoEntry: false })?.mode ?? 0;
+    const found = entry.isSocket() || (mode & 0o077) === 0 ? [] : [path];
     return entry.isDirectory() ? [...found, ...openToOthers(path)] : found;
   });
 }
