@@ -44,10 +44,13 @@ function packedHeapBytesOf(item: Sized): number {
   return SLOT_HEAP_BYTES + ((key.length + bytes) >>> 4) + leaseBytes + queueBytes;
 }
 
+/** Overwrites leave these objects behind as garbage, so a node under load needs half as much again. */
+const UNCOUNTED_TEXT_BYTES = 1.5 * LONG_TEXT_HEAP_BYTES;
+
 /** Returns what an item takes beyond its count: a lease's copy of a long key, and the objects around long text. */
 function uncountedBytesOf({ key, value, bytes, lease }: Sized): number {
   const isLongText = bytes >= LONG_TEXT_BYTES && isStoredText(value);
-  return (lease === 0 ? 0 : excessOfCopy(key.length)) + (isLongText ? LONG_TEXT_HEAP_BYTES : 0);
+  return (lease === 0 ? 0 : excessOfCopy(key.length)) + (isLongText ? UNCOUNTED_TEXT_BYTES : 0);
 }
 
 /** Whether two versions of a key are sure to count the same, as they do after most overwrites of a counter or a session. */
