@@ -19,13 +19,13 @@ export interface Scope {
   exit(code: number): void;
 }
 
-/** All runs share one storage, because Node 20 keeps a property name for each. */
-const storage = new AsyncLocalStorage<{ readonly owner: Scopes; readonly scope: Scope }>();
+/** All runs share one storage, because Node 20 keeps a property name for each. The first makes it, because a browser has none. */
+let storage: AsyncLocalStorage<{ readonly owner: Scopes; readonly scope: Scope }> | undefined;
 let reachableRuns = 0;
 
 /** Before Node 24, an enabled storage slows down every promise. It is needed as long as some code of a run could still wake up. */
 const forgottenRuns = new FinalizationRegistry(() => {
-  if (--reachableRuns === 0) storage.disable();
+  if (--reachableRuns === 0) storage?.disable();
 });
 
 const unwinding = new WeakSet<object>();
@@ -40,7 +40,7 @@ export const isUnwinding = (error: unknown): boolean => unwinding.has(error as o
 
 /** Returns the run that has started the calling code, also between its batches and after its end. */
 export function enteredScopes(): Scopes | null {
-  const entered = storage.getStore();
+  const entered = storage?.getStore();
   if (entered === undefined) return null;
   const { owner, scope } = entered;
   return owner.hasEnded && owner.hasTestHooks && scope === owner.main ? null : owner;
@@ -48,7 +48,7 @@ export function enteredScopes(): Scopes | null {
 
 /** Runs `act`, and all that it starts, as code of no run. */
 export function outsideScopes<T>(act: () => T): T {
-  return storage.exit(act);
+  return storage === undefined ? act() : storage.exit(act);
 }
 
 /** The error of a run in which `who` has called `process.exit`. */
@@ -69,6 +69,7 @@ export class Scopes {
   hasTestHooks = false;
   /** Fails the run. Its scheduler sets this. */
   fail: (error: Error) => void = () => {};
+  readonly #storage = (storage ??= new AsyncLocalStorage());
   readonly #exited = new WeakSet<Scope>();
 
   constructor(main: Omit<Scope, "isAlive" | "exit">) {
@@ -78,7 +79,7 @@ export class Scopes {
   }
 
   get current(): Scope {
-    const entered = storage.getStore();
+    const entered = this.#storage.getStore();
     return entered?.owner === this ? entered.scope : this.main;
   }
 
@@ -90,7 +91,7 @@ export class Scopes {
   /** Runs `act`, and all that it starts, in `scope`. */
   enter(scope: Scope, act: () => void): void {
     try {
-      storage.run({ owner: this, scope }, act);
+      this.#storage.run({ owner: this, scope }, act);
     } catch (error) {
       if (!this.#exited.has(scope)) throw error;
     }

@@ -29,7 +29,7 @@ const PROGRAMS: Record<string, () => unknown> = {
   "a sleep with a text for its delay": () => timers.setTimeout("1" as never, "done"),
   "a sleep without a delay": () => timers.setTimeout(),
   "a sleep that is aborted already": () => timers.setTimeout(1, 0, { signal: AbortSignal.abort() }),
-  "a timer without a function": () => setImmediate(5 as never),
+  "a timer without a function": () => Reflect.apply(setTimeout, undefined, [5]),
   "a timeout of a fraction": () => AbortSignal.timeout(1.5),
   "clearTimeout of a timeout": () => fires((fire) => clearTimeout(setTimeout(fire))),
   "clearTimeout of an interval": () => fires((fire) => clearTimeout(setInterval(fire))),

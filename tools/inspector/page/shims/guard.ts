@@ -1,6 +1,7 @@
 /** The page needs no determinism guard. It simulates only kvraft's own code, which the tests run under the guard in Node. */
 export function installGuard(): void {}
 export function uninstallGuard(): void {}
+export function fenceOffRealWorld(): void {}
 export function keepGuard(): void {}
 export function installStubsEarly(): void {}
 export const runningScopes = (): null => null;
