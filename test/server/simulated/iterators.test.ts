@@ -4,7 +4,9 @@ import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 
 import { KeyvKvraft } from "../../../adapters/keyv.js";
+import { Persister } from "../../../raft/index.js";
 import { Channel } from "../../../tools/labs/index.js";
+import { makeRaft } from "../../../tools/labs/shipped/rsm.js";
 import { kvOf, nodeStory } from "../../harness/sim/node-story.js";
 
 /** Some wait only while the cluster has no majority. */
@@ -18,6 +20,10 @@ const ITERATORS: Record<string, { open: (world) => AsyncIterable<unknown>; needs
   backup: { open: ({ client }) => client.backup(), needsOutage: true },
   "backup of a node": { open: ({ node }) => node.backup({ format: "etcd" }), needsOutage: true },
   iterator: { open: ({ clerk }) => new KeyvKvraft(clerk, { prefix: "keyv/" }).iterator(), needsOutage: true },
+  "applyCh of the labs' shipped Raft": {
+    open: ({ runtime }) =>
+      makeRaft({ me: 0, peers: [{ call: async () => null }], persister: new Persister(), runtime }).applyCh,
+  },
   "[asyncIterator]": { open: () => new Channel() },
 };
 
@@ -39,7 +45,7 @@ test.each(Object.entries(LEAVES))("%s ends each iterator at once, and frees its 
   nodeStory(async (cluster, leader) => {
     const { clock } = cluster.runtime;
     const client = cluster.connect();
-    const world = { client, clerk: client.clerk, node: cluster.node(leader) };
+    const world = { client, clerk: client.clerk, node: cluster.node(leader), runtime: cluster.runtime };
     const watches = () => kvOf(cluster, leader).store!.watches;
     const leaveWhileWaiting = async (name: string): Promise<void> => {
       const iterator = ITERATORS[name]!.open(world)[Symbol.asyncIterator]();

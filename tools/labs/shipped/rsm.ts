@@ -1,6 +1,6 @@
 import { type ApplyMsg, type LogOptions, NotLeaderError, type ReplicatedLog } from "../../../consensus/index.js";
 import { makeRaft as makeProductRaft } from "../../../raft/internal.js";
-import { checkOptions } from "../../../runtime/index.js";
+import { checkOptions, interruptible } from "../../../runtime/index.js";
 import { LeadershipLostError, Rsm as ProductRsm, StoppedError, type ServerOptions } from "../../../service/internal.js";
 import type { Persister } from "../../../storage/index.js";
 import { Channel } from "../channel.js";
@@ -36,8 +36,14 @@ class Relay extends Channel<ApplyMsg> {
     this.#source = source;
   }
 
-  override async *[Symbol.asyncIterator](): AsyncGenerator<ApplyMsg, undefined> {
-    for await (const message of this.#source) {
+  override [Symbol.asyncIterator](): AsyncGenerator<ApplyMsg, undefined> {
+    const source = this.#source[Symbol.asyncIterator]();
+    const messages = this.#relay({ [Symbol.asyncIterator]: () => source });
+    return interruptible(messages, () => void source.return?.()) as AsyncGenerator<ApplyMsg, undefined>;
+  }
+
+  async *#relay(source: AsyncIterable<ApplyMsg>): AsyncGenerator<ApplyMsg, undefined> {
+    for await (const message of source) {
       this.onSend(message);
       yield message;
     }
