@@ -65,6 +65,7 @@ export class LocalReads {
     if (!isLeader || term === this.#confirmedTerm) return isLeader;
     if (this.#isConfirming || raft.members().latest.members.length > 1) return false;
     this.#isConfirming = true;
+    // If the barrier fails, reads keep being sent, and their callers get the error that way.
     this.#server
       .read(() => (this.#confirmedTerm = term))
       .catch(() => {})

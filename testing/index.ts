@@ -1,5 +1,5 @@
 /**
- * Tests of unmodified application code against a simulated cluster, with partitions, crashes and pauses.
+ * Tests of application code against a simulated cluster, with partitions, crashes and pauses.
  * @module kvraft/testing
  */
 import { installStubsEarly } from "../sim/internal.js";

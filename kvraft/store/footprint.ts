@@ -99,7 +99,7 @@ export class Footprint {
   #packedBytes = 0;
   #packedHeapBytes = 0;
 
-  /** Adds an item so many times. A negative number removes it. */
+  /** Counts an item `times` times. A negative number removes it. */
   count(item: Sized, times: number): void {
     this.uncountedBytes += times * uncountedBytesOf(item);
     this.#plainBytes += times * plainBytesOf(item);
