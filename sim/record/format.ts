@@ -27,6 +27,9 @@ export const EventKind = {
   faultEnd: 16,
   phase: 17,
   violation: 18,
+  output: 19,
+  program: 20,
+  yield: 21,
 } as const;
 export type EventKind = (typeof EventKind)[keyof typeof EventKind];
 
@@ -98,6 +101,9 @@ export const MESSAGE_KINDS = Object.keys(MESSAGE_FIELDS) as MessageKind[];
 /** The server roles. A recorded run stores a role as its index in this list. */
 export const ROLES = ["follower", "precandidate", "candidate", "leader"] as const;
 
+/** The events in the life of a program. A recorded run stores one as its index in this list. */
+export const PROGRAM_EVENTS = ["start", "signal", "exit"] as const;
+
 /** The one shard of a sharded run, as a server knows it. */
 export interface ShardFigures {
   /** In a group: "arriving", "serving", "frozen" or "gone". In the map: the published owner, such as "owner S1". */
@@ -160,6 +166,10 @@ export type StoreChange = readonly [kind: 0 | 1 | 2, key: number, text: number, 
  * | snapshot           | server   | index     |                                                            |
  * | restore            | server   | index     | [text of key, text of value, version, ...]                 |
  * | invoke             | client   | process   | [text of function, text of key, text of the argument]      |
+ * | invoke, of HTTP    | client   | process   | [text of the request, "", "", text "sent" or "served"]     |
+ * | yield              | operation|           | text of what a watch has delivered                         |
+ * | output             | client   |           | text of a line                                             |
+ * | program            | client   | 0 start, 1 signal, 2 exit | text                                       |
  * | return             | operation| 0 ok, 1 fail, 2 unknown | text of the answer                           |
  * | faultBegin         | number   |           | [text of kind, text, ...actors]                            |
  * | faultEnd           | number   |           | text                                                       |

@@ -6,6 +6,7 @@ import type { Entry, Snapshot } from "../../raft/internal.js";
 import {
   EventKind,
   MESSAGE_KINDS,
+  PROGRAM_EVENTS,
   RECORD_FORMAT,
   RECORD_VERSION,
   ROLES,
@@ -270,6 +271,29 @@ export class RunRecorder {
   /** @internal Records the end of a call, with a description of its result. */
   [Internal.callEnds](operation: number, type: "ok" | "fail" | "info", text: string): void {
     this.#add(EventKind.return, operation, ["ok", "fail", "info"].indexOf(type), this.#interner.text(text));
+  }
+
+  /** @internal Records what a watch has delivered. `call` is the number of the call that opened it. */
+  [Internal.callYields](call: number, text: string): void {
+    this.#add(EventKind.yield, call, 0, this.#interner.text(text));
+  }
+
+  // ---- programs -------------------------------------------------------------------------------------------------------
+
+  /** @internal Records the start of an HTTP request, such as "POST /orders". Returns its number for `callEnds`. */
+  [Internal.request](actor: number, side: "sent" | "served", text: string): number {
+    const words = [text, "", "", side].map((word) => this.#interner.text(word));
+    return this.#add(EventKind.invoke, actor, -1 - actor, words);
+  }
+
+  /** @internal Records a line that a program has written to stdout or stderr. */
+  [Internal.output](actor: number, line: string): void {
+    this.#add(EventKind.output, actor, 0, this.#interner.text(line));
+  }
+
+  /** @internal Records that a program starts, gets a signal or exits. It is down from an exit until its next start. */
+  [Internal.programEvent](actor: number, kind: (typeof PROGRAM_EVENTS)[number], text: string): void {
+    this.#add(EventKind.program, actor, PROGRAM_EVENTS.indexOf(kind), this.#interner.text(text));
   }
 
   // ---- the simulation -------------------------------------------------------------------------------------------------
