@@ -21,18 +21,13 @@ const MODES: Readonly<Record<string, TestUserConfig>> = {
     isolate: false,
     // The default leaves one core idle, which is half of a small machine.
     maxWorkers: "100%",
-    // The runner has a timeout that does not count waits for a core.
-    runner: fileURLToPath(new URL("./test/harness/runner/vitest-runner.ts", import.meta.url)),
-    testTimeout: 0,
-    hookTimeout: 600_000,
     expect: { poll: { timeout: 20_000 } },
   },
   // These need Chromium, which paints on all cores.
   browser: {
     include: ["test/**/*.browser.ts"],
     maxWorkers: 1,
-    testTimeout: 60_000,
-    hookTimeout: 60_000,
+    expect: { poll: { timeout: 110_000 } },
   },
   // These need the git history and the npm registry. Each runs a cluster of processes, so more workers would not help.
   releases: {
@@ -40,16 +35,14 @@ const MODES: Readonly<Record<string, TestUserConfig>> = {
     globalSetup: fileURLToPath(new URL("./test/releases/setup.ts", import.meta.url)),
     isolate: false,
     maxWorkers: 2,
-    testTimeout: 180_000,
-    hookTimeout: 60_000,
+    provide: { limitMs: 180_000 },
   },
   // These need etcd's clients and programs that run on etcd. They often wait, but all at once would starve each other as they start.
   etcd: {
     include: ["test/**/*.judge.ts"],
     globalSetup: compile,
     maxWorkers: 4,
-    testTimeout: 600_000,
-    hookTimeout: 600_000,
+    provide: { limitMs: 600_000 },
   },
 };
 
@@ -62,6 +55,10 @@ export default defineConfig(({ mode }) => {
       pool: "forks",
       // Node 20 parses these certificates at every start, which doubles its start time. The tests reach only loopback.
       env: { NODE_EXTRA_CA_CERTS: "" },
+      // The runner has a timeout that does not count waits for a core. A mode may set it as `limitMs`.
+      runner: fileURLToPath(new URL("./test/harness/runner/vitest-runner.ts", import.meta.url)),
+      testTimeout: 0,
+      hookTimeout: 600_000,
       tags: TAGS,
       // Later runs reuse the transformed modules.
       experimental: { fsModuleCache: true },

@@ -1,6 +1,8 @@
 # The tools with which the stages of .ci/run run steps, count them and check their output.
 # They expect $scratch, a temporary folder, and update $passed and $failed.
 
+steps_folder=$(realpath "$(dirname "${BASH_SOURCE[0]}")")
+
 verdict() { # NAME EXIT_CODE SECONDS
   if [ "$2" -eq 0 ]; then
     passed=$((passed + 1))
@@ -26,6 +28,14 @@ once() { # NAME COMMAND...
   touch "$scratch/done: $1"
   step "$@"
 }
+
+# Takes the place of the program `timeout`, which would count the time in which the command waits for a core. It needs the build.
+timeout() { # SECONDS PROGRAM ARGUMENT...
+  node "$steps_folder/timeout.mjs" "$@"
+}
+
+# Runs Jest or vitest with one timeout for the whole run, because their timeout for each test counts waits for a core.
+with_one_timeout() { timeout 300 "$@" --testTimeout 3600000; }
 
 by_depth() { # SHALLOW DEEP
   if [ "$TEST_DEPTH" = deep ]; then echo "$2"; else echo "$1"; fi

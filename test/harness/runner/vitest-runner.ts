@@ -1,7 +1,21 @@
-import { TestRunner, type RunnerTask, type RunnerTestCase, type RunnerTestFile, type RunnerTestSuite } from "vitest";
+import {
+  inject,
+  TestRunner,
+  type RunnerTask,
+  type RunnerTestCase,
+  type RunnerTestFile,
+  type RunnerTestSuite,
+} from "vitest";
 
 import { byDepth } from "./depth.js";
 import { withinRunLimit } from "./run-limit.js";
+
+declare module "vitest" {
+  interface ProvidedContext {
+    /** The timeout of a mode whose tests take longer than the others. */
+    limitMs?: number;
+  }
+}
 
 /** This limit only ends a test that hangs, so it leaves room for a machine that is several times slower. */
 const LIMIT_MS = Number(process.env["TEST_LIMIT_MS"] ?? byDepth(120_000, 600_000));
@@ -13,7 +27,7 @@ export default class Runner extends TestRunner {
   /** With `testTimeout: 0`, limits each test that has no timeout of its own, not counting the time in which it waits for a core. */
   async runTask(test: RunnerTestCase): Promise<void> {
     const run = TestRunner.getTestFn(test);
-    await (test.timeout === 0 ? withinRunLimit(LIMIT_MS, run) : run());
+    await (test.timeout === 0 ? withinRunLimit(inject("limitMs") ?? LIMIT_MS, run) : run());
   }
 
   /** vitest reports the tests that a tag deselects as skipped. This removes them, so that CI can fail on every skipped test. */

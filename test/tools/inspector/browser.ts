@@ -47,7 +47,7 @@ export class Chromium {
   static async start(): Promise<Chromium> {
     const quiet = ["--disable-background-networking", "--disable-component-update", "--disable-sync"];
     const args = ["--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", ...quiet];
-    return new Chromium(await chromium.launch({ executablePath: chromiumPath(), headless: true, args }));
+    return new Chromium(await chromium.launch({ executablePath: chromiumPath(), headless: true, args, timeout: 0 }));
   }
 
   /** Writes a page to a file, and returns its URL. */
@@ -69,6 +69,8 @@ export class Chromium {
       colorScheme: "dark",
       ...device,
     });
+    // Playwright's timeouts would count waits for a core. The test's own timeout ends a hang.
+    page.setDefaultTimeout(0);
     const errors: string[] = [];
     const requests: string[] = [];
     page.on("pageerror", (error) => errors.push(String(error)));

@@ -6,6 +6,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 
 import { inspectorHtml, recordPlan, type RecordedRun } from "../../../tools/inspector/index.js";
 import { generatePlan } from "../../../tools/sweep/index.js";
+import { byDepth } from "../../harness/runner/depth.js";
 import { Chromium, drawn, press } from "./browser.js";
 import { buildPage, buildRecording } from "./bundles.js";
 import { longRecord, smallRecord, STALE_READS } from "./records.js";
@@ -33,11 +34,9 @@ beforeAll(async () => {
   template = await buildPage();
   brokenTemplate = await buildPage(STALE_READS);
   bad = await findBadRun();
-}, 120_000);
+});
 afterEach(() => chromium.closePages());
 afterAll(() => chromium?.stop());
-
-const LONG = { timeout: 30_000 };
 
 const place = (page: Page): Promise<number> =>
   page
@@ -49,7 +48,7 @@ const details = (page: Page): Promise<string> => page.locator("#details").innerT
 
 /** Waits until a locator's text matches. */
 async function sees(page: Page, selector: string, text: RegExp): Promise<void> {
-  await page.locator(selector).filter({ hasText: text }).first().waitFor({ timeout: 30_000 });
+  await page.locator(selector).filter({ hasText: text }).first().waitFor();
 }
 
 /** Crashes the leader at a commit. Where a fault of the plan does that very thing, it makes no difference: try the next. */
@@ -82,16 +81,16 @@ describe("a known-bad run", () => {
     const { page } = await chromium.open(inspectorHtml(bad.record, brokenTemplate));
     await press(page, "End");
     await press(page, "Shift+V");
-    await expect.poll(() => status(page), LONG).toMatch(/VIOLATION linearizability|returns/);
+    await expect.poll(() => status(page)).toMatch(/VIOLATION linearizability|returns/);
     const at = await place(page);
     await press(page, "ArrowLeft");
-    await expect.poll(() => place(page), LONG).toBe(at - 1);
+    await expect.poll(() => place(page)).toBe(at - 1);
     await press(page, "Shift+ArrowLeft");
-    await expect.poll(() => place(page), LONG).toBe(at - 11);
+    await expect.poll(() => place(page)).toBe(at - 11);
     await press(page, "ArrowRight");
-    await expect.poll(() => place(page), LONG).toBe(at - 10);
+    await expect.poll(() => place(page)).toBe(at - 10);
     const seq = bad.record.events.seq.slice(0, at - 10).reduce((sum, n) => sum + n, 0);
-    await expect.poll(() => page.evaluate("location.hash"), LONG).toBe(`#seq=${seq}`);
+    await expect.poll(() => page.evaluate("location.hash")).toBe(`#seq=${seq}`);
   });
 
   test("the illegal operation is shown with the checker's explanation", async () => {
@@ -104,7 +103,7 @@ describe("a known-bad run", () => {
     expect(explanation).toBe(bad.record.illegal?.text);
     expect(explanation).toMatch(/explains their outcomes|stale answer/);
     await press(page, "Escape");
-    await expect.poll(() => details(page), LONG).toMatch(/^Event/);
+    await expect.poll(() => details(page)).toMatch(/^Event/);
   });
 
   test("runs again in the page to the same hash; a crash makes a fork, which is compared and saved as a test", async () => {
@@ -124,10 +123,10 @@ describe("a known-bad run", () => {
     expect(await page.locator("#title").innerText()).toMatch(/forked$/);
     const forked = await place(page);
     await press(page, "t");
-    await expect.poll(() => page.locator("#title").innerText(), LONG).not.toMatch(/forked$/);
+    await expect.poll(() => page.locator("#title").innerText()).not.toMatch(/forked$/);
     await page.getByRole("button", { name: "Side by side" }).click();
     await page.getByRole("button", { name: "To the divergence" }).click();
-    await expect.poll(() => place(page), LONG).toBe(forked);
+    await expect.poll(() => place(page)).toBe(forked);
 
     const [download] = await Promise.all([
       page.waitForEvent("download"),
@@ -251,7 +250,7 @@ describe("any run", () => {
       await page.goto(chromium.save(inspectorHtml(longRecord(200_000), template)));
       await sees(page, "#place", /of 200,0/);
     });
-    const KEYS = 60;
+    const KEYS = byDepth(12, 60);
     const move = (): Promise<void> =>
       page.evaluate(async (count) => {
         for (let i = 0; i < count; i++) {
@@ -261,7 +260,11 @@ describe("any run", () => {
         }
       }, KEYS);
     const farMs = (await cpuMsOf("ScriptDuration", move)) / KEYS;
-    for (let i = 0; i < 12; i++) await press(page, "+");
+    // Painting each step of the zoom would take longer than the moves.
+    await page.evaluate(() => {
+      for (let i = 0; i < 12; i++) document.dispatchEvent(new KeyboardEvent("keydown", { key: "+" }));
+    });
+    await drawn(page);
     const nearMs = (await cpuMsOf("ScriptDuration", move)) / KEYS;
     console.log(
       `200,000 events: ${loadMs.toFixed(0)} ms to load, ${farMs.toFixed(1)} and ${nearMs.toFixed(1)} ms of work a frame`,

@@ -13,7 +13,7 @@ beforeAll(async () => {
   chromium = await Chromium.start();
   const lessons = Object.fromEntries(lessonNames().map((name) => [name, readLesson(name)]));
   html = stageHtml({ lessons }, await buildPage());
-}, 120_000);
+});
 afterEach(() => chromium.closePages());
 afterAll(() => chromium?.stop());
 

@@ -15,11 +15,10 @@ beforeAll(async () => {
   chromium = await Chromium.start();
   template = await buildPage();
   html = stageHtml({ lessons: Object.fromEntries(lessonNames().map((name) => [name, readLesson(name)])) }, template);
-}, 120_000);
+});
 afterEach(() => chromium.closePages());
 afterAll(() => chromium?.stop());
 
-const LONG = { timeout: 30_000 };
 const server = (page: Page, words: RegExp): ReturnType<Page["locator"]> => page.getByRole("button", { name: words });
 const narration = (page: Page): Promise<string> => page.locator("#narration").innerText();
 const time = async (page: Page): Promise<number> => Number.parseFloat(await page.locator("#stage-time").innerText());
@@ -48,36 +47,36 @@ async function choose(page: Page, words: RegExp, line: string): Promise<void> {
 describe("the live visualizer", () => {
   test("plays automatically, makes no network requests, and pauses on the space bar", async () => {
     const { page, errors, requests } = await chromium.open(html);
-    await server(page, /^S0, follower, term 0/).waitFor(LONG);
+    await server(page, /^S0, follower, term 0/).waitFor();
     const began = await time(page);
-    await expect.poll(() => time(page), LONG).toBeGreaterThan(began);
+    await expect.poll(() => time(page)).toBeGreaterThan(began);
     await press(page, "Space");
-    await server(page, /^Play$/).waitFor(LONG);
+    await server(page, /^Play$/).waitFor();
     const stopped = await time(page);
     await drawn(page);
     expect(await time(page)).toBe(stopped);
     await press(page, "Home");
     await stepTo(page, /wins term 1 with 3 of 5 votes/);
-    await server(page, /leader, term 1/).waitFor(LONG);
+    await server(page, /leader, term 1/).waitFor();
     await press(page, "ArrowLeft");
-    await expect.poll(() => narration(page), LONG).not.toMatch(/wins/);
+    await expect.poll(() => narration(page)).not.toMatch(/wins/);
     expect(requests).toEqual([]);
     expect(errors).toEqual([]);
   });
 
   test("an isolated leader coexists with its successor, and follows it once the links are healed", async () => {
     const { page, errors } = await chromium.open(html, "#servers=3&seed=1&ms=2000");
-    await server(page, /leader, term 1/).waitFor(LONG);
+    await server(page, /leader, term 1/).waitFor();
     await slowly(page);
     await choose(page, /leader, term 1/, "Cut off from the others");
     // The simulation runs again, and goes on.
-    await server(page, /^Pause$/).waitFor(LONG);
+    await server(page, /^Pause$/).waitFor();
     await press(page, "Space");
     await stepTo(page, /wins term 2/);
     expect(await server(page, /leader, term 1/).count()).toBe(1);
     expect(await server(page, /leader, term 2/).count()).toBe(1);
     await press(page, "h");
-    await server(page, /^Pause$/).waitFor(LONG);
+    await server(page, /^Pause$/).waitFor();
     await press(page, "Space");
     await stepTo(page, /no longer leads/);
     expect(await server(page, /^S\d, leader/).count()).toBe(1);
@@ -86,53 +85,53 @@ describe("the live visualizer", () => {
 
   test("a server crashes and restarts; undo reverts that; the URL restores the scene", async () => {
     const { page } = await chromium.open(html, "#servers=3&seed=2&ms=2000");
-    await server(page, /^S1, /).waitFor(LONG);
+    await server(page, /^S1, /).waitFor();
     await choose(page, /^S1, /, "Crash");
-    await server(page, /^S1, down/).waitFor(LONG);
+    await server(page, /^S1, down/).waitFor();
     // It stops the picture and writes the address at once.
     await press(page, "s");
-    await expect.poll(() => page.evaluate("location.hash"), LONG).toMatch(/do=/);
+    await expect.poll(() => page.evaluate("location.hash")).toMatch(/do=/);
     const other = await chromium.open(html, await page.evaluate<string>("location.hash"));
-    await server(other.page, /^S1, down/).waitFor(LONG);
+    await server(other.page, /^S1, down/).waitFor();
     // Addresses have tenths of milliseconds, so the last digit on the screen may be rounded the other way.
     expect(Math.abs((await time(other.page)) - (await time(page)))).toBeLessThan(0.011);
     await choose(page, /^S1, down/, "Start again");
-    await server(page, /^S1, (follower|leader)/).waitFor(LONG);
+    await server(page, /^S1, (follower|leader)/).waitFor();
     await press(page, "u");
-    await server(page, /^S1, down/).waitFor(LONG);
+    await server(page, /^S1, down/).waitFor();
   });
 
   test("the user submits an operation, and the checker verifies the result", async () => {
     const { page } = await chromium.open(html, "#servers=3&seed=3&engine=paxos&ms=2000");
-    await server(page, /leader, ballot 1\./).waitFor(LONG);
+    await server(page, /leader, ballot 1\./).waitFor();
     await slowly(page);
     await page.getByLabel("Value").fill("mine");
     await page.getByRole("button", { name: "Ask", exact: true }).click();
-    await server(page, /^Pause$/).waitFor(LONG);
+    await server(page, /^Pause$/).waitFor();
     await press(page, "ArrowLeft");
     await stepTo(page, /You have the answer/);
-    await expect.poll(() => page.locator("#stage-stores").innerText(), LONG).toContain("mine");
+    await expect.poll(() => page.locator("#stage-stores").innerText()).toContain("mine");
     await page.getByRole("button", { name: /all correct/ }).click();
     await page
       .locator("#stage-verdict-text")
       .getByText(/can be put in order/)
-      .waitFor(LONG);
+      .waitFor();
     await press(page, "Escape");
     expect(await page.locator("dialog[open]").count()).toBe(0);
   });
 
   test.each(["raft", "paxos"])("a server joins as a learner, is promoted, and is removed (%s)", async (engine) => {
     const { page, errors } = await chromium.open(html, `#servers=5&members=3&seed=1&engine=${engine}&ms=3000`);
-    await server(page, /leader/).waitFor(LONG);
+    await server(page, /leader/).waitFor();
     await slowly(page);
     await choose(page, /^S3, no member/, "Add to the cluster");
-    await server(page, /^Pause$/).waitFor(LONG);
+    await server(page, /^Pause$/).waitFor();
     await press(page, "Space");
     await stepTo(page, /makes S3 a voter. A majority is 3 of 4/);
     await choose(page, /^S3, follower/, "Remove from the cluster");
-    await server(page, /^Pause$/).waitFor(LONG);
+    await server(page, /^Pause$/).waitFor();
     await press(page, "+", "+", "+", "+");
-    await server(page, /^S3, no member/).waitFor(LONG);
+    await server(page, /^S3, no member/).waitFor();
     expect(errors).toEqual([]);
   });
 
@@ -140,10 +139,10 @@ describe("the live visualizer", () => {
     const { page } = await chromium.open(html, "#servers=3&seed=1&ms=2000");
     await server(page, /leader/)
       .first()
-      .waitFor(LONG);
+      .waitFor();
     await stepTo(page, /asks to set/);
     await choose(page, /^Message from c\d to/, "Lose it");
-    await page.locator(".dot.lost").waitFor({ ...LONG, state: "attached" });
+    await page.locator(".dot.lost").waitFor({ state: "attached" });
   });
 
   test("a lesson pauses at its steps, asks a question, and shows the answer", async () => {
@@ -151,41 +150,41 @@ describe("the live visualizer", () => {
     for (let i = 0; i < 3; i++) await press(page, "+");
     const { steps } = readLesson("cut-off-leader");
     for (const [i, { answer, caption }] of steps.entries()) {
-      await page.locator("#stage-lesson").getByText(caption).waitFor(LONG);
+      await page.locator("#stage-lesson").getByText(caption).waitFor();
       if (answer !== undefined) {
         expect(await page.getByText(answer).count()).toBe(0);
         await page.getByRole("button", { name: "Show the answer" }).click();
-        await page.getByText(answer).waitFor(LONG);
+        await page.getByText(answer).waitFor();
       }
       await page.getByRole("button", { name: i < steps.length - 1 ? "Continue" : "Finish" }).click();
     }
-    await page.getByRole("heading", { name: "Lessons" }).waitFor(LONG);
+    await page.getByRole("heading", { name: "Lessons" }).waitFor();
     expect(errors).toEqual([]);
   });
 
   test("a sharded lesson shows the groups and their messages, and goes on when the user crashes a group", async () => {
     const { page, errors } = await chromium.open(html, "#lesson=moving-shard&ms=1000");
-    await server(page, /^S1, group, shard serving, epoch 1, x=ab/).waitFor(LONG);
+    await server(page, /^S1, group, shard serving, epoch 1, x=ab/).waitFor();
     await slowly(page);
     await stepTo(page, /S2 has the whole shard, and serves it at epoch 2/);
-    await server(page, /^S0, map, owner S1, epoch 1/).waitFor(LONG);
-    await server(page, /^S1, group, shard frozen/).waitFor(LONG);
+    await server(page, /^S0, map, owner S1, epoch 1/).waitFor();
+    await server(page, /^S1, group, shard frozen/).waitFor();
     await page.evaluate(() => (location.hash = "#lesson=moving-shard&ms=3060"));
-    await page.locator("#picture .dot").getByText("moved").waitFor(LONG);
+    await page.locator("#picture .dot").getByText("moved").waitFor();
     await choose(page, /^S2, group/, "Crash");
-    await server(page, /^S2, group, down/).waitFor(LONG);
+    await server(page, /^S2, group, down/).waitFor();
     await choose(page, /^S2, group, down/, "Start again");
     await press(page, "+", "+", "+", "+");
-    await server(page, /^S2, group, shard serving, epoch 2, x=abc$/).waitFor(LONG);
+    await server(page, /^S2, group, shard serving, epoch 2, x=abc$/).waitFor();
     await press(page, "t");
-    await page.locator("#place").getByText(/event/).waitFor(LONG);
+    await page.locator("#place").getByText(/event/).waitFor();
     expect(errors).toEqual([]);
   });
 
   test("a lesson that begins with a question waits for the answer, with all logs visible", async () => {
     const { page } = await chromium.open(html, "#lesson=first-election");
-    await page.getByText("How does the cluster get one?").waitFor(LONG);
-    await server(page, /^Play$/).waitFor(LONG);
+    await page.getByText("How does the cluster get one?").waitFor();
+    await server(page, /^Play$/).waitFor();
     expect(await time(page)).toBe(0);
     for (const name of ["figure-8", "two-proposers"]) {
       const opened = await chromium.open(html, `#lesson=${name}`);
@@ -204,37 +203,37 @@ describe("the live visualizer", () => {
     const { page, errors } = await chromium.open(html, "#servers=3&seed=1&ms=2000");
     await server(page, /leader/)
       .first()
-      .waitFor(LONG);
+      .waitFor();
     await stepTo(page, /is committed/);
     const at = await time(page);
     await press(page, "t");
-    await page.locator("#place").getByText(/event/).waitFor(LONG);
+    await page.locator("#place").getByText(/event/).waitFor();
     expect(Number.parseFloat(await page.locator("#details small").innerText())).toBeCloseTo(at, 2);
     await press(page, "p");
-    await expect.poll(() => time(page), LONG).toBe(at);
+    await expect.poll(() => time(page)).toBe(at);
     expect(errors).toEqual([]);
   });
 
   test("a recorded run plays as well, from the event at its cursor", async () => {
     const { record } = await recordPlan(generatePlan(3));
     const { page, errors } = await chromium.open(inspectorHtml(record, template));
-    await page.locator("#place").getByText(/event/).waitFor(LONG);
+    await page.locator("#place").getByText(/event/).waitFor();
     const at = Number.parseFloat(await page.locator("#details small").innerText());
     await press(page, "p");
-    await server(page, /^S0, /).waitFor(LONG);
+    await server(page, /^S0, /).waitFor();
     expect(await time(page)).toBeCloseTo(at, 1);
     expect(errors).toEqual([]);
   });
 
   test("an invalid URL is reported, and the page still shows a run", async () => {
     const { page } = await chromium.open(html, "#lesson=nothing");
-    await page.getByText('this page has no lesson "nothing"').waitFor(LONG);
-    await server(page, /^S0, /).waitFor(LONG);
+    await page.getByText('this page has no lesson "nothing"').waitFor();
+    await server(page, /^S0, /).waitFor();
   });
 
   test("nothing overflows at any window size, and no text is tiny", async () => {
     const { page } = await chromium.open(html, "#servers=5&seed=1&ms=2000");
-    await server(page, /^S0, /).waitFor(LONG);
+    await server(page, /^S0, /).waitFor();
     for (const [width, height] of [
       [1280, 800],
       [1024, 768],
@@ -263,17 +262,17 @@ test("in the inspector a dialog takes all keys, and Escape closes it wherever th
   const { record } = await recordPlan(generatePlan(3));
   const { page } = await chromium.open(inspectorHtml(record, template));
   const place = page.locator("#place");
-  await place.getByText(/event/).waitFor(LONG);
+  await place.getByText(/event/).waitFor();
   const before = await place.innerText();
   for (const key of ["k", "?"]) {
     await press(page, key);
-    await page.locator("dialog[open]").waitFor(LONG);
+    await page.locator("dialog[open]").waitFor();
     await page.evaluate(() => (document.activeElement as HTMLElement | null)?.blur());
     await press(page, "ArrowRight");
     await press(page, "Escape");
-    await page.locator("dialog[open]").waitFor({ ...LONG, state: "detached" });
+    await page.locator("dialog[open]").waitFor({ state: "detached" });
   }
   expect(await place.innerText()).toBe(before);
   await press(page, "ArrowRight");
-  await expect.poll(() => place.innerText(), LONG).not.toBe(before);
+  await expect.poll(() => place.innerText()).not.toBe(before);
 });
