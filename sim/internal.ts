@@ -21,4 +21,5 @@ export {
   findIllegal,
   pageWith,
 } from "./record/index.js";
+export { PROGRAM_EVENTS } from "./record/format.js";
 export { HistoryStepAt } from "./history.js";

@@ -1,6 +1,6 @@
 // Observes the methods of a Clerk. The page shows the calls, and `chaos` learns from them when and for how long a fault hurts.
 
-import { DEFAULT_TTL_MS, KVClerk, type HeldLock, type Lock } from "../kvraft/internal.js";
+import { DEFAULT_TTL_MS, KVClerk, type Changes, type HeldLock, type Lock } from "../kvraft/internal.js";
 import { hashString, Internal, type KvraftError } from "../runtime/index.js";
 import { describeData, type RunRecorder, type SimRuntime } from "../sim/internal.js";
 
@@ -9,9 +9,11 @@ type Method = (...args: unknown[]) => unknown;
 const RETURNS_LOCK = new Set(["lock", "tryLock", "semaphore", "elect"]);
 /** These call a function while they hold a lock. */
 const RUNS_LOCKED = new Set(["withLock", "every"]);
+const WATCHES = new Set(["watch", "follow"]);
 /** A program that computes its timeouts has ever new ones. */
 const MAX_DEADLINES = 8;
 const MAX_SHOWN_LENGTH = 120;
+const MAX_SHOWN_CHANGES = 3;
 
 /** What the Clerks of one run share. */
 export interface CallContext {
@@ -34,6 +36,8 @@ export class CallObserver {
   readonly #locks = new Set<HeldLock>();
   /** Describes the calls in flight, by their numbers in the record. */
   readonly #inFlight = new Map<number, string>();
+  /** The open watches, by their numbers in the record. */
+  readonly #watches = new Set<number>();
 
   constructor(context: CallContext, actor: number) {
     this.#context = context;
@@ -62,7 +66,7 @@ export class CallObserver {
   /** Notes that the Clerk's process has died. */
   crash(): void {
     this.#locks.clear();
-    for (const call of this.#inFlight.keys()) this.#recordEnd(call, "info", "");
+    for (const call of [...this.#inFlight.keys(), ...this.#watches]) this.#recordEnd(call, "info", "");
   }
 
   #call(name: string, method: Method, args: unknown[]): unknown {
@@ -71,6 +75,7 @@ export class CallObserver {
     this.#noteArguments(name, args);
     const returned = method(...(RUNS_LOCKED.has(name) ? args.map((each) => this.#asLocked(each)) : args));
     const call = this.#recordStart(name, args);
+    if (call !== undefined && WATCHES.has(name)) return this.#observeWatch(returned as AsyncIterable<Changes>, call);
     if (!(returned instanceof Promise)) {
       if (call !== undefined) this.#recordEnd(call, "ok", "");
       return returned;
@@ -90,6 +95,32 @@ export class CallObserver {
         throw error;
       },
     );
+  }
+
+  /** Records the items and the end of a watch. */
+  #observeWatch(watch: AsyncIterable<Changes>, call: number): AsyncIterable<Changes> {
+    const onItem = (item: IteratorResult<Changes>): void => {
+      if (item.done === true) this.#recordEnd(call, "ok", "");
+      else if (this.#watches.has(call))
+        this.#context.recorder?.[Internal.callYields](call, describeChanges(item.value));
+    };
+    const onError = (error: Partial<KvraftError> | undefined): void =>
+      this.#recordEnd(call, error?.name === "AbortError" ? "ok" : "fail", error?.code ?? "");
+    const observe = (iterator: AsyncIterator<Changes>): AsyncIterator<Changes> => {
+      const next = iterator.next.bind(iterator);
+      const end = iterator.return?.bind(iterator);
+      return Object.assign(iterator, {
+        next: () => observePromise(next(), onItem, onError),
+        return: (value?: unknown) => {
+          this.#recordEnd(call, "ok", "");
+          return end?.(value);
+        },
+      });
+    };
+    if (!("next" in watch)) return { [Symbol.asyncIterator]: () => observe(watch[Symbol.asyncIterator]()) };
+    // The result of `follow` is its own iterator.
+    observe(watch as AsyncGenerator<Changes>);
+    return watch;
   }
 
   #noteArguments(name: string, args: readonly unknown[]): void {
@@ -140,13 +171,32 @@ export class CallObserver {
     const isValue = name.startsWith("put") || typeof value === "string" || typeof value === "number";
     const argument = isValue ? describe(value) : "";
     const call = recorder.call(this.#actor, name, typeof key === "string" ? key : "", argument);
-    this.#inFlight.set(call, typeof key === "string" ? `${name} ${describe(key)}` : name);
+    if (WATCHES.has(name)) this.#watches.add(call);
+    else this.#inFlight.set(call, typeof key === "string" ? `${name} ${describe(key)}` : name);
     return call;
   }
 
   #recordEnd(call: number, type: "ok" | "fail" | "info", text: string): void {
-    if (this.#inFlight.delete(call)) this.#context.recorder?.[Internal.callEnds](call, type, text);
+    const wasOpen = this.#inFlight.delete(call) || this.#watches.delete(call);
+    if (wasOpen) this.#context.recorder?.[Internal.callEnds](call, type, text);
   }
+}
+
+/**
+ * Observes a promise without changing the run. A derived promise would settle a microtask later, and a handler that is added at
+ * once would hide an unhandled rejection. So this adds its handlers when the caller does: `await` and `then` read `constructor`.
+ */
+function observePromise<T>(
+  promise: Promise<T>,
+  onValue: (value: T) => void,
+  onError: (error: Error) => void,
+): Promise<T> {
+  const get = (): unknown => {
+    Reflect.deleteProperty(promise, "constructor");
+    promise.then(onValue, onError);
+    return promise.constructor;
+  };
+  return Object.defineProperty(promise, "constructor", { get, configurable: true });
 }
 
 function addDeadline(deadlines: Set<number>, ms: unknown): void {
@@ -156,6 +206,16 @@ function addDeadline(deadlines: Set<number>, ms: unknown): void {
 function describeResult(name: string, result: unknown): string {
   if (result === undefined || name === "lease") return "";
   return RETURNS_LOCK.has(name) && result !== null ? `token ${(result as HeldLock).token}` : describe(result);
+}
+
+function describeChanges({ revision, changes }: Changes): string {
+  const shown = changes
+    .slice(0, MAX_SHOWN_CHANGES)
+    .map((change) =>
+      change.type === "put" ? `put ${change.key} ${describe(change.entry.value)}` : `delete ${change.key}`,
+    );
+  if (changes.length > shown.length) shown.push(`${changes.length - shown.length} more`);
+  return `${shown.join(", ") || "no change"} (revision ${revision})`;
 }
 
 /** A transaction may return any value of the program's, even a cyclic one, and recording it must not change the run. */

@@ -130,8 +130,11 @@ function writePage(run: Run, text: string, pageDir: string): string {
   const { clientNames, report } = run;
   const recorder = run.recorder as RunRecorder;
   recorder.violation(run.failure?.program ?? "the test", text);
-  const record = recorder.finish({ outcome: { ok: false, text }, illegal: null, hash: report.traceHash });
+  const hints = [`Replay: run this test with ${replayVariables(run.plan.seed, run.plan.onlyFaults)} TZ=${timeZone()}`];
+  const record = recorder.finish({ outcome: { ok: false, text, hints }, illegal: null, hash: report.traceHash });
+  // A logger may colour its output for a terminal.
+  const texts = record.texts.map((each) => stripVTControlCharacters(each));
   const path = resolve(pageDir, `seed-${run.plan.seed}-${report.traceHash.slice(0, 8)}.html`);
-  writeText(path, inspectorHtml({ ...record, clients: clientNames.length, clientNames }));
+  writeText(path, inspectorHtml({ ...record, texts, clients: clientNames.length, clientNames }));
   return path;
 }

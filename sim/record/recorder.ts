@@ -71,6 +71,8 @@ export interface StoredLog {
   readonly entries: readonly Entry[];
 }
 
+const MAX_OUTPUT_LINE_LENGTH = 2000;
+
 /** The stored state of a server without a replicated log. */
 const NO_LOG: StoredLog = { term: 0, votedFor: null, snapshot: null, entries: [] };
 
@@ -288,7 +290,8 @@ export class RunRecorder {
 
   /** @internal Records a line that a program has written to stdout or stderr. */
   [Internal.output](actor: number, line: string): void {
-    this.#add(EventKind.output, actor, 0, this.#interner.text(line));
+    const shown = line.length > MAX_OUTPUT_LINE_LENGTH ? `${line.slice(0, MAX_OUTPUT_LINE_LENGTH)}…` : line;
+    this.#add(EventKind.output, actor, 0, this.#interner.text(shown));
   }
 
   /** @internal Records that a program starts, gets a signal or exits. It is down from an exit until its next start. */

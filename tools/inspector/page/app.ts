@@ -3,9 +3,10 @@ import { showDetails } from "./details.js";
 import { byId, el, fill } from "./dom.js";
 import { Surface } from "./draw.js";
 import { EventList } from "./event-list.js";
-import { hitTest, type Hit } from "./hit.js";
+import { hitTest, ticksAt, type Hit } from "./hit.js";
 import { GUTTER, SwimLanes } from "./lanes.js";
 import { showApplied } from "./applied.js";
+import { lowerBound } from "./lower-bound.js";
 import { cellAt, drawMatrix, firstColumn, HEAD_HEIGHT, ROW_HEIGHT } from "./matrix.js";
 import { drawOverview } from "./overview.js";
 import { Run, type MarkKind, type Message } from "./run.js";
@@ -17,7 +18,9 @@ import { drawTimeline } from "./timeline.js";
 import { say } from "./toast.js";
 import { Viewport } from "./viewport.js";
 import { Visible } from "./visible.js";
-import { eventText, messageGist, operationGist, seconds } from "./format.js";
+import { eventText, messageGist, nameOf, operationGist, seconds } from "./format.js";
+
+const MOST_TIP_LINES = 8;
 
 export function load(record: unknown): Loaded {
   const run = new Run(record);
@@ -43,6 +46,10 @@ export class App {
   matrixBack = 0;
   /** Called when the cursor has moved. */
   onMove: () => void = () => {};
+  /** Called when the servers have been folded or unfolded. */
+  onFold: () => void = () => {};
+  /** Whether the timeline and the list of events leave out the servers and their messages. */
+  areServersFolded = false;
   readonly #events: EventList;
   readonly #darkness = matchMedia("(prefers-color-scheme: dark)");
   #theme: Theme = themeOf(this.#darkness.matches);
@@ -64,11 +71,31 @@ export class App {
     return this.loaded.run;
   }
 
+  /** The events in the list. */
+  get listed(): Int32Array {
+    return this.areServersFolded ? this.loaded.visible.programEvents : this.loaded.visible.allEvents;
+  }
+
+  /** The last listed event at or before the cursor. It differs from the cursor only while the servers are folded. */
+  get #listedCursor(): number {
+    return this.listed[Math.max(0, lowerBound(this.listed, this.cursor + 1) - 1)] ?? 0;
+  }
+
+  foldServers(isFolded: boolean): void {
+    this.areServersFolded = isFolded;
+    byId("inspector").classList.toggle("folded", isFolded);
+    byId("fold").textContent = isFolded ? "Show servers" : "Hide servers";
+    this.onFold();
+    this.redraw();
+    // The servers are below the programs, which may fill the view. This runs after the redraw.
+    requestAnimationFrame(() => byId("lanes").scrollTo(0, isFolded ? 0 : this.timeline.height));
+  }
+
   scene(): Scene {
     const { loaded, viewport, cursor, selection, hits, divergence, other } = this;
     const height = other === null ? this.timeline.height : Math.floor(this.timeline.height / 2);
     const caption = other === null ? "" : this.captions[0];
-    const lanes = new SwimLanes(loaded, height);
+    const lanes = new SwimLanes(loaded, height, viewport, this.areServersFolded);
     return { loaded, viewport, lanes, cursor, selection, hits, divergence, caption, theme: this.#theme };
   }
 
@@ -90,20 +117,36 @@ export class App {
     this.cursor = Math.max(0, Math.min(event, this.run.length - 1));
     if (this.run.length > 0) this.viewport.reveal(this.run.timeAt(this.cursor));
     this.onMove();
-    byId("status").textContent = this.run.length === 0 ? "" : eventText(this.run, this.cursor);
+    byId("status").textContent = this.run.length === 0 ? "" : eventText(this.run, this.#listedCursor);
     this.redraw();
+  }
+
+  /** Moves the cursor by a number of listed events. */
+  step(by: number): void {
+    const { listed, cursor } = this;
+    const from = by > 0 ? lowerBound(listed, cursor + 1) - 1 : lowerBound(listed, cursor);
+    this.go(listed[Math.max(0, Math.min(from + by, listed.length - 1))] ?? 0);
+  }
+
+  /** Moves the cursor to an event, and unfolds the servers if it is one of theirs. */
+  #reveal(event: number): void {
+    if (this.areServersFolded && !this.listed.includes(event)) this.foldServers(false);
+    this.go(event);
   }
 
   /** Moves the cursor to the next or previous event of a kind. If there is none, the cursor stays. */
   jump(kind: MarkKind, direction: 1 | -1): void {
-    this.goAmong(this.run.marks[kind], direction, `no ${direction > 0 ? "later" : "earlier"} ${kind}`);
+    // A server's crash is also listed as a fault, so there is no need to unfold the servers for it.
+    const marks =
+      this.areServersFolded && kind === "fault" ? this.run.faults.map(({ began }) => began) : this.run.marks[kind];
+    this.goAmong(marks, direction, `no ${direction > 0 ? "later" : "earlier"} ${kind}`);
   }
 
   goAmong(events: readonly number[], direction: 1 | -1, otherwise: string): void {
     const next =
       direction > 0 ? events.find((event) => event > this.cursor) : events.findLast((event) => event < this.cursor);
     if (next === undefined) say(otherwise);
-    else this.go(next);
+    else this.#reveal(next);
   }
 
   pick(hit: Hit | null): void {
@@ -120,8 +163,8 @@ export class App {
 
   /** Selects the message or operation of the event at the cursor. */
   pickAtCursor(): void {
-    const message = this.run.messageOf(this.cursor);
-    const operation = this.run.operationOf(this.cursor);
+    const message = this.run.messageOf(this.#listedCursor);
+    const operation = this.run.operationOf(this.#listedCursor);
     if (operation) this.pick({ type: "operation", operation });
     else if (message) this.pick({ type: "message", message });
     else say("this event is neither a message nor an operation");
@@ -147,6 +190,10 @@ export class App {
     return y > scene.lanes.height ? null : hitTest(x, y, scene);
   }
 
+  ticksAt(x: number, y: number): number[] {
+    return ticksAt(x, y, this.scene());
+  }
+
   /** Schedules a redraw for the next animation frame. Repeated calls cause only one. */
   redraw(): void {
     if (this.#isDue) return;
@@ -161,6 +208,7 @@ export class App {
     const { timeline, overview, matrix, run } = this;
     const states = run.length === 0 ? [new ServerState()] : this.loaded.states.at(this.cursor);
     matrix.canvas.style.height = `${HEAD_HEIGHT + states.length * ROW_HEIGHT}px`;
+    if (run.hasPrograms) timeline.canvas.style.minHeight = `${this.scene().lanes.leastHeight}px`;
     // Read all sizes before changing the DOM, because each read after a change forces a new layout.
     for (const surface of [timeline, overview, matrix]) surface.prepare();
     const scene = this.scene();
@@ -170,7 +218,7 @@ export class App {
     showFigures(byId("figures"), run, states, this.#theme);
     if (run.record.isFromOutside) return showApplied(byId("applied"), run, this.cursor, this.#theme);
     drawMatrix(matrix, scene, this.#firstColumn());
-    showStores(byId("stores"), run, states);
+    showStores(byId("stores"), run, states, this.areServersFolded);
   }
 
   #drawTimelines(scene: Scene): void {
@@ -181,7 +229,7 @@ export class App {
     const cursor = other.run.eventAt(run.timeAt(this.cursor));
     const nothing = { selection: null, hits: [] };
     timeline.context.translate(0, height);
-    const lanes = new SwimLanes(other, height);
+    const lanes = new SwimLanes(other, height, this.viewport, false);
     drawTimeline(timeline, {
       ...scene,
       ...nothing,
@@ -196,12 +244,15 @@ export class App {
 
   #drawPanel(): void {
     const { run, selection } = this;
-    this.#events.show(run, this.cursor, new Set(selection?.events));
-    showDetails(byId("details"), run, this.cursor, selection, {
-      go: (event) => this.go(event),
+    this.#events.show(run, this.listed, this.#listedCursor, new Set(selection?.events));
+    showDetails(byId("details"), run, this.#listedCursor, selection, {
+      go: (event) => this.#reveal(event),
       pick: (hit) => this.pick(hit),
     });
-    const place = run.length === 0 ? "" : `event ${this.cursor + 1} of ${run.length.toLocaleString("en")}`;
+    const place =
+      run.length === 0
+        ? ""
+        : `event ${lowerBound(this.listed, this.#listedCursor) + 1} of ${this.listed.length.toLocaleString("en")}`;
     byId("place").textContent = place;
   }
 
@@ -231,8 +282,13 @@ export class App {
 
   /** Returns the tooltip for a point of the timeline. */
   wordsAt(x: number, y: number): string | null {
+    const ticks = this.ticksAt(x, y).slice(-MOST_TIP_LINES);
+    if (ticks.length > 0) return ticks.map((event) => eventText(this.run, event)).join("\n");
     const hit = this.hitAt(x, y);
-    if (hit?.type === "operation") return `client ${-1 - hit.operation.client}: ${operationGist(hit.operation)}`;
+    if (hit?.type === "operation") {
+      const { client } = hit.operation;
+      return `${this.run.hasPrograms ? nameOf(this.run, client) : `client ${-1 - client}`}: ${operationGist(hit.operation)}`;
+    }
     if (hit?.type === "message") return this.#messageWords(hit.message);
     if (x < GUTTER) return null;
     const ms = this.viewport.ms(x);
@@ -271,4 +327,5 @@ export function showHeader(loaded: Loaded): void {
   byId("hints").hidden = hints === undefined;
   fill(byId("hints"), el("p", { class: "bad" }, text), ...(hints ?? []).map((hint) => el("p", {}, hint)));
   byId("inspector").classList.toggle("from-outside", record.isFromOutside === true);
+  byId("inspector").classList.toggle("programs", loaded.run.hasPrograms);
 }

@@ -1,10 +1,10 @@
 import { EventKind, MESSAGE_KINDS } from "../../../sim/internal.js";
 import type { Message, Operation, Run } from "./run.js";
-import { actorName, entriesOf, fieldOf, isRound } from "./format.js";
+import { actorName, entriesOf, fieldOf, isRound, nameOf, VERBS } from "./format.js";
 
 export interface ChainLink {
   readonly event: number;
-  readonly stage: "call" | "append" | "replicate" | "confirm" | "commit" | "apply" | "reply";
+  readonly stage: "call" | "append" | "replicate" | "confirm" | "commit" | "apply" | "reply" | "item" | "end";
   readonly text: string;
 }
 
@@ -16,13 +16,22 @@ export interface Chain {
 
 /** Maximum number of events for which an operation without a reply is traced. */
 const MOST_EVENTS = 20_000;
+/** The chain of a watch has only its last deliveries. The list of events has all. */
+const MOST_DELIVERIES = 200;
 
 /**
  * Traces an operation through call, append, replication, commit, apply and reply. It finds the operation's log entry by its
  * text, which is the same as the request's.
  */
 export function chainOf(run: Run, operation: Operation): Chain {
-  return new Tracer(run, operation).trace();
+  if (operation.type === "call") return new Tracer(run, operation).trace();
+  const { invoked, deliveries, returned, client, type } = operation;
+  const [begins, ends] = VERBS[type].map((verb) => `${nameOf(run, client)} ${verb} it`) as [string, string];
+  const links: ChainLink[] = [{ event: invoked, stage: "call", text: begins }];
+  for (const event of deliveries.slice(-MOST_DELIVERIES))
+    links.push({ event, stage: "item", text: run.text(run.data[event] as number) });
+  if (returned !== null) links.push({ event: returned, stage: "end", text: ends });
+  return { links, messages: new Set() };
 }
 
 class Tracer {
@@ -44,9 +53,9 @@ class Tracer {
   trace(): Chain {
     const { invoked, returned } = this.#operation;
     const last = Math.min(returned ?? invoked + MOST_EVENTS, this.#run.length - 1);
-    this.#add(invoked, "call", `${actorName(this.#operation.client)} calls`);
+    this.#add(invoked, "call", `${nameOf(this.#run, this.#operation.client)} calls`);
     for (let event = invoked + 1; event <= last; event++) this.#look(event);
-    if (returned !== null) this.#add(returned, "reply", `${actorName(this.#operation.client)} has its answer`);
+    if (returned !== null) this.#add(returned, "reply", `${nameOf(this.#run, this.#operation.client)} has its answer`);
     return { links: this.#links, messages: this.#messages };
   }
 
@@ -121,7 +130,12 @@ class Tracer {
     const isLost = this.#run.kind[event] === EventKind.drop;
     const stage = message.from === this.#operation.client ? "call" : message.to < 0 ? "reply" : "replicate";
     const what = message.request === null ? "the message" : "the answer";
-    if (isLost) this.#add(event, stage, `${what} of ${actorName(message.from)} to ${actorName(message.to)} is lost`);
+    if (isLost)
+      this.#add(
+        event,
+        stage,
+        `${what} of ${nameOf(this.#run, message.from)} to ${nameOf(this.#run, message.to)} is lost`,
+      );
     else if (message.from === this.#operation.client)
       this.#add(event, "call", `${actorName(message.to)} has the request`);
   }

@@ -2,7 +2,7 @@ import { button, el, fill, heading, paragraph } from "./dom.js";
 import type { Hit } from "./hit.js";
 import type { Message, Operation, Run } from "./run.js";
 import type { Selection } from "./scene.js";
-import { actorName, eventText, outcomeOf, messageName, messageParts, operationGist, seconds } from "./format.js";
+import { eventText, nameOf, outcomeOf, messageName, messageParts, operationGist, seconds } from "./format.js";
 
 interface Actions {
   readonly go: (event: number) => void;
@@ -20,6 +20,8 @@ export function showDetails(
   if (selection?.type === "message") showMessage(box, run, selection.message, actions);
   else if (selection?.type === "operation") showOperation(box, run, selection, actions);
   else if (run.length === 0) fill(box, paragraph("hint", "Nothing happened in this run."));
+  // The panel above has the text of a program's failure.
+  else if (run.record.outcome.hints && run.hasPrograms && run.marks.violation.includes(cursor)) fill(box);
   else showEvent(box, run, cursor);
 }
 
@@ -47,7 +49,9 @@ function showMessage(box: HTMLElement, run: Run, message: Message, { go, pick }:
   const other = run.messages[request ?? message.reply ?? -1];
   fill(
     box,
-    heading(`${actorName(from)} → ${actorName(to)}  ${messageName(run, message)}`, "Let go (Esc)", () => pick(null)),
+    heading(`${nameOf(run, from)} → ${nameOf(run, to)}  ${messageName(run, message)}`, "Let go (Esc)", () =>
+      pick(null),
+    ),
     paragraph("gist", `Sent at ${seconds(run.timeAt(sent), 4)} s, ${outcomeOf(run, message)}.`),
     copies > 0 ? el("p", {}, `The network made ${copies} more of it.`) : null,
     el("table", { class: "parts" }, ...rows),
@@ -79,10 +83,11 @@ function showOperation(
     ),
   );
   const explanation = explanationOf(run, operation);
+  const client = run.hasPrograms ? nameOf(run, operation.client) : `Client ${-1 - operation.client}`;
   const isRelated = run.record.illegal?.others.includes(operation.invoked) === true;
   fill(
     box,
-    heading(`Client ${-1 - operation.client}: ${operationGist(operation)}`, "Let go (Esc)", () => pick(null)),
+    heading(`${client}: ${operationGist(operation)}`, "Let go (Esc)", () => pick(null)),
     paragraph("gist", `Called at ${seconds(start, 4)} s, ${lengthOf(run, operation)}.`),
     explanation && paragraph("bad", "No order of the operations explains this answer."),
     isRelated ? paragraph("bad", "It contradicts the illegal operation.") : null,
@@ -91,8 +96,9 @@ function showOperation(
   );
 }
 
-function lengthOf(run: Run, { invoked, returned, outcome }: Operation): string {
-  if (returned === null) return "never answered";
+function lengthOf(run: Run, { invoked, returned, outcome, type }: Operation): string {
+  if (returned === null) return type === "watch" ? "open until the end" : "never answered";
   const ms = (run.timeAt(returned) - run.timeAt(invoked)).toFixed(1);
+  if (type === "watch") return `open for ${ms} ms`;
   return outcome === "ok" ? `answered after ${ms} ms` : `given up after ${ms} ms`;
 }

@@ -5,6 +5,11 @@ export function actorName(actor: number): string {
   return actor >= 0 ? `S${actor}` : `c${-1 - actor}`;
 }
 
+/** Like `actorName`, but a program goes by its own name. */
+export function nameOf(run: Run, actor: number): string {
+  return run.record.clientNames?.[-1 - actor] ?? actorName(actor);
+}
+
 /** Formats milliseconds as seconds, such as "12.345". */
 export function seconds(ms: number, digits = 3): string {
   return (ms / 1000).toFixed(digits);
@@ -223,19 +228,32 @@ export function outcomeOf(run: Run, message: Message): string {
 
 export function operationGist(operation: Operation): string {
   const { f, key, argument, outcome, answer } = operation;
-  const call = `${f} ${key}${argument === "" ? "" : ` ${argument}`}`;
+  const call =
+    operation.type === "sent" || operation.type === "served"
+      ? f
+      : `${f} ${key}${argument === "" ? "" : ` ${argument}`}`;
+  if (operation.type === "watch" && answer === "") return call;
   if (outcome === "ok") return answer === "" ? call : `${call} → ${answer}`;
   if (answer !== "") return `${call} → ${answer}${outcome === "unknown" ? ", maybe applied" : ""}`;
   return `${call} → ${outcome === "open" ? "no answer" : outcome === "fail" ? "did not happen" : "unknown"}`;
 }
 
+/** The verbs for the start and the end of an operation. */
+export const VERBS = {
+  call: ["calls", "returns"],
+  watch: ["opens", "ends"],
+  sent: ["sends", "ends"],
+  served: ["serves", "ends"],
+} as const;
+
 /** Describes an event in one line. */
 export function eventText(run: Run, event: number): string {
-  const who = actorName(run.a[event] as number);
   const data = run.data[event];
   const message = run.messageOf(event);
   const operation = run.operationOf(event);
-  const path = message ? `${actorName(message.from)} → ${actorName(message.to)}` : "";
+  const who = nameOf(run, operation?.client ?? (run.a[event] as number));
+  const [begins, ends] = VERBS[operation?.type ?? "call"];
+  const path = message ? `${nameOf(run, message.from)} → ${nameOf(run, message.to)}` : "";
   switch (run.kind[event]) {
     case EventKind.send:
       return `${path}  ${message ? messageGist(run, message) : ""}`;
@@ -264,9 +282,15 @@ export function eventText(run: Run, event: number): string {
     case EventKind.restore:
       return `${who}  restores its store from the snapshot up to ${run.b[event]}`;
     case EventKind.invoke:
-      return `${who}  calls ${operation ? operationGist({ ...operation, outcome: "ok", answer: "" }) : ""}`;
+      return `${who}  ${begins} ${operation ? operationGist({ ...operation, outcome: "ok", answer: "" }) : ""}`;
     case EventKind.return:
-      return `${operation ? actorName(operation.client) : ""}  returns ${operation ? operationGist(operation) : ""}`;
+      return `${who}  ${ends} ${operation ? operationGist(operation) : ""}`;
+    case EventKind.yield:
+      return `${who}  ${operation?.f ?? ""} sees ${run.text(data as number)}`;
+    case EventKind.output:
+      return `${who}  prints: ${run.text(data as number)}`;
+    case EventKind.program:
+      return `${who}  ${run.text(data as number)}`;
     case EventKind.faultBegin:
       return `fault: ${run.subjectOf(event)}`;
     case EventKind.faultEnd:
@@ -274,7 +298,7 @@ export function eventText(run: Run, event: number): string {
     case EventKind.phase:
       return `— ${run.text(data as number)} —`;
     case EventKind.violation:
-      return `VIOLATION ${(data as number[]).map((id) => run.text(id)).join(": ")}`;
+      return `${run.hasPrograms ? "FAILURE in" : "VIOLATION"} ${(data as number[]).map((id) => run.text(id)).join(": ")}`;
     default:
       return "";
   }

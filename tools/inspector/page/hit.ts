@@ -1,10 +1,12 @@
-import { GUTTER } from "./lanes.js";
+import { GUTTER, LIFE_ROW, OUTPUT_ROW } from "./lanes.js";
 import type { Message, Operation } from "./run.js";
 import type { Scene } from "./scene.js";
 import { arrowsOf } from "./timeline-messages.js";
 
 /** A point within this many pixels of a message's line hits the message. */
 const NEAR_PX = 5;
+/** In a program's lane, the label that follows a short bar counts as part of it. */
+const LABEL_PX = 80;
 
 export type Hit =
   | { readonly type: "message"; readonly message: Message }
@@ -15,15 +17,25 @@ export function hitTest(x: number, y: number, scene: Scene): Hit | null {
   if (x < GUTTER) return null;
   const operation = operationAt(x, y, scene);
   if (operation) return { type: "operation", operation };
-  const message = messageAt(x, y, scene);
+  const message = scene.lanes.areServersFolded ? null : messageAt(x, y, scene);
   return message && { type: "message", message };
+}
+
+/** Returns the events whose ticks are at a point of a program's lane: its starts and exits, output, or a watch's deliveries. */
+export function ticksAt(x: number, y: number, scene: Scene): number[] {
+  const { viewport, loaded, lanes } = scene;
+  const program = loaded.visible.programs[-1 - (lanes.clientAt(y) ?? 0)];
+  const row = lanes.rowAt(y);
+  const events =
+    row === LIFE_ROW ? program?.life : row === OUTPUT_ROW ? program?.output : operationAt(x, y, scene)?.deliveries;
+  return (events ?? []).filter((event) => Math.abs(viewport.x(loaded.run.timeAt(event)) - x) < NEAR_PX);
 }
 
 function operationAt(x: number, y: number, { viewport, loaded, lanes }: Scene): Operation | null {
   const client = lanes.clientAt(y);
   if (client === null) return null;
   const row = loaded.visible.operations[-1 - client]?.[lanes.rowAt(y)];
-  const found = row?.within(viewport.ms(x - 2), viewport.ms(x + 2)) ?? [];
+  const found = row?.within(viewport.ms(x - (loaded.run.hasPrograms ? LABEL_PX : 2)), viewport.ms(x + 2)) ?? [];
   return found.at(-1) ?? null;
 }
 

@@ -12,6 +12,9 @@ const ADDRESS_MS = 250;
 /** The time shown before and after the current moment when the user switches from the visualizer. */
 const AROUND_MS = 1000;
 
+/** A run of programs opens on the time of about this many of their last operations. */
+const OPENING_OPERATIONS = 20;
+
 /** The timeline view. It shows one run, which the user can fork. */
 export class Inspector {
   readonly #root = byId("inspector");
@@ -27,6 +30,8 @@ export class Inspector {
     const search = new Search(app);
     const help = byId("help") as HTMLDialogElement;
     const moves = movesOf(app);
+    const fold = action("s", "show or hide the servers", () => app.foldServers(!app.areServersFolded));
+    if (loaded.run.hasPrograms) this.#focusOnPrograms();
     showHeader(loaded);
     listenToTimeline(app);
     listenToOverview(app);
@@ -43,9 +48,20 @@ export class Inspector {
         action("k", "fork: change the run from here and run it again", () => comparison.open()),
         action("t", "switch between the original and the fork", () => comparison.toggle()),
         action("p", "the same moment as a moving picture", () => toStage(app.loaded, app.cursor)),
+        ...(loaded.run.hasPrograms ? [fold] : []),
         action("?", "this page", () => help.showModal()),
       ],
     ]);
+  }
+
+  /** Folds the servers, and zooms in on what the programs did last. */
+  #focusOnPrograms(): void {
+    const { run, viewport } = this.#app;
+    this.#app.foldServers(true);
+    const first = run.operations.at(-OPENING_OPERATIONS) ?? run.operations[0];
+    const spanMs = Math.max(10, run.endMs - run.timeAt(first?.invoked ?? 0));
+    viewport.overrun = 0.2;
+    viewport.show(run.endMs - spanMs * 1.05, run.endMs + spanMs * 0.25);
   }
 
   /** Shows another run, at one of its events. */

@@ -18,17 +18,17 @@ export function action(keys: string, text: string, run: () => void, button: stri
 
 /** Returns the actions that navigate a run, grouped as their buttons are. */
 export function movesOf(app: App): Action[][] {
-  const step = (by: number) => (): void => app.go(app.cursor + by);
+  const step = (by: number) => (): void => app.step(by);
   const jumps = (["election", "commit", "fault", "violation"] as const).map((kind) => [
     action(kind.charAt(0).toUpperCase(), `previous ${kind}`, () => app.jump(kind, -1), "‹"),
     action(kind.charAt(0), `next ${kind}`, () => app.jump(kind, 1), `${kind} ›`),
   ]);
   return [
     [
-      action("Home", "first event", () => app.go(0), "«"),
+      action("Home", "first event", () => app.step(-Infinity), "«"),
       action("ArrowLeft", "previous event", step(-1), "‹"),
       action("ArrowRight", "next event", step(1), "›"),
-      action("End", "last event", () => app.go(app.run.length - 1), "»"),
+      action("End", "last event", () => app.step(Infinity), "»"),
       action("Shift+ArrowLeft", "ten events back", step(-10)),
       action("Shift+ArrowRight", "ten events on", step(10)),
     ],

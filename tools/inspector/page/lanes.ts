@@ -1,59 +1,97 @@
 import { clientActor } from "../../../sim/internal.js";
 import type { Run } from "./run.js";
+import type { Viewport } from "./viewport.js";
 import type { Visible } from "./visible.js";
 
 export const GUTTER = 64;
 export const AXIS_HEIGHT = 22;
 export const FAULT_ROW = 15;
 
+/** A program's lane has a row for its name, starts and exits, one for its output if it has any, and then the rows of its operations. */
+export const LIFE_ROW = -2;
+export const OUTPUT_ROW = -1;
+const PROGRAM_ROW_HEIGHT = 18;
+const LEAST_SERVER_HEIGHT = 36;
+
 /** The vertical layout of the timeline, with one lane for each client and server. */
 export class SwimLanes {
   readonly top: number;
   readonly height: number;
-  readonly clientHeight: number;
+  /** The height that the programs need. The lanes of other runs shrink to fit, and need none. */
+  readonly leastHeight: number;
   /** The height of one row of operations in a client's lane. */
   readonly rowHeight: number;
   readonly serverHeight: number;
+  readonly areServersFolded: boolean;
   readonly #run: Run;
+  /** The number of rows above the operations, by client. */
+  readonly #headRows: readonly number[];
+  /** The top of each client's lane, and then the bottom of the last. */
+  readonly #tops: number[];
   readonly #serverTop: number;
 
-  constructor({ run, visible }: { readonly run: Run; readonly visible: Visible }, height: number) {
+  constructor(
+    { run, visible }: { readonly run: Run; readonly visible: Visible },
+    height: number,
+    { fromMs, toMs }: Viewport,
+    areServersFolded: boolean,
+  ) {
     const { clients, servers } = run.record;
     this.#run = run;
     this.top = AXIS_HEIGHT + visible.faultRows * FAULT_ROW + 4;
     this.height = height;
+    this.areServersFolded = areServersFolded;
     const room = Math.max(40, height - this.top - 4);
-    this.clientHeight = clients === 0 ? 0 : Math.max(3, Math.min(18 * visible.operationRows, (room * 0.34) / clients));
-    this.rowHeight = this.clientHeight / visible.operationRows;
-    this.#serverTop = this.top + this.clientHeight * clients + (clients === 0 ? 0 : 8);
+    this.rowHeight = run.hasPrograms ? PROGRAM_ROW_HEIGHT : Math.max(3, Math.min(18, (room * 0.34) / clients));
+    this.#headRows = visible.programs.map(({ output }) => (output.length > 0 ? 2 : 1));
+    let bottom = this.top;
+    this.#tops = [bottom];
+    for (const [client, rows] of visible.operations.entries()) {
+      // A lane has only the rows that are in use in the visible range, so that one burst does not make it tall everywhere.
+      const last = run.hasPrograms ? rows.findLastIndex((row) => row.within(fromMs, toMs, 0) === null) : 0;
+      bottom += (last + 1 + (this.#headRows[client] ?? 0)) * this.rowHeight + (run.hasPrograms ? 6 : 0);
+      this.#tops.push(bottom);
+    }
+    this.#serverTop = bottom + (clients === 0 ? 0 : 8);
     this.serverHeight = Math.max(8, (height - 4 - this.#serverTop) / Math.max(1, servers));
+    this.leastHeight = run.hasPrograms ? this.#serverTop + (areServersFolded ? 14 : servers * LEAST_SERVER_HEIGHT) : 0;
+  }
+
+  /** Returns the top and the height of a server's or client's lane. */
+  band(actor: number): [top: number, height: number] {
+    if (actor >= 0) return [this.#serverTop + actor * this.serverHeight, this.serverHeight];
+    const [top = 0, bottom = 0] = this.#tops.slice(-1 - actor, 1 - actor);
+    return [top, bottom - top];
   }
 
   /** Returns the vertical centre of a server's or client's lane. */
   y(actor: number): number {
-    if (actor >= 0) return this.#serverTop + (actor + 0.5) * this.serverHeight;
-    return this.top + (-1 - actor + 0.5) * this.clientHeight;
+    const [top, height] = this.band(actor);
+    return top + height / 2;
   }
 
   /** Returns the vertical centre of a row in a client's lane. */
   rowY(client: number, row: number): number {
-    return this.top + client * this.clientHeight + (row + 0.5) * this.rowHeight;
+    const place = row === LIFE_ROW ? 0 : row + (this.#headRows[client] ?? 0);
+    return (this.#tops[client] as number) + (place + 0.5) * this.rowHeight;
   }
 
   /** Returns the row that contains `y`, within a client's lane. */
   rowAt(y: number): number {
-    return Math.floor(((y - this.top) % this.clientHeight) / this.rowHeight);
+    const client = this.#tops.findLastIndex((top) => top <= y);
+    const place = Math.floor((y - (this.#tops[client] ?? 0)) / this.rowHeight);
+    return this.#run.hasPrograms && place === 0 ? LIFE_ROW : place - (this.#headRows[client] ?? 0);
   }
 
   /** Returns the server whose lane contains `y`, or null. */
   serverAt(y: number): number | null {
     const server = Math.floor((y - this.#serverTop) / this.serverHeight);
-    return server >= 0 && server < this.#run.record.servers ? server : null;
+    return !this.areServersFolded && server >= 0 && server < this.#run.record.servers ? server : null;
   }
 
   /** Returns the actor number of the client whose lane contains `y`, or null. */
   clientAt(y: number): number | null {
-    if (y < this.top || y >= this.top + this.clientHeight * this.#run.record.clients) return null;
-    return clientActor(Math.floor((y - this.top) / this.clientHeight));
+    const below = this.#tops.findIndex((top) => top > y);
+    return below < 1 ? null : clientActor(below - 1);
   }
 }

@@ -50,10 +50,17 @@ export function listenToTimeline(app: App): void {
     if (!isClick) return;
     const hit = app.hitAt(event.offsetX, event.offsetY);
     app.pick(hit);
-    if (hit !== null) app.go(hit.type === "message" ? hit.message.sent : hit.operation.invoked);
+    const tick = app.ticksAt(event.offsetX, event.offsetY).at(-1);
+    if (tick !== undefined) app.go(tick);
+    else if (hit !== null) app.go(hit.type === "message" ? hit.message.sent : hit.operation.invoked);
     else if (event.offsetX >= GUTTER) scrub(event);
   });
   canvas.addEventListener("pointerleave", (event) => showTip(null, event));
+  // Over the names, the wheel scrolls the lanes if they do not fit.
+  const letScroll = (event: WheelEvent): void => {
+    if (app.run.hasPrograms && event.offsetX < GUTTER) event.stopImmediatePropagation();
+  };
+  canvas.addEventListener("wheel", letScroll, { passive: true });
   onWheel(canvas, (event) => {
     const isSideways = Math.abs(event.deltaX) > Math.abs(event.deltaY);
     const delta = isSideways ? event.deltaX : event.deltaY;

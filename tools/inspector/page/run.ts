@@ -27,6 +27,10 @@ export interface Operation {
   readonly f: string;
   readonly key: string;
   readonly argument: string;
+  /** "sent" and "served" are the two sides of an HTTP request, whose text is `f`. */
+  readonly type: "call" | "watch" | "sent" | "served";
+  /** The events at which a watch has delivered an item. */
+  readonly deliveries: number[];
   returned: number | null;
   /** "unknown" means that the operation may or may not have taken effect, and "open" that it never returned. */
   outcome: "ok" | "fail" | "unknown" | "open";
@@ -91,6 +95,11 @@ export class Run {
 
   get endMs(): number {
     return this.length === 0 ? 0 : (this.time[this.length - 1] as number);
+  }
+
+  /** Whether the clients are the programs of a test, which matter more to the reader than the servers. */
+  get hasPrograms(): boolean {
+    return (this.record.clientNames?.length ?? 0) > 0;
   }
 
   timeAt(event: number): number {
@@ -162,6 +171,10 @@ export class Run {
         case EventKind.return:
           this.#return(i);
           break;
+        case EventKind.yield:
+          this.#operationOf[i] = this.#operationOf[this.a[i] as number] as number;
+          this.operationOf(i)?.deliveries.push(i);
+          break;
         case EventKind.step: {
           const { r, c } = this.step(i);
           if (r === 3) this.marks.election.push(i);
@@ -228,7 +241,8 @@ export class Run {
   }
 
   #invoke(event: number): void {
-    const [f, key, argument] = (this.data[event] as number[]).map((id) => this.text(id)) as [string, string, string];
+    const [f = "", key = "", argument = "", side] = (this.data[event] as number[]).map((id) => this.text(id));
+    const isWatch = this.hasPrograms && (f === "watch" || f === "follow");
     const number = this.operations.length;
     this.#operationOf[event] = number;
     const client = this.a[event] as number;
@@ -241,6 +255,8 @@ export class Run {
       f,
       key,
       argument,
+      type: side === "sent" || side === "served" ? side : isWatch ? "watch" : "call",
+      deliveries: [],
       returned: null,
       outcome: "open",
       answer: "",

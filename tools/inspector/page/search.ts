@@ -13,6 +13,7 @@ export class Search {
 
   constructor(app: App) {
     this.#app = app;
+    app.onFold = () => this.#find();
     this.#input.addEventListener("input", () => {
       clearTimeout(this.#timer);
       this.#timer = window.setTimeout(() => this.#find(), 150);
@@ -48,8 +49,9 @@ export class Search {
       .filter((word) => word !== "");
     const hits: number[] = [];
     if (words.length > 0) {
-      for (const [event, line] of this.#lines().entries()) {
-        if (words.every((word) => line.includes(word))) hits.push(event);
+      const lines = this.#lines();
+      for (const event of this.#app.listed) {
+        if (words.every((word) => lines[event]?.includes(word))) hits.push(event);
       }
     }
     this.#app.hits = hits;

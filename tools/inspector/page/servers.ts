@@ -42,8 +42,13 @@ function rowOf(server: number, { isUp }: ServerState, cells: readonly HTMLElemen
 /** Longer values are cut at the front, so that the latest appends stay visible. */
 const MOST_CHARACTERS = 26;
 
-/** Shows the stores, with a row per server and a column per key. Values older than the newest version are highlighted. */
-export function showStores(table: HTMLElement, run: Run, states: readonly ServerState[]): void {
+/**
+ * Shows the stores, with a row per server and a column per key. Values older than the newest version are highlighted. While the
+ * servers are folded, it shows only the store that has applied the most.
+ */
+export function showStores(table: HTMLElement, run: Run, all: readonly ServerState[], isFolded: boolean): void {
+  const running = all.filter(({ isUp }) => isUp);
+  const states = isFolded ? running.toSorted((a, b) => b.applied - a.applied).slice(0, 1) : all;
   const keys = new Map<number, number>();
   for (const state of states) {
     if (!state.isUp) continue;
@@ -54,9 +59,13 @@ export function showStores(table: HTMLElement, run: Run, states: readonly Server
   const head = el("tr", {}, el("th"), ...shown.map(([key]) => el("th", {}, run.text(key))));
   const rows = states.map((state, server) => {
     const cells = shown.map(([key, newest]) => storeCell(state.isUp ? state.store.get(key) : undefined, newest));
-    return rowOf(server, state, cells);
+    return isFolded ? el("tr", {}, el("th", {}, "Store"), ...cells) : rowOf(server, state, cells);
   });
-  if (shown.length === 0) fill(table, el("caption", {}, "No server holds a key yet."));
+  if (shown.length === 0)
+    fill(
+      table,
+      el("caption", {}, running.length === 0 ? "No server is running." : "The store is empty at this moment."),
+    );
   else fill(table, el("thead", {}, head), el("tbody", {}, ...rows));
 }
 

@@ -2,6 +2,7 @@ import { EventKind } from "../../../sim/internal.js";
 import type { Surface } from "./draw.js";
 import { drawClients, drawServers } from "./timeline-lanes.js";
 import { drawMessages } from "./timeline-messages.js";
+import { drawProgramNames, drawPrograms } from "./timeline-programs.js";
 import { AXIS_HEIGHT, FAULT_ROW, GUTTER } from "./lanes.js";
 import type { Scene } from "./scene.js";
 import { tickStep } from "./viewport.js";
@@ -20,13 +21,15 @@ export function drawTimeline(surface: Surface, scene: Scene): void {
   context.beginPath();
   context.rect(GUTTER, AXIS_HEIGHT, width - GUTTER, lanes.height - AXIS_HEIGHT);
   context.clip();
-  drawServers(surface, scene);
-  drawClients(surface, scene);
-  drawMessages(surface, scene);
+  if (!lanes.areServersFolded) drawServers(surface, scene);
+  if (scene.loaded.run.hasPrograms) drawPrograms(surface, scene);
+  else drawClients(surface, scene);
+  if (!lanes.areServersFolded) drawMessages(surface, scene);
   drawMarks(surface, scene);
   drawFaultLabels(surface, scene);
   context.restore();
   drawLabels(surface, scene);
+  drawProgramNames(surface, scene);
   drawCursor(surface, scene);
 }
 
@@ -49,8 +52,9 @@ function drawFaultBands(surface: Surface, { theme, viewport, loaded, lanes }: Sc
     // A fault that names servers or clients shades their lanes. Any other fault shades all lanes, more faintly.
     const isAimed = fault.servers.length > 0;
     for (const actor of isAimed ? fault.servers : loaded.states.spans.keys()) {
-      const height = actor < 0 ? lanes.clientHeight : lanes.serverHeight;
-      surface.box(theme.fault, x, lanes.y(actor) - height / 2, width, height, isAimed ? 0.13 : 0.05);
+      if (actor >= 0 && lanes.areServersFolded) continue;
+      const [top, height] = lanes.band(actor);
+      surface.box(theme.fault, x, top, width, height, isAimed ? 0.13 : 0.05);
     }
   }
 }
@@ -74,7 +78,8 @@ function drawMarks(surface: Surface, { theme, viewport, loaded, hits, divergence
     const x = xOf(event);
     surface.line(theme.bad, 1.5, [x, AXIS_HEIGHT, x, lanes.height]);
     if (run.kind[event] !== EventKind.violation || x < GUTTER || x > surface.width) continue;
-    surface.tag(theme.bad, theme.background, "violation", x, lanes.height - 18, GUTTER);
+    if (run.hasPrograms) surface.tag(theme.bad, theme.background, "failure", x, lanes.height - 18, x);
+    else surface.tag(theme.bad, theme.background, "violation", x, lanes.height - 18, GUTTER);
   }
   if (divergence !== null && divergence < run.length) {
     const x = xOf(divergence);
@@ -87,18 +92,11 @@ function drawMarks(surface: Surface, { theme, viewport, loaded, hits, divergence
 
 function drawLabels(surface: Surface, { theme, loaded, cursor, caption, lanes }: Scene): void {
   surface.text(theme.diverge, "600 11px", caption, 12, AXIS_HEIGHT + 8);
-  const every = Math.max(1, Math.ceil(11 / Math.max(1, lanes.clientHeight)));
-  for (let client = 0; client < loaded.run.record.clients; client += every) {
-    const name = loaded.run.record.clientNames?.[client];
-    const y = lanes.rowY(client, 0);
-    if (name === undefined) {
-      surface.text(theme.dim, "11px", every === 1 ? `client ${client}` : `c${client}`, 12, y);
-    } else {
-      // The list of events knows a client only by its number.
-      const label = name.endsWith(` ${client}`) ? name : `c${client} ${name}`;
-      surface.text(theme.dim, "11px", surface.fit("11px", label, GUTTER - 4), 4, y);
-    }
+  const every = Math.ceil(11 / lanes.rowHeight);
+  for (let client = 0; client < loaded.run.record.clients && !loaded.run.hasPrograms; client += every) {
+    surface.text(theme.dim, "11px", every === 1 ? `client ${client}` : `c${client}`, 12, lanes.rowY(client, 0));
   }
+  if (lanes.areServersFolded) return;
   const isRoomy = lanes.serverHeight > 30;
   for (const [server, { isUp, isPaused, role, term }] of loaded.states.at(cursor).entries()) {
     const y = lanes.y(server);

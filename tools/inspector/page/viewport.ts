@@ -7,17 +7,23 @@ export class Viewport {
   toMs = 1;
   left = 0;
   width = 1;
+  /** The part of the view that may lie after the end of the run, which leaves room for the labels of the last events. */
+  overrun = 0;
   #endMs = 1;
 
   get spanMs(): number {
     return this.toMs - this.fromMs;
   }
 
+  get #longestMs(): number {
+    return (this.#endMs * 1.02) / (1 - this.overrun);
+  }
+
   /** Sets the length of the run, and shows all of it. */
   fit(endMs: number): void {
     this.#endMs = Math.max(endMs, LEAST_MS);
     this.fromMs = -0.01 * this.#endMs;
-    this.toMs = 1.01 * this.#endMs;
+    this.toMs = this.fromMs + this.#longestMs;
   }
 
   x(ms: number): number {
@@ -35,7 +41,7 @@ export class Viewport {
 
   /** Scales the visible range by `factor`, and keeps `aroundMs` at the same position. */
   zoom(factor: number, aroundMs: number): void {
-    const span = Math.min(Math.max(this.spanMs * factor, LEAST_MS), this.#endMs * 1.02);
+    const span = Math.min(Math.max(this.spanMs * factor, LEAST_MS), this.#longestMs);
     const part = (aroundMs - this.fromMs) / this.spanMs;
     this.#set(aroundMs - part * span, span);
   }
@@ -45,7 +51,7 @@ export class Viewport {
   }
 
   show(fromMs: number, toMs: number): void {
-    const span = Math.min(Math.max(toMs - fromMs, LEAST_MS), this.#endMs * 1.02);
+    const span = Math.min(Math.max(toMs - fromMs, LEAST_MS), this.#longestMs);
     this.#set((fromMs + toMs - span) / 2, span);
   }
 
@@ -57,7 +63,7 @@ export class Viewport {
 
   #set(fromMs: number, span: number): void {
     const low = -0.01 * this.#endMs;
-    const high = 1.01 * this.#endMs - span;
+    const high = 1.01 * this.#endMs - span * (1 - this.overrun);
     this.fromMs = Math.max(low, Math.min(fromMs, high));
     this.toMs = this.fromMs + span;
   }

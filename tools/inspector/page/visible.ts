@@ -1,3 +1,4 @@
+import { EventKind, PROGRAM_EVENTS } from "../../../sim/internal.js";
 import { lowerBound } from "./lower-bound.js";
 import type { FaultSpan, Message, Operation, Run } from "./run.js";
 import type { Viewport } from "./viewport.js";
@@ -52,12 +53,32 @@ export interface FaultRow {
   readonly isLabelled: boolean;
 }
 
+/** What a program's lane shows besides its operations. */
+export interface ProgramLane {
+  /** The events of its starts, signals and exits. */
+  readonly life: readonly number[];
+  readonly output: readonly number[];
+  /** The ranges of time in which it is down. */
+  readonly down: readonly (readonly [fromMs: number, toMs: number])[];
+}
+
+/** The kinds of events that stay in the list while the servers are folded. */
+const OF_PROGRAMS: ReadonlySet<number | undefined> = new Set(
+  (["invoke", "return", "yield", "output", "program", "faultBegin", "faultEnd", "violation"] as const).map(
+    (name) => EventKind[name],
+  ),
+);
+
 /** Indexes the messages, operations and faults of a run by time. */
 export class Visible {
   readonly messages: IntervalIndex<Message>;
   /** The operations of each client, in rows. Calls that overlap, such as those inside `withLock`, have separate rows. */
   readonly operations: readonly (readonly IntervalIndex<Operation>[])[];
-  readonly operationRows: number;
+  /** The lane of each client, or none if the clients are not programs. */
+  readonly programs: readonly ProgramLane[];
+  readonly allEvents: Int32Array;
+  /** The events that are not the servers' own. */
+  readonly programEvents: Int32Array;
   readonly faults: readonly FaultRow[];
   readonly faultRows: number;
   /** The sorted send times, by server and message class. An extra last class has the lost messages. */
@@ -73,7 +94,11 @@ export class Visible {
     const lanes = Array.from({ length: clients }, (): Operation[] => []);
     for (const operation of run.operations) lanes[-1 - operation.client]?.push(operation);
     this.operations = lanes.map((lane) => placeOperations(run, lane));
-    this.operationRows = this.operations.reduce((most, rows) => Math.max(most, rows.length), 1);
+    this.allEvents = new Int32Array(run.length).map((_, event) => event);
+    this.programEvents = this.allEvents.filter((event) => OF_PROGRAMS.has(run.kind[event]));
+    this.programs = (run.record.clientNames ?? []).map((_, client) =>
+      programLane(run, this.programEvents, -1 - client),
+    );
     const sent = Array.from({ length: servers }, () => [...MESSAGE_CLASSES, "lost"].map((): number[] => []));
     for (const message of run.messages) {
       const own = sent[message.from];
@@ -97,17 +122,33 @@ export class Visible {
   }
 }
 
-/** Further overlapping operations share the last row. */
-const MAX_OPERATION_ROWS = 3;
+function programLane(run: Run, events: Int32Array, actor: number): ProgramLane {
+  const own = (kind: EventKind): number[] => [
+    ...events.filter((event) => run.kind[event] === kind && run.a[event] === actor),
+  ];
+  const life = own(EventKind.program);
+  const [starts = [], exits = []] = ["start", "exit"].map((kind) =>
+    life.filter((event) => PROGRAM_EVENTS[run.b[event] as number] === kind),
+  );
+  const crashes = run.faults.filter(({ kind, servers }) => kind.startsWith("crash") && servers.includes(actor));
+  const down = [
+    ...exits.map((exit) => [run.timeAt(exit), run.endAt(starts[lowerBound(starts, exit)])] as const),
+    ...crashes.map(({ began, ended }) => [run.timeAt(began), run.endAt(ended)] as const),
+  ];
+  return { life, output: own(EventKind.output), down };
+}
+
+/** Further overlapping operations share the last row, because the height of a canvas is limited. */
+const MAX_OPERATION_ROWS = 64;
 
 function placeOperations(run: Run, operations: readonly Operation[]): IntervalIndex<Operation>[] {
   const startOf = (operation: Operation): number => run.timeAt(operation.invoked);
   const endOf = (operation: Operation): number => run.endAt(operation.returned);
-  // Only named clients are programs. The clients of a sweep are too many for several rows each.
-  const maxRows = run.record.clientNames === undefined ? 1 : MAX_OPERATION_ROWS;
+  // The clients of a sweep are too many for several rows each.
+  const maxRows = run.hasPrograms ? MAX_OPERATION_ROWS : 1;
   const rows: Operation[][] = [];
   for (const operation of operations) {
-    const free = rows.find((row) => endOf(row.at(-1) as Operation) <= startOf(operation)) ?? rows[maxRows - 1];
+    const free = rows.find((row) => (row.at(-1)?.returned ?? Infinity) < operation.invoked) ?? rows[maxRows - 1];
     if (free === undefined) rows.push([operation]);
     else free.push(operation);
   }

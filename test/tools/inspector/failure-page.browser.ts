@@ -1,0 +1,149 @@
+/// <reference lib="dom" />
+import type { Page } from "playwright-core";
+import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
+
+import { Internal } from "../../../runtime/index.js";
+import { clientActor, inspectorHtml, RunRecorder, type RunRecord } from "../../../sim/internal.js";
+import type { SimulatedCluster } from "../../../testing/index.js";
+import { settingsOf } from "../../../testing/options.js";
+import { runOnce } from "../../../testing/run.js";
+import { Run } from "../../../tools/inspector/page/run.js";
+import { Visible } from "../../../tools/inspector/page/visible.js";
+import { failureOf, recordOf, sleep } from "../../testing/helpers.js";
+import { Chromium, drawn, press } from "./browser.js";
+import { buildPage } from "./bundles.js";
+import { smallRecord } from "./records.js";
+
+const MARKUP = "</script><img src=x onerror=alert(1)>";
+
+let chromium: Chromium;
+let template: string;
+
+beforeAll(async () => {
+  [chromium, template] = await Promise.all([Chromium.start(), buildPage()]);
+});
+afterEach(() => chromium.closePages());
+afterAll(() => chromium?.stop());
+
+const rows = (page: Page): Promise<string[]> => page.locator("#events .what").allTextContents();
+
+/** A worker watches for a job, and fails after it has deleted the store's only key. */
+async function failingWorker(cluster: SimulatedCluster): Promise<void> {
+  cluster.spawn(
+    async (clerk) => {
+      for await (const { changes } of clerk.watch("jobs/")) {
+        if (changes[0]?.type === "delete") break;
+        await clerk.delete("jobs/1");
+      }
+      throw new Error(`no job is left ${MARKUP}`);
+    },
+    { name: "worker" },
+  );
+  await sleep(500);
+  await cluster.clerk().put("jobs/1", "paint");
+  await sleep(1000);
+}
+
+/** A service writes 100,000 lines, and exits with ten requests in flight. Then it starts again. */
+function serviceRecord(): RunRecord {
+  const recorder = new RunRecorder({ title: "Shop", servers: 3, clients: 2 });
+  const web = clientActor(0);
+  const user = clientActor(1);
+  recorder[Internal.programEvent](web, "start", "starts");
+  for (let line = 0; line < 100_000; line++) {
+    recorder.at(line / 100);
+    recorder[Internal.output](web, `line ${line}`);
+  }
+  const sent = Array.from({ length: 10 }, (_, order) => {
+    recorder.at(1000 + order);
+    recorder[Internal.request](web, "served", `POST /orders/${order}`);
+    return recorder[Internal.request](user, "sent", `POST web:3000/orders/${order}`);
+  });
+  recorder.at(1020);
+  recorder[Internal.output](web, MARKUP);
+  recorder[Internal.programEvent](web, "exit", "exits with code 1");
+  for (const request of sent) recorder[Internal.callEnds](request, "info", "ECONNRESET");
+  recorder.at(1030);
+  recorder[Internal.programEvent](web, "start", "starts");
+  recorder.violation("the test", "an order was lost");
+  return { ...recorder.finish({ outcome: { ok: false, text: "an order was lost" } }), clientNames: ["web", "test"] };
+}
+
+test("a failure opens on the programs and its text, and the servers unfold on request", async () => {
+  const record = recordOf(await failureOf({ seed: 1 }, failingWorker));
+  const { page, errors, requests } = await chromium.open(inspectorHtml(record, template));
+  expect(await page.locator("#hints").innerText()).toContain(`no job is left ${MARKUP}`);
+  expect((await rows(page)).filter((row) => /^worker +(opens|watch sees|ends)/.test(row))).toEqual([
+    "worker  opens watch jobs/",
+    expect.stringMatching(/^worker +watch sees put jobs\/1 "paint"/),
+    expect.stringMatching(/^worker +watch sees delete jobs\/1/),
+    "worker  ends watch jobs/",
+  ]);
+  expect((await rows(page)).join()).not.toMatch(/S\d/);
+  expect(await page.locator("#logs").isVisible()).toBe(false);
+  expect(await page.locator("#stores").innerText()).toBe("The store is empty at this moment.");
+
+  await page.getByRole("button", { name: "Show servers" }).click();
+  await drawn(page);
+  expect((await rows(page)).join()).toMatch(/S\d → S\d/);
+  expect(await page.locator("#logs").isVisible()).toBe(true);
+  await press(page, "s", "Home");
+  expect(await page.locator("#status").textContent()).toBe("worker  opens watch jobs/");
+  expect([...errors, ...requests]).toEqual([]);
+});
+
+/** Nothing handles the rejection of this `next`. */
+async function ignoredRejection(cluster: SimulatedCluster): Promise<void> {
+  const watch = cluster.clerk().watch("jobs/", { signal: AbortSignal.timeout(100) });
+  void watch[Symbol.asyncIterator]().next();
+  await sleep(1000);
+}
+
+async function failingFollower(cluster: SimulatedCluster): Promise<void> {
+  for await (const { values } of cluster.clerk().follow("jobs/")) throw new Error(`there are ${values.size} jobs`);
+}
+
+test.each([failingWorker, failingFollower, ignoredRejection])(
+  "recording does not change the run of %o",
+  async (body) => {
+    const settings = settingsOf({}, {});
+    const plan = { seed: 1, onlyFaults: undefined };
+    const plain = await runOnce(settings, body, plan);
+    const recorded = await runOnce(settings, body, plan, 0);
+    expect(plain.failure).toBeDefined();
+    expect(String(recorded.failure?.error)).toBe(String(plain.failure?.error));
+    expect(recorded.report).toEqual(plain.report);
+  },
+);
+
+test("overlapping requests get a row each, an exit lasts until the next start, and long output can be searched", async () => {
+  const record = serviceRecord();
+  const { operations, programs } = new Visible(new Run(record));
+  expect(operations.map((lane) => lane.length)).toEqual([10, 10]);
+  expect(programs[0]?.down).toEqual([[1020, 1030]]);
+
+  const { page, errors, requests } = await chromium.open(inspectorHtml(record, template));
+  expect(await rows(page)).toEqual(
+    expect.arrayContaining([
+      "web  serves POST /orders/9",
+      `web  prints: ${MARKUP}`,
+      "web  exits with code 1",
+      "test  ends POST web:3000/orders/9 → ECONNRESET, maybe applied",
+    ]),
+  );
+  // On a narrow screen too, only the visible rows of the list are built.
+  await page.setViewportSize({ width: 400, height: 800 });
+  await press(page, "ArrowLeft");
+  expect((await rows(page)).length).toBeLessThan(100);
+  expect(await page.locator("#logs").isVisible()).toBe(false);
+  await page.locator("#query").fill("line 54321");
+  await press(page, "Shift+Enter");
+  expect(await page.locator("#status").textContent()).toBe("web  prints: line 54321");
+  expect([...errors, ...requests]).toEqual([]);
+});
+
+test("a run without programs opens on its servers", async () => {
+  const { page } = await chromium.open(inspectorHtml(smallRecord(), template));
+  expect(await page.locator("#logs").isVisible()).toBe(true);
+  expect(await page.locator("#fold").isVisible()).toBe(false);
+});
