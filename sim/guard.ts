@@ -19,6 +19,9 @@ import { REAL_STORE, refusalOf } from "./globals/real-io.js";
 import { enteredScopes, isUnwinding, type Scopes } from "./globals/scope.js";
 import { CLOCK, GLOBAL_FUNCTIONS, USE_REAL, VIRTUAL_TIME_ORIGIN, type GlobalFunction } from "./globals/table.js";
 
+export { intercept } from "./globals/fence.js";
+export { HARMLESS_SIGNALS } from "./globals/process.js";
+
 /** A simulation, as the guard sees it. */
 export interface GuardedRun {
   readonly clock: Clock;
@@ -127,10 +130,12 @@ function emit(this: unknown, event: string, ...args: unknown[]): unknown {
 
 /** Returns whether the event is the run's own. */
 function divert(run: GuardedRun, event: string, args: unknown[]): boolean {
+  const program = run.scopes?.current.program;
   switch (event) {
     case "unhandledRejection": {
       const [reason, promise] = args;
-      if (!followsExit(run, reason)) run.rejections.set(promise, reason);
+      if (program !== undefined) program.onUncaught(reason, promise);
+      else if (!followsExit(run, reason)) run.rejections.set(promise, reason);
       return true;
     }
     case "rejectionHandled":
@@ -138,7 +143,9 @@ function divert(run: GuardedRun, event: string, args: unknown[]): boolean {
     case "uncaughtException": {
       const [error, origin] = args;
       // With --unhandled-rejections=strict, Node reports a rejection as both events.
-      if (origin !== "unhandledRejection" && !followsExit(run, error)) run.fail(error);
+      if (origin === "unhandledRejection") return true;
+      if (program !== undefined) program.onUncaught(error);
+      else if (!followsExit(run, error)) run.fail(error);
       return true;
     }
     default:

@@ -160,6 +160,7 @@ export class Scheduler implements GuardedRun {
     if (isCheckDue && this.#outcome === undefined) this.#checkRejections();
     this.#stepsTaken++;
     if (this.#outcome !== undefined) return this.#finishOnceDrained();
+    if (this.scopes !== null && this.scopes.realWork.length > 0) return this.#awaitRealWork(this.scopes);
     if (this.#stepsTaken > this.#batchSize) {
       this.#leaveBatch();
       return this.#queueBatch(8 * this.#batchSize);
@@ -203,6 +204,12 @@ export class Scheduler implements GuardedRun {
     void new Promise<void>((resolve) => resolve(pace.pause(virtualMs)))
       .catch((error: unknown) => this.fail(error))
       .then(() => this.#queueBatch(2 * this.#stepsTaken));
+  }
+
+  #awaitRealWork({ realWork }: Scopes): void {
+    this.#leaveBatch();
+    const started = realWork.splice(0).map(async (start) => start());
+    void Promise.allSettled(started).then(() => this.#queueBatch(2 * this.#stepsTaken));
   }
 
   /** No timer is left. The program gets one turn of the real event loop before that counts as a deadlock. */

@@ -7,11 +7,13 @@ import type { ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 
 import { FILE_IO, NETWORK_IO, refusalOf, unwatched, type RealWork } from "./real-io.js";
-import { ifSimulated, wrap, type Answer, type CallingRun, type WrappedCall } from "./wrap.js";
+import type { StandIns, WrappedCall } from "./scope.js";
+import { ifSimulated, wrap, type Answer, type CallingRun } from "./wrap.js";
 
 /** Jest loads this module for each test file, but shares Node's modules. So they are wrapped once, and ask the latest copy. */
 const LATEST = Symbol.for("kvraft.callingRun");
-const shared = fs as { [LATEST]?: CallingRun };
+const INTERCEPTED = Symbol.for("kvraft.intercepted");
+const shared = fs as { [LATEST]?: CallingRun; [INTERCEPTED]?: WeakSet<object> };
 const callingRun: CallingRun = () => (shared[LATEST] as CallingRun)();
 
 /** The calls that a logger makes with descriptor 1 or 2. */
@@ -35,8 +37,8 @@ const loaded = new Map<object, object>([
   [globalThis, { fetch: { value: globalThis.fetch } }],
 ]);
 
-/** Attempts to wrap the functions that were fakes the last time. */
-let postponed: (() => void)[] = [];
+/** Attempts to wrap the functions that were fakes the last time. Under Jest, each test file has a `fetch` of its own. */
+let postponed: (() => void)[] = [fenceFetch];
 
 function fence<This>(holder: object, key: string, answer: Answer<This>): void {
   const original: unknown = (loaded.get(holder) as PropertyDescriptorMap | undefined)?.[key]?.value;
@@ -46,11 +48,30 @@ function fence<This>(holder: object, key: string, answer: Answer<This>): void {
 
 /** Wraps Node's functions for I/O, unless that has been done. */
 export function installFence(ownRun: CallingRun): void {
-  const attempts = LATEST in shared ? postponed : [fenceFiles, fenceSockets, fenceNames, fenceOthers];
+  const attempts = LATEST in shared ? postponed : [...postponed, fenceFiles, fenceSockets, fenceNames, fenceOthers];
   Object.defineProperty(shared, LATEST, { value: ownRun, configurable: true });
   postponed = [];
   for (const attempt of attempts) attempt();
   if (attempts.length > 0) syncBuiltinESMExports();
+}
+
+/** Wraps the functions that have these stand-ins, so that every run can serve them. `fetch` is wrapped already. */
+export function intercept(standIns: StandIns): void {
+  if (!(INTERCEPTED in shared)) Object.defineProperty(shared, INTERCEPTED, { value: new WeakSet() });
+  const intercepted = shared[INTERCEPTED] as WeakSet<object>;
+  for (const [holder, functions] of standIns) {
+    if (holder === globalThis || intercepted.has(holder)) continue;
+    intercepted.add(holder);
+    for (const key of Object.keys(functions)) {
+      const answer = standInOr(holder, key, ({ proceed }) => proceed());
+      fence(holder, key, answer);
+    }
+    syncBuiltinESMExports();
+  }
+}
+
+function standInOr(holder: object, key: string, otherwise: Answer): Answer {
+  return (call) => (callingRun()?.standIns?.get(holder)?.[key] ?? otherwise)(call as WrappedCall<never>);
 }
 
 function refusing(work: RealWork, instead: Refused): Answer {
@@ -145,10 +166,13 @@ function fenceOthers(): void {
   fence(process.getBuiltinModule("node:child_process").ChildProcess.prototype, "spawn", refusing(NETWORK_IO, throws));
   fence(process.getBuiltinModule("node:worker_threads"), "Worker", refusing(NETWORK_IO, throws));
   fence(process.getBuiltinModule("node:http").ServerResponse.prototype, "writeHead", withVirtualDate);
-  // Its pool of connections would send a request later, as code of no run.
-  const refuse = refusing(NETWORK_IO, neverSettles);
+}
+
+/** Its pool of connections would send a request later, as code of no run. */
+function fenceFetch(): void {
+  const answer = standInOr(globalThis, "fetch", refusing(NETWORK_IO, neverSettles));
   fence(globalThis, "fetch", (call) =>
-    callingRun() !== null && usesNetwork(call.args) ? refuse(call) : call.proceed(),
+    callingRun() !== null && usesNetwork(call.args) ? answer(call) : call.proceed(),
   );
 }
 

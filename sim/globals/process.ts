@@ -5,8 +5,8 @@ import { syncBuiltinESMExports } from "node:module";
 import { constants } from "node:os";
 
 import { getOrMake } from "../../runtime/index.js";
-import { isUnwinding, type Scope, type Scopes } from "./scope.js";
-import { ifSimulated, wrap, type CallingRun, type WrappedCall } from "./wrap.js";
+import { isUnwinding, type Scope, type Scopes, type WrappedCall } from "./scope.js";
+import { ifSimulated, wrap, type CallingRun } from "./wrap.js";
 
 const ADDING = ["on", "once", "addListener", "prependListener", "prependOnceListener", "removeAllListeners"] as const;
 const REMOVING = ["off", "removeListener"] as const;
@@ -14,7 +14,7 @@ const READING = ["listeners", "rawListeners", "listenerCount"] as const;
 type ListenerMethod = (typeof ADDING | typeof REMOVING | typeof READING)[number];
 
 /** These do not end a Node process that has no listener for them. */
-const HARMLESS_SIGNALS = new Set(["SIGCHLD", "SIGCONT", "SIGPIPE", "SIGURG", "SIGUSR1", "SIGWINCH"]);
+export const HARMLESS_SIGNALS = new Set(["SIGCHLD", "SIGCONT", "SIGPIPE", "SIGURG", "SIGUSR1", "SIGWINCH"]);
 /** A shell reports a death by signal as this plus the signal's number. */
 const SIGNAL_EXIT_BASE = 128;
 

@@ -17,7 +17,30 @@ export interface Scope {
   isAlive(): boolean;
   /** Ends the boot, because its code has called `process.exit`. */
   exit(code: number): void;
+  /** Set if the boot runs a whole Node program. */
+  program?: ScopeProgram;
 }
+
+/** A program with an event loop and error handlers of its own. */
+export interface ScopeProgram {
+  /** Says whether a timer, a socket or the like keeps the event loop from ending. */
+  keepAlive(handle: object, isKept: boolean): void;
+  /** Receives an uncaught exception, or an unhandled rejection with its promise. It must not throw. */
+  onUncaught(error: unknown, promise?: unknown): void;
+}
+
+/** One call of a wrapped function. */
+export interface WrappedCall<This = unknown> {
+  readonly self: This;
+  readonly args: unknown[];
+  /** The frame below which the caller's stack begins. */
+  readonly callee: (...args: never[]) => unknown;
+  /** Makes the real call. */
+  readonly proceed: () => unknown;
+}
+
+/** The functions of Node that a run serves itself, by the object that holds them and their name. */
+export type StandIns = ReadonlyMap<object, Readonly<Record<string, (call: WrappedCall<never>) => unknown>>>;
 
 /** All runs share one storage, because Node 20 keeps a property name for each. The first makes it, because a browser has none. */
 let storage: AsyncLocalStorage<{ readonly owner: Scopes; readonly scope: Scope }> | undefined;
@@ -67,6 +90,9 @@ export class Scopes {
   hasEnded = false;
   /** Whether the run has registered a hook of node:test, which will run in its context. */
   hasTestHooks = false;
+  standIns: StandIns | undefined;
+  /** The scheduler starts these before the next event, outside the run, and virtual time stands still until they have settled. */
+  readonly realWork: (() => Promise<unknown>)[] = [];
   /** Fails the run. Its scheduler sets this. */
   fail: (error: Error) => void = () => {};
   readonly #storage = (storage ??= new AsyncLocalStorage());
@@ -93,7 +119,9 @@ export class Scopes {
     try {
       this.#storage.run({ owner: this, scope }, act);
     } catch (error) {
-      if (!this.#exited.has(scope)) throw error;
+      if (this.#exited.has(scope)) return;
+      if (scope.program === undefined) throw error;
+      this.#storage.run({ owner: this, scope }, () => scope.program?.onUncaught(error));
     }
   }
 

@@ -4,17 +4,19 @@ import { AsyncResource } from "node:async_hooks";
 import timersPromises from "node:timers/promises";
 
 import { MAX_TIMEOUT_MS, realFunction, type Clock, type TimerHandle } from "../../runtime/index.js";
-import type { Scopes } from "./scope.js";
+import type { Scope, Scopes } from "./scope.js";
 
 export type TimerKind = "Timeout" | "Interval" | "Immediate";
 
 interface WaitOptions {
   readonly signal?: AbortSignal | undefined;
+  readonly ref?: boolean | undefined;
 }
 
-/** Stands in for Node's Timeout and Immediate. A run lasts as long as its `main`, so `ref` and `unref` only set a flag. */
+/** Stands in for Node's Timeout and Immediate. `ref` and `unref` matter only to a program with an event loop of its own. */
 export class VirtualTimer {
   readonly #scopes: Scopes;
+  readonly #scope: Scope;
   readonly #clock: Clock;
   readonly #kind: TimerKind;
   readonly #callback: (...args: unknown[]) => void;
@@ -34,19 +36,27 @@ export class VirtualTimer {
       throw Object.assign(error, { code: "ERR_INVALID_ARG_TYPE" });
     }
     this.#scopes = scopes;
-    this.#clock = scopes.current.clock;
+    this.#scope = scopes.current;
+    this.#clock = this.#scope.clock;
     this.#kind = kind;
     this.#callback = callback as () => void;
     this.#args = args;
     this.#delayMs = kind === "Immediate" ? 0 : delayOf(delay);
     this.#number = ++scopes.timerCount;
     this.#handle = this.#clock.setTimeout(this.#fire, this.#delayMs);
+    this.#report();
+  }
+
+  #report(): this {
+    this.#scope.program?.keepAlive(this, this.#hasRef && !this.#isClosed && !this.#hasFired);
+    return this;
   }
 
   readonly #fire = (): void => {
     this.#hasFired = true;
     if (this.#kind === "Interval") this.refresh();
     else this.#scopes.numberedTimers.delete(this.#number);
+    this.#report();
     this.#context.runInAsyncScope(this.#callback, this, ...this.#args);
   };
 
@@ -55,24 +65,24 @@ export class VirtualTimer {
     this.#hasFired = false;
     this.#clock.clearTimeout(this.#handle);
     this.#handle = this.#clock.setTimeout(this.#fire, this.#delayMs);
-    return this;
+    return this.#report();
   }
 
   close(): this {
     this.#isClosed = true;
     this.#clock.clearTimeout(this.#handle);
     this.#scopes.numberedTimers.delete(this.#number);
-    return this;
+    return this.#report();
   }
 
   ref(): this {
     this.#hasRef = true;
-    return this;
+    return this.#report();
   }
 
   unref(): this {
     this.#hasRef = false;
-    return this;
+    return this.#report();
   }
 
   hasRef(): boolean {
@@ -117,11 +127,16 @@ function abortError(signal: AbortSignal): Error {
   return Object.assign(error, { name: "AbortError", code: "ABORT_ERR" });
 }
 
-async function sleep(clock: Clock, ms: number, signal: AbortSignal | undefined): Promise<void> {
+async function sleep({ clock, program }: Scope, ms: number, options: WaitOptions | undefined): Promise<void> {
+  const { signal, ref = true } = options ?? {};
+  const handle = {};
+  program?.keepAlive(handle, ref);
   try {
     await clock.sleep(ms, signal);
   } catch (error) {
     throw signal?.aborted === true ? abortError(signal) : error;
+  } finally {
+    program?.keepAlive(handle, false);
   }
 }
 
@@ -136,12 +151,12 @@ async function checkDelay(delay: unknown): Promise<void> {
 
 export async function timeoutPromise<T>(scopes: Scopes, delay: unknown, value: T, options?: WaitOptions): Promise<T> {
   if (typeof delay !== "number") await checkDelay(delay);
-  await sleep(scopes.current.clock, delayOf(delay), options?.signal);
+  await sleep(scopes.current, delayOf(delay), options);
   return value;
 }
 
 export async function immediatePromise<T>(scopes: Scopes, value: T, options?: WaitOptions): Promise<T> {
-  await sleep(scopes.current.clock, 0, options?.signal);
+  await sleep(scopes.current, 0, options);
   return value;
 }
 
@@ -150,7 +165,7 @@ export async function* intervalIterator<T>(
   scopes: Scopes,
   delay: unknown,
   value: T,
-  { signal }: WaitOptions = {},
+  { signal, ref = true }: WaitOptions = {},
 ): AsyncGenerator<T> {
   let ticks = 0;
   let wake: (() => void) | undefined;
@@ -163,6 +178,7 @@ export async function* intervalIterator<T>(
     wake?.();
   };
   const timer = new VirtualTimer(scopes, "Interval", onTick, delay);
+  if (!ref) timer.unref();
   signal?.addEventListener("abort", onAbort);
   try {
     for (;;) {

@@ -2,20 +2,10 @@
 // a promise from outside may wake a program after its run has ended.
 
 import { Patch } from "./patch.js";
-import type { Scopes } from "./scope.js";
+import type { Scopes, WrappedCall } from "./scope.js";
 
 /** Returns the run with virtual globals whose code is calling, or null. That run may have ended. */
 export type CallingRun = () => Scopes | null;
-
-/** One call of a wrapped function. */
-export interface WrappedCall<This = unknown> {
-  readonly self: This;
-  readonly args: unknown[];
-  /** The frame below which the caller's stack begins. */
-  readonly callee: (...args: never[]) => unknown;
-  /** Makes the real call. */
-  readonly proceed: () => unknown;
-}
 
 export type Answer<This = unknown> = (call: WrappedCall<This>) => unknown;
 

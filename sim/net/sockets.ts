@@ -137,6 +137,8 @@ class TcpSocket extends EventEmitter implements Socket {
   readonly remoteAddress: string;
   readonly remotePort: number;
   writableNeedDrain = false;
+  /** Whether the socket stays writable after the other side has ended. */
+  allowHalfOpen = false;
   readonly #stack: TcpStack;
   readonly #way: DirectedLink;
   #other: TcpSocket | null = null;
@@ -325,7 +327,7 @@ class TcpSocket extends EventEmitter implements Socket {
       if (segment === END) {
         this.#hasReadEnd = true;
         this.emit("end");
-        this.end();
+        if (!this.allowHalfOpen) this.end();
         if (this.#hasSentEnd) this.destroy();
       } else {
         this.#stack.host.computer?.code(segment.length);

@@ -5,3 +5,5 @@ export function fenceOffRealWorld(): void {}
 export function keepGuard(): void {}
 export function installStubsEarly(): void {}
 export const runningScopes = (): null => null;
+export function intercept(): void {}
+export const HARMLESS_SIGNALS = new Set<string>();
