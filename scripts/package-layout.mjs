@@ -3,7 +3,17 @@ import { readFileSync } from "node:fs";
 import { posix } from "node:path";
 
 /** The libraries that the build copies into dist/vendor/, by import specifier. Users do not install them. */
-export const INLINED = ["commander", "cross-spawn", "jsonc-parser", "msgpackr/pack", "p-retry", "prom-client"];
+export const INLINED = [
+  "acorn",
+  "commander",
+  "cross-spawn",
+  "import-meta-resolve",
+  "jsonc-parser",
+  "msgpackr/pack",
+  "p-retry",
+  "prom-client",
+  "sucrase",
+];
 
 export function vendorFile(specifier) {
   return `dist/vendor/${specifier.split("/")[0]}.js`;

@@ -209,6 +209,7 @@ const LAZY: Readonly<Record<string, readonly string[]>> = {
  */
 const builtins = rewrite("builtins", (code) =>
   code.replaceAll(/^import (?:\{([^}]*)\}|(?:\* as )?(\w+)) from "(node:[\w/]+)";$/gm, (_line, names, whole, id) => {
+    if (whole === "process") return "";
     const module = `process.getBuiltinModule("${id}")`;
     if (whole !== undefined) return `const ${whole} = ${module};`;
     const declarations = (names as string).split(",").map((each) => {

@@ -63,6 +63,14 @@ export class CallObserver {
     }
   }
 
+  /** Notes the start of an HTTP request of the same process. Only the first call of the returned function counts. */
+  beginRequest(side: "sent" | "served", text: string): (type: "ok" | "fail" | "info", text: string) => void {
+    const call = this.#context.recorder?.[Internal.request](this.#actor, side, text);
+    if (call === undefined) return () => {};
+    this.#inFlight.set(call, text);
+    return (type, outcome) => this.#recordEnd(call, type, outcome);
+  }
+
   /** Notes that the Clerk's process has died. */
   crash(): void {
     this.#locks.clear();

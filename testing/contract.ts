@@ -1,5 +1,5 @@
 import type { Clerk } from "../kvraft/internal.js";
-import type { Clock, Random } from "../runtime/index.js";
+import type { CallOptions, Clock, Random } from "../runtime/index.js";
 import type { MachineClock } from "../sim/internal.js";
 
 /** A kind of fault that `chaos` injects. The kinds that end in "App" hit programs, and the others hit servers. */
@@ -15,6 +15,23 @@ export interface ChaosOptions {
 export interface SpawnOptions {
   /** The program's name in a failure and on its page. Default: "program" and a number. */
   readonly name?: string | undefined;
+}
+
+/** The options of `SimulatedCluster.run`. */
+export interface RunOptions {
+  /** The machine's host name, by which the other programs and the test reach it. Default: "service" and a number. */
+  readonly name?: string | undefined;
+  /** All of the program's environment variables. It inherits none from the test. */
+  readonly env?: Readonly<Record<string, string | undefined>> | undefined;
+  /** The arguments that follow the file in `process.argv`. */
+  readonly args?: readonly string[] | undefined;
+  /**
+   * Replaces modules, by package name, built-in name or path. An object is the module's exports, and outlives the program's
+   * crashes. A path or URL names a file that each boot loads instead.
+   * @example
+   * cluster.run("./server.js", { modules: { pg: fakePg, "./mailer.js": "./test/fake-mailer.js" } });
+   */
+  readonly modules?: Readonly<Record<string, object | string>> | undefined;
 }
 
 /** The machine of a server or of a program. */
@@ -40,6 +57,22 @@ export interface SimulatedProgram<T = unknown> extends SimulatedMachine {
   readonly result: Promise<T>;
 }
 
+/** The machine of a service that `run` has started. */
+export interface SimulatedService extends SimulatedMachine {
+  /** The code with which the program has exited. It is null while the program runs, and after a crash or a fatal signal. */
+  readonly exitCode: number | null;
+  /** The signal that has ended the program, or null. A crash counts as SIGKILL. */
+  readonly signalCode: string | null;
+  /** What all boots have written to stdout and stderr: at least the last million characters. */
+  readonly output: string;
+  /** Delivers a signal to the program's listeners, or ends the program if it has none. The default is SIGTERM. */
+  kill(signal?: string | number): void;
+  /** Waits for the end of the present boot, and resolves to `exitCode`. @throws TimeoutError, AbortError */
+  exited(options?: CallOptions): Promise<number | null>;
+  /** Waits until the program listens on a port. @throws KvraftError (PROCESS_EXITED) if it exits; TimeoutError, AbortError */
+  listening(options?: CallOptions): Promise<void>;
+}
+
 /** One side of a partition: server numbers, programs and Clerks. */
 export type PartitionSide = readonly (number | SimulatedMachine | Clerk)[];
 
@@ -57,6 +90,17 @@ export interface SimulatedCluster {
   clerk(): Clerk;
   /** Runs a program on a machine of its own, with a new Clerk at each start. If it throws, or exits with a code other than 0, the seed fails. */
   spawn<T>(program: (clerk: Clerk) => T, options?: SpawnOptions): SimulatedProgram<Awaited<T>>;
+  /**
+   * Starts a machine that runs a Node program from its entry file: an ES module, CommonJS or TypeScript. Each start evaluates all
+   * its modules anew. From this call on, `fetch`, `node:http` and `node:net` reach the machines by name, also in the test's body.
+   * An uncaught error fails the seed, and an exit does not.
+   *
+   * @example
+   * const web = cluster.run("./server.js", { name: "web", env: { PORT: "3000" } });
+   * await web.listening();
+   * const reply = await fetch("http://web:3000/health");
+   */
+  run(file: string | URL, options?: RunOptions): SimulatedService;
   /** Returns a server's machine. */
   machine(server: number): SimulatedMachine;
   /** Waits until a leader is running and reaches a majority, and returns its number. */

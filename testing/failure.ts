@@ -13,6 +13,7 @@ import type { Shrunk } from "./shrink.js";
 
 const MAX_ERROR_LINES = 10;
 const MAX_FAULT_LINES = 8;
+const MAX_OUTPUT_MACHINES = 3;
 const MAX_LINE_LENGTH = 400;
 
 /**
@@ -43,6 +44,7 @@ export function divergenceError(first: Run, second: Run): SeedFailedError {
     headline,
     `  first:  ${describe(first)}`,
     `  second: ${describe(second)}`,
+    ...(first.sent && second.sent ? first.sent.differenceTo(second.sent) : []),
     "Likely causes:",
     "  - State outlives a run, such as a counter or a cache in a module's variable. Create it inside the test's body.",
     '  - A library has saved a real timer, clock or random function. Import "kvraft/testing" before it.',
@@ -63,6 +65,7 @@ export function failureError(original: Run, shrunk: Shrunk, recorded: Run, pageD
   const lines = [`seed ${seed} failed${source} at ${seconds(run.report.virtualMs)}: ${thrown.join("\n  ")}`];
   if (codeOf(run) === "SIMULATION_TIMEOUT") lines.push("If the test needs more virtual time, raise limitMs.");
   lines.push(
+    ...outputLines(recorded),
     "",
     faultsHeading(original, shrunk),
     ...truncated(run.faults.map(describeFault), MAX_FAULT_LINES).map((line) => `  ${line}`),
@@ -71,7 +74,7 @@ export function failureError(original: Run, shrunk: Shrunk, recorded: Run, pageD
   );
   let page: string | undefined;
   try {
-    page = writePage(recorded, thrown.join(" "), pageDir);
+    page = writePage(recorded, thrown.join("\n"), pageDir);
     lines.push(`Page:   ${page}`);
   } catch (error) {
     lines.push(`Page:   none, because ${(error as Error).message}`);
@@ -85,6 +88,22 @@ function timeZone(): string {
   return process.env["TZ"] ?? new Intl.DateTimeFormat().resolvedOptions().timeZone;
 }
 
+/** The program that has failed comes first. */
+function outputLines({ output, failure }: Run): string[] {
+  const all = [...(output?.lastLines ?? [])].filter(([, lines]) => lines.length > 0);
+  const hasFailed = ([{ name }]: (typeof all)[number]): number => Number(name === failure?.program);
+  const shown = all.toSorted((a, b) => hasFailed(b) - hasFailed(a)).slice(0, MAX_OUTPUT_MACHINES);
+  return shown.flatMap(([{ name }, lines]) => [
+    "",
+    `The last output of ${name}:`,
+    ...lines.map((line) => `  ${shortened(line.replaceAll(/\p{Cc}/gu, " "))}`),
+  ]);
+}
+
+function shortened(line: string): string {
+  return line.length > MAX_LINE_LENGTH ? `${line.slice(0, MAX_LINE_LENGTH)}...` : line;
+}
+
 function faultsHeading(original: Run, { run, isMinimal }: Shrunk): string {
   const before = chaosFaultsOf(original).length;
   const after = chaosFaultsOf(run).length;
@@ -95,8 +114,8 @@ function faultsHeading(original: Run, { run, isMinimal }: Shrunk): string {
 }
 
 function describeFault({ number, text, fromMs, toMs }: LoggedFault): string {
-  const length = toMs === undefined ? "until the end" : `for ${seconds(toMs - fromMs)}`;
-  return `${seconds(fromMs).padStart(9)}  ${text}, ${length}${number === undefined ? " (by the test)" : ""}`;
+  const length = toMs === undefined ? ", until the end" : `, for ${seconds(toMs - fromMs)}`;
+  return `${seconds(fromMs).padStart(9)}  ${text}${toMs === fromMs ? "" : length}${number === undefined ? " (by the test)" : ""}`;
 }
 
 /** An error from another realm, as under Jest, is no instance of this realm's Error. */
@@ -107,7 +126,7 @@ function errorLines(run: Run): string[] {
   const lines = stripVTControlCharacters(codeOf(run) === "SIMULATION_TIMEOUT" ? describeTimeout(run) : text)
     .split("\n")
     .filter((line) => line.trim() !== "")
-    .map((line) => (line.length > MAX_LINE_LENGTH ? `${line.slice(0, MAX_LINE_LENGTH)}...` : line));
+    .map(shortened);
   return truncated(lines, MAX_ERROR_LINES);
 }
 

@@ -21,6 +21,11 @@ export class FaultLog {
     this.#recorder = recorder;
   }
 
+  /** Logs a fault of the test that has no duration. */
+  note(kind: string, text: string, actors: readonly number[]): void {
+    this.begin(kind, text, actors)();
+  }
+
   /** Logs the start of a fault that hits these actors of the record. Returns a function that logs its end. */
   begin(kind: string, text: string, actors: readonly number[], number?: number): () => void {
     const fault: LoggedFault = { number, text, fromMs: this.#clock.now(), toMs: undefined };

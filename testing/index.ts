@@ -8,9 +8,11 @@ export type {
   ChaosOptions,
   FaultKind,
   PartitionSide,
+  RunOptions,
   SimulatedCluster,
   SimulatedMachine,
   SimulatedProgram,
+  SimulatedService,
   SpawnOptions,
 } from "./contract.js";
 export { SeedFailedError } from "./failure.js";

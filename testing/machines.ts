@@ -23,11 +23,16 @@ export interface Program extends MachineMember {
   readonly calls: CallObserver;
   /** How many reads the servers have answered since the program's last start. Only the first few are counted. */
   earlyReads: number;
+  /** Whether `run` has started it, so that other programs can reach it. */
+  readonly isService: boolean;
 }
 
-interface ProgramMain {
+export interface ProgramMain {
   run(process: Process): void;
+  /** Called if the program exits, just before its boot ends. */
   onExit(code: number): void;
+  /** Called after each boot, however that has ended. */
+  onEnd?(): void;
 }
 
 /** The machine of a program. */
@@ -46,13 +51,15 @@ export class AppMachine extends Machine {
   }
 
   protected override [Internal.exit](code: number): void {
-    this.crash(false);
     this.#main.onExit(code);
+    this.crash(false);
   }
 
   override crash(power: boolean): void {
+    if (!this.isOn) return;
     this.#calls.crash();
     super.crash(power);
+    this.#main.onEnd?.();
   }
 }
 

@@ -1,5 +1,5 @@
 import type { Link } from "../sim/internal.js";
-import type { Member } from "./machines.js";
+import type { Member, Program } from "./machines.js";
 
 type Sides = readonly (readonly Member[])[];
 
@@ -13,7 +13,7 @@ interface Partition {
 /** The partitions in effect. They may overlap, and each heals only its own cuts. */
 export class Partitions {
   readonly #servers: readonly Member[];
-  readonly #programs: Member[] = [];
+  readonly #programs: Program[] = [];
   readonly #cuts = new Map<Partition, Link[]>();
 
   constructor(servers: readonly Member[]) {
@@ -21,9 +21,12 @@ export class Partitions {
   }
 
   /** A program that starts during a partition belongs to the unnamed rest. */
-  addProgram(program: Member): void {
+  addProgram(program: Program): void {
+    for (const partition of this.#cuts.keys()) {
+      if (partition.bindsPrograms) this.#separate(partition, program, this.#servers);
+      this.#separate(partition, program, program.isService ? this.#programs : this.#services());
+    }
     this.#programs.push(program);
-    for (const partition of this.#cuts.keys()) if (partition.bindsPrograms) this.#separate(partition, program);
   }
 
   /** Returns a function that heals the partition. */
@@ -31,8 +34,9 @@ export class Partitions {
     this.#cuts.set(partition, []);
     const programs = partition.bindsPrograms ? this.#programs : [];
     for (const member of new Set([...this.#servers, ...programs, ...partition.sides.flat()])) {
-      this.#separate(partition, member);
+      this.#separate(partition, member, this.#servers);
     }
+    for (const service of this.#services()) this.#separate(partition, service, this.#programs);
     return () => this.#heal(partition);
   }
 
@@ -40,12 +44,17 @@ export class Partitions {
     for (const partition of this.#cuts.keys()) this.#heal(partition);
   }
 
-  /** Cuts the links between a member and the servers on other sides. Clients have no links to each other. */
-  #separate(partition: Partition, member: Member): void {
+  /** Only these accept connections from other programs. */
+  #services(): Program[] {
+    return this.#programs.filter(({ isService }) => isService);
+  }
+
+  /** Cuts the links between a member and those of its peers that are on other sides. */
+  #separate(partition: Partition, member: Member, peers: readonly Member[]): void {
     const sideOf = (each: Member): number => partition.sides.findIndex((side) => side.includes(each));
-    for (const server of this.#servers) {
-      if (sideOf(server) === sideOf(member)) continue;
-      for (const link of [member.host.linkTo(server.host), server.host.linkTo(member.host)]) {
+    for (const peer of peers) {
+      if (sideOf(peer) === sideOf(member)) continue;
+      for (const link of [member.host.linkTo(peer.host), peer.host.linkTo(member.host)]) {
         link.cut();
         this.#cuts.get(partition)?.push(link);
       }

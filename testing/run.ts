@@ -1,12 +1,15 @@
 import { createHash } from "node:crypto";
 
-import { KvraftError, refusal } from "../runtime/index.js";
+import { getOrMake, KvraftError, refusal } from "../runtime/index.js";
 import { MessageRecorder, RunRecorder, simulate } from "../sim/internal.js";
 import type { CheckResult, NetObserver, SimReport, SimRuntime } from "../sim/internal.js";
 import type { SimulatedCluster } from "./contract.js";
 import { FaultLog, type LoggedFault } from "./fault-log.js";
 import { StoreHistory } from "./history.js";
+import type { Journal } from "./network/index.js";
 import { replayVariables, type Settings } from "./options.js";
+import { Output } from "./output.js";
+import { Sent } from "./sent.js";
 import { StoreCluster } from "./store-cluster.js";
 
 export type TestBody = (cluster: SimulatedCluster) => unknown;
@@ -44,7 +47,12 @@ export interface Run {
   failure?: Failure;
   check?: CheckResult;
   recorder?: RunRecorder;
+  output?: Output;
+  sent?: Sent;
 }
+
+/** All runs of one plan must be equal, so they share the keys and signatures that their services have made. */
+const journals = new WeakMap<RunPlan, Journal>();
 
 /**
  * Runs a test once, and checks its history. With `messagesFromMs`, the run is recorded, with the messages from that time on.
@@ -67,11 +75,11 @@ export async function runOnce(
     waiting: [],
   };
   let started: StoreCluster | undefined;
-  const sent = createHash("sha256");
+  const hash = createHash("sha256");
 
   const main = (runtime: SimRuntime): Promise<StoreHistory> => {
     const { clock } = runtime;
-    let messages: NetObserver = plan.isCompared === true ? { sent: ({ bytes }) => void sent.update(bytes) } : {};
+    let messages: NetObserver = plan.isCompared === true ? { sent: ({ bytes }) => void hash.update(bytes) } : {};
     if (messagesFromMs !== undefined) {
       const replay = replayVariables(seed, onlyFaults);
       run.recorder = new RunRecorder({ title: `Seed ${seed}`, servers, clients: 0, seed, replay, clock });
@@ -79,7 +87,11 @@ export async function runOnce(
     }
     const history = new StoreHistory(clock);
     const log = new FaultLog(clock, run.recorder);
+    const output = new Output(run.recorder);
+    const sent = new Sent(runtime);
     run.faults = log.faults;
+    run.output = output;
+    run.sent = sent;
     return new Promise((resolve, reject) => {
       const cluster = new StoreCluster(settings, {
         runtime,
@@ -91,6 +103,10 @@ export async function runOnce(
         history,
         log,
         messages,
+        output,
+        sent,
+        onSpawnSends: (data) => void hash.update(data),
+        journal: getOrMake(journals, plan, () => []),
         onBorrowedClerk: () => void (run.hasBorrowedClerk = true),
         onProgramError: (program, error) => {
           run.failure ??= { error, program };
@@ -106,9 +122,10 @@ export async function runOnce(
   const cancellation = signal === undefined ? {} : { signal };
   const onEnd = (report: SimReport): void => {
     run.report = report;
-    run.messageHash = sent.copy().digest("hex");
+    run.messageHash = hash.copy().digest("hex");
     run.waiting = started?.waiting() ?? [];
     run.hasSkippedChaos = started?.isInChaos === true && chaosFaultsOf(run).length === 0;
+    started?.close();
   };
   try {
     const history = await simulate({ seed, limitMs, globals: "virtual", onEnd, ...cancellation }, main);

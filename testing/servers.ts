@@ -2,7 +2,8 @@ import { DEFAULT_HISTORY_BYTES, startKVServer, type KVServer } from "../kvraft/i
 import { Persister } from "../raft/internal.js";
 import { charge, concatBytes, Internal, runToEnd, workDone, type Steps } from "../runtime/index.js";
 import { joinChunks, NO_LIMITS, stepsOfEntry, type LogPosition, type Replicated } from "../service/internal.js";
-import { startCluster, type Cluster, type NetObserver, type RunRecorder, type SimRuntime } from "../sim/internal.js";
+import { startCluster } from "../sim/internal.js";
+import type { Cluster, Host, NetObserver, RunRecorder, SimRuntime } from "../sim/internal.js";
 import type { MachineMember } from "./machines.js";
 import type { Settings } from "./options.js";
 
@@ -61,6 +62,14 @@ export class Servers {
       if (!isLeader) return false;
       const reached = awake.filter(({ host }) => !candidate.host.linkTo(host).isCut);
       return 2 * reached.filter((each) => this.#stateOf(each).term === term).length > this.members.length;
+    });
+  }
+
+  /** Returns the state of each server, or null for those that do not answer this host. */
+  statesSeenBy(from: Host): ({ term: number; isLeader: boolean } | null)[] {
+    return this.members.map((server) => {
+      const { machine, host } = server;
+      return machine.isOn && !machine.isPaused && !from.linkTo(host).isCut ? this.#stateOf(server) : null;
     });
   }
 

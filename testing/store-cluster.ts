@@ -1,28 +1,27 @@
 import { KV_SERVICE, KVClerk, type Clerk } from "../kvraft/internal.js";
 import type { ClientEnd } from "../labrpc/internal.js";
-import { checkIsOptions, forkRandom, integer, InvalidArgumentError, listOf, mustBe } from "../runtime/index.js";
-import {
-  nonEmpty,
-  oneOf,
-  positive,
-  someOf,
-  timeOfDay,
-  type Clock,
-  type Random,
-  type Runtime,
-} from "../runtime/index.js";
-import { clientActor, clientName, exitError, runningScopes, type NetObserver, type Process } from "../sim/internal.js";
+import { checkIsOptions, forkRandom, integer, Internal, InvalidArgumentError, listOf } from "../runtime/index.js";
+import { mustBe, nonEmpty, oneOf, positive, someOf, timeOfDay, withDeadline } from "../runtime/index.js";
+import type { CallOptions, Clock, Random, Runtime, Sockets } from "../runtime/index.js";
+import { clientActor, clientName, exitError, runningScopes, socketsOf } from "../sim/internal.js";
+import type { NetObserver, Process, Scopes } from "../sim/internal.js";
 import { CallObserver, type CallContext } from "./calls.js";
 import { APP_FAULTS, Chaos, SERVER_FAULTS } from "./chaos.js";
-import type { ChaosOptions, FaultKind, PartitionSide, SimulatedCluster } from "./contract.js";
-import type { SimulatedMachine, SimulatedProgram, SpawnOptions } from "./contract.js";
+import type { ChaosOptions, FaultKind, PartitionSide, RunOptions, SimulatedCluster } from "./contract.js";
+import type { SimulatedMachine, SimulatedProgram, SimulatedService, SpawnOptions } from "./contract.js";
 import type { FaultLog } from "./fault-log.js";
 import type { StoreHistory } from "./history.js";
-import { AppMachine, MachineHandle, type Member, type Program } from "./machines.js";
+import { AppMachine, MachineHandle, type Member, type Program, type ProgramMain } from "./machines.js";
 import { Moments } from "./moments.js";
+import type { Journal } from "./network/index.js";
 import type { Settings } from "./options.js";
+import type { Output } from "./output.js";
 import { describePartition, Partitions } from "./partitions.js";
+import type { Sent } from "./sent.js";
 import { Servers } from "./servers.js";
+import { ServiceHost } from "./service-host.js";
+import { specOf } from "./service-options.js";
+import { Service, ServiceHandle, type ServiceContext } from "./service.js";
 
 const ALL_FAULTS = [...SERVER_FAULTS, ...APP_FAULTS];
 const LEADER_POLL_MS = 10;
@@ -37,8 +36,12 @@ export interface RunContext extends CallContext {
   readonly history: StoreHistory;
   readonly log: FaultLog;
   readonly messages: NetObserver;
+  readonly output: Output;
+  readonly journal: Journal;
+  readonly sent: Sent;
   /** The names of the programs and of the test's Clerks, by client number. */
   readonly clientNames: string[];
+  readonly onSpawnSends: (data: Uint8Array | string) => void;
   readonly onBorrowedClerk: () => void;
   readonly onProgramError: (name: string, error: unknown) => void;
 }
@@ -61,6 +64,13 @@ export class StoreCluster implements SimulatedCluster {
   readonly #observers = new Map<Member, CallObserver>();
   /** The numbers of unfinished calls of `chaos` and `leader`. */
   readonly #pending = { chaos: 0, leader: 0 };
+  readonly #waits = new Set<{ readonly what: string }>();
+  readonly #scopes = runningScopes() as Scopes;
+  /** Finds the program of the calling code, by the clock of its boot. */
+  readonly #boots = new WeakMap<Clock, { program?: Program; sockets: Sockets }>();
+  readonly #services: Service[] = [];
+  #serviceHost: ServiceHost | undefined;
+  readonly #restoreConsole: (() => void) | undefined;
 
   constructor(settings: Settings, context: RunContext) {
     const { runtime, recorder, messages, log, onlyFaults } = context;
@@ -94,8 +104,10 @@ export class StoreCluster implements SimulatedCluster {
       log,
       onlyFaults,
     });
+    const callingProgram = (): Member | undefined => this.#boots.get(this.#scopes.current.clock)?.program;
+    this.#restoreConsole = recorder && context.output.copyConsole(callingProgram);
     // A body may destructure its cluster.
-    for (const name of ["clerk", "spawn", "machine", "leader", "partition", "heal", "chaos"] as const) {
+    for (const name of ["clerk", "spawn", "run", "machine", "leader", "partition", "heal", "chaos"] as const) {
       Reflect.set(this, name, this[name].bind(this));
     }
   }
@@ -109,6 +121,7 @@ export class StoreCluster implements SimulatedCluster {
     const lines = [...this.#observers].flatMap(([{ name }, { waiting }]) =>
       waiting.length === 0 ? [] : `${name} waits in ${waiting.join(", ")}`,
     );
+    for (const { what } of this.#waits) lines.unshift(`the test waits for ${what}`);
     if (this.#pending.leader > 0) lines.unshift("the test waits for a leader with a majority");
     if (this.isInChaos) lines.unshift("chaos is still running");
     return lines;
@@ -138,36 +151,63 @@ export class StoreCluster implements SimulatedCluster {
   spawn<T>(main: (clerk: Clerk) => T, options: SpawnOptions = {}): SimulatedProgram<Awaited<T>> {
     if (typeof main !== "function") throw mustBe("the program of spawn", "a function: (clerk) => ...", main);
     checkIsOptions("spawn", options, ["name"]);
-    const { runtime, clientNames, log, onProgramError } = this.#context;
-    const client = clientNames.length;
-    const member = this.#addClient(checkSpawnOptions(options, "").name ?? `program ${client}`);
-    const calls = new CallObserver(this.#context, member.actor);
+    const { clientNames, log, onProgramError } = this.#context;
+    const name = checkSpawnOptions(options, "").name ?? `program ${clientNames.length}`;
     let onResult: (value: Awaited<T>) => void;
     const result = new Promise<Awaited<T>>((resolve) => (onResult = resolve));
     const run = async (process: Process): Promise<void> => {
-      program.earlyReads = 0;
       try {
-        const value = await main(this.#makeClerk(program, calls, process.servers, process));
-        if (machine.boot === process.boot) onResult(value);
+        const value = await main(this.#makeClerk(program, program.calls, process.servers, process));
+        if (program.machine.boot === process.boot) onResult(value);
       } catch (error) {
-        if (machine.boot === process.boot) onProgramError(member.name, error);
+        if (program.machine.boot === process.boot) onProgramError(name, error);
       }
     };
-    const servers = this.#handles.length;
-    const context = { runtime, network: this.#servers.cluster.network, servers, name: clientName(client) };
-    const machine: AppMachine = new AppMachine(servers + client, context, calls, {
+    const program = this.#addProgram(name, {
       run: (process) => void run(process),
       onExit: (code) =>
-        code === 0 ? onResult(undefined as Awaited<T>) : onProgramError(member.name, exitError("the program", code)),
+        code === 0 ? onResult(undefined as Awaited<T>) : onProgramError(name, exitError("the program", code)),
     });
-    const program: Program = { ...member, machine, calls, isKeptDown: false, earlyReads: 0 };
     const handle = Object.assign(new MachineHandle(program, log), { result });
     this.#members.set(handle, program);
-    this.#programs.push(program);
-    this.#partitions.addProgram(program);
-    this.#moments.addProgram(program);
-    machine.start();
+    program.machine.start();
     return handle;
+  }
+
+  run(file: string | URL, options: RunOptions = {}): SimulatedService {
+    const { log, output, recorder } = this.#context;
+    const spec = specOf(file, options, `service${this.#services.length + 1}`);
+    const host = (this.#serviceHost ??= this.#makeServiceHost());
+    host.reserve(spec.name);
+    const context: ServiceContext = {
+      clock: this.clock,
+      log,
+      output,
+      recorder,
+      wait: (what, limits, promise) => this.#wait(what, limits, promise),
+      endpoint: () => host.network.current(),
+      boot: (process, own) => {
+        const makeClerk = (): Clerk => this.#makeClerk(program, program.calls, process.servers, process);
+        const servers = (): ReturnType<Servers["statesSeenBy"]> => this.#servers.statesSeenBy(program.host);
+        return host.boot(spec, { runtime: process, makeClerk, servers }, own);
+      },
+    };
+    const service: Service = new Service(() => program, context);
+    const program = this.#addProgram(spec.name, service);
+    const handle = new ServiceHandle(program, service, context);
+    this.#services.push(service);
+    this.#members.set(handle, program);
+    host.announce(program);
+    program.machine.start();
+    return handle;
+  }
+
+  /** Frees what the run holds. */
+  close(): void {
+    this.#restoreConsole?.();
+    this.#context.output.flush();
+    for (const service of this.#services) service.dispose();
+    this.#serviceHost?.network.close();
   }
 
   machine(server: number): SimulatedMachine {
@@ -226,6 +266,62 @@ export class StoreCluster implements SimulatedCluster {
   #hasTarget(kind: FaultKind): boolean {
     if (APP_FAULTS.includes(kind)) return this.#programs.length > 0;
     return kind !== "partition" || this.#handles.length > 1;
+  }
+
+  #wait<T>(what: string, options: CallOptions, promise: Promise<T>): Promise<T> {
+    const wait = { what };
+    this.#waits.add(wait);
+    const limited = withDeadline(this.clock, `the wait for ${what}`, options, promise, (limit) => limit(false));
+    return limited.finally(() => this.#waits.delete(wait));
+  }
+
+  #addProgram(name: string, main: ProgramMain): Program {
+    const { runtime, clientNames, recorder } = this.#context;
+    const client = clientNames.length;
+    const member = this.#addClient(name);
+    const calls = new CallObserver(this.#context, member.actor);
+    const servers = this.#handles.length;
+    const context = { runtime, network: this.#servers.cluster.network, servers, name: clientName(client) };
+    const machine = new AppMachine(servers + client, context, calls, {
+      run: (process) => {
+        program.earlyReads = 0;
+        this.#boots.set(process.clock, { program, sockets: process.sockets });
+        if (program.isService) recorder?.[Internal.programEvent](member.actor, "start", "starts");
+        main.run(process);
+      },
+      onExit: (code) => main.onExit(code),
+      onEnd: () => main.onEnd?.(),
+    });
+    const isService = main instanceof Service;
+    const program: Program = { ...member, machine, calls, isKeptDown: false, earlyReads: 0, isService };
+    this.#programs.push(program);
+    this.#observers.set(program, calls);
+    this.#partitions.addProgram(program);
+    this.#moments.addProgram(program);
+    return program;
+  }
+
+  /** The test's body gets a host of its own. Like the test's Clerks, it is on no side of a partition. */
+  #makeServiceHost(): ServiceHost {
+    const { journal, sent, onProgramError, onSpawnSends } = this.#context;
+    const test = this.#addClient("test");
+    const testCalls = new CallObserver(this.#context, test.actor);
+    this.#observers.set(test, testCalls);
+    const serviceHost = new ServiceHost(this.#scopes, journal, ({ clock }) => {
+      const { program, sockets } = this.#boots.get(clock) ?? { sockets: socketsOf(test.host) };
+      const { name, host } = program ?? test;
+      const calls = program?.calls ?? testCalls;
+      return {
+        host,
+        sockets,
+        fail: (error) => onProgramError(name, error),
+        // The test's own libraries keep their state, such as a pool of random bytes, from run to run.
+        note: (data) => (program?.isService ? sent.add(name, data) : program && onSpawnSends(data)),
+        beginRequest: (side, text) => calls.beginRequest(side, text),
+      };
+    });
+    serviceHost.announce(test);
+    return serviceHost;
   }
 
   #addClient(name: string): Member {

@@ -297,6 +297,9 @@ export const EXEMPT: readonly string[] = [
   // These exist only inside their own simulation. test/testing/cluster.test.ts checks their options.
   "SimulatedCluster.chaos",
   "SimulatedCluster.spawn",
+  "SimulatedCluster.run",
+  "SimulatedService.exited",
+  "SimulatedService.listening",
   // Only a node calls these.
   "ShardController.readdress",
   "ShardController.identify",

@@ -1,6 +1,6 @@
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 
 import { onTestFinished } from "vitest";
 
@@ -32,4 +32,16 @@ export async function failureOf(
 export function recordOf({ page }: SeedFailedError): RunRecord {
   const [, json] = /id="record">(\{"format[^<]*)</.exec(readFileSync(page!, "utf8"))!;
   return JSON.parse(json!) as RunRecord;
+}
+
+/** Writes the files of a program, and returns the path of the first. A string is the file main.mjs. */
+export function writeProgram(files: string | Record<string, string>): string {
+  const directory = temporaryDirectory();
+  const paths = Object.entries(typeof files === "string" ? { "main.mjs": files } : files).map(([name, text]) => {
+    const path = join(directory, name);
+    mkdirSync(dirname(path), { recursive: true });
+    writeFileSync(path, text);
+    return path;
+  });
+  return paths[0]!;
 }

@@ -39,7 +39,20 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "shards",
   ],
   "tools/inspector": ["runtime", "storage", "raft", "kvraft", "shards", "sim", "tools/sweep"],
-  testing: ["runtime", "labrpc", "raft", "paxos", "service", "kvraft", "sim", "tools/inspector"],
+  "testing/network": ["runtime", "sim"],
+  "testing/services": ["", "runtime", "kvraft", "adapters", "sim", "server", "testing/network"],
+  testing: [
+    "runtime",
+    "labrpc",
+    "raft",
+    "paxos",
+    "service",
+    "kvraft",
+    "sim",
+    "tools/inspector",
+    "testing/network",
+    "testing/services",
+  ],
   "tools/timeout": [],
   "tools/labs": [
     "tools/timeout",
@@ -170,6 +183,8 @@ function mayBypassEntryPoint(importer: string, module: string, target: string): 
   if (importer === "tools/sweep" && module === "etcd") return !/^etcd\/(wire\/|front\.|index\.)/.test(target);
   // The entry point would load the whole sweep into a user's test.
   if (importer === "testing") return target === "tools/inspector/files.ts";
+  // A simulated program gets the published names.
+  if (importer === "testing/services") return module === "adapters" || target === "server/index.ts";
   // A fleet calls them through a port of its own.
   if (importer === "tools/sweep/fleet" && module === "etcd") return true;
   return MAY_IMPORT_ANY_FILE.has(importer) && target !== posix.join(module, "index.ts");

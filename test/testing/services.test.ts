@@ -1,0 +1,392 @@
+// @module-tag slow
+// The contract of `cluster.run`. services-as-node.test.ts compares its Node with the real one.
+import { once } from "node:events";
+import { existsSync, writeFileSync } from "node:fs";
+import http from "node:http";
+import net from "node:net";
+import { dirname, join } from "node:path";
+import { json, text } from "node:stream/consumers";
+import { pathToFileURL } from "node:url";
+
+import { describe, expect, onTestFinished, test } from "vitest";
+
+import { simulateStore, type RunOptions, type SimulatedCluster } from "../../testing/index.js";
+import { failureOf, recordOf, sleep, writeProgram } from "./helpers.js";
+
+/** Answers /count from a module's state, /slow after a second, and /get?URL with what that URL answers. */
+const web = (): string =>
+  writeProgram({
+    "server.mjs": `import http from "node:http"; import { next } from "counter";
+      const routes = {
+        "/count": next,
+        "/slow": () => new Promise((resolve) => setTimeout(resolve, 1000, "slow")),
+        "/get": (url) => fetch(url, { signal: AbortSignal.timeout(500) }).then((reply) => reply.json(), (error) => error.cause?.code ?? error.name),
+        "/exit": () => process.exit(7),
+      };
+      const server = http.createServer(async (request, response) => {
+        const [path, query] = request.url.split("?");
+        response.on("close", () => console.log("closed", path)).end(JSON.stringify(await routes[path](query)));
+      }).listen(process.env.PORT ?? 80);
+      process.on("SIGTERM", () => server.close());`,
+    "node_modules/counter/index.js": "let count = 0; exports.next = () => ++count;",
+  });
+
+const get = (url: string): Promise<unknown> =>
+  fetch(url).then(
+    (reply) => reply.json(),
+    (error) => error.cause.code,
+  );
+
+/** Runs a program to its end, and returns what it has printed. */
+async function outputOf(files: string | Record<string, string>, options?: RunOptions): Promise<string> {
+  const file = writeProgram(files);
+  let output = "";
+  await simulateStore({}, async (cluster) => {
+    const machine = cluster.run(file, options);
+    expect(await machine.exited({ timeoutMs: 60_000 }), machine.output).toBe(0);
+    ({ output } = machine);
+  });
+  return output;
+}
+
+describe("a machine", () => {
+  test("the body reaches a service at once, by node:http, node:net and fetch, and no other host", async () => {
+    const file = web();
+    await simulateStore({ seeds: 2 }, async (cluster) => {
+      cluster.run(pathToFileURL(file), { name: "web" });
+      const [reply] = await once(http.get("http://web/count"), "response");
+      expect([await json(reply), reply.headers.date]).toEqual([1, expect.stringContaining("01 Jan 2030")]);
+      const socket = net.connect(80, "WEB");
+      socket.write("GET /count HTTP/1.1\r\nHost: web\r\nConnection: close\r\n\r\n");
+      expect(await text(socket)).toMatch(/\r\n2$/);
+      const urls = ["http://web/count", "http://web:81/", "http://localhost/", "http://other.invalid/"];
+      expect(await Promise.all(urls.map(get))).toEqual([3, "ECONNREFUSED", "ECONNREFUSED", "ENOTFOUND"]);
+    });
+  });
+
+  test("a real server on this host gets no connection", async () => {
+    let connections = 0;
+    const real = net.createServer(() => connections++).listen(0, "127.0.0.1");
+    await once(real, "listening");
+    onTestFinished(() => void real.close());
+    const url = `http://127.0.0.1:${(real.address() as net.AddressInfo).port}/`;
+    const file = web();
+    await simulateStore({}, async (cluster) => {
+      cluster.run(file, { name: "web" });
+      expect([await get(url), await get(`http://web/get?${url}`)]).toEqual(["ECONNREFUSED", "ECONNREFUSED"]);
+    });
+    await sleep(10);
+    expect(connections).toBe(0);
+  });
+
+  test("each machine and each boot has its own modules; a crash resets connections and runs no listener", async () => {
+    const file = web();
+    await simulateStore({}, async (cluster) => {
+      const [a] = ["a", "b"].map((name) => cluster.run(file, { name }));
+      expect([await get("http://a/count"), await get("http://a/count"), await get("http://b/count")]).toEqual([
+        1, 2, 1,
+      ]);
+      const slow = get("http://a/slow");
+      await sleep(100);
+      a!.crash();
+      expect([await slow, await get("http://a/count")]).toEqual(["ECONNRESET", "ECONNREFUSED"]);
+      expect([a!.isOn, await a!.exited(), a!.signalCode]).toEqual([false, null, "SIGKILL"]);
+      a!.start();
+      await a!.listening();
+      expect(await get("http://a/count")).toBe(1);
+      expect(a!.output).not.toContain("/slow");
+    });
+  });
+
+  test("signals: a listener drains, a paused program hears it later, and any other signal kills", async () => {
+    const file = web();
+    await simulateStore({}, async (cluster) => {
+      const machine = cluster.run(file, { name: "web" });
+      const slow = get("http://web/slow");
+      await sleep(100);
+      machine.pause();
+      machine.kill();
+      await expect(machine.exited({ timeoutMs: 20_000 })).rejects.toMatchObject({ code: "TIMEOUT" });
+      machine.resume();
+      expect([await slow, await machine.exited(), machine.signalCode]).toEqual(["slow", 0, null]);
+      machine.start();
+      await machine.listening();
+      machine.kill("SIGWINCH");
+      expect(machine.isOn).toBe(true);
+      machine.kill("SIGHUP");
+      expect([machine.isOn, machine.exitCode, machine.signalCode]).toEqual([false, null, "SIGHUP"]);
+    });
+  });
+
+  test("an exit is no failure, and chaos does not restart the machine", async () => {
+    const file = web();
+    await simulateStore({ seeds: 3 }, async (cluster) => {
+      const machine = cluster.run(file, { name: "web" });
+      expect([await get("http://web/exit"), machine.exitCode]).toEqual(["ECONNRESET", 7]);
+      await cluster.chaos(3000, { faults: ["crashApp", "pauseApp"] });
+      await expect(machine.listening()).rejects.toThrow("web has exited with code 7");
+    });
+  });
+
+  test("a program has only its own environment, arguments, name and globals", async () => {
+    const program = `import os from "node:os"; import fs from "node:fs"; import dns from "node:dns/promises";
+      console.log(process.env, process.argv.slice(2), os.hostname(), globalThis.left, fs.left, await dns.lookup("box"));
+      globalThis.left = fs.left = process.env.left = "over";`;
+    expect(await outputOf(program, { name: "box", env: { A: "1", B: undefined }, args: ["-v"] })).toBe(
+      "{ A: '1' } [ '-v' ] box undefined undefined { address: '127.0.0.1', family: 4 }\n",
+    );
+    expect("left" in globalThis).toBe(false);
+  });
+
+  test("TypeScript keeps its lines, and imports as its compiler allows", async () => {
+    const output = await outputOf({
+      "main.ts": `import { type Shape, Size } from "./shape.js"; import { twice } from "./lib";
+        class Box implements Shape { constructor(readonly size: Size) {} }
+        console.log(twice(new Box(Size.Large).size), typeof __dirname, new Error().stack!.match(/main.ts:\\d+/)![0]);`,
+      "shape.ts": "export enum Size { Small, Large } export interface Shape { size: Size }",
+      "lib/index.ts": "export const twice = (n: number): number => 2 * n;",
+    });
+    expect(output).toBe("2 string main.ts:3\n");
+  });
+
+  test("a file that the test has rewritten is compiled again", async () => {
+    const file = writeProgram("");
+    for (const code of [2, 3]) {
+      writeFileSync(file, `process.exit(${code})`);
+      await simulateStore({}, async (cluster) => expect(await cluster.run(file).exited()).toBe(code));
+    }
+  });
+
+  test("random keys, signatures and readings of memory are equal in the two runs of a seed", async () => {
+    const program = `import { createSign, generateKeyPairSync } from "node:crypto";
+      const { privateKey } = await crypto.subtle.generateKey({ name: "ECDSA", namedCurve: "P-256" }, true, ["sign"]);
+      console.log(await crypto.subtle.sign({ name: "ECDSA", hash: "SHA-256" }, privateKey, Buffer.from("a")), process.memoryUsage());
+      console.log(createSign("sha256").sign(generateKeyPairSync("ec", { namedCurve: "P-256" }).privateKey, "hex"));
+      console.time("t"); console.timeEnd("t");`;
+    expect(await outputOf(program)).toContain("t: 0.000ms");
+  });
+});
+
+describe("the network", () => {
+  test("a partition cuts the links between programs, but not the test's", async () => {
+    const file = web();
+    await simulateStore({}, async (cluster) => {
+      const [a] = ["a", "b"].map((name) => cluster.run(file, { name }));
+      const heal = cluster.partition([a!]);
+      cluster.run(file, { name: "late" });
+      const from = (name: string, to: string): Promise<unknown> => get(`http://${name}/get?http://${to}/count`);
+      const seen = await Promise.all([from("a", "b"), from("late", "a"), from("late", "b"), from("a", "localhost")]);
+      expect(seen).toEqual(["TimeoutError", "TimeoutError", 1, 1]);
+      heal();
+      expect(await from("a", "b")).toBe(2);
+    });
+  });
+
+  test("chaos cuts them too", async () => {
+    const file = web();
+    const seen = new Set<unknown>();
+    await simulateStore({ seeds: 3 }, async (cluster) => {
+      for (const name of ["a", "b"]) cluster.run(file, { name });
+      void cluster.chaos(10_000, { faults: ["isolateApp"] });
+      for (let i = 0; i < 20; i++, await sleep(500)) seen.add(await get("http://a/get?http://b/count"));
+    });
+    expect([...seen].filter((answer) => typeof answer !== "number")).toEqual(["TimeoutError"]);
+  });
+
+  test("the test and a program of spawn can serve and call, and HTTPS reaches a machine with a domain name", async () => {
+    const file = writeProgram(`import https from "node:https";
+      https.createServer({ key: "ignored" }, (request, response) =>
+        https.get("https://test:8443", (reply) => reply.pipe(response.setHeader("secure", request.socket.encrypted)))).listen(443);`);
+    await simulateStore({}, async (cluster) => {
+      cluster.run(file, { name: "api.example.com" });
+      http.createServer((_, response) => response.end("from the test")).listen(8443);
+      const reply = await cluster.spawn(() => fetch("https://api.example.com/")).result;
+      expect([await reply.text(), reply.headers.get("secure")]).toEqual(["from the test", "true"]);
+    });
+  });
+});
+
+describe("kvraft in a program", () => {
+  test("connect leads to the simulated cluster, whatever its address", async () => {
+    const file = writeProgram(`import { connect } from "kvraft/server"; import { TimeoutError } from "kvraft";
+      const client = connect("db.invalid:7001", { secret: "ignored", timeoutMs: 500 });
+      await client.ready();
+      console.log((await client.status()).filter(({ status }) => status.groups.kv.role === "leader").length);
+      await client.makeClerk().put("from", "the program");
+      process.on("SIGUSR2", async () => {
+        console.log(await client.clerk.get("a").catch((error) => error instanceof TimeoutError), await client.ready().catch((error) => error.code));
+        await client.close();
+      });`);
+    await simulateStore({}, async (cluster) => {
+      const machine = cluster.run(file);
+      await sleep(5000);
+      expect([await cluster.clerk().get("from"), machine.isOn]).toEqual(["the program", true]);
+      cluster.partition([machine]);
+      machine.kill("SIGUSR2");
+      expect([await machine.exited(), machine.output]).toEqual([0, "1\ntrue UNAVAILABLE\n"]);
+    });
+  });
+
+  test("openStore is in memory, and in virtual time", async () => {
+    const program = `import { openStore } from "kvraft/server"; const kv = await openStore();
+      console.log(await kv.increment("boots")); await kv.put("a", "1", { ttlMs: 5000 });
+      await new Promise((resolve) => setTimeout(resolve, 7000)); console.log(await kv.read("a")); await kv.close();`;
+    expect(await outputOf(program)).toBe("1\nnull\n");
+  });
+});
+
+describe("what is not simulated", () => {
+  test.each([
+    ['fs.writeFileSync(FILE, "")', "a write to the file"],
+    ['await fs.promises.appendFile(FILE, "")', "a write to the file"],
+    ['await once(fs.createWriteStream(FILE), "open")', "a write to the file"],
+    ['await fs.promises.open(FILE, "w")', "a write to the file"],
+    ['fs.readFileSync(FILE, { flag: "a+" })', "a write to the file"],
+    ['process.getBuiltinModule("fs").mkdirSync(FILE)', "mkdirSync of node:fs"],
+    ['require("child_process").execFileSync("touch", [FILE])', '"node:child_process": fake'],
+    ['new (require("worker_threads").Worker)("", { eval: true })', "Worker of node:worker_threads"],
+    ['require("net").createServer().listen(FILE)', "the Unix socket"],
+    ['require("dgram").createSocket("udp4")', "createSocket of node:dgram"],
+    ['await require("kvraft/server").openStore({ dataDir: FILE })', "a dataDir in openStore"],
+    ['await require("kvraft/server").startNode({ dataDir: FILE })', "startNode of kvraft/server"],
+    ['require("kvraft/server").connect().users', "client.users"],
+    ['require("pg").connect()', "the package pg uses a database at db:5432, which is not simulated; replace"],
+  ])("%s fails the seed although it is caught, and does not happen", async (code, message) => {
+    const file = writeProgram({
+      "main.mjs": `import fs from "node:fs"; import { once } from "node:events"; import { createRequire } from "node:module";
+        const require = createRequire(import.meta.url); const { FILE } = process.env; try { ${code} } catch {}`,
+      "node_modules/pg/index.js": 'exports.connect = () => require("net").connect(5432, "db");',
+    });
+    const FILE = join(dirname(file), "written");
+    const failure = await failureOf({}, (cluster) => cluster.run(file, { name: "app", env: { FILE } }).exited());
+    expect(failure.cause).toMatchObject({ code: "NOT_SIMULATED" });
+    expect(failure.message).toMatch(/^seed 1 failed in app/);
+    expect(failure.message).toContain(message);
+    expect(existsSync(FILE)).toBe(false);
+  });
+
+  test("an addon is refused, but a library may do without it", async () => {
+    const files = { "node_modules/lite/index.js": 'require("./lite.node")', "node_modules/lite/lite.node": "" };
+    expect(
+      await outputOf({ "a.cjs": 'try { require("lite") } catch ({ code }) { console.log(code) }', ...files }),
+    ).toBe("NOT_SIMULATED\n");
+    const file = writeProgram({ "a.mjs": 'import "lite"', ...files });
+    expect((await failureOf({}, (cluster) => cluster.run(file).exited())).message).toContain('{ "lite": fake }');
+  });
+
+  test("modules replaces a package, a built-in or a file", async () => {
+    const directory = dirname(
+      writeProgram({
+        "main.mjs": `import pg, { query } from "pg"; import { execSync } from "child_process"; import mail from "./mail.mjs";
+          import required from "./old.cjs"; console.log(pg.query(), query(), execSync(), mail, required);`,
+        "old.cjs": 'module.exports = require("pg").query();',
+        "mail.mjs": 'export default "real";',
+        "fake.mjs": 'import real from "./mail.mjs"; export default "wraps " + real;',
+      }),
+    );
+    const modules = {
+      pg: { query: () => "row" },
+      "node:child_process": { execSync: () => "ran" },
+      [join(directory, "mail.mjs")]: join(directory, "fake.mjs"),
+    };
+    await simulateStore({}, async (cluster) => {
+      const machine = cluster.run(join(directory, "main.mjs"), { modules });
+      await machine.exited();
+      expect(machine.output).toBe("row row ran wraps real row\n");
+    });
+  });
+
+  test.each<[string, (cluster: SimulatedCluster, file: string) => unknown]>([
+    ["there is no file", ({ run }) => run("absent.mjs")],
+    ["a path or a file URL", ({ run }) => run((() => {}) as never)],
+    ["a host name", ({ run }, file) => run(file, { name: "web 1" })],
+    ["named A already", ({ run }, file) => [run(file, { name: "a" }), run(file, { name: "A" })]],
+    ["env.PORT", ({ run }, file) => run(file, { env: { PORT: {} as never } })],
+    ["the module's exports", ({ run }, file) => run(file, { modules: { pg: null as never } })],
+    ["envs", ({ run }, file) => run(file, { envs: {} } as never)],
+    ["the signal", ({ run }, file) => run(file).kill("TERM")],
+  ])("a wrong argument says: %s", async (message, call) => {
+    const file = writeProgram("");
+    const { cause } = await failureOf({}, (cluster) => call(cluster, file));
+    expect(cause).toMatchObject({ code: "INVALID_ARGUMENT", message: expect.stringContaining(message) });
+  });
+});
+
+describe("a failure", () => {
+  test.each([
+    "throw new Error('boom')",
+    "await 0; throw new Error('boom')",
+    "setTimeout(() => { throw new Error('boom') })",
+    "Promise.reject(new Error('boom'))",
+    "process.on('uncaughtException', () => { throw new Error('boom') }); Promise.reject(1)",
+  ])("an uncaught error fails the seed: %s", async (code) => {
+    const file = writeProgram(code);
+    const { message } = await failureOf({}, (cluster) => cluster.run(file, { name: "app" }).exited());
+    expect(message).toMatch(/^seed 1 failed in app at [\d.]+ s: Error: boom\n[^]*main.mjs:1:/);
+  });
+
+  test("a syntax error names its file", async () => {
+    const file = writeProgram("\nlet let;");
+    expect((await failureOf({}, (cluster) => cluster.run(file).exited())).message).toMatch(
+      /SyntaxError: .*main.mjs.*\(2:4\)/,
+    );
+  });
+
+  test("it prints the last output, and its page has the requests, the output and the exits", async () => {
+    const file = web();
+    const failure = await failureOf({}, async (cluster) => {
+      const machine = cluster.run(file, { name: "web" });
+      for (let i = 0; i < 9; i++) await get("http://web/count");
+      await get("http://web/exit");
+      machine.start();
+      await machine.listening();
+      machine.kill();
+      await machine.exited();
+      throw new Error("wrong");
+    });
+    expect(failure.message).toContain(`The last output of web:\n${"  closed /count\n".repeat(4)}\nFaults:`);
+    expect(failure.message).toContain("web gets SIGTERM (by the test)");
+    const record = JSON.stringify(recordOf(failure));
+    for (const shown of ["GET web:80/count", '"GET /exit', "ECONNRESET", "closed /count", "exits with code 7"]) {
+      expect(record).toContain(shown);
+    }
+  });
+
+  test("it prints the last output of spawn too, and leaves the console as it was", async () => {
+    const { debug } = console;
+    const { message } = await failureOf({}, async ({ spawn }) => {
+      await spawn(() => console.debug("%d jobs", 3), { name: "worker" }).result;
+      throw new Error("wrong");
+    });
+    expect(message).toContain("The last output of worker:\n  3 jobs\n");
+    expect(console.debug).toBe(debug);
+  });
+
+  test("a timeout names the requests and the waits", async () => {
+    const file = web();
+    const { message } = await failureOf({ limitMs: 2000 }, async (cluster) => {
+      const machine = cluster.run(file, { name: "web" });
+      await machine.listening();
+      machine.pause();
+      await Promise.all([get("http://web/count"), machine.exited()]);
+    });
+    expect(message).toMatch(/waits for the exit of web\n.*test waits in GET web:80\/count/);
+  });
+
+  test.each(["console.log(next())", "fetch('http://localhost', { method: 'POST', body: next() })"])(
+    "bytes that differ between two runs are NOT_DETERMINISTIC: %s",
+    async (code) => {
+      const file = writeProgram(
+        `import { next } from "leak"; import http from "node:http"; http.createServer().listen(80); ${code}`,
+      );
+      let count = 0;
+      const body = (cluster: SimulatedCluster): Promise<void> => {
+        cluster.run(file, { modules: { leak: { next: () => String(count++) } } });
+        return sleep(100);
+      };
+      const failure = await failureOf({}, body);
+      expect(failure.code).toBe("NOT_DETERMINISTIC");
+      expect(failure.message).toMatch(/service1: ".*0(\\n)?"\n.*service1: ".*1(\\n)?"/);
+    },
+  );
+});

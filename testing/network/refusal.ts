@@ -1,0 +1,36 @@
+// The error for something that a simulated machine cannot do. It names the module that has asked for it, and the way out.
+
+import { KvraftError } from "../../runtime/index.js";
+import { framesBelow } from "../../sim/internal.js";
+
+const STACK_DEPTH = 30;
+const PACKAGE = /.*[\\/]node_modules[\\/]((?:@[^\\/]+[\\/])?[^\\/]+)/;
+
+/** The files that programs have loaded. They tell a program's frames in a stack from the simulator's. */
+export const programFiles = new Set<string>();
+
+/** Returns the name of the npm package that holds a file. */
+export function packageOf(file: string | undefined): string | undefined {
+  const [, name] = PACKAGE.exec(file ?? "") ?? [];
+  return name?.replace("\\", "/");
+}
+
+export function callingFile(): string | undefined {
+  const files = framesBelow(callingFile, STACK_DEPTH).map((frame) => frame.getScriptNameOrSourceURL() ?? "");
+  return files.find((file) => programFiles.has(file));
+}
+
+/** `module` is the one to replace, unless a package has made the call. */
+export function notSimulated(what: string, module: string, advice?: string): KvraftError {
+  const file = callingFile();
+  const name = packageOf(file);
+  const caller = name === undefined ? (file ?? "the program") : `the package ${name}`;
+  return new KvraftError(
+    "NOT_SIMULATED",
+    `${caller} uses ${what}, which is not simulated; ${advice ?? replaceAdvice(name ?? module)}`,
+  );
+}
+
+export function replaceAdvice(module: string): string {
+  return `replace that module, or one that loads it, with a fake: cluster.run(file, { modules: { "${module}": fake } })`;
+}

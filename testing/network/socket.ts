@@ -1,0 +1,273 @@
+// Puts a `net.Socket` on the simulated TCP. The socket stays Node's own object, so HTTP and all libraries accept it. Only the methods
+// that implement its stream, and the properties that Node would read from the operating system, are replaced on it.
+
+import { isIP, type Socket as NetSocket } from "node:net";
+
+import type { Socket as TcpSocket } from "../../runtime/index.js";
+import { systemError, type Connection, type Endpoint } from "./endpoint.js";
+import { callingFile, packageOf } from "./refusal.js";
+
+type Callback = (error?: Error | null) => void;
+
+/** The arguments of `connect` and `listen`, from any of their forms. */
+export interface Address {
+  readonly port?: number | string | null;
+  readonly host?: string | null;
+  readonly path?: string | null;
+  readonly signal?: AbortSignal;
+}
+
+/** The drivers whose connection to an unknown host or to their own machine is meant for a real server. */
+const DATABASE_DRIVER =
+  /^(pg|postgres|mysql2?|mariadb|tedious|oracledb|mongodb|io(redis|valkey)|@redis\/client|memcached|amqplib|kafkajs|@nats-io\/.*)$/;
+const MAX_PORT = 65_535;
+const FIRST_CLIENT_PORT = 32_768;
+
+const drivers = new WeakMap<NetSocket, SocketDriver>();
+/** A socket may get its timeout before it connects. */
+const idleTimers = new WeakMap<NetSocket, NodeJS.Timeout>();
+
+export const driverOf = (socket: NetSocket): SocketDriver | undefined => drivers.get(socket);
+
+export function addressIn(args: readonly unknown[]): Address {
+  const [first, second] = args;
+  if (typeof first === "object" && first !== null) return first;
+  if (typeof first === "string" && Number.isNaN(Number(first))) return { path: first };
+  return {
+    port: typeof first === "function" ? 0 : (first as number),
+    host: typeof second === "string" ? second : null,
+  };
+}
+
+export function callbackIn(args: readonly unknown[]): Callback | undefined {
+  return args.findLast((each) => typeof each === "function") as Callback | undefined;
+}
+
+export function portOf({ port, path }: Address, endpoint: Endpoint): number {
+  if (path) endpoint.refuse(`the Unix socket ${path}`, "node:net");
+  const number = Number(port ?? 0);
+  if (Number.isInteger(number) && number >= 0 && number <= MAX_PORT) return number;
+  throw Object.assign(new RangeError(`a port must be from 0 to ${MAX_PORT}, not ${port}`), {
+    code: "ERR_SOCKET_BAD_PORT",
+  });
+}
+
+export function connect(socket: NetSocket, args: readonly unknown[], endpoint: Endpoint): NetSocket {
+  const address = addressIn(args);
+  const port = portOf(address, endpoint);
+  const name = address.host || "localhost";
+  const { host, sockets } = endpoint.place;
+  const target = endpoint.names.find(name, host);
+  const isNowhere = target === undefined || (target === host && !endpoint.ports.has(port));
+  if (isNowhere && DATABASE_DRIVER.test(packageOf(callingFile()) ?? "")) {
+    endpoint.refuse(`a database at ${name}:${port}`, "node:net");
+  }
+  if (socket.destroyed) revive(socket);
+  const onConnect = callbackIn(args);
+  if (onConnect !== undefined) socket.once("connect", onConnect);
+  const driver = new SocketDriver(socket, endpoint);
+  if (target !== undefined) driver.dial(sockets.connect({ host: target.name, port }));
+  else if (isIP(name) === 0) driver.fail(systemError("getaddrinfo", "ENOTFOUND", name, { hostname: name }));
+  else driver.fail(systemError("connect", "EHOSTUNREACH", `${name}:${port}`, { address: name, port }));
+  return socket;
+}
+
+/** Node lets a closed socket connect again, and offers no other way to reset its stream. */
+function revive(socket: NetSocket): void {
+  Reflect.deleteProperty(socket, "write");
+  (socket as NetSocket & { _undestroy(): void })._undestroy();
+}
+
+export function setIdleTimeout(socket: NetSocket, ms: number, onTimeout: Callback | undefined): NetSocket {
+  if (socket.destroyed) return socket;
+  clearTimeout(idleTimers.get(socket));
+  idleTimers.delete(socket);
+  if (ms > 0) idleTimers.set(socket, setTimeout(() => socket.emit("timeout"), ms).unref());
+  if (onTimeout !== undefined) socket[ms > 0 ? "once" : "off"]("timeout", onTimeout);
+  return Object.assign(socket, { timeout: ms });
+}
+
+export class SocketDriver implements Connection {
+  /** Called before the socket gets data. */
+  onData: (() => void) | undefined;
+  readonly #socket: NetSocket;
+  readonly #endpoint: Endpoint;
+  readonly #inContext: (act: () => void) => void;
+  #tcp: TcpSocket | undefined;
+  #onDrain: Callback | undefined;
+  #hasRef = true;
+  #isReading = true;
+
+  constructor(socket: NetSocket, endpoint: Endpoint) {
+    this.#socket = socket;
+    this.#endpoint = endpoint;
+    this.#inContext = endpoint.captureContext();
+    drivers.set(socket, this);
+    this.#define({
+      connecting: true,
+      pending: true,
+      bytesRead: 0,
+      bytesWritten: 0,
+      resetAndDestroy: () => socket.destroy(),
+      _read: () => this.#tcp?.resume(),
+      _write: (chunk: Buffer | string, encoding: BufferEncoding, done: Callback) =>
+        this.#write(bytesOf({ chunk, encoding }), done),
+      _writev: (chunks: Chunk[], done: Callback) => this.#write(Buffer.concat(chunks.map(bytesOf)), done),
+      _final: (done: Callback) => this.#end(done),
+      _destroy: (error: Error | null, done: Callback) => this.#destroy(error, done),
+    });
+    endpoint.connections.add(this);
+    this.setRef(true);
+  }
+
+  dial(tcp: TcpSocket): void {
+    const socket = this.#socket;
+    this.#attach(tcp);
+    tcp.once("connect", () =>
+      this.#inContext(() => {
+        this.#onConnected(tcp, FIRST_CLIENT_PORT + this.#endpoint.connections.size);
+        socket.emit("connect");
+        socket.emit("ready");
+      }),
+    );
+  }
+
+  accept(tcp: TcpSocket, port: number): void {
+    this.#attach(tcp);
+    this.#onConnected(tcp, port);
+  }
+
+  fail(error: Error): void {
+    setImmediate(() => this.#socket.destroy(error));
+  }
+
+  setRef(hasRef: boolean): void {
+    this.#hasRef = hasRef;
+    this.#endpoint.keepAlive(this, hasRef && this.#isReading);
+  }
+
+  hangUp(): void {
+    this.#tcp?.destroy();
+  }
+
+  /** Node keeps an HTTP parser, and through it the whole program, until its socket closes. But closing would call the listeners. */
+  discard(): void {
+    const socket: NetSocket & { parser?: { close(): void } | null } = this.#socket;
+    socket.parser?.close();
+    Object.assign(socket, { parser: null, destroyed: true });
+  }
+
+  #define(properties: Record<string, unknown>): void {
+    Object.defineProperties(this.#socket, Object.getOwnPropertyDescriptors(properties));
+  }
+
+  #attach(tcp: TcpSocket): void {
+    const socket = this.#socket;
+    // The stream decides whether to end its own side.
+    this.#tcp = Object.assign(tcp, { allowHalfOpen: true });
+    tcp.on("data", (bytes) => this.#inContext(() => this.#receive(bytes)));
+    tcp.on("drain", () => this.#inContext(() => this.#drain()));
+    tcp.once("end", () =>
+      this.#inContext(() => {
+        this.#stopReading();
+        socket.push(null);
+        socket.read(0);
+      }),
+    );
+    tcp.once("error", ({ code = "" }) => this.#inContext(() => socket.destroy(this.#errorOf(tcp, code))));
+  }
+
+  #errorOf(tcp: TcpSocket, code: string): Error {
+    const address = this.#remoteAddress(tcp);
+    const port = tcp.remotePort;
+    return systemError(this.#socket.connecting ? "connect" : "read", code, `${address}:${port}`, { address, port });
+  }
+
+  #remoteAddress({ remoteAddress = "" }: TcpSocket): string {
+    return this.#endpoint.names.addressOf(remoteAddress, this.#endpoint.place.host);
+  }
+
+  #onConnected(tcp: TcpSocket, localPort: number): void {
+    const { names, place } = this.#endpoint;
+    const isLocal = tcp.remoteAddress === place.host.name;
+    const localAddress = names.addressOf(place.host.name, isLocal ? place.host : undefined);
+    this.#define({
+      connecting: false,
+      pending: false,
+      remoteAddress: this.#remoteAddress(tcp),
+      remotePort: tcp.remotePort,
+      remoteFamily: "IPv4",
+      localAddress,
+      localPort,
+      localFamily: "IPv4",
+      address: () => ({ address: localAddress, family: "IPv4", port: localPort }),
+    });
+    idleTimers.get(this.#socket)?.refresh();
+  }
+
+  #receive(bytes: Uint8Array): void {
+    const socket: Omit<NetSocket, "bytesRead"> & { bytesRead: number } = this.#socket;
+    socket.bytesRead += bytes.length;
+    idleTimers.get(this.#socket)?.refresh();
+    this.onData?.();
+    if (!socket.push(bytes)) this.#tcp?.pause();
+  }
+
+  #write(bytes: Buffer, done: Callback): void {
+    const socket: Omit<NetSocket, "bytesWritten"> & { bytesWritten: number } = this.#socket;
+    this.#onDrain = done;
+    if (socket.connecting) {
+      socket.once("connect", () => this.#write(bytes, done));
+      return;
+    }
+    socket.bytesWritten += bytes.length;
+    idleTimers.get(this.#socket)?.refresh();
+    this.#endpoint.note(bytes);
+    if (this.#tcp?.write(bytes) === true) this.#drain();
+  }
+
+  #drain(error?: Error): void {
+    const done = this.#onDrain;
+    this.#onDrain = undefined;
+    done?.(error);
+  }
+
+  #end(done: Callback): void {
+    if (this.#socket.connecting) {
+      this.#socket.once("connect", () => this.#end(done));
+      return;
+    }
+    this.#tcp?.end();
+    done();
+  }
+
+  #stopReading(): void {
+    this.#isReading = false;
+    this.setRef(this.#hasRef);
+  }
+
+  #destroy(error: Error | null, done: Callback): void {
+    const socket = this.#socket;
+    this.#define({ connecting: false, pending: true });
+    clearTimeout(idleTimers.get(socket));
+    this.#tcp?.destroy();
+    this.#stopReading();
+    done(error);
+    // As in Node, this follows the event "error" and all other ticks.
+    setImmediate(() => {
+      this.#endpoint.connections.delete(this);
+      this.#drain(error ?? systemError("write", "ECANCELED", "on a closed socket"));
+      socket.emit("close", error !== null);
+    });
+  }
+}
+
+interface Chunk {
+  readonly chunk: Buffer | string;
+  readonly encoding: BufferEncoding;
+}
+
+/** Returns a copy, because the writer may reuse its buffer while the bytes are in flight. */
+function bytesOf({ chunk, encoding }: Chunk): Buffer {
+  return typeof chunk === "string" ? Buffer.from(chunk, encoding) : Buffer.from(chunk);
+}

@@ -1,0 +1,147 @@
+// The functions of Node that a run with services serves itself. They are methods of prototypes where possible, so that they also
+// reach the test's body and its libraries, which have loaded the real `node:net` and `node:http`.
+
+import http from "node:http";
+import net from "node:net";
+
+import { getOrMake } from "../../runtime/index.js";
+import { runningScopes, type StandIns, type WrappedCall } from "../../sim/internal.js";
+import type { Endpoint } from "./endpoint.js";
+import { observeEvents } from "./http-server.js";
+import { copyOf, type RealWork } from "./real-work.js";
+import { listen, serverDriverOf, type ServerDriver } from "./server.js";
+import { addressIn, callbackIn, connect, driverOf, setIdleTimeout } from "./socket.js";
+
+type StandIn<This> = (call: WrappedCall<This>) => unknown;
+type Table<This> = Record<string, StandIn<This>>;
+
+/** Every agent has this method, also those of libraries, but Node's types lack it. */
+interface Agent extends http.Agent {
+  addRequest(...args: unknown[]): void;
+}
+
+/** Node's own settings for its global agents. */
+const GLOBAL_AGENT = { keepAlive: true, scheduling: "lifo", timeout: 5000 } as const;
+const RANDOM_SUBTLE = /^(generateKey|sign|encrypt|wrapKey|encapsulate\w+)$/;
+
+/** `current` returns the endpoint of the calling code. */
+export function standInsOf(current: () => Endpoint, realWork: RealWork, fetch: StandIn<unknown>): StandIns {
+  const subtle = Object.getPrototypeOf(crypto.subtle) as object;
+  const { WebAssembly } = globalThis as unknown as { WebAssembly: object };
+  const offloadedAll = (holder: object, names: readonly string[]): Table<unknown> =>
+    Object.fromEntries(names.map((name) => [name, offloaded(holder, name, realWork)]));
+  return new Map<object, Table<never>>([
+    [globalThis, { fetch }],
+    [net.Socket.prototype, socketTable(current)],
+    [net.Server.prototype, serverTable(current)],
+    [http.Server.prototype, HTTP_SERVER_TABLE],
+    [http.Agent.prototype, { addRequest: (call: WrappedCall<Agent>) => addRequest(call, current()) }],
+    [process.getBuiltinModule("node:tls"), { connect: ({ args }) => connectTls(args) }],
+    [subtle, offloadedAll(subtle, Object.keys(subtle))],
+    [Blob.prototype, { ...offloadedAll(Blob.prototype, ["arrayBuffer", "bytes", "text"]), stream: blobStream }],
+    [WebAssembly, offloadedAll(WebAssembly, ["compile", "instantiate"])],
+  ]);
+}
+
+/** The work starts later, so it gets copies of the caller's bytes. */
+function offloaded(holder: object, name: string, realWork: RealWork): StandIn<unknown> {
+  return ({ self, args, proceed }) => {
+    if (runningScopes() === null) return proceed();
+    const copies = args.map(copyOf);
+    const start = (): Promise<unknown> => Reflect.apply(Reflect.get(holder, name), self, copies);
+    return RANDOM_SUBTLE.test(name) ? realWork.runRepeatably(name, start) : realWork.run(start);
+  };
+}
+
+/** Node's own stream of a blob waits for a real timer. */
+function blobStream({ self }: WrappedCall<Blob>): ReadableStream {
+  const pull = async (controller: ReadableStreamDefaultController): Promise<void> => {
+    if (self.size > 0) controller.enqueue(new Uint8Array(await self.arrayBuffer()));
+    controller.close();
+  };
+  return new ReadableStream({ pull }, { highWaterMark: 0 });
+}
+
+function socketTable(current: () => Endpoint): Table<net.Socket> {
+  const setRef =
+    (hasRef: boolean): StandIn<net.Socket> =>
+    ({ self, proceed }) => {
+      const driver = driverOf(self);
+      if (driver === undefined) return proceed();
+      driver.setRef(hasRef);
+      return self;
+    };
+  return {
+    // `net.connect` passes its arguments as one list.
+    connect: ({ self, args }) => connect(self, args.flat(), current()),
+    setTimeout: ({ self, args }) => setIdleTimeout(self, args[0] as number, callbackIn(args)),
+    ref: setRef(true),
+    unref: setRef(false),
+  };
+}
+
+/** Serves a method of a server that has listened in a simulation. If `act` returns nothing, the method returns the server. */
+function ifDriven(act: (driver: ServerDriver, args: unknown[]) => unknown): StandIn<net.Server> {
+  return ({ self, args, proceed }) => {
+    const driver = serverDriverOf(self);
+    if (driver === undefined) return proceed();
+    const result = act(driver, args);
+    return result === undefined ? self : result;
+  };
+}
+
+function serverTable(current: () => Endpoint): Table<net.Server> {
+  return {
+    listen: ({ self, args }) => listen(self, args, current()),
+    close: ifDriven((driver, args) => driver.close(callbackIn(args))),
+    address: ifDriven((driver) => driver.address),
+    getConnections: ifDriven((driver, [callback]) =>
+      process.nextTick(callback as () => void, null, driver.connections),
+    ),
+    ref: ifDriven((driver) => driver.setRef(true)),
+    unref: ifDriven((driver) => driver.setRef(false)),
+  };
+}
+
+const HTTP_SERVER_TABLE: Table<net.Server> = {
+  closeIdleConnections: ifDriven((driver) => driver.http?.closeIdle()),
+  closeAllConnections: ifDriven((driver) => driver.http?.closeAll()),
+};
+
+/** Returns the holder of the agent that an endpoint uses in place of a module's global one. */
+export function ownGlobalAgent(
+  endpoint: Endpoint,
+  module: Pick<typeof http, "globalAgent" | "Agent">,
+): { globalAgent: http.Agent } {
+  return getOrMake(endpoint.globalAgents, module.globalAgent, () => ({ globalAgent: new module.Agent(GLOBAL_AGENT) }));
+}
+
+function addRequest({ self, args, proceed }: WrappedCall<Agent>, endpoint: Endpoint): unknown {
+  const module = [http, process.getBuiltinModule("node:https")].find(({ globalAgent }) => globalAgent === self);
+  if (module !== undefined) return (ownGlobalAgent(endpoint, module).globalAgent as Agent).addRequest(...args);
+  const [request, { host, port }] = args as [http.ClientRequest, http.RequestOptions];
+  const end = endpoint.place.beginRequest("sent", `${request.method} ${host}:${port}${request.path}`);
+  observeEvents(request, (event, detail: http.IncomingMessage & NodeJS.ErrnoException) => {
+    if (event === "response" || event === "upgrade") end("ok", String(detail.statusCode));
+    else if (event === "close") end("info", "closed early");
+    else if (event === "error") {
+      // A request without a connection has certainly had no effect.
+      const code = typeof detail.code === "string" ? detail.code : detail.name;
+      end(/^(connect|getaddrinfo)$/.test(detail.syscall ?? "") ? "fail" : "info", code);
+    }
+  });
+  return proceed();
+}
+
+/** TLS is plain text, with a peer that is always trusted. */
+function connectTls(args: readonly unknown[]): net.Socket {
+  const given = args.filter((each) => typeof each === "object");
+  const options: net.TcpNetConnectOpts & { socket?: net.Socket } = Object.assign({}, addressIn(args), ...given);
+  const socket = options.socket ?? net.connect({ ...options, path: undefined });
+  const onSecure = callbackIn(args);
+  if (onSecure !== undefined) socket.once("secureConnect", onSecure);
+  const announce = (): boolean => socket.emit("secureConnect");
+  if (socket.connecting) socket.once("connect", announce);
+  else setImmediate(announce);
+  return Object.assign(socket, { encrypted: true, authorized: true, alpnProtocol: false });
+}

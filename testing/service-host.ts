@@ -1,0 +1,69 @@
+// What all services of a run share: the network, and the code that boots them. A run gets it with its first service.
+
+import { InvalidArgumentError } from "../runtime/index.js";
+import type { Scope, Scopes } from "../sim/internal.js";
+import type { Member } from "./machines.js";
+import { ProgramNetwork, type Journal, type Place } from "./network/index.js";
+import type { Boot, BootContext, ServiceSpec, StoreAccess } from "./services/index.js";
+
+type Services = typeof import("./services/index.js");
+
+const FIRST_PID = 1000;
+
+/** The result of the first `run` in this process. Later ones need not wait for it. */
+let loaded: Services | undefined;
+
+export class ServiceHost {
+  readonly network: ProgramNetwork;
+  readonly #scopes: Scopes;
+  readonly #names = new Set<string>();
+  #boots = 0;
+
+  constructor(scopes: Scopes, journal: Journal, placeOf: (scope: Scope) => Place) {
+    this.#scopes = scopes;
+    if (loaded === undefined) scopes.realWork.push(() => load(scopes));
+    const nextEvent = scopes.main.clock.sleep(0);
+    this.network = new ProgramNetwork({
+      scopes,
+      journal,
+      placeOf,
+      fetch: async (endpoint, args) => {
+        await nextEvent;
+        return (loaded as Services).fetchOver(endpoint, this.network.realWork, args);
+      },
+    });
+  }
+
+  /** @throws InvalidArgumentError if a service has this name already. */
+  reserve(name: string): void {
+    if (this.#names.has(name.toLowerCase())) {
+      throw new InvalidArgumentError(`a machine is named ${name} already; give each its own name`, "name");
+    }
+    this.#names.add(name.toLowerCase());
+  }
+
+  announce({ name, host }: Member): void {
+    this.network.names.add(name, host);
+  }
+
+  /** Call it as code of the service's machine. */
+  boot(spec: ServiceSpec, store: StoreAccess, context: Pick<BootContext, "print" | "kill">): Boot {
+    const { network } = this;
+    return new (loaded as Services).Boot(spec, {
+      ...context,
+      store,
+      pid: FIRST_PID + this.#boots++,
+      scopes: this.#scopes,
+      endpoint: network.current(),
+      realWork: network.realWork,
+    });
+  }
+}
+
+async function load(scopes: Scopes): Promise<void> {
+  try {
+    loaded = await import("./services/index.js");
+  } catch (error) {
+    scopes.fail(error as Error);
+  }
+}

@@ -1,0 +1,153 @@
+// The machine of a service that `cluster.run` has started, as the test holds it.
+
+import { constants } from "node:os";
+
+import { CALL_OPTIONS, checkOptions, Internal, KvraftError, mustBe, poll } from "../runtime/index.js";
+import type { CallOptions, Clock } from "../runtime/index.js";
+import { HARMLESS_SIGNALS, type Process, type RunRecorder } from "../sim/internal.js";
+import type { SimulatedService } from "./contract.js";
+import type { FaultLog } from "./fault-log.js";
+import { MachineHandle, type Program, type ProgramMain } from "./machines.js";
+import type { Endpoint } from "./network/index.js";
+import type { Output } from "./output.js";
+import type { Boot, BootContext } from "./services/index.js";
+
+/** A test can read this many of the last characters, or up to twice as many. */
+const MAX_OUTPUT_LENGTH = 1_000_000;
+const LISTEN_POLL_MS = 5;
+
+export interface ServiceContext {
+  readonly clock: Clock;
+  readonly log: FaultLog;
+  readonly output: Output;
+  readonly recorder: RunRecorder | undefined;
+  /** Lets the test wait for something, and names that if the seed times out. */
+  readonly wait: <T>(what: string, options: CallOptions, promise: Promise<T>) => Promise<T>;
+  /** Both are called as code of the machine. */
+  readonly endpoint: () => Endpoint;
+  readonly boot: (process: Process, context: Pick<BootContext, "print" | "kill">) => Boot;
+}
+
+/** The state of a service's present or last boot. */
+export class Service implements ProgramMain {
+  exitCode: number | null = null;
+  signalCode: string | null = null;
+  output = "";
+  endpoint: Endpoint | undefined;
+  ended: Promise<number | null> = Promise.resolve(null);
+  readonly #program: () => Program;
+  readonly #context: ServiceContext;
+  #boot: Boot | undefined;
+  #onEnded: (code: number | null) => void = () => {};
+
+  constructor(program: () => Program, context: ServiceContext) {
+    this.#program = program;
+    this.#context = context;
+  }
+
+  run(process: Process): void {
+    this.exitCode = null;
+    this.signalCode = null;
+    this.ended = new Promise((resolve) => (this.#onEnded = resolve));
+    this.endpoint = this.#context.endpoint();
+    // The entry file runs in an event of its own, after `run` or `start` has returned.
+    process.clock.setTimeout(() => {
+      const kill = (signal: unknown): void =>
+        void process.clock.setTimeout(this.kill.bind(this, signalName(signal)), 0);
+      this.#boot = this.#context.boot(process, { print: (text) => this.#print(text), kill });
+      this.#boot.start();
+    }, 0);
+  }
+
+  onExit(code: number): void {
+    this.exitCode = code;
+    this.#hangUp(`exits with code ${code}`);
+  }
+
+  onEnd(): void {
+    if (this.exitCode === null) this.signalCode ??= "SIGKILL";
+    this.dispose();
+    this.#onEnded(this.exitCode);
+  }
+
+  dispose(): void {
+    this.#boot?.dispose();
+    this.#boot = undefined;
+    this.endpoint = undefined;
+  }
+
+  kill(signal: NodeJS.Signals): void {
+    if (signal !== "SIGKILL" && (this.#boot?.deliver(signal) || HARMLESS_SIGNALS.has(signal))) return;
+    this.signalCode = signal;
+    this.#hangUp(`is killed by ${signal}`);
+    this.#program().machine.crash(false);
+  }
+
+  #hangUp(why: string): void {
+    for (const connection of this.endpoint?.connections ?? []) connection.hangUp();
+    this.#context.recorder?.[Internal.programEvent](this.#program().actor, "exit", why);
+  }
+
+  #print(text: string): void {
+    this.output += text;
+    if (this.output.length > 2 * MAX_OUTPUT_LENGTH) this.output = this.output.slice(-MAX_OUTPUT_LENGTH);
+    this.#context.output.write(this.#program(), text);
+  }
+}
+
+function signalName(signal: unknown): NodeJS.Signals {
+  const [name] = Object.entries(constants.signals).find((entry) => (entry as unknown[]).includes(signal)) ?? [];
+  if (name === undefined) throw mustBe("the signal", 'the name or the number of one, such as "SIGTERM"', signal);
+  return name as NodeJS.Signals;
+}
+
+export class ServiceHandle extends MachineHandle implements SimulatedService {
+  readonly #program: Program;
+  readonly #service: Service;
+  readonly #context: ServiceContext;
+
+  constructor(program: Program, service: Service, context: ServiceContext) {
+    super(program, context.log);
+    this.#program = program;
+    this.#service = service;
+    this.#context = context;
+  }
+
+  get exitCode(): number | null {
+    return this.#service.exitCode;
+  }
+
+  get signalCode(): string | null {
+    return this.#service.signalCode;
+  }
+
+  get output(): string {
+    return this.#service.output;
+  }
+
+  kill(signal: string | number = "SIGTERM"): void {
+    const name = signalName(signal);
+    if (!this.isOn) return;
+    if (name === "SIGKILL") return this.crash();
+    if (name === "SIGSTOP") return this.isPaused ? undefined : this.pause();
+    if (name === "SIGCONT") this.resume();
+    this.#context.log.note("signal", `${this.name} gets ${name}`, [this.#program.actor]);
+    this.#service.kill(name);
+  }
+
+  async exited(options: CallOptions = {}): Promise<number | null> {
+    checkOptions("exited", options, CALL_OPTIONS);
+    return this.#context.wait(`the exit of ${this.name}`, options, this.#service.ended);
+  }
+
+  async listening(options: CallOptions = {}): Promise<void> {
+    checkOptions("listening", options, CALL_OPTIONS);
+    let isAbandoned = false;
+    const listens = poll(this.#context.clock, { intervalMs: LISTEN_POLL_MS }, () => {
+      if (isAbandoned || this.exitCode === null) return isAbandoned || Boolean(this.#service.endpoint?.ports.size);
+      const message = `${this.name} has exited with code ${this.exitCode} instead of listening; its output may say why`;
+      throw new KvraftError("PROCESS_EXITED", message);
+    });
+    await this.#context.wait(`a port of ${this.name}`, options, listens).finally(() => (isAbandoned = true));
+  }
+}

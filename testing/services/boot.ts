@@ -1,0 +1,193 @@
+// One boot of a service: it evaluates the entry file, and plays the part of Node around it. That is the end of the event loop,
+// the exit, signals, and uncaught errors.
+
+import { constants } from "node:os";
+import { inspect } from "node:util";
+
+import { getOrMake } from "../../runtime/index.js";
+import { isUnwinding, type Scope, type ScopeProgram, type Scopes } from "../../sim/internal.js";
+import { notSimulated, type Endpoint, type RealWork } from "../network/index.js";
+import { builtinView, type BuiltinContext } from "./builtins.js";
+import { Files } from "./files.js";
+import { Loader } from "./loader.js";
+import { makeConsole, makeGlobals, makeProcess, type ProcessContext, type ProgramProcess } from "./process.js";
+import { builtinId } from "./resolve.js";
+import { kvraftView, type StoreAccess } from "./store.js";
+import type { Callable } from "./view.js";
+
+/** What stays the same from boot to boot. */
+export interface ServiceSpec {
+  readonly name: string;
+  readonly file: string;
+  readonly args: readonly string[];
+  readonly env: Readonly<Record<string, string>>;
+  readonly fakes: ReadonlyMap<string, object | string>;
+}
+
+export interface BootContext {
+  readonly pid: number;
+  readonly scopes: Scopes;
+  readonly endpoint: Endpoint;
+  readonly realWork: RealWork;
+  readonly store: StoreAccess;
+  readonly print: (text: string) => void;
+  /** Sends a signal to this boot, as the test would. */
+  readonly kill: (signal: unknown) => void;
+}
+
+/** Node's exit code if the event loop ends while the entry file waits at a top-level `await`. */
+const UNSETTLED_AWAIT = 13;
+
+/** The program of a boot that has ended. Its remaining code may still throw, which means nothing. */
+const ENDED: ScopeProgram = { keepAlive: () => {}, onUncaught: () => {} };
+
+export class Boot implements ScopeProgram {
+  readonly #context: BootContext;
+  readonly #scope: Scope;
+  readonly #process: ProgramProcess;
+  readonly #loader: Loader;
+  /** What keeps the event loop from ending. */
+  readonly #handles = new Set<object>();
+  readonly #cleanUps: (() => void)[] = [];
+  #isCheckDue = false;
+  #isEvaluating = true;
+  #isExiting = false;
+
+  /** Create it as code of its machine. */
+  constructor(spec: ServiceSpec, context: BootContext) {
+    const { scopes, endpoint, realWork, pid, kill } = context;
+    this.#context = context;
+    this.#scope = scopes.current;
+    this.#scope.program = this;
+    const views = new Map<string, unknown>();
+    const provide = (id: string): unknown => getOrMake(views, id, () => this.#viewOf(id, builtins));
+    const system: ProcessContext = {
+      ...spec,
+      pid,
+      endpoint,
+      kill,
+      print: (data) => this.#print(data),
+      guarded: (callback) => this.#guarded(callback),
+      exit: (code) => this.#exit(code),
+      getBuiltinModule: (id) => process.getBuiltinModule(id) && provide(builtinId(id)),
+    };
+    this.#process = makeProcess(system);
+    const console = makeConsole(this.#process);
+    let files: Files | undefined;
+    this.#cleanUps.push(() => files?.close());
+    const builtins: BuiltinContext = {
+      name: spec.name,
+      endpoint,
+      realWork,
+      process: this.#process,
+      console,
+      provide,
+      files: () => (files ??= new Files(endpoint, system.print)),
+      createRequire: (file) => this.#loader.requireFor(file),
+      onEnd: (cleanUp) => this.#cleanUps.push(cleanUp),
+    };
+    const globals = makeGlobals(system, this.#process, console);
+    this.#loader = new Loader({ entry: spec.file, fakes: spec.fakes, globals, provide });
+  }
+
+  start(): void {
+    const onEvaluated = (): void => void (this.#isEvaluating = false);
+    this.#checkLoopSoon();
+    let waiting: Promise<unknown> | undefined;
+    try {
+      waiting = this.#loader.start();
+    } finally {
+      if (waiting === undefined) onEvaluated();
+    }
+    waiting?.finally(onEvaluated).catch((error: unknown) => this.onUncaught(error));
+  }
+
+  /** Returns false if the program has no listener for the signal. A paused program gets it when it resumes. */
+  deliver(signal: NodeJS.Signals): boolean {
+    if (this.#process.listenerCount(signal) === 0) return false;
+    this.#scope.clock.setTimeout(() => this.#process.emit(signal, signal, constants.signals[signal]), 0);
+    return true;
+  }
+
+  /** Call it when the boot or its run has ended. */
+  dispose(): void {
+    this.#scope.program = ENDED;
+    for (const cleanUp of this.#cleanUps.splice(0)) cleanUp();
+  }
+
+  keepAlive(handle: object, isKept: boolean): void {
+    if (isKept) this.#handles.add(handle);
+    else if (this.#handles.delete(handle)) this.#checkLoopSoon();
+  }
+
+  onUncaught(error: unknown, promise?: unknown): void {
+    if (isUnwinding(error) || !this.#scope.isAlive()) return;
+    const origin = promise === undefined ? "uncaughtException" : "unhandledRejection";
+    try {
+      if (promise !== undefined && this.#process.emit("unhandledRejection", error, promise)) return;
+      this.#process.emit("uncaughtExceptionMonitor", error, origin);
+      // A refusal means that the simulation cannot judge the program, so no listener may hide it.
+      const isRefusal = (error as NodeJS.ErrnoException | null)?.code === "NOT_SIMULATED";
+      if (isRefusal || !this.#process.emit("uncaughtException", error, origin)) this.#fail(error);
+    } catch (thrown) {
+      if (!isUnwinding(thrown)) this.#fail(thrown);
+    }
+  }
+
+  #fail(error: unknown): void {
+    const { stack } = Object(error) as Partial<Error>;
+    // The message is in the failure already. These are the frames that lead to the cause.
+    this.#context.print(`Uncaught ${(stack ?? inspect(error)).split("\n", 3).join("\n")}\n`);
+    this.#context.endpoint.place.fail(error);
+  }
+
+  #viewOf(id: string, builtins: BuiltinContext): unknown {
+    if (id.startsWith("node:")) return builtinView(id, builtins);
+    const view = kvraftView(id, this.#context.endpoint, this.#context.store);
+    if (view === undefined) throw notSimulated(id, id);
+    return view;
+  }
+
+  #print(data: string | Uint8Array): void {
+    if (!this.#scope.isAlive()) return;
+    this.#context.endpoint.note(data);
+    this.#context.print(typeof data === "string" ? data : Buffer.from(data).toString());
+  }
+
+  #guarded(callback: Callable): Callable {
+    return (...args) => {
+      try {
+        if (this.#scope.isAlive()) callback(...args);
+      } catch (error) {
+        this.onUncaught(error);
+      }
+    };
+  }
+
+  #exit(code: unknown): never {
+    if (code !== undefined) this.#process.exitCode = code;
+    if (!this.#isExiting && this.#scope.isAlive()) {
+      this.#isExiting = true;
+      this.#process.emit("exit", Number(this.#process.exitCode ?? 0));
+    }
+    return this.#context.scopes.exit(Number(this.#process.exitCode ?? 0) & 255);
+  }
+
+  /** The check is an event of its own, because the promises that are settling now may start more work. */
+  #checkLoopSoon(): void {
+    if (this.#isCheckDue || this.#handles.size > 0) return;
+    this.#isCheckDue = true;
+    this.#whenIdle(() => {
+      this.#process.emit("beforeExit", Number(this.#process.exitCode ?? 0));
+      this.#isCheckDue = true;
+      this.#whenIdle(() => this.#exit(this.#process.exitCode ?? (this.#isEvaluating ? UNSETTLED_AWAIT : 0)));
+    });
+  }
+
+  #whenIdle(act: () => void): void {
+    this.#scope.clock.setTimeout(() => {
+      this.#isCheckDue = false;
+      if (this.#handles.size === 0) act();
+    }, 0);
+  }
+}

@@ -1,0 +1,172 @@
+// A boot's view of Node's modules. A module that this file does not name is refused.
+
+import { EventEmitter } from "node:events";
+import type * as http from "node:http";
+import type * as net from "node:net";
+
+import {
+  callbackIn,
+  notSimulated,
+  ownGlobalAgent,
+  systemError,
+  type Endpoint,
+  type RealWork,
+} from "../network/index.js";
+import { cryptoView } from "./crypto.js";
+import type { Files } from "./files.js";
+import { realProcess } from "./resolve.js";
+import { constant, deferred, promised, refusingView, viewOf, type Callable, type View } from "./view.js";
+import { zlibView } from "./zlib.js";
+
+/** What the views need of their boot. */
+export interface BuiltinContext {
+  readonly name: string;
+  readonly endpoint: Endpoint;
+  readonly realWork: RealWork;
+  readonly process: object;
+  readonly console: object;
+  files(): Files;
+  provide(id: string): unknown;
+  createRequire(file: string | URL): unknown;
+  /** Registers what to do at the end of the boot. */
+  onEnd(cleanUp: () => void): void;
+}
+
+/** These do no I/O, or follow the simulation already. All boots get the real module. */
+const SHARED =
+  /^(assert|buffer|constants|diagnostics_channel|events|path|punycode|querystring|readline|stream|string_decoder|timers|url|util|vm)(\/|$)/;
+/** Libraries load these in case they need them. So only a call is refused, unless it has one of these names. */
+const LOADABLE: Readonly<Record<string, RegExp>> = {
+  child_process: /^$/,
+  dgram: /^$/,
+  http2: /^Http2Server(Request|Response)$/,
+  inspector: /^url$/,
+};
+
+const nothing = (): void => {};
+const real = (name: string): View => realProcess.getBuiltinModule(name) as View;
+
+const VIEWS: Readonly<Record<string, (context: BuiltinContext) => unknown>> = {
+  process: ({ process }) => process,
+  console: ({ console }) => console,
+  fs: ({ files }) => files().view,
+  "fs/promises": ({ files }) => files().promises,
+  crypto: ({ realWork }) => cryptoView(realWork),
+  zlib: ({ realWork }) => zlibView(realWork),
+  net: () => viewOf(real("net")),
+  http: ({ endpoint }) => httpView(endpoint, "http", {}),
+  https: ({ endpoint }) => httpView(endpoint, "https", secureServers("http", "request")),
+  tls: ({ endpoint }) => {
+    const own = { ...secureServers("net", "secureConnection"), createSecureContext: () => ({}) };
+    return refusingView(endpoint, "node:tls", real("tls"), own, /^(connect|checkServerIdentity|get\w+)$/);
+  },
+  dns: dnsView,
+  "dns/promises": ({ provide }) => (provide("node:dns") as View)["promises"],
+  os: ({ name, endpoint }) => {
+    const own = { ...constants("os", ["cpus", "freemem", "loadavg", "uptime"]), networkInterfaces: () => ({}) };
+    return refusingView(endpoint, "node:os", real("os"), { ...own, hostname: () => name }, /^(?!setPriority)/);
+  },
+  v8: ({ endpoint }) => {
+    const own = constants("v8", ["getHeapStatistics", "getHeapSpaceStatistics", "getHeapCodeStatistics"]);
+    return refusingView(endpoint, "node:v8", real("v8"), own, /erialize/);
+  },
+  tty: ({ endpoint }) => refusingView(endpoint, "node:tty", real("tty"), { isatty: () => false }),
+  perf_hooks: perfHooksView,
+  async_hooks: asyncHooksView,
+  module: ({ endpoint, createRequire }) => {
+    const own = { createRequire, enableCompileCache: () => ({}), syncBuiltinESMExports: nothing };
+    return refusingView(endpoint, "node:module", { ...real("module") }, own, /^(isBuiltin|findSourceMap)$/);
+  },
+  worker_threads: ({ endpoint }) => {
+    const own = { isMainThread: true, threadId: 0, parentPort: null, workerData: null };
+    return refusingView(endpoint, "node:worker_threads", real("worker_threads"), own, /^(markAs|isMarked|Message|get)/);
+  },
+  cluster: ({ endpoint }) => {
+    const fork = (): never => endpoint.refuse("fork of node:cluster", "node:cluster", "run a worker's entry file");
+    return Object.assign(new EventEmitter(), { isPrimary: true, isMaster: true, isWorker: false, workers: {}, fork });
+  },
+};
+
+/** @throws KvraftError (NOT_SIMULATED), which a library may catch if the module is optional for it. */
+export function builtinView(id: string, context: BuiltinContext): unknown {
+  const name = id.slice("node:".length);
+  if (SHARED.test(name) && real(name) !== undefined) return real(name);
+  if (Object.hasOwn(VIEWS, name)) return VIEWS[name]?.(context);
+  if (Object.hasOwn(LOADABLE, name)) return refusingView(context.endpoint, id, real(name), {}, LOADABLE[name]);
+  throw notSimulated(id, id);
+}
+
+function constants(module: string, names: readonly string[]): View {
+  return Object.fromEntries(names.map((name) => [name, constant(name, real(module)[name] as Callable)]));
+}
+
+function httpView(endpoint: Endpoint, name: string, own: View): View {
+  const module = real(name) as unknown as typeof http;
+  const holder = ownGlobalAgent(endpoint, module);
+  return Object.defineProperty(viewOf(module, { ...own, globalAgent: undefined }), "globalAgent", {
+    get: () => holder.globalAgent,
+    set: (agent: http.Agent) => {
+      holder.globalAgent = agent;
+    },
+  });
+}
+
+/** TLS is plain text, so a secure server is a plain one that ignores its certificate. */
+function secureServers(plainModule: "http" | "net", event: string): View {
+  const Server = real(plainModule)["Server"] as typeof net.Server;
+  const createServer = function (...args: unknown[]): net.Server {
+    const server = new Server(args.find((each) => typeof each === "object") as object);
+    server.prependListener("connection", (socket) => Object.assign(socket, { encrypted: true }));
+    server.on("connection", (socket) => server.emit("secureConnection", socket));
+    const listener = callbackIn(args);
+    return Object.assign(listener === undefined ? server : server.on(event, listener), { setSecureContext: nothing });
+  };
+  return { createServer, Server: createServer };
+}
+
+function dnsView({ endpoint }: BuiltinContext): View {
+  const { names, place } = endpoint;
+  const addressOf = (name: unknown): string => {
+    const host = names.find(String(name), place.host);
+    if (host === undefined) throw systemError("getaddrinfo", "ENOTFOUND", String(name), { hostname: name });
+    return names.addressOf(host.name, place.host);
+  };
+  const lookup: Callable = (name, options) => {
+    const found = { address: addressOf(name), family: 4 };
+    return Reflect.get(Object(options), "all") === true ? [found] : found;
+  };
+  const resolve4: Callable = (name) => [addressOf(name)];
+  const settings = { setDefaultResultOrder: nothing, setServers: nothing };
+  const ownPromises = { ...settings, lookup: promised(lookup), resolve4: promised(resolve4) };
+  const own = {
+    ...settings,
+    lookup: deferred(lookup, (found) => (Array.isArray(found) ? [found] : Object.values(found as object))),
+    resolve4: deferred(resolve4),
+    promises: refusingView(endpoint, "node:dns/promises", real("dns/promises"), ownPromises, /^get/),
+  };
+  return refusingView(endpoint, "node:dns", real("dns"), own, /^get/);
+}
+
+/** A simulated event loop is never late, and its garbage collections are not those of the test's process. */
+function perfHooksView(): View {
+  const createHistogram = real("perf_hooks")["createHistogram"] as () => object;
+  return viewOf(real("perf_hooks"), {
+    monitorEventLoopDelay: () => Object.assign(createHistogram(), { enable: () => true, disable: () => true }),
+    PerformanceObserver: class {
+      observe = nothing;
+      disconnect = nothing;
+    },
+  });
+}
+
+/** Before Node 24, a storage that is never disabled keeps its boot in memory, and slows down every promise. */
+function asyncHooksView({ endpoint, onEnd }: BuiltinContext): View {
+  const AsyncLocalStorage = new Proxy(real("async_hooks")["AsyncLocalStorage"] as Callable, {
+    construct: (target, args, newTarget) => {
+      const storage = Reflect.construct(target, args, newTarget) as { disable(): void };
+      onEnd(() => storage.disable());
+      return storage;
+    },
+  });
+  return refusingView(endpoint, "node:async_hooks", real("async_hooks"), { AsyncLocalStorage }, /^(?!createHook)/);
+}

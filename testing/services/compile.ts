@@ -1,0 +1,105 @@
+// Compiles a file once for the whole process, into a function that each boot calls for a fresh instance of the module.
+
+import { existsSync, readFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { compileFunction, runInThisContext } from "node:vm";
+
+import { transform } from "sucrase";
+
+import { getOrMake } from "../../runtime/index.js";
+import { notSimulated, packageOf, programFiles, replaceAdvice } from "../network/index.js";
+import { IMPORTER, rewriteModule, rewriteScript, type ModuleSyntax } from "./module-syntax.js";
+
+/** Gets the arguments that Node gives to a CommonJS module, and the importer. */
+export type ScriptBody = (...args: unknown[]) => void;
+
+/** Its first step publishes the exports, so that a cycle finds the hoisted functions. Its second step evaluates the module. */
+export type ModuleBody = (
+  importer: unknown,
+  publish: (getters: [name: string, get: () => unknown][]) => void,
+) => Generator<void> | AsyncGenerator<void>;
+
+/** `scope` holds the names that shadow the real globals. */
+export type Compiled =
+  | { readonly syntax?: undefined; readonly bodyIn: (scope: object) => ScriptBody }
+  | { readonly syntax: ModuleSyntax; readonly bodyIn: (scope: object) => ModuleBody };
+
+export const TYPESCRIPT = /\.[cm]?ts$/;
+const SCRIPT_HEAD = `function (exports, require, module, __filename, __dirname, ${IMPORTER}) {`;
+
+/** Jest runs a test in a realm of its own, and only that realm's timers are virtual. */
+const isMainRealm = runInThisContext("Object") === Object;
+
+const cache = new Map<string, { source: string; compiled: Compiled }>();
+const packageTypes = new Map<string, unknown>();
+
+/** A test may rewrite its own files between two runs, so those are read each time. Installed packages are not. */
+export function compile(file: string): Compiled {
+  const known = cache.get(file);
+  if (known !== undefined && known.source === "") return known.compiled;
+  if (file.endsWith(".node")) {
+    throw notSimulated(`the native addon ${file}`, file, replaceAdvice(packageOf(file) ?? file));
+  }
+  const source = readFileSync(file, "utf8");
+  if (known?.source === source) return known.compiled;
+  const compiled = named(file, () => compileSource(file, source.replace(/^\uFEFF/, "").replace(/^#!/, "//")));
+  cache.set(file, { source: packageOf(file) === undefined ? source : "", compiled });
+  programFiles.add(file);
+  return compiled;
+}
+
+/** The parsers' errors have a position, but no file. */
+function named<T>(file: string, parse: () => T): T {
+  try {
+    return parse();
+  } catch (error) {
+    throw new SyntaxError(`${file}: ${(error as Error).message}`, { cause: error });
+  }
+}
+
+function compileSource(file: string, text: string): Compiled {
+  if (file.endsWith(".json")) {
+    JSON.parse(text);
+    return { bodyIn: () => (_exports, _require, module) => Reflect.set(module as object, "exports", JSON.parse(text)) };
+  }
+  const source = TYPESCRIPT.test(file)
+    ? transform(text, { transforms: ["typescript"], disableESTransforms: true }).code
+    : text;
+  if (isDeclaredModule(file)) return compileModule(file, source);
+  try {
+    return { bodyIn: makeFunction(file, SCRIPT_HEAD, rewriteScript(source)) };
+  } catch (error) {
+    // As in Node, the syntax decides if the package does not.
+    if (file.endsWith(".cjs") || !/\b(import|export|await)\b/.test(source)) throw error;
+    return compileModule(file, source);
+  }
+}
+
+function compileModule(file: string, source: string): Compiled {
+  const { code, syntax } = rewriteModule(source);
+  const getters = [...syntax.exports].map(([name, local]) => `[${JSON.stringify(name)}, () => ${local}]`);
+  const kind = syntax.hasTopLevelAwait ? "async function*" : "function*";
+  const head = `${kind} (${IMPORTER}, $publish) { "use strict"; $publish([${getters.join()}]); yield;`;
+  return { syntax, bodyIn: makeFunction(file, head, code) };
+}
+
+/** The type of the result follows from `head`. */
+function makeFunction(filename: string, head: string, code: string): (scope: object) => never {
+  const prefix = `with ($scope) return ${head}`;
+  const text = `${prefix}${code}\n}`;
+  if (isMainRealm) return compileFunction(text, ["$scope"], { filename, columnOffset: -prefix.length }) as never;
+  // oxlint-disable-next-line no-eval -- No other call compiles code in the caller's realm, and keeps its line numbers.
+  return (0, eval)(`(function ($scope) { ${text} })\n//# sourceURL=${filename.replaceAll(" ", "%20")}`) as never;
+}
+
+export function isDeclaredModule(file: string): boolean {
+  return /\.m[jt]s$/.test(file) || (!/\.c[jt]s$/.test(file) && packageTypeOf(dirname(file)) === "module");
+}
+
+function packageTypeOf(folder: string): unknown {
+  return getOrMake(packageTypes, folder, () => {
+    const manifest = join(folder, "package.json");
+    if (!existsSync(manifest)) return dirname(folder) === folder ? null : packageTypeOf(dirname(folder));
+    return Reflect.get(JSON.parse(readFileSync(manifest, "utf8").trim()) as object, "type") ?? null;
+  });
+}

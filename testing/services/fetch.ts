@@ -1,0 +1,161 @@
+// `fetch` over `node:http`, with Node's own Request and Response. Node's `fetch` has a pool and timers that outlive a run.
+
+import http from "node:http";
+import { pipeline, Readable } from "node:stream";
+import zlib from "node:zlib";
+
+import { getOrMake } from "../../runtime/index.js";
+import type { Endpoint, RealWork } from "../network/index.js";
+import { ZlibStream } from "./zlib.js";
+
+// These are the defaults of Node's fetch.
+const MAX_REDIRECTS = 20;
+const CONNECT_TIMEOUT_MS = 10_000;
+const SILENCE_TIMEOUT_MS = 300_000;
+const KEEP_ALIVE_MS = 4000;
+const DEFAULT_HEADERS = {
+  accept: "*/*",
+  "accept-language": "*",
+  "user-agent": "node",
+  "accept-encoding": "gzip, deflate",
+};
+
+const REDIRECTS = new Set([301, 302, 303, 307, 308]);
+const WITHOUT_BODY = new Set([204, 205, 304]);
+const BODY_HEADERS = ["content-type", "content-length", "content-encoding", "content-language", "content-location"];
+const CREDENTIAL_HEADERS = ["authorization", "proxy-authorization", "cookie"];
+const DECODERS: Readonly<Record<string, string>> = { gzip: "Unzip", deflate: "Unzip", br: "BrotliDecompress" };
+/** A response of this size arrives whole, and frees its connection, even if nobody reads it. */
+const BUFFER_BYTES = 65_536;
+
+const agents = new WeakMap<Endpoint, http.Agent>();
+
+/** One request of a chain of redirects. */
+interface Hop {
+  readonly url: URL;
+  readonly method: string;
+  readonly headers: Headers;
+  readonly body: Buffer | ReadableStream | null;
+}
+
+export async function fetchOver(endpoint: Endpoint, realWork: RealWork, args: readonly unknown[]): Promise<Response> {
+  const [input, init] = args as [string | URL | Request, RequestInit | undefined];
+  const signal = init?.signal ?? (input as Partial<Request>).signal;
+  const request = new Request(input, { ...init, signal: null });
+  const isStream = Symbol.asyncIterator in Object(init?.body);
+  const ownHeaders = new Headers(request.headers);
+  const body =
+    request.body === null || isStream
+      ? request.body
+      : withSeededBoundary(Buffer.from(await request.arrayBuffer()), ownHeaders);
+  const agent = getOrMake(agents, endpoint, () => new http.Agent({ keepAlive: true, timeout: KEEP_ALIVE_MS }));
+  let hop: Hop = { url: new URL(request.url), method: request.method, headers: ownHeaders, body };
+  for (let redirects = 0; ; redirects++) {
+    signal?.throwIfAborted();
+    const reply = await send(hop, agent, signal);
+    const { statusCode: status = 0, headers } = reply;
+    if (!REDIRECTS.has(status) || headers.location === undefined || request.redirect === "manual") {
+      const response = responseOf(hop, reply, realWork, signal);
+      const url = hop.url.href.replace(/#.*/, "");
+      return Object.defineProperties(response, { url: { value: url }, redirected: { value: redirects > 0 } });
+    }
+    reply.on("error", () => {}).resume();
+    if (request.redirect === "error") throw failed(new Error("unexpected redirect"));
+    if (redirects === MAX_REDIRECTS) throw failed(new Error("redirect count exceeded"));
+    hop = redirected(hop, status, headers.location);
+  }
+}
+
+/** Node may have taken the boundary of a form from the real random source. */
+function withSeededBoundary(body: Buffer, headers: Headers): Buffer {
+  const type = headers.get("content-type") ?? "";
+  const [boundary] = /formdata-undici-\d+/.exec(type) ?? [];
+  if (boundary === undefined) return body;
+  const seeded = `formdata-${crypto.randomUUID()}`;
+  headers.set("content-type", type.replace(boundary, seeded));
+  return Buffer.from(body.toString("latin1").replaceAll(boundary, seeded), "latin1");
+}
+
+function failed(cause: unknown): TypeError {
+  return new TypeError("fetch failed", { cause });
+}
+
+function redirected({ url: from, method, headers, body }: Hop, status: number, location: string): Hop {
+  const url = URL.parse(location, from.href);
+  if (url === null || !/^https?:$/.test(url.protocol)) throw failed(new Error(`cannot redirect to ${location}`));
+  if (url.origin !== from.origin) for (const name of CREDENTIAL_HEADERS) headers.delete(name);
+  const becomesGet = status === 303 ? method !== "HEAD" : status < 303 && method === "POST";
+  if (becomesGet) for (const name of BODY_HEADERS) headers.delete(name);
+  else if (body !== null && !Buffer.isBuffer(body)) throw failed(new Error("a streamed body cannot be sent again"));
+  return { url, headers, method: becomesGet ? "GET" : method, body: becomesGet ? null : body };
+}
+
+function send(
+  { url, method, headers, body }: Hop,
+  agent: http.Agent,
+  signal?: AbortSignal,
+): Promise<http.IncomingMessage> {
+  return new Promise((resolve, reject) => {
+    const length = Buffer.isBuffer(body) ? { "content-length": body.length } : {};
+    const request = http.request({
+      agent,
+      method,
+      host: url.hostname.replace(/^\[(.*)\]$/, "$1"),
+      port: url.port || (url.protocol === "https:" ? 443 : 80),
+      path: url.pathname + url.search,
+      headers: { ...DEFAULT_HEADERS, ...Object.fromEntries(headers), ...length, host: url.host },
+      timeout: CONNECT_TIMEOUT_MS,
+    });
+    const abort = (): void => {
+      reject(signal?.reason);
+      request.destroy(Object.assign(new Error("aborted"), { code: "ABORTED" }));
+    };
+    signal?.addEventListener("abort", abort);
+    request.setTimeout(SILENCE_TIMEOUT_MS, () => {
+      const code = request.socket?.connecting ? "UND_ERR_CONNECT_TIMEOUT" : "UND_ERR_HEADERS_TIMEOUT";
+      request.destroy(Object.assign(new Error(`${url.host} has not answered in time`), { code }));
+    });
+    request.on("response", resolve);
+    request.on("error", (cause) => reject(failed(cause)));
+    request.on("close", () => signal?.removeEventListener("abort", abort));
+    if (body === null || Buffer.isBuffer(body)) request.end(body ?? undefined);
+    else pipeline(Readable.from(body), request, (error) => error && reject(failed(error)));
+  });
+}
+
+function responseOf({ method }: Hop, reply: http.IncomingMessage, realWork: RealWork, signal?: AbortSignal): Response {
+  const { statusCode: status = 0, statusMessage: statusText = "", headersDistinct } = reply;
+  const headers = Object.entries(headersDistinct).flatMap(([name, values = []]) =>
+    values.map((value) => [name, value]),
+  );
+  if (method === "HEAD" || WITHOUT_BODY.has(status)) {
+    reply.on("error", () => {}).resume();
+    return new Response(null, { status, statusText, headers });
+  }
+  const format = DECODERS[reply.headers["content-encoding"]?.toLowerCase() ?? ""];
+  // As in a browser, a truncated or empty body is no error of the decoder.
+  const finishFlush = format === "Unzip" ? zlib.constants.Z_SYNC_FLUSH : zlib.constants.BROTLI_OPERATION_FLUSH;
+  const source =
+    format === undefined ? reply : pipeline(reply, new ZlibStream(realWork, format, { finishFlush }), () => {});
+  return new Response(webStreamOf(source, signal), { status, statusText, headers });
+}
+
+function webStreamOf(source: Readable, signal: AbortSignal | undefined): ReadableStream {
+  let isCancelled = false;
+  const start = (controller: ReadableStreamDefaultController<Uint8Array>): void => {
+    source.on("data", (chunk: Buffer) => {
+      if (!isCancelled) controller.enqueue(new Uint8Array(chunk));
+      if ((controller.desiredSize ?? 0) <= 0) source.pause();
+    });
+    source.on("end", () => isCancelled || controller.close());
+    source.on("error", (cause) =>
+      controller.error(signal?.aborted ? signal.reason : new TypeError("terminated", { cause })),
+    );
+  };
+  const cancel = (): void => {
+    isCancelled = true;
+    source.destroy();
+  };
+  const pull = (): void => void source.resume();
+  return new ReadableStream({ start, pull, cancel }, new ByteLengthQueuingStrategy({ highWaterMark: BUFFER_BYTES }));
+}

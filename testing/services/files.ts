@@ -1,0 +1,154 @@
+// A boot's `node:fs`. It reads the real files at once, and calls back in virtual time. It writes only to the program's output.
+
+import fs from "node:fs";
+import { promisify } from "node:util";
+
+import { systemError, type Endpoint } from "../network/index.js";
+import { deferred, promised, refusingView, type Callable, type View } from "./view.js";
+
+const READS_BY_PATH = ["access", "lstat", "readdir", "readlink", "realpath", "stat", "statfs"];
+const HARMLESS = /^(Stats|Dirent|Dir|existsSync|globSync|unwatchFile|_toUnixTimestamp)$/;
+const READING_FLAGS = new Set<unknown>([undefined, null, "r", "rs", "sr", fs.constants.O_RDONLY]);
+const OUTPUTS = new Set<unknown>([1, 2]);
+const WRITE_ADVICE =
+  'keep data in the store and log to stdout, or pass a fake: cluster.run(file, { modules: { "node:fs": fake } })';
+
+const realSync = (name: string): Callable => Reflect.get(fs, `${name}Sync`) as Callable;
+
+export class Files {
+  readonly view: View;
+  readonly promises: View;
+  readonly #endpoint: Endpoint;
+  readonly #print: (data: string | Uint8Array) => void;
+  /** The program may use only its own descriptors, not those of the test's process. */
+  readonly #open = new Set<unknown>();
+
+  constructor(endpoint: Endpoint, print: (data: string | Uint8Array) => void) {
+    this.#endpoint = endpoint;
+    this.#print = print;
+    const calls = this.#calls();
+    const own: View = {};
+    const ownPromises: View = { open: promised((...args) => this.#handleOf(calls["open"]?.(...args))) };
+    for (const [name, call] of Object.entries(calls)) {
+      own[`${name}Sync`] = call;
+      own[name] = /^(read|write)$/.test(name) ? withBuffer(name, call) : deferred(call);
+      if (name in fs.promises) ownPromises[name] ??= promised(call);
+    }
+    Object.assign(own["realpath"] as object, { native: own["realpath"] });
+    this.promises = refusingView(endpoint, "node:fs/promises", fs.promises, ownPromises);
+    this.view = refusingView(
+      endpoint,
+      "node:fs",
+      fs,
+      { ...own, ...this.#streams(), promises: this.promises },
+      HARMLESS,
+    );
+    const exists = promised(fs.existsSync as Callable);
+    this.view["exists"] = Object.assign(
+      (path: string, callback: Callable) => void setImmediate(callback, fs.existsSync(path)),
+      {
+        [promisify.custom]: exists,
+      },
+    );
+  }
+
+  close(): void {
+    for (const descriptor of this.#open) fs.closeSync(descriptor as number);
+    this.#open.clear();
+  }
+
+  /** Returns the synchronous form of each call that works. */
+  #calls(): Record<string, Callable> {
+    const onOwn =
+      (name: string): Callable =>
+      (descriptor, ...rest) => {
+        const isForeign = typeof descriptor === "number" && !this.#open.has(descriptor);
+        if (isForeign) throw systemError(name, "EBADF", `descriptor ${descriptor}`);
+        return realSync(name)(descriptor, ...rest);
+      };
+    const write: Callable = (target, data, offset, length) => {
+      if (!OUTPUTS.has(target)) this.#refuseWrite(target);
+      const start = typeof offset === "number" ? offset : 0;
+      const end = typeof length === "number" ? start + length : undefined;
+      const bytes = typeof data === "string" ? Buffer.from(data) : (data as Uint8Array).subarray(start, end);
+      this.#print(bytes);
+      return bytes.length;
+    };
+    const writeFile: Callable = (target, data) => void write(target, data);
+    return {
+      ...Object.fromEntries(READS_BY_PATH.map((name) => [name, realSync(name)])),
+      open: (path, flags) => {
+        if (!READING_FLAGS.has(flags)) this.#refuseWrite(path);
+        const descriptor = fs.openSync(path as string, "r");
+        this.#open.add(descriptor);
+        return descriptor;
+      },
+      close: (descriptor) => {
+        if (!OUTPUTS.has(descriptor)) onOwn("close")(descriptor);
+        this.#open.delete(descriptor);
+      },
+      readFile: (path, options) => {
+        if (!READING_FLAGS.has(Reflect.get(Object(options), "flag"))) this.#refuseWrite(path);
+        return onOwn("readFile")(path, options);
+      },
+      read: onOwn("read"),
+      fstat: onOwn("fstat"),
+      fsync: () => {},
+      write,
+      writeFile,
+      appendFile: writeFile,
+    };
+  }
+
+  #refuseWrite(target: unknown): never {
+    return this.#endpoint.refuse(`a write to the file ${String(target)}`, "node:fs", WRITE_ADVICE);
+  }
+
+  /** Node's streams can work on another `fs`. Libraries call their constructors as functions too. */
+  #streams(): View {
+    const streams: View = {};
+    for (const name of ["ReadStream", "WriteStream"] as const) {
+      const optionsOf = (given: unknown): object => {
+        const { open, read, write, close } = this.view;
+        return {
+          ...(typeof given === "string" ? { encoding: given } : (given as object)),
+          fs: { open, read, write, close },
+        };
+      };
+      const Stream = function (this: unknown, path: unknown, options: unknown): unknown {
+        return Reflect.apply(fs[name], this, [path, optionsOf(options)]);
+      };
+      Stream.prototype = fs[name].prototype;
+      streams[name] = Stream;
+      streams[`create${name}`] = (path: unknown, options: unknown) => Reflect.construct(Stream, [path, options]);
+    }
+    return streams;
+  }
+
+  #handleOf(fd: unknown): object {
+    const on =
+      (name: string): Callable =>
+      (...args) =>
+        (promisify(this.view[name] as Callable) as Callable)(fd, ...args);
+    const createReadStream = (options: object): unknown =>
+      (this.view["createReadStream"] as Callable)("", { ...options, fd });
+    const close = on("close");
+    return {
+      fd,
+      read: on("read"),
+      readFile: on("readFile"),
+      stat: on("fstat"),
+      createReadStream,
+      close,
+      [Symbol.asyncDispose]: close,
+    };
+  }
+}
+
+/** `read` and `write` also hand the caller's buffer back. */
+function withBuffer(name: string, call: Callable): Callable {
+  const count = name === "read" ? "bytesRead" : "bytesWritten";
+  const value = promised((fd, buffer, ...rest) => ({ [count]: call(fd, buffer, ...rest), buffer }));
+  const withCallback = deferred(call, (bytes, [, buffer]) => [bytes, buffer]);
+  return Object.defineProperty(withCallback, promisify.custom, { value });
+}

@@ -1,0 +1,282 @@
+// The module registry of one boot. It evaluates every file anew, also those in node_modules, so no state survives a restart or is
+// shared between machines. Node's own loaders cannot do that, because they never forget an ES module.
+
+import { dirname } from "node:path";
+import { fileURLToPath, pathToFileURL } from "node:url";
+
+import { getOrMake } from "../../runtime/index.js";
+import { compile, isDeclaredModule, TYPESCRIPT, type ModuleBody } from "./compile.js";
+import type { Binding, ModuleSyntax } from "./module-syntax.js";
+import { builtinId, isFile, resolveId, resolverOf, type Loading } from "./resolve.js";
+
+type Getter = () => unknown;
+
+export interface LoaderOptions {
+  readonly entry: string;
+  /** The names that shadow the real globals. */
+  readonly globals: object;
+  /** The test's replacements, by package name, id or path. Each is the module's exports, or the path of another file. */
+  readonly fakes: ReadonlyMap<string, object | string>;
+  /** Returns a built-in, or a module of kvraft. */
+  readonly provide: (id: string) => unknown;
+}
+
+interface CommonJsModule {
+  readonly id: string;
+  readonly filename: string;
+  readonly path: string;
+  readonly parent: CommonJsModule | null;
+  readonly children: CommonJsModule[];
+  readonly paths: string[];
+  exports: unknown;
+  loaded: boolean;
+  require?: (specifier: string) => unknown;
+}
+
+/** A module as `import` sees it. */
+interface Instance {
+  readonly id: string;
+  /** Undefined unless it is an ES module. */
+  readonly syntax: ModuleSyntax | undefined;
+  /** Reads each export that the module defines itself. */
+  readonly getters: Map<string, Getter>;
+  readonly namespace: object;
+  /** The modules that it imports, by specifier. */
+  readonly requested: Map<string, Instance>;
+  /** Evaluates its own code. */
+  run(): Promise<unknown> | undefined;
+  state: "linked" | "evaluating" | "evaluated" | { readonly error: unknown };
+  /** Set while it, or a module that it imports, waits at a top-level `await`. */
+  waiting?: Promise<unknown> | undefined;
+  /** Whether the namespace has all its names. */
+  isComplete?: boolean;
+}
+
+export class Loader {
+  readonly #options: LoaderOptions;
+  /** This is `require.cache`. */
+  readonly #cache = Object.create(null) as Record<string, CommonJsModule | undefined>;
+  readonly #instances = new Map<string, Instance>();
+
+  constructor(options: LoaderOptions) {
+    this.#options = options;
+  }
+
+  /** Returns a promise if the program waits at a top-level `await`. */
+  start(): Promise<unknown> | undefined {
+    return this.#evaluate(this.#link(this.#options.entry));
+  }
+
+  /** Returns the `require` of a file. */
+  requireFor(pathOrUrl: string | URL): (specifier: string) => unknown {
+    const file = String(pathOrUrl).startsWith("file:") ? fileURLToPath(pathOrUrl) : String(pathOrUrl);
+    const require = (specifier: string): unknown => this.#require(this.#resolve(specifier, file, "require"), file);
+    const resolve = (specifier: string, options?: NodeJS.RequireResolveOptions): string =>
+      resolverOf(file)(specifier, options);
+    return Object.assign(require, {
+      resolve,
+      cache: this.#cache,
+      main: this.#cache[this.#options.entry],
+      extensions: {},
+    });
+  }
+
+  #resolve(specifier: string, parent: string, by: Loading): string {
+    const { fakes } = this.#options;
+    // A package that has a fake need not be installed.
+    const id = fakes.has(specifier) ? specifier : resolveId(specifier, parent, by);
+    const fake = fakes.get(id);
+    if (typeof fake !== "string") return id;
+    // A fake may import the module that it replaces.
+    return fake === parent ? resolveId(specifier, parent, by) : fake;
+  }
+
+  // ---- CommonJS -----------------------------------------------------------------------------------------------------------
+
+  #require(id: string, parent?: string): unknown {
+    const fake = this.#options.fakes.get(id);
+    if (typeof fake === "object" || typeof fake === "function") return fake;
+    if (!isFile(id)) return this.#options.provide(id.startsWith("kvraft") ? id : builtinId(id));
+    const cached = this.#cache[id];
+    if (cached !== undefined) return cached.exports;
+    const compiled = compile(id);
+    if (compiled.syntax !== undefined) return this.#requireModule(id);
+    const path = dirname(id);
+    const module: CommonJsModule = {
+      id,
+      filename: id,
+      path,
+      parent: this.#cache[parent ?? ""] ?? null,
+      children: [],
+      paths: [],
+      exports: {},
+      loaded: false,
+    };
+    this.#cache[id] = module;
+    module.require = this.requireFor(id);
+    try {
+      const body = compiled.bodyIn(this.#options.globals);
+      body.call(module.exports, module.exports, module.require, module, id, path, this.#importerFor(id));
+    } catch (error) {
+      Reflect.deleteProperty(this.#cache, id);
+      throw error;
+    }
+    module.loaded = true;
+    return module.exports;
+  }
+
+  #requireModule(id: string): unknown {
+    const instance = this.#link(id);
+    if (this.#evaluate(instance) !== undefined) {
+      const error = new Error(`${id} waits at a top-level await, so it cannot be required; use import()`);
+      throw Object.assign(error, { code: "ERR_REQUIRE_ASYNC_MODULE" });
+    }
+    const namespace = this.#namespaceOf(instance);
+    if ("module.exports" in namespace) return namespace["module.exports"];
+    if (!("default" in namespace) || "__esModule" in namespace) return namespace;
+    return Object.create(null, { ...Object.getOwnPropertyDescriptors(namespace), __esModule: { value: true } });
+  }
+
+  // ---- ES modules ---------------------------------------------------------------------------------------------------------
+
+  /** Returns what stands in for `import()` and `import.meta` in a file. */
+  #importerFor(file: string): object {
+    const importer = async (specifier: unknown): Promise<object> => {
+      await new Promise((resolve) => setImmediate(resolve));
+      const instance = this.#link(this.#resolve(String(specifier), file, "import"));
+      await this.#evaluate(instance);
+      return this.#namespaceOf(instance);
+    };
+    let meta: object | undefined;
+    return Object.defineProperty(importer, "meta", { get: () => (meta ??= this.#metaOf(file)) });
+  }
+
+  #metaOf(filename: string): object {
+    const url = pathToFileURL(filename).href;
+    const resolve = (specifier: string): string => {
+      if (/^\.{0,2}\//.test(specifier)) return new URL(specifier, url).href;
+      const id = resolveId(specifier, filename, "import");
+      return isFile(id) ? pathToFileURL(id).href : id;
+    };
+    return { url, filename, dirname: dirname(filename), main: filename === this.#options.entry, resolve };
+  }
+
+  /** Creates the instances of a module and of all that it imports. No code of theirs runs yet. */
+  #link(id: string): Instance {
+    const known = this.#instances.get(id);
+    if (known !== undefined) return known;
+    const isLoaded = isFile(id) && typeof (this.#options.fakes.get(id) ?? "") === "string";
+    const compiled = isLoaded ? compile(id) : undefined;
+    const instance: Instance = {
+      id,
+      syntax: compiled?.syntax,
+      getters: new Map(),
+      namespace: Object.create(null, { [Symbol.toStringTag]: { value: "Module" } }) as object,
+      requested: new Map(),
+      run: () => this.#wrapCommonJs(instance, !isLoaded),
+      state: "linked",
+    };
+    this.#instances.set(id, instance);
+    try {
+      if (compiled?.syntax !== undefined) this.#linkModule(instance, compiled.syntax, compiled.bodyIn);
+    } catch (error) {
+      this.#instances.delete(id);
+      throw error;
+    }
+    return instance;
+  }
+
+  /** A fake may be written as an ES module, with a default export of its own. */
+  #wrapCommonJs({ id, getters }: Instance, mayHaveDefault: boolean): undefined {
+    const exports = this.#require(id);
+    const holder = Object(exports) as Record<string, unknown>;
+    const names = id.endsWith(".json") ? [] : Object.getOwnPropertyNames(holder);
+    for (const name of names) if (name !== "prototype") getters.set(name, () => holder[name]);
+    if (!mayHaveDefault || !getters.has("default")) getters.set("default", () => exports);
+  }
+
+  #linkModule(instance: Instance, syntax: ModuleSyntax, bodyIn: (scope: object) => ModuleBody): void {
+    const { id, getters, requested } = instance;
+    const scope = Object.create(this.#options.globals) as object;
+    // TypeScript compiles such a file to CommonJS, so it may use these.
+    if (TYPESCRIPT.test(id) && !isDeclaredModule(id)) {
+      Object.assign(scope, { require: this.requireFor(id), __filename: id, __dirname: dirname(id) });
+    }
+    for (const [local, binding] of syntax.imports) {
+      let get: Getter | undefined;
+      Object.defineProperty(scope, local, { get: () => (get ??= this.#getterOf(instance, binding))?.() });
+    }
+    const body = bodyIn(scope);
+    const steps = body(this.#importerFor(id), (published) => {
+      for (const [name, get] of published) getters.set(name, get);
+    });
+    void steps.next();
+    for (const specifier of syntax.requests) {
+      getOrMake(requested, specifier, () => this.#link(this.#resolve(specifier, id, "import")));
+    }
+    instance.run = () => {
+      for (const binding of syntax.imports.values()) this.#checkImport(instance, binding);
+      const step = steps.next();
+      return syntax.hasTopLevelAwait ? (step as Promise<unknown>) : undefined;
+    };
+  }
+
+  #checkImport(importer: Instance, binding: Binding): void {
+    const { from, name } = binding;
+    if (importer.requested.get(from)?.syntax === undefined || this.#getterOf(importer, binding) !== undefined) return;
+    throw new SyntaxError(`${importer.id}: the module "${from}" does not provide an export named "${name}"`);
+  }
+
+  #getterOf(importer: Instance, { from, name }: Binding, visited = new Set<Instance>()): Getter | undefined {
+    const instance = importer.requested.get(from) as Instance;
+    return name === "*" ? () => this.#namespaceOf(instance) : this.#exportOf(instance, name, visited);
+  }
+
+  #exportOf(instance: Instance, name: string, visited = new Set<Instance>()): Getter | undefined {
+    const { getters, syntax } = instance;
+    if (syntax === undefined || getters.has(name)) return getters.get(name);
+    const reexport = syntax.reexports.get(name);
+    if (reexport !== undefined) return this.#getterOf(instance, reexport);
+    if (name === "default" || visited.has(instance)) return undefined;
+    visited.add(instance);
+    return syntax.stars.map((from) => this.#getterOf(instance, { from, name }, visited)).find(Boolean);
+  }
+
+  #exportedNames(instance: Instance, visited = new Set<Instance>()): string[] {
+    if (visited.has(instance)) return [];
+    visited.add(instance);
+    const { getters, syntax, requested } = instance;
+    const starred = (syntax?.stars ?? []).flatMap((from) =>
+      this.#exportedNames(requested.get(from) as Instance, visited),
+    );
+    return [...getters.keys(), ...(syntax?.reexports.keys() ?? []), ...starred.filter((name) => name !== "default")];
+  }
+
+  #namespaceOf(instance: Instance): object {
+    const { namespace } = instance;
+    if (instance.isComplete) return namespace;
+    for (const name of this.#exportedNames(instance).toSorted()) {
+      const get = this.#exportOf(instance, name);
+      if (get !== undefined && !(name in namespace)) Object.defineProperty(namespace, name, { get, enumerable: true });
+    }
+    instance.isComplete = instance.state === "evaluated";
+    return namespace;
+  }
+
+  /** Evaluates a module after those that it imports. It returns a promise only if one of them has a top-level `await`. */
+  #evaluate(instance: Instance): Promise<unknown> | undefined {
+    if (typeof instance.state === "object") throw instance.state.error;
+    if (instance.state !== "linked") return instance.waiting;
+    instance.state = "evaluating";
+    try {
+      const waits = [...instance.requested.values()].flatMap((each) => this.#evaluate(each) ?? []);
+      const waiting = waits.length > 0 ? Promise.all(waits).then(() => instance.run()) : instance.run();
+      instance.waiting = waiting?.then(() => (instance.waiting = undefined));
+      instance.state = "evaluated";
+      return instance.waiting;
+    } catch (error) {
+      instance.state = { error };
+      throw error;
+    }
+  }
+}

@@ -1,0 +1,166 @@
+// Turns an ES module into the body of a function, and lists what it imports and exports. Every other token keeps its line and its
+// column, so stack traces need no source map. The loader provides the imported names through a `with` scope.
+
+import { parse, type AnyNode, type Identifier, type Literal, type Options, type Program } from "acorn";
+
+/** Stands in for the keyword `import` in `import()` and `import.meta`, and is as long. */
+export const IMPORTER = "imp$rt";
+/** Holds a default export that has no name. */
+const DEFAULT = "$default";
+
+/** One name of another module. The name "*" is that module's namespace. */
+export interface Binding {
+  readonly from: string;
+  readonly name: string;
+}
+
+export interface ModuleSyntax {
+  /** The specifiers of all static imports, in the order of their evaluation. */
+  readonly requests: string[];
+  /** By local name. */
+  readonly imports: Map<string, Binding>;
+  /** The local name of each export. */
+  readonly exports: Map<string, string>;
+  /** By exported name. */
+  readonly reexports: Map<string, Binding>;
+  /** The specifiers of `export *`. */
+  readonly stars: string[];
+  hasTopLevelAwait: boolean;
+}
+
+/** `text` overwrites the start of a range, and blanks overwrite its rest. */
+interface Edit {
+  readonly start: number;
+  readonly end: number;
+  readonly text: string;
+}
+
+const OPTIONS: Options = { ecmaVersion: "latest", preserveParens: true };
+const DYNAMIC_IMPORT = /\bimport\s*\(/;
+const NEEDS_WALK = /\bawait\b|\bimport\s*[(.]/;
+
+/** @throws SyntaxError */
+export function rewriteModule(source: string): { code: string; syntax: ModuleSyntax } {
+  const program = parse(source, { ...OPTIONS, sourceType: "module" });
+  const syntax: ModuleSyntax = {
+    requests: [],
+    imports: new Map(),
+    exports: new Map(),
+    reexports: new Map(),
+    stars: [],
+    hasTopLevelAwait: false,
+  };
+  const edits = program.body.flatMap((statement) => takeDeclaration(statement, syntax));
+  if (NEEDS_WALK.test(source)) {
+    edits.push(...importerEdits(program));
+    syntax.hasTopLevelAwait = awaits(program);
+  }
+  return { code: applied(source, edits), syntax };
+}
+
+/** CommonJS needs only `import()` replaced. @throws SyntaxError */
+export function rewriteScript(source: string): string {
+  if (!DYNAMIC_IMPORT.test(source)) return source;
+  return applied(source, importerEdits(parse(source, { ...OPTIONS, sourceType: "commonjs" })));
+}
+
+/** Notes an import or export in `syntax`, and returns the edits that remove its keywords. */
+function takeDeclaration(node: Program["body"][number], syntax: ModuleSyntax): Edit[] {
+  const { start, end } = node;
+  const from = "source" in node && node.source ? String(node.source.value) : undefined;
+  if (from !== undefined) syntax.requests.push(from);
+  switch (node.type) {
+    case "ImportDeclaration":
+      for (const each of node.specifiers) {
+        const whole = each.type === "ImportDefaultSpecifier" ? "default" : "*";
+        const name = each.type === "ImportSpecifier" ? nameOf(each.imported) : whole;
+        syntax.imports.set(each.local.name, { from: from as string, name });
+      }
+      return [{ start, end, text: ";" }];
+    case "ExportAllDeclaration":
+      if (node.exported) syntax.reexports.set(nameOf(node.exported), { from: from as string, name: "*" });
+      else syntax.stars.push(from as string);
+      return [{ start, end, text: ";" }];
+    case "ExportNamedDeclaration":
+      for (const { exported, local } of node.specifiers) {
+        if (from === undefined) syntax.exports.set(nameOf(exported), nameOf(local));
+        else syntax.reexports.set(nameOf(exported), { from, name: nameOf(local) });
+      }
+      for (const name of declaredBy(node.declaration)) syntax.exports.set(name, name);
+      return [{ start, end: node.declaration?.start ?? end, text: ";" }];
+    case "ExportDefaultDeclaration": {
+      const { declaration } = node;
+      const [name] = declaration.type.endsWith("Declaration") ? declaredBy(declaration) : [];
+      syntax.exports.set("default", name ?? DEFAULT);
+      if (name !== undefined) return [{ start, end: declaration.start, text: ";" }];
+      return [
+        { start, end: declaration.start, text: `;let ${DEFAULT}=` },
+        { start: end, end, text: declaration.end === end ? ";" : "" },
+      ];
+    }
+    default:
+      return [];
+  }
+}
+
+function nameOf(node: Identifier | Literal): string {
+  return node.type === "Identifier" ? node.name : String(node.value);
+}
+
+/** Returns the names that a declaration or a pattern binds. */
+function declaredBy(node: AnyNode | null | undefined): string[] {
+  switch (node?.type) {
+    case "Identifier":
+      return [node.name];
+    case "VariableDeclaration":
+      return node.declarations.flatMap(({ id }) => declaredBy(id));
+    case "FunctionDeclaration":
+    case "ClassDeclaration":
+      return declaredBy(node.id);
+    case "ObjectPattern":
+      return node.properties.flatMap((each) => declaredBy(each.type === "Property" ? each.value : each));
+    case "ArrayPattern":
+      return node.elements.flatMap(declaredBy);
+    case "AssignmentPattern":
+      return declaredBy(node.left);
+    case "RestElement":
+      return declaredBy(node.argument);
+    default:
+      return [];
+  }
+}
+
+function childrenOf(node: AnyNode): AnyNode[] {
+  const values: unknown[] = Object.values(node).flat();
+  return values.filter((value): value is AnyNode => typeof (value as AnyNode | null)?.type === "string");
+}
+
+function importerEdits(program: Program): Edit[] {
+  const edits: Edit[] = [];
+  const queue: AnyNode[] = [program];
+  for (const node of queue) {
+    if (node.type === "ImportExpression" || (node.type === "MetaProperty" && node.meta.name === "import")) {
+      edits.push({ start: node.start, end: node.start + IMPORTER.length, text: IMPORTER });
+    }
+    for (const child of childrenOf(node)) queue.push(child);
+  }
+  return edits;
+}
+
+function awaits(node: AnyNode): boolean {
+  if (node.type.includes("Function")) return false;
+  if (node.type === "AwaitExpression" || (node.type === "ForOfStatement" && node.await)) return true;
+  return (node.type === "VariableDeclaration" && node.kind === "await using") || childrenOf(node).some(awaits);
+}
+
+function applied(source: string, edits: readonly Edit[]): string {
+  let code = "";
+  let position = 0;
+  for (const { start, end, text } of edits.toSorted((a, b) => a.start - b.start || a.end - b.end)) {
+    const blanks = source.slice(start, end).replaceAll(/[^\n]/g, " ");
+    const overwritten = Math.min(text.length, `${blanks}\n`.indexOf("\n"));
+    code += source.slice(position, start) + text + blanks.slice(overwritten);
+    position = end;
+  }
+  return code + source.slice(position);
+}

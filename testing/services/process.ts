@@ -1,0 +1,150 @@
+// A boot's `process`, `console` and global object.
+
+import { Console } from "node:console";
+import { EventEmitter } from "node:events";
+import { readFileSync } from "node:fs";
+import { Readable, Writable } from "node:stream";
+import { parseEnv } from "node:util";
+
+import type { Endpoint } from "../network/index.js";
+import { realProcess } from "./resolve.js";
+import { constant, type Callable, type View } from "./view.js";
+
+/** What `process` needs of its boot. */
+export interface ProcessContext {
+  readonly file: string;
+  readonly args: readonly string[];
+  readonly env: Readonly<Record<string, string>>;
+  readonly pid: number;
+  readonly endpoint: Endpoint;
+  print(data: string | Uint8Array): void;
+  /** Returns a callback that does nothing once the boot has ended, and hands its errors to the program. */
+  guarded(callback: Callable): Callable;
+  exit(code: unknown): never;
+  kill(signal: unknown): void;
+  getBuiltinModule(id: string): unknown;
+}
+
+export type ProgramProcess = EventEmitter & { exitCode?: unknown; stdout: Writable; stderr: Writable };
+
+/** These describe the installation of Node, or follow the simulation already. */
+const OF_REAL_PROCESS = [
+  "allowedNodeEnvironmentFlags",
+  "arch",
+  "argv0",
+  "config",
+  "execPath",
+  "features",
+  "getegid",
+  "geteuid",
+  "getgid",
+  "getuid",
+  "platform",
+  "release",
+  "version",
+  "versions",
+];
+const READINGS = ["availableMemory", "constrainedMemory", "cpuUsage", "memoryUsage", "resourceUsage"];
+const REFUSED = ["binding", "chdir", "dlopen", "setgid", "setuid"];
+const ABORT_EXIT_CODE = 134;
+
+export function makeProcess(context: ProcessContext): ProgramProcess {
+  const { file, args, pid, endpoint, print, guarded, exit } = context;
+  const env = { ...context.env };
+  const startedMs = performance.now();
+  const members: View = {
+    [Symbol.toStringTag]: "process",
+    title: "node",
+    argv: [realProcess.execPath, file, ...args],
+    execArgv: [],
+    env,
+    pid,
+    ppid: 1,
+    exitCode: undefined,
+    stdin: Object.assign(Readable.from([]), { fd: 0 }),
+    stdout: outputStream(1, print),
+    stderr: outputStream(2, print),
+    hrtime: process.hrtime,
+    cwd: () => realProcess.cwd(),
+    umask: () => 0o022,
+    uptime: () => (performance.now() - startedMs) / 1000,
+    nextTick: (callback: Callable, ...rest: unknown[]) => process.nextTick(guarded(callback), ...rest),
+    exit,
+    abort: () => exit(ABORT_EXIT_CODE),
+    kill: (target: number, signal: unknown = "SIGTERM"): true => {
+      if (target !== pid) endpoint.refuse("a signal to another process", "node:process", "let the test call kill()");
+      if (signal !== 0) context.kill(signal);
+      return true;
+    },
+    emitWarning: (warning: string | Error, type?: string | { type?: string }): void => {
+      const name = (typeof type === "string" ? type : type?.type) ?? "Warning";
+      const error = typeof warning === "string" ? Object.assign(new Error(warning), { name }) : warning;
+      print(`(node:${pid}) ${error.name}: ${error.message}\n`);
+      process.nextTick(() => own.emit("warning", error));
+    },
+    loadEnvFile: (path = ".env") => Object.assign(env, { ...parseEnv(readFileSync(path, "utf8")), ...env }),
+    getBuiltinModule: context.getBuiltinModule,
+    getActiveResourcesInfo: () => [],
+    setSourceMapsEnabled: () => {},
+  };
+  for (const name of OF_REAL_PROCESS) members[name] = Reflect.get(realProcess, name);
+  for (const name of READINGS) members[name] = constant(name, Reflect.get(realProcess, name) as Callable);
+  for (const name of REFUSED) members[name] = () => endpoint.refuse(`process.${name}`, "node:process");
+  Object.assign(members["memoryUsage"] as object, { rss: constant("rss", realProcess.memoryUsage.rss) });
+  const own = Object.assign(new EventEmitter(), members) as unknown as ProgramProcess;
+  return own;
+}
+
+function outputStream(fd: number, print: (data: Uint8Array) => void): Writable {
+  const write = (bytes: Buffer, _encoding: string, done: () => void): void => {
+    print(bytes);
+    done();
+  };
+  return Object.assign(new Writable({ write }), { fd, isTTY: false });
+}
+
+export function makeConsole({ stdout, stderr }: ProgramProcess): Console {
+  const console = new Console({ stdout, stderr, colorMode: false });
+  // Node would read the real clock for these.
+  const startsMs = new Map<string, number>();
+  const timeLog = (label = "default", ...data: unknown[]): void =>
+    console.log("%s: %sms", label, (performance.now() - (startsMs.get(label) ?? NaN)).toFixed(3), ...data);
+  const time = (label = "default"): void => void startsMs.set(label, performance.now());
+  return Object.assign(console, { Console, time, timeLog, timeEnd: (label?: string) => timeLog(label) });
+}
+
+/** Returns the names that shadow the real globals in a boot's files. What the program adds to `globalThis` lands there too. */
+export function makeGlobals(context: ProcessContext, process: ProgramProcess, console: Console): object {
+  const globals = Object.assign(Object.create(null) as View, {
+    process,
+    console,
+    queueMicrotask: (callback: Callable) => queueMicrotask(context.guarded(callback)),
+  }) as View;
+  // These would use the connection pool of the test's process.
+  for (const name of ["WebSocket", "EventSource"].filter((each) => each in globalThis)) {
+    globals[name] = function (): never {
+      return context.endpoint.refuse(
+        `the global ${name}`,
+        name,
+        "use a package that is built on node:http, such as ws",
+      );
+    };
+  }
+  // Symbols are not inherited, because under one of them the package undici would find Node's real dispatcher.
+  const holderOf = (key: string | symbol): object => (key in globals || typeof key === "symbol" ? globals : globalThis);
+  const global = new Proxy(globals, {
+    get: (_, key) => Reflect.get(holderOf(key), key),
+    has: (_, key) => key in holderOf(key),
+    set: (_, key, value) => Reflect.set(globals, key, value),
+    ownKeys: () => [...new Set([...Object.getOwnPropertyNames(globalThis), ...Reflect.ownKeys(globals)])],
+    getOwnPropertyDescriptor: (_, key) => {
+      if (holderOf(key) === globals) return Reflect.getOwnPropertyDescriptor(globals, key);
+      if (!Object.hasOwn(globalThis, key)) return undefined;
+      return { get: () => Reflect.get(globalThis, key), configurable: true };
+    },
+    // A global stays configurable if a program redefines it without saying so.
+    defineProperty: (_, key, descriptor) =>
+      Reflect.defineProperty(globals, key, key in holderOf(key) ? { configurable: true, ...descriptor } : descriptor),
+  });
+  return Object.assign(globals, { global, globalThis: global });
+}

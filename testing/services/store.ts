@@ -1,0 +1,112 @@
+// A boot's modules of kvraft. `connect` leads to the simulated cluster, and `openStore` to a store in the boot's memory.
+
+import * as rateLimit from "../../adapters/express-rate-limit.js";
+import * as session from "../../adapters/express-session.js";
+import * as keyv from "../../adapters/keyv.js";
+import * as unstorage from "../../adapters/unstorage.js";
+import * as main from "../../index.js";
+import { facadeOf, type Clerk } from "../../kvraft/internal.js";
+import { Internal, poll, type Runtime } from "../../runtime/index.js";
+import * as server from "../../server/index.js";
+import type { Endpoint } from "../network/index.js";
+import { refusingView, type Callable, type View } from "./view.js";
+
+/** The simulated cluster, as one boot sees it. */
+export interface StoreAccess {
+  readonly runtime: Runtime;
+  makeClerk(): Clerk;
+  /** Returns each server's role and term, or null if this machine cannot reach it. */
+  servers(): ({ readonly isLeader: boolean; readonly term: number } | null)[];
+}
+
+const MODULES: Readonly<Record<string, object>> = {
+  kvraft: main,
+  "kvraft/express-rate-limit": rateLimit,
+  "kvraft/express-session": session,
+  "kvraft/keyv": keyv,
+  "kvraft/unstorage": unstorage,
+};
+
+const READY_TIMEOUT_MS = 5000;
+const READY_POLL_MS = 50;
+const OPERATOR_CALLS = ["backup", "canStop", "members", "shards", "snapshot", "transferLeadership", "users", "verify"];
+const USE_CONNECT = "use connect(), which leads to the simulated cluster, or openStore() without a dataDir";
+
+/** Returns undefined for a module that programs cannot use. */
+export function kvraftView(id: string, endpoint: Endpoint, access: StoreAccess): object | undefined {
+  if (id !== "kvraft/server") return MODULES[id] && { __esModule: true, ...MODULES[id] };
+  const refuse = (what: string): never => endpoint.refuse(`${what} of kvraft/server`, id, USE_CONNECT);
+  const connect = (...args: unknown[]): object => clientOf(endpoint, access, args);
+  const own: View = {
+    connect,
+    KvClient: function (options: unknown): object {
+      return connect(options);
+    },
+    startNode: () => refuse("startNode"),
+    openStore: async (options: server.StoreOptions = {}): Promise<server.Store> => {
+      if (options?.dataDir !== undefined) refuse("a dataDir in openStore");
+      const runtime = { ...access.runtime, [Internal.runningJobs]: new Map() };
+      const store = await server.openStore(typeof options === "object" ? { ...options, runtime } : options);
+      return keptAliveUntilClosed(store, endpoint);
+    },
+  };
+  return refusingView(endpoint, id, server, own, /Error$/);
+}
+
+/** The addresses and the credentials among the arguments of `connect` do not matter. */
+function clientOf(endpoint: Endpoint, access: StoreAccess, args: readonly unknown[]): object {
+  const { timeoutMs = Infinity } = Object.assign(
+    {},
+    ...args.filter((each) => typeof each === "object"),
+  ) as server.ClientSettings;
+  const clerks: Clerk[] = [];
+  const makeClerk = (): Clerk => {
+    const clerk = access.makeClerk();
+    clerks.push(clerk);
+    return facadeOf(clerk, timeoutMs);
+  };
+  const close = async (): Promise<void> => {
+    await Promise.all(clerks.map((clerk) => clerk[Symbol.asyncDispose]()));
+  };
+  const whyNot = (): string => (access.servers().some(Boolean) ? "" : "no server of the simulated cluster answers");
+  const client = {
+    clerk: makeClerk(),
+    nodes: access.servers().map((_, index) => index + 1),
+    makeClerk,
+    whyNot,
+    ready: async (options: { timeoutMs?: number } = {}): Promise<void> => {
+      const polling = { intervalMs: READY_POLL_MS, timeoutMs: options.timeoutMs ?? READY_TIMEOUT_MS };
+      const isReady = await poll(access.runtime.clock, polling, () => whyNot() === "");
+      if (!isReady) throw new server.UnavailableError(`no node can be reached. ${whyNot()}`);
+    },
+    status: async () => access.servers().map(sampleOf),
+    close,
+    [Symbol.asyncDispose]: close,
+  };
+  for (const name of OPERATOR_CALLS) {
+    const advice = "a simulated client has Clerks, ready, status and close, so test that part against a real cluster";
+    Object.defineProperty(client, name, { get: () => endpoint.refuse(`client.${name}`, "kvraft/server", advice) });
+  }
+  return keptAliveUntilClosed(client, endpoint);
+}
+
+function sampleOf(state: { isLeader: boolean; term: number } | null, index: number): object {
+  const id = index + 1;
+  const kv = state && { kind: "kv", failure: null, role: state.isLeader ? "leader" : "follower", term: state.term };
+  return {
+    id,
+    address: `s${index}:7001`,
+    status: kv && { id, groups: { kv } },
+    error: kv ? null : "it does not answer",
+  };
+}
+
+/** As a real client or store does, this one keeps its process from exiting. */
+function keptAliveUntilClosed<T extends object>(holder: T, endpoint: Endpoint): T {
+  endpoint.keepAlive(holder, true);
+  for (const name of ["close", Symbol.asyncDispose]) {
+    const close = (Reflect.get(holder, name) as Callable).bind(holder) as (...args: unknown[]) => Promise<void>;
+    Reflect.set(holder, name, (...args: unknown[]) => close(...args).finally(() => endpoint.keepAlive(holder, false)));
+  }
+  return holder;
+}
