@@ -7,8 +7,9 @@ install_packed() {
   mkdir -p "$scratch/app" && cp "$top"/test/package/smoke/* "$scratch/app/" || return
   node .ci/readme-block.mjs "Use it in Node" js >"$scratch/app/readme-node.mjs" || return
   node .ci/readme-block.mjs "Write your own harness" js >"$scratch/app/readme-test.mjs" || return
-  node .ci/readme-block.mjs "A first test" js docs/use/simulated-cluster.md >"$scratch/app/tickets.test.mjs" || return
-  node .ci/readme-block.mjs "Choose the faults yourself" js docs/use/simulated-cluster.md >"$scratch/app/faults.test.mjs" || return
+  node .ci/readme-block.mjs "Run a service" js docs/use/simulated-cluster.md >"$scratch/app/server.mjs" || return
+  node .ci/readme-block.mjs "Test the service" js docs/use/simulated-cluster.md >"$scratch/app/tickets.test.mjs" || return
+  node .ci/readme-block.mjs "Run a function" js docs/use/simulated-cluster.md >"$scratch/app/faults.test.mjs" || return
   node .ci/readme-block.mjs "The API in one screen" js docs/use/layers.md >"$scratch/app/api.mjs" || return
   node .ci/readme-block.mjs "Open a store" js docs/use/node.md >"$scratch/app/open-store.mjs" || return
   node .ci/readme-block.mjs "A unit test" js docs/use/unit-tests.md >"$scratch/app/unit-test.mjs" || return
@@ -42,6 +43,8 @@ install_libraries() {
   cp -R "$top/test/package/libraries" "$scratch/" || return
   in_libraries npm install --loglevel=error --ignore-scripts --no-audit --no-fund "$scratch"/kvraft-*.tgz
 }
+
+shop() { in_libraries node node_modules/kvraft/examples/shop/check.mjs "$@"; }
 
 in_runners() { (cd "$scratch/runners" && "$@"); }
 

@@ -1,0 +1,27 @@
+// Tests the shop in the simulator: node check.mjs [--seeds 100] [--mistake orders | shutdown | carts]
+import { simulateStore } from "kvraft/testing";
+
+import { parseArgs } from "node:util";
+
+import { shopScenario } from "./scenario.mjs";
+
+const MISTAKES = ["orders", "shutdown", "carts"];
+
+const options = { seeds: { type: "string", default: "100" }, mistake: { type: "string" } };
+const { seeds, mistake } = parseArgs({ options }).values;
+if (mistake !== undefined && !MISTAKES.includes(mistake)) {
+  console.error(`there is no mistake ${JSON.stringify(mistake)}; choose one of ${MISTAKES.join(", ")}`);
+  process.exit(2);
+}
+
+// A mistake is a faulty version of one file.
+const file = (path) => new URL(path, import.meta.url);
+const modules = mistake === undefined ? {} : { [file(`${mistake}.mjs`)]: file(`mistakes/${mistake}.mjs`) };
+
+try {
+  await simulateStore({ seeds: Number(seeds) }, (cluster) => shopScenario(cluster, modules));
+  console.log("all seeds passed");
+} catch (error) {
+  console.error(error.message);
+  process.exitCode = 1;
+}

@@ -1,0 +1,3 @@
+const testing = require("kvraft/testing");
+
+require("./services.cjs")(test, testing);
