@@ -82,6 +82,11 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     programs: [new URL("./testing.js", import.meta.url)],
     nodeOptions: ["--expose-gc"],
   },
+  services: {
+    about: "the same for cluster.run, with four boots of an Express service in each seed",
+    programs: [new URL("./services.js", import.meta.url)],
+    nodeOptions: ["--expose-gc"],
+  },
   parts: {
     about: "micro-benchmarks of the core, store, checker, simulator, log and transport",
     programs: [

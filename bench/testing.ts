@@ -4,14 +4,11 @@
  */
 import type { Clerk } from "../kvraft/index.js";
 import { integer, readText } from "../runtime/index.js";
-import { simulateStore } from "../testing/index.js";
-import { ownCpuMicros } from "./lib/figures.js";
-import { finding, findingsTable, MB, megabytes } from "./lib/goals.js";
+import { measureSeeds } from "./lib/seeds.js";
 
 const GOAL_MS = 150;
 const JOB_MS = 100;
 const seeds = readText(integer(3), process.argv[2] ?? "300", "the number of seeds");
-const warmUpSeeds = Math.floor(seeds / 3);
 
 let jobs = 0;
 
@@ -26,35 +23,8 @@ async function worker(clerk: Clerk): Promise<never> {
   }
 }
 
-function reading(): { cpuMs: number; heapBytes: number; jobs: number } {
-  globalThis.gc?.();
-  return { cpuMs: ownCpuMicros() / 1000, heapBytes: process.memoryUsage().heapUsed, jobs };
-}
-
-const start = reading();
-let warm = start;
-let end = start;
-// Both readings are taken at the start of a seed, so that they include all that the call keeps.
-await simulateStore({ seeds: seeds + 1, servers: 5 }, async (cluster) => {
-  if (cluster.seed === warmUpSeeds + 1) warm = reading();
-  if (cluster.seed === seeds + 1) end = reading();
+await measureSeeds({ seeds, servers: 5, goalMs: GOAL_MS }, async (cluster) => {
   for (let i = 0; i < 3; i++) cluster.spawn(worker);
   await cluster.chaos(20_000);
 });
-
-const measured = seeds - warmUpSeeds;
-const seedMs = (end.cpuMs - warm.cpuMs) / measured;
-const heaps = `${megabytes(warm.heapBytes)}, ${megabytes(end.heapBytes)}`;
-console.log(
-  findingsTable([
-    finding(`CPU time per seed, first ${warmUpSeeds}`, `${((warm.cpuMs - start.cpuMs) / warmUpSeeds).toFixed(0)} ms`),
-    finding(`CPU time per seed, next ${measured}`, `${seedMs.toFixed(0)} ms`, `${GOAL_MS} ms`, seedMs <= GOAL_MS),
-    finding("jobs per seed", ((end.jobs - warm.jobs) / measured).toFixed(0)),
-    finding(
-      `heap after ${warmUpSeeds} and ${seeds} seeds`,
-      heaps,
-      "within 2 MB",
-      end.heapBytes - warm.heapBytes < 2 * MB,
-    ),
-  ]),
-);
+console.log(`jobs per seed: ${(jobs / seeds).toFixed(0)}`);
