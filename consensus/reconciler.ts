@@ -1,11 +1,11 @@
 import { checkOptions, type Clock, type TimerHandle } from "../runtime/index.js";
 import { defaultReplicaConfig, MembersBusyError } from "./core/index.js";
 import { KilledError, NotLeaderError, TransferError } from "./errors.js";
-import { hasReached, nextStep, type DesiredMembers, type LeaderView, type MemberStep } from "./next-step.js";
+import { hasReached, nextStep, type DesiredMembers, type LeaderView, type MemberStep } from "./membership-steps.js";
 import type { ReplicatedLog, ReplicaStatus } from "./types.js";
 
-export { hasReached, nextStep } from "./next-step.js";
-export type { DesiredMember, DesiredMembers, LeaderView, MemberStep } from "./next-step.js";
+export { hasReached, nextStep } from "./membership-steps.js";
+export type { DesiredMember, DesiredMembers, LeaderView, MemberStep } from "./membership-steps.js";
 
 /** A reconciler with work to do checks the followers this many times per election timeout. */
 const POLLS_PER_TIMEOUT = 10;

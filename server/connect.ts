@@ -35,7 +35,7 @@ import { addressText } from "./config/address-text.js";
 import { resolveCluster } from "./config/config.js";
 import { clientKeyring } from "./config/credential-files.js";
 import { ConfigError, configured } from "./config/error.js";
-import { resolveSeeds, type Seeds } from "./config/seeds.js";
+import { resolveSeeds, type Seeds } from "./config/seed-addresses.js";
 import { DEFAULT_GROUP, type NodeAddress, type WithUnits } from "./config/settings.js";
 import { ClusterMembers } from "./membership/cluster-members.js";
 import type { Sample } from "./monitoring/rates.js";

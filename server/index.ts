@@ -21,7 +21,7 @@ export type { ClusterConfig, LogLevel, NodeAddress, NodeConfig, TlsConfig } from
 export type { Duration, Size, WithUnits } from "./config/settings.js";
 export { connect, KvClient, RequestRefusedError, UnavailableError, type ClientOptions } from "./connect.js";
 export type { ClientSettings, SeedOptions } from "./connect.js";
-export type { SeedAddress, Seeds } from "./config/seeds.js";
+export type { SeedAddress, Seeds } from "./config/seed-addresses.js";
 export type {
   ClusterShards,
   KeyPlace,

@@ -1,7 +1,7 @@
 import { checkOptions, checkSettingNames, mustBe, withDeprecatedNames } from "../runtime/index.js";
 import type { NodeOptions } from "./assembly/node-options.js";
 import { auditingAtAnyLevel } from "./audit/any-level.js";
-import { clearTextWarning } from "./config/clear-text.js";
+import { plaintextWarning } from "./config/plaintext-warning.js";
 import { resolveNode } from "./config/config.js";
 import { ConfigError, configured } from "./config/error.js";
 import { checkGroupName, nameCheck, nodeSettings, type WithUnits } from "./config/settings.js";
@@ -87,8 +87,8 @@ export function makeNode(options: NodeOptions): KvNode {
       'the secret looks like {"peer": ..., "client": ...}, but a secret file or a variable holds one secret, so the whole text counts as that; write the pair as "secret" in the configuration file',
     );
   }
-  const clearText = clearTextWarning(config);
-  if (clearText !== null) options.logger?.warn({ field: clearText.field }, clearText.message);
+  const plaintext = plaintextWarning(config);
+  if (plaintext !== null) options.logger?.warn({ field: plaintext.field }, plaintext.message);
   const inBytes = Object.entries(groupSettings).map(([group, each]) => [group, withBytes(group, each)] as const);
   const logger = options.logger && { logger: auditingAtAnyLevel(options.logger) };
   return new KvNode(config, { ...options, ...logger, groupSettings: Object.fromEntries(inBytes) });

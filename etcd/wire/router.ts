@@ -11,7 +11,7 @@ import { Exchange, publicError, type Admitted, type Host } from "./exchange.js";
 import { maxJsonBytes } from "./framing.js";
 import { callBytesOf } from "./limits.js";
 import { Http2Link, type Link } from "./links.js";
-import { Lobby } from "./lobby.js";
+import { UnidentifiedCalls } from "./unidentified-calls.js";
 import { BY_GRPC_PATH, BY_JSON_PATH, unimplemented, type Method } from "./methods.js";
 import { probePage, type MetricsSource } from "./pages.js";
 import { errorBody, GATEWAY, GRPC, JSON_HEADERS, timeoutMsOf, type Protocol } from "./protocols.js";
@@ -40,7 +40,7 @@ type Routed = Arrival & Pick<Admitted, "method" | "credentials" | "requiresLeade
 
 export class Router {
   #isClosing = false;
-  readonly #lobby: Lobby;
+  readonly #unidentified: UnidentifiedCalls;
   readonly #host: Host;
   readonly #hasLeader: () => boolean;
   readonly #names: ReadonlySet<string>;
@@ -63,7 +63,7 @@ export class Router {
   ) {
     this.#metrics = metrics;
     this.#host = host;
-    this.#lobby = new Lobby(host);
+    this.#unidentified = new UnidentifiedCalls(host);
     this.#connections = connections;
     this.#loginShares = new Shares(host.limits.maxLogins);
     this.#hasLeader = hasLeader;
@@ -73,7 +73,7 @@ export class Router {
   /** Refuses all further calls, and those that have not been admitted yet. */
   close(): void {
     this.#isClosing = true;
-    this.#lobby.close();
+    this.#unidentified.close();
   }
 
   route(link: Link, connection: Connection): void {
@@ -122,7 +122,8 @@ export class Router {
         certificate: connection.certificate,
         address: connection.address,
       });
-      if (typeof rights === "function") await this.#lobby.wait(link, connection.strangerHolder, Infinity, rights);
+      if (typeof rights === "function")
+        await this.#unidentified.wait(link, connection.strangerHolder, Infinity, rights);
     }
     this.#scrape ??= metrics
       .text()
@@ -181,7 +182,7 @@ export class Router {
   #refuse({ link, connection, protocol, method }: Arrival, thrown: unknown): void {
     const name = method?.name ?? "unknown";
     const error = publicError(thrown, name, this.#host.logger);
-    // A call that was cancelled in the lobby has no client left, and its link would never report its end again.
+    // A call that was cancelled while it waited has no client left, and its link would never report its end again.
     if (error.status === Status.cancelled || connection.socket.destroyed) link.reset();
     else {
       protocol.refuse(link, error, method?.isStream ?? false);
@@ -206,7 +207,7 @@ export class Router {
     const { link, connection, timeoutMs } = call;
     const { clock } = this.#host;
     const deadlineMs = clock.now() + timeoutMs;
-    const rights = await this.#lobby.wait(link, connection.strangerHolder, timeoutMs, pending);
+    const rights = await this.#unidentified.wait(link, connection.strangerHolder, timeoutMs, pending);
     if (connection.socket.destroyed) throw cancelledError();
     this.#admit({ ...call, timeoutMs: deadlineMs - clock.now() }, rights).start();
   }

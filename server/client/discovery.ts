@@ -10,14 +10,14 @@
 import type { Clock, TimerHandle } from "../../runtime/index.js";
 import { ANY_INSTANCE, isIdentityRefusal, RefusedError, type TcpEnd } from "../../transport/index.js";
 import { addressText } from "../config/address-text.js";
-import type { SeedAddress } from "../config/seeds.js";
+import type { SeedAddress } from "../config/seed-addresses.js";
 import { NODE_GROUP, type NodeAddress } from "../config/settings.js";
 import { MEMBERS_SERVICE, type Member, type Membership } from "../protocol/members.js";
 import { refusalOf } from "../peers/local-end.js";
 import { Home, withRestartAdvice } from "./home.js";
 import { Link, type LinkOptions } from "./link.js";
 import { MemberPolls } from "./member-polls.js";
-import { Scouts } from "./scouts.js";
+import { FallbackLinks } from "./fallback-links.js";
 
 const LIST = `${NODE_GROUP}/${MEMBERS_SERVICE}.List`;
 /** The least time between two refreshes of the member list. */
@@ -56,7 +56,7 @@ export class Discovery {
   readonly #clock: Clock;
   readonly #listeners = new Set<() => void>();
   readonly #learned = new Map<number, Link>();
-  readonly #scouts = new Scouts((address) => new Link(address, false, this.#options, this.#onLinkChange));
+  readonly #fallbacks = new FallbackLinks((address) => new Link(address, false, this.#options, this.#onLinkChange));
   readonly #asking = new Set<Link>();
   #listed: Membership | null = null;
   #refreshedAtMs = -Infinity;
@@ -112,13 +112,13 @@ export class Discovery {
    * that an error.
    */
   refusal(): RefusedError | null {
-    const ends = this.links.filter(leadsHome).map((link) => this.#scouts.explain(link));
+    const ends = this.links.filter(leadsHome).map((link) => this.#fallbacks.explain(link));
     const refusal = refusalOf(ends);
     if (refusal === null || !this.home.isKnown) return refusal;
     const reasons = ends.map(refusalReasonOf);
     if (reasons.every((reason) => reason === "cluster")) {
       // A new member may not have accepted the client yet, for example because it lacks the users.
-      const learned = Array.from(this.#learned.values(), (link) => this.#scouts.explain(link));
+      const learned = Array.from(this.#learned.values(), (link) => this.#fallbacks.explain(link));
       if (learned.some((end) => refusalReasonOf(end) !== "cluster")) return null;
       if (!isIdentityRefusal(refusal)) return refusal;
       return new RefusedError(refusal.reason, withRestartAdvice(refusal.message), refusal.detail);
@@ -230,7 +230,14 @@ export class Discovery {
   #review(): void {
     const { seeds, links } = this;
     const busy = this.#waitsForBusy ? seeds.filter(({ end }) => refusalReasonOf(end) === "busy") : [];
-    const survey = { seeds, links, busy, scouts: this.#scouts.links, listed: this.#listed, isOverdue: this.#isOverdue };
+    const survey = {
+      seeds,
+      links,
+      busy,
+      fallbacks: this.#fallbacks.links,
+      listed: this.#listed,
+      isOverdue: this.#isOverdue,
+    };
     if (this.home.review(survey)) {
       // A restored cluster counts its generations anew.
       this.#listed = null;
@@ -274,8 +281,8 @@ export class Discovery {
     const listed = this.#listed?.members;
     if (listed !== undefined) this.#relink(listed);
     const ordinary = [...this.seeds, ...this.#learned.values()];
-    if (this.home.isKnown) this.#scouts.update(ordinary);
-    const all = [...ordinary, ...this.#scouts.links];
+    if (this.home.isKnown) this.#fallbacks.update(ordinary);
+    const all = [...ordinary, ...this.#fallbacks.links];
     const isCertain = ({ address }: Link): boolean => address.id !== undefined;
     this.links = [...all.filter(isCertain), ...all.filter((link) => !isCertain(link))];
     const members = new Map<number, NodeAddress>();

@@ -26,8 +26,8 @@ export const withRestartAdvice = (refusal: string): string =>
 export interface Survey {
   readonly seeds: readonly Link[];
   readonly links: readonly Link[];
-  /** The links that are trusted as soon as they lead to the home, or to a restore that the client moves to; see scouts.ts. */
-  readonly scouts: readonly Link[];
+  /** The links that are trusted as soon as they lead to the home, or to a restore that the client moves to; see fallback-links.ts. */
+  readonly fallbacks: readonly Link[];
   /** The newest members that a node of the home has listed. */
   readonly listed: Membership | null;
   /** Whether the client has waited long enough for the seeds that have not answered. */
@@ -58,8 +58,8 @@ export class Home {
   /** Gives each connected link its `objection`. Returns true if the home has moved to a restored cluster. */
   review(survey: Survey): boolean {
     const met = survey.links.filter(({ isReady }) => isReady);
-    const hasMoved = this.#follow(met.filter((link) => link.isTrusted || survey.scouts.includes(link)));
-    for (const scout of survey.scouts) scout.isTrusted ||= this.includes(scout);
+    const hasMoved = this.#follow(met.filter((link) => link.isTrusted || survey.fallbacks.includes(link)));
+    for (const fallback of survey.fallbacks) fallback.isTrusted ||= this.includes(fallback);
     const trusted = met.filter(({ isTrusted }) => isTrusted);
     if (this.identity === null) this.#choose(trusted, survey);
     else if (this.#instance === undefined) this.#instance = latestInstanceOf(trusted, this.identity);

@@ -8,7 +8,7 @@ import {
   type InstanceId,
   type NodeEnd,
 } from "../../transport/index.js";
-import type { SeedAddress } from "../config/seeds.js";
+import type { SeedAddress } from "../config/seed-addresses.js";
 import { groupEnd } from "../protocol/group-routes.js";
 import { MEMBERS_POLL, type Membership } from "../protocol/members.js";
 import { isSlowAdminCall } from "../protocol/admin.js";

@@ -4,7 +4,7 @@ import type { ShardGroup } from "../../shards/internal.js";
 import type { Logger, TransportLimits } from "../../transport/index.js";
 import { configured } from "../config/error.js";
 import { findCluster } from "../config/find-cluster.js";
-import type { Seeds } from "../config/seeds.js";
+import type { Seeds } from "../config/seed-addresses.js";
 import { clusterSettings, type ClusterConfig } from "../config/settings.js";
 import type { DefaultTimeout } from "./default-timeout.js";
 import type { LinkOptions } from "./link.js";

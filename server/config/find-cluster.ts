@@ -2,7 +2,7 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 
 import { ConfigError, configured } from "./error.js";
-import { resolveSeeds, type SeedAddress } from "./seeds.js";
+import { resolveSeeds, type SeedAddress } from "./seed-addresses.js";
 import { clusterSettings, DEFAULT_DATA_DIR, splitNodes, type ClusterConfig } from "./settings.js";
 import { clusterPart, combine, readConfigFile, unknownVariables, type Environment } from "./sources.js";
 

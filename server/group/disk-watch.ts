@@ -1,5 +1,5 @@
 import type { StorageStats } from "../../storage/index.js";
-import { diskPatienceMs } from "../protocol/status.js";
+import { diskHangTimeoutMs } from "../protocol/status.js";
 
 export const DISK_CHECK_MS = 500;
 
@@ -20,6 +20,6 @@ export function watchDisk(
     // A full disk answers at once, and has a report of its own.
     idlePolls = syncs === before && waitingWrites > 0 && health !== "full" ? idlePolls + 1 : 0;
     before = syncs;
-    if (idlePolls * DISK_CHECK_MS > diskPatienceMs(busyBytes)) onHang();
+    if (idlePolls * DISK_CHECK_MS > diskHangTimeoutMs(busyBytes)) onHang();
   };
 }

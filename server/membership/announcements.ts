@@ -3,9 +3,9 @@
 //
 // - Clients follow the members with a long poll, whose next request acknowledges the last reply; see followers.ts. A client that
 //   hangs must not block the cluster, so the wait for clients is limited.
-// - The map's leader stores a group's new addresses, and then has the system group log a receipt. The wait for that has no limit,
-//   because a group whose addresses the map has missed cannot be found again. A group without shards may have left while it was down,
-//   and then gets no receipt any more, so its wait is limited.
+// - The map's leader stores a group's new addresses, and then has the system group log an acknowledgement. The wait for that has
+//   no limit, because a group whose addresses the map has missed cannot be found again. A group without shards may have left while it was down,
+//   and then gets no acknowledgement any more, so its wait is limited.
 // - The removal of a living voter waits too, because the others may have moved, and it may have the last address that a client knows.
 //   This wait is limited for the map as well, so that a machine can be retired while the map is down.
 
@@ -20,9 +20,9 @@ import { addressText } from "../config/address-text.js";
 import { USERS_GROUP } from "../config/settings.js";
 import type { Group } from "../group/group.js";
 import { Followers } from "../protocol/followers.js";
-import { ANNOUNCEMENTS_SERVICE, type MapReceipt } from "../protocol/members.js";
+import { ANNOUNCEMENTS_SERVICE, type MapAck } from "../protocol/members.js";
 import { validityMs } from "./promotions.js";
-import { setReceipt, type SystemState } from "./system-state.js";
+import { setMapAck, type SystemState } from "./system-state.js";
 
 /** The longest time that a step waits for connected clients. */
 const CLIENTS_MS = 10_000;
@@ -38,7 +38,7 @@ interface Unaware {
   /** The map of a store of which this cluster has shards, and that of a store of which it has none. */
   readonly map: boolean;
   readonly idleMap?: boolean;
-  /** Whether the node's replica of the system group is current. A node that has left that group never sees another receipt. */
+  /** Whether the node's replica of the system group is current. A node that has left it sees no further acknowledgement. */
   readonly isCurrent?: boolean;
   readonly clients: boolean;
   /** Whether clients may be waiting to reconnect to the node. That matters only if it is about to leave. */
@@ -81,11 +81,11 @@ export class Announcements {
     this.followers = new Followers(parts.runtime.clock, connected);
     this.service = makeService(ANNOUNCEMENTS_SERVICE, {
       Unaware: (addresses: unknown): Unaware => this.#unaware(addressesIn(addresses)),
-      Receipt: async (receipt: unknown, caller): Promise<{ isLogged: boolean }> => {
-        if (!isReceipt(receipt)) throw new InvalidArgumentError("malformed request: expected a shard map's receipt");
+      Receipt: async (ack: unknown, caller): Promise<{ isLogged: boolean }> => {
+        if (!isMapAck(ack)) throw new InvalidArgumentError("malformed request: expected a shard map's acknowledgement");
         try {
           await parts.access.checkOperator(caller, "confirm the addresses in a shard map");
-          return { isLogged: await this.#log(receipt) };
+          return { isLogged: await this.#log(ack) };
         } catch (error) {
           if (!(error instanceof KvraftError)) throw error;
           return { isLogged: false };
@@ -175,20 +175,20 @@ export class Announcements {
 
   #mapLacks(address: string, withShards = true): boolean {
     const { groups, peers } = this.#parts;
-    return [...this.#state.receipts.values()].some(({ group, generation, servers }) => {
+    return [...this.#state.mapAcks.values()].some(({ group, generation, servers }) => {
       if (servers === null || hasShards(groups.get(group)) !== withShards) return false;
-      // The map may have dropped an address since an older receipt.
+      // The map may have dropped an address since an older acknowledgement.
       return !servers.includes(address) || generation < peers.membership().generation;
     });
   }
 
-  /** Returns false if the receipt is another store's, such as that of the store from before a restore. */
-  async #log(receipt: MapReceipt): Promise<boolean> {
+  /** Returns false if the acknowledgement is another store's, such as that of the store from before a restore. */
+  async #log(ack: MapAck): Promise<boolean> {
     const { clients, groups } = this.#parts;
     const system = this.#system;
-    const store = groups.get(receipt.group)?.kv?.group.enrollment?.member[ShardMemberAt.store];
-    if (system === undefined || !this.#hasAnnouncements || store !== receipt.store) return false;
-    await clients.clientOf(system).submit(setReceipt(receipt), LOG_DEADLINE);
+    const store = groups.get(ack.group)?.kv?.group.enrollment?.member[ShardMemberAt.store];
+    if (system === undefined || !this.#hasAnnouncements || store !== ack.store) return false;
+    await clients.clientOf(system).submit(setMapAck(ack), LOG_DEADLINE);
     return true;
   }
 }
@@ -197,8 +197,8 @@ function hasShards(group: Group | undefined): boolean {
   return [...(group?.kv?.group.slots ?? [])].some(([shard, { state }]) => shard !== MAP_SHARD && state !== "gone");
 }
 
-function isReceipt(value: unknown): value is MapReceipt {
-  const { store, group, revision, generation, servers } = (value ?? {}) as Partial<MapReceipt>;
+function isMapAck(value: unknown): value is MapAck {
+  const { store, group, revision, generation, servers } = (value ?? {}) as Partial<MapAck>;
   const hasServers = servers === null || (Array.isArray(servers) && servers.every((each) => typeof each === "string"));
   return (
     typeof store === "string" && typeof group === "string" && isCount(revision) && isCount(generation) && hasServers

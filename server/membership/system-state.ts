@@ -2,7 +2,7 @@
 
 import type { DesiredMembers, MemberList } from "../../consensus/index.js";
 import { decode, encode } from "../../runtime/index.js";
-import type { MapReceipt } from "../protocol/members.js";
+import type { MapAck } from "../protocol/members.js";
 import { UserStore, type UserCommand } from "../users/users.js";
 
 /** The desired members, as the system group stores them. */
@@ -36,13 +36,13 @@ const IdentityCommandAt = { clusterIdentity: 1 } as const;
 
 export const setIdentity = (clusterIdentity: string): IdentityCommand => [SET_IDENTITY, clusterIdentity];
 
-const SET_RECEIPT = 6;
+const SET_MAP_ACK = 6;
 
-/** Records which members a shard map has, unless a later receipt is there. It needs cluster version 3. */
-export type ReceiptCommand = readonly [kind: typeof SET_RECEIPT, receipt: MapReceipt];
-const ReceiptCommandAt = { receipt: 1 } as const;
+/** Records which members a shard map has, unless a later acknowledgement is there. It needs cluster version 3. */
+export type MapAckCommand = readonly [kind: typeof SET_MAP_ACK, ack: MapAck];
+const MapAckCommandAt = { ack: 1 } as const;
 
-export const setReceipt = (receipt: MapReceipt): ReceiptCommand => [SET_RECEIPT, receipt];
+export const setMapAck = (ack: MapAck): MapAckCommand => [SET_MAP_ACK, ack];
 
 /** The members with which a group begins. */
 type FirstMembers = MemberList | "founders";
@@ -53,11 +53,11 @@ export class SystemState extends UserStore {
   #target: Target | null = null;
   #clusterIdentity: string | null = null;
   #firstMembers = new Map<string, FirstMembers>();
-  #receipts = new Map<string, MapReceipt>();
+  #mapAcks = new Map<string, MapAck>();
 
-  /** The latest receipt of a shard map for each key/value group. */
-  get receipts(): ReadonlyMap<string, MapReceipt> {
-    return this.#receipts;
+  /** The latest acknowledgement of a shard map for each key/value group. */
+  get mapAcks(): ReadonlyMap<string, MapAck> {
+    return this.#mapAcks;
   }
 
   /** The desired members, or null if the members have never been changed. */
@@ -79,12 +79,12 @@ export class SystemState extends UserStore {
     this.#clusterIdentity = null;
     this.#target = null;
     this.#firstMembers.clear();
-    this.#receipts.clear();
+    this.#mapAcks.clear();
   }
 
   /** A target is set by compare-and-swap, so that concurrent commands cannot undo each other. Returns false if it was not set. */
-  override apply(command: UserCommand | TargetCommand | BeginCommand | IdentityCommand | ReceiptCommand): boolean {
-    if (command[0] === SET_RECEIPT) return this.#receive(command[ReceiptCommandAt.receipt]);
+  override apply(command: UserCommand | TargetCommand | BeginCommand | IdentityCommand | MapAckCommand): boolean {
+    if (command[0] === SET_MAP_ACK) return this.#receive(command[MapAckCommandAt.ack]);
     if (command[0] === SET_IDENTITY) {
       this.#clusterIdentity ??= command[IdentityCommandAt.clusterIdentity];
       return true;
@@ -97,10 +97,10 @@ export class SystemState extends UserStore {
     return true;
   }
 
-  #receive(receipt: MapReceipt): boolean {
-    const { revision = 0, generation = 0 } = this.#receipts.get(receipt.group) ?? {};
-    const isOutdated = (receipt.revision - revision || receipt.generation - generation) < 0;
-    if (!isOutdated) this.#receipts.set(receipt.group, receipt);
+  #receive(ack: MapAck): boolean {
+    const { revision = 0, generation = 0 } = this.#mapAcks.get(ack.group) ?? {};
+    const isOutdated = (ack.revision - revision || ack.generation - generation) < 0;
+    if (!isOutdated) this.#mapAcks.set(ack.group, ack);
     return !isOutdated;
   }
 
@@ -119,24 +119,24 @@ export class SystemState extends UserStore {
   override snapshot(): Uint8Array[] {
     const removed = this.removed.length === 0 ? [] : [encode(this.removed)];
     const retired = this.retiredKeys.length === 0 && removed.length === 0 ? [] : [encode(this.retiredKeys)];
-    const receipts = this.#receipts.size === 0 && retired.length === 0 ? [] : [encode([...this.#receipts])];
-    const identity = this.#clusterIdentity === null && receipts.length === 0 ? [] : [encode(this.#clusterIdentity)];
+    const mapAcks = this.#mapAcks.size === 0 && retired.length === 0 ? [] : [encode([...this.#mapAcks])];
+    const identity = this.#clusterIdentity === null && mapAcks.length === 0 ? [] : [encode(this.#clusterIdentity)];
     if (this.#target === null && this.#firstMembers.size === 0 && identity.length === 0) return super.snapshot();
     const members = [encode(this.#target), encode([...this.#firstMembers])];
-    return [...super.snapshot(), ...members, ...identity, ...receipts, ...retired, ...removed];
+    return [...super.snapshot(), ...members, ...identity, ...mapAcks, ...retired, ...removed];
   }
 
   override canonicalSnapshot(): Uint8Array[] {
-    const own = [this.#target, [...this.#firstMembers], this.#clusterIdentity, [...this.#receipts], this.retiredKeys];
+    const own = [this.#target, [...this.#firstMembers], this.#clusterIdentity, [...this.#mapAcks], this.retiredKeys];
     return [...super.canonicalSnapshot(), encode(own), encode(this.removed)];
   }
 
   override restore(chunks: Iterable<Uint8Array>): void {
-    const [users, target, firstMembers, identity, receipts, retired, removed] = [...chunks];
+    const [users, target, firstMembers, identity, mapAcks, retired, removed] = [...chunks];
     this.retiredKeys =
       retired === undefined ? [] : (decode(retired) as Uint8Array[]).map((each) => new Uint8Array(each));
     this.#clusterIdentity = identity === undefined ? null : (decode(identity) as string | null);
-    this.#receipts = new Map(receipts && (decode(receipts) as [string, MapReceipt][]));
+    this.#mapAcks = new Map(mapAcks && (decode(mapAcks) as [string, MapAck][]));
     super.restore(users === undefined ? [] : [users]);
     this.restoreRemoved(removed === undefined ? [] : (decode(removed) as string[]));
     this.#target = target === undefined ? null : (decode(target) as Target | null);

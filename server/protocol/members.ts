@@ -16,7 +16,7 @@ export const MEMBERS_POLL = `${NODE_GROUP}/${MEMBERS_SERVICE}.Poll`;
 export const ANNOUNCEMENTS_SERVICE = "Announcements";
 
 /** Tells a shard group's cluster which of its members the shard map has. */
-export interface MapReceipt {
+export interface MapAck {
   /** The id of the sharded store. */
   readonly store: string;
   /** The key/value group within the cluster. */

@@ -255,12 +255,12 @@ function problemOf(name: string, { failure, leader, disk, isCaughtUp, isRebuildi
   if (isRebuilding) return `group ${name} has diverged from the majority, and is being rebuilt`;
   if (leader === null) return `group ${name} knows no leader`;
   if (disk?.health === "full") return `group ${name}: the disk is full`;
-  if (disk && disk.oldestWaitMs > diskPatienceMs(disk.busyBytes)) return `group ${name}: the disk hangs`;
+  if (disk && disk.oldestWaitMs > diskHangTimeoutMs(disk.busyBytes)) return `group ${name}: the disk hangs`;
   return isCaughtUp === false ? `group ${name} has not caught up with its leader` : null;
 }
 
 /** The time that even a slow disk needs at most for a write of this size. */
-export function diskPatienceMs(bytes = 0): number {
+export function diskHangTimeoutMs(bytes = 0): number {
   return HANG_TIMEOUT_MS + bytes / MIN_BYTES_PER_MS;
 }
 

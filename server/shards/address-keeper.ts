@@ -10,7 +10,7 @@ import type { StoreRoutes } from "./store-routes.js";
 /** The map is read at this interval, and whenever its groups or their members change. */
 const POLL_MS = 5000;
 const CALL_TIMEOUT_MS = 3000;
-/** The pause after a receipt that a group could not log. */
+/** The pause after an acknowledgement that a group could not log. */
 const RETRY_MS = 1000;
 
 export interface AddressKeeperOptions {
@@ -31,7 +31,7 @@ export class AddressKeeper {
   readonly #connections = new Map<string, GroupConnection>();
   /** Runs one task at a time for each group, so that a dead group delays no other. */
   readonly #inBackground: SingleFlight<GroupConnection>;
-  /** The summary of each group at its last receipt. */
+  /** The summary of each group at its last acknowledgement. */
   readonly #confirmed = new WeakMap<GroupConnection, string>();
   #isStale = false;
   #wake: (() => void) | undefined;
@@ -94,12 +94,12 @@ export class AddressKeeper {
     this.#onChange();
   }
 
-  /** Sends a group the receipt for which its promotions wait, once for each list of addresses and each generation of members. */
+  /** Sends a group the acknowledgement that its promotions wait for, once per list of addresses and generation of members. */
   async #confirm(connection: GroupConnection, state: ShardMapState): Promise<void> {
     const summary = summaryOf(connection);
     if (connection.discovery.listed === null || this.#confirmed.get(connection) === summary) return;
     const isLogged = await connection
-      .sendReceipt(state, connection.group.servers, CALL_TIMEOUT_MS)
+      .sendMapAck(state, connection.group.servers, CALL_TIMEOUT_MS)
       .catch(ignoreExpected);
     if (isLogged) this.#confirmed.set(connection, summary);
     else if (isReachable(connection)) await connection.discovery.until(() => false, RETRY_MS);
@@ -140,7 +140,7 @@ export class AddressKeeper {
   /** Tells a group that has left that its changes of members need not wait for the map any more. */
   async #release(connection: GroupConnection, state: ShardMapState): Promise<void> {
     try {
-      if (connection.group.clusterIdentity !== undefined) await connection.sendReceipt(state, null, CALL_TIMEOUT_MS);
+      if (connection.group.clusterIdentity !== undefined) await connection.sendMapAck(state, null, CALL_TIMEOUT_MS);
     } catch (error) {
       ignoreExpected(error);
     } finally {

@@ -75,12 +75,12 @@ export async function admitGroup(context: AdmissionContext, given: ShardGroup, d
     if (users.own.users.length > 0) await client.users.addRetiredKeys(context.retiredKeys, STEP_MS);
     const isIdentified =
       !context.keepsIdentities || (await identifyAdmitted(controller, state, { ...met, ...group }, limits));
-    // The map's leader sends all further receipts. This one is there before the group has a shard.
+    // The map's leader sends all further acknowledgements. This one is there before the group has a shard.
     const isFollowed =
       !context.keepsIdentities ||
       clusterIdentity === undefined ||
       groupsOf(state).has(given.name) ||
-      (await connection.sendReceipt(state, group.servers, STEP_MS));
+      (await connection.sendMapAck(state, group.servers, STEP_MS));
     return { group, isComplete: !(await copyUsers(client, users, context.clock)) && isIdentified && isFollowed };
   } catch (error) {
     if (error instanceof RefusedError && !error.message.startsWith("group ")) throw refusalBy(given, error);

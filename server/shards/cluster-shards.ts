@@ -19,7 +19,7 @@ import type { ShardConfig, ShardController, ShardGroup, ShardMapState } from "..
 import { MAX_FLOOR } from "../backup/floor.js";
 import type { BackupBytes } from "../backup/format.js";
 import { addressText } from "../config/address-text.js";
-import { resolveSeeds } from "../config/seeds.js";
+import { resolveSeeds } from "../config/seed-addresses.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
 import { UnavailableError } from "../protocol/unavailable.js";
 import { Abandoning, withRepeatAdvice } from "./abandon.js";

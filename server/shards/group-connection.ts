@@ -6,10 +6,10 @@ import { Discovery } from "../client/discovery.js";
 import type { LinkOptions } from "../client/link.js";
 import { Router } from "../client/router.js";
 import { addressText } from "../config/address-text.js";
-import { resolveSeeds } from "../config/seeds.js";
+import { resolveSeeds } from "../config/seed-addresses.js";
 import { DEFAULT_GROUP, NODE_GROUP } from "../config/settings.js";
 import { NODE_SERVICE, type AdminReply } from "../protocol/admin.js";
-import { ANNOUNCEMENTS_SERVICE, type MapReceipt } from "../protocol/members.js";
+import { ANNOUNCEMENTS_SERVICE, type MapAck } from "../protocol/members.js";
 
 /**
  * Calls are retried for this long before a refusal fails them. Meanwhile their router reads the shard map again: the group may have
@@ -82,7 +82,7 @@ export class GroupConnection {
    * Tells the cluster that the map has these addresses of it, so that it may promote the members among them. Null says that the
    * map no longer follows it. Returns whether the cluster has logged that. @throws TimeoutError
    */
-  async sendReceipt(
+  async sendMapAck(
     { store, revision }: ShardMapState,
     stored: readonly string[] | null,
     timeoutMs: number,
@@ -90,14 +90,14 @@ export class GroupConnection {
     const { listed } = this.discovery;
     if (listed === null) return false;
     const members = listed.members.map(addressText);
-    const receipt: MapReceipt = {
+    const ack: MapAck = {
       store: store.id,
       group: this.group.group ?? DEFAULT_GROUP,
       revision,
       generation: listed.generation,
       servers: stored !== null && this.usesAdvertised ? stored.filter((address) => members.includes(address)) : null,
     };
-    const reply = await this.#call<{ isLogged: boolean }>(`${ANNOUNCEMENTS_SERVICE}.Receipt`, receipt, timeoutMs);
+    const reply = await this.#call<{ isLogged: boolean }>(`${ANNOUNCEMENTS_SERVICE}.Receipt`, ack, timeoutMs);
     return reply?.isLogged === true;
   }
 

@@ -21,7 +21,7 @@ const REPORT_MS = 4 * TICK_MS;
 /** A write waits for space for at most this long, and then its client repeats it. */
 const MAX_WAIT_MS = 5000;
 /** A leader that is freeing its log hands its groups over after this long. */
-const PATIENCE_MS = 1000;
+const MAX_FREEING_MS = 1000;
 
 export interface GateOptions extends Pick<KeeperOptions, "reserve" | "dir" | "clock" | "logger"> {
   readonly myid: number;
@@ -213,7 +213,7 @@ export class SpaceGate {
     if (this.#reported === "ok") this.#shortSinceMs = nowMs;
     if (state !== this.#reported || (isTick && state !== "ok")) {
       this.#tellPeers(state);
-      if (state === "full" || (state === "freeing" && nowMs >= this.#shortSinceMs + PATIENCE_MS)) this.#handOver();
+      if (state === "full" || (state === "freeing" && nowMs >= this.#shortSinceMs + MAX_FREEING_MS)) this.#handOver();
     } else if (isTick) {
       const { roomBytes } = this.keeper;
       if (roomBytes < Infinity) this.#tellPeers(roomBytes);

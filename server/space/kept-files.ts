@@ -12,7 +12,7 @@ import type { NodeStatus } from "../protocol/status.js";
 
 const MAX_LISTED = 10;
 /** Writes wait at most this long for a repair or a confirmation that would let files go, and are refused afterwards. */
-const PATIENCE_MS = 10_000;
+const MAX_WAIT_MS = 10_000;
 /** A comparison hashes the whole state on every node, so the requests for one back off exponentially. */
 const MIN_COMPARE_MS = 2000;
 const MAX_COMPARE_MS = 600_000;
@@ -67,7 +67,7 @@ export class KeptFiles {
 
   /** Whether `giveUp` has had to keep files, and may soon succeed. */
   get isPending(): boolean {
-    return this.#wait !== undefined && this.#options.clock.now() < this.#wait.sinceMs + PATIENCE_MS;
+    return this.#wait !== undefined && this.#options.clock.now() < this.#wait.sinceMs + MAX_WAIT_MS;
   }
 
   /** Lists the files. A directory that cannot be listed keeps its last result, and a file that cannot be opened counts as empty. */

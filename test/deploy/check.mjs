@@ -127,8 +127,8 @@ async function etcdExample(env, root) {
   );
   const newKey = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", key];
   await run(["openssl", "req", "-x509", ...newKey, "-subj", "/CN=etcd", "-out", cert]);
-  const { clearTextWarning } = await fromPackage("server/config/clear-text.js");
-  assert.equal(clearTextWarning(await settingsOf({ ...env, ...etcd, KVRAFT_SECRET: secret }, root)), null);
+  const { plaintextWarning } = await fromPackage("server/config/plaintext-warning.js");
+  assert.equal(plaintextWarning(await settingsOf({ ...env, ...etcd, KVRAFT_SECRET: secret }, root)), null);
   return etcd;
 }
 

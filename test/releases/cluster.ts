@@ -66,8 +66,8 @@ export class MixedCluster extends ProcessCluster {
   clientOf(build: Build, options: Partial<ClientOptions> = {}): KvClient {
     const secret = this.#secret === undefined ? {} : { secret: this.#secret };
     // By default a client gives up on its first connection after a few seconds. The first release waits for ever, and has no such option.
-    const patience = build.directory === Build.of(FORMAT_1).directory ? {} : { connectTimeoutMs: WAIT_MS };
-    const client = build.connect({ nodes: this.nodes, ...secret, ...patience, ...options });
+    const timeout = build.directory === Build.of(FORMAT_1).directory ? {} : { connectTimeoutMs: WAIT_MS };
+    const client = build.connect({ nodes: this.nodes, ...secret, ...timeout, ...options });
     this.#clients.push(client);
     return client;
   }

@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 
-import { resolveSeeds } from "../../server/config/seeds.js";
+import { resolveSeeds } from "../../server/config/seed-addresses.js";
 import { connect } from "../../server/index.js";
 import { TestNodes } from "../harness/process/nodes.js";
 import { stallFreeRuntime } from "../harness/process/stalls.js";

@@ -425,14 +425,14 @@ describe("demo: a person at the keys", { tags: "slow" }, () => {
 
 describe("plans to watch", { tags: "slow" }, () => {
   test("are runnable, have one fault at a time besides network conditions, and include fault-free periods", () => {
-    const weather = new Set(["loss", "delay", "late", "duplicate"]);
+    const networkFaults = new Set(["loss", "delay", "late", "duplicate"]);
     for (let seed = 1; seed <= 100; seed++) {
       const plan = generateShow({ seed, servers: 1 + (seed % 9), clients: 3, chaosMs: 30_000 });
       expect(checkPlan(JSON.parse(JSON.stringify(plan)))).toEqual(plan);
       for (const isNetworkFault of [true, false]) {
         let endMs = 0;
         for (const { kind, atMs, forMs } of plan.faults) {
-          if (weather.has(kind) !== isNetworkFault) continue;
+          if (networkFaults.has(kind) !== isNetworkFault) continue;
           expect(atMs - endMs).toBeGreaterThanOrEqual(900);
           endMs = atMs + forMs;
         }

@@ -101,8 +101,8 @@ export const stopSignMutants: readonly Mutant[] = [
 ];
 
 function inStep(name: string, bug: string, find: string, replace: string): Mutant {
-  const edits: Edit[] = [["consensus/next-step.ts", find, replace]];
-  return { name: `reconciler-${name}`, bug, edits, scripts: ["test/consensus/next-step.test.ts"] };
+  const edits: Edit[] = [["consensus/membership-steps.ts", find, replace]];
+  return { name: `reconciler-${name}`, bug, edits, scripts: ["test/consensus/membership-steps.test.ts"] };
 }
 
 function inLoop(name: string, bug: string, find: string, replace: string): Mutant {

@@ -49,7 +49,7 @@ test("a group's only node is replaced twice while the map's link to it is slow",
     expect(await read(pool.connect(1))).toBe("kept");
   }));
 
-test("a replacement does not wait for a node that has left the system group, and so misses the map's receipt", () =>
+test("a replacement does not wait for a node that has left the system group, and so misses the map's acknowledgement", () =>
   withStore(seeds, [2, 3, 4], async (pool, client) => {
     const leaders = ["kv", "users"].map((group) => pool.net.node(2).status().groups[group].leader!);
     const old = [2, 3, 4].find((id) => !leaders.includes(id))!;

@@ -10,7 +10,7 @@ import { addCommand, readFlags } from "../command.js";
 import { Exit, type Outside } from "../outside.js";
 import { onHangUpInTerminal, onStop } from "../signals.js";
 import { visible } from "../visible.js";
-import { Crew, type Report } from "./crew.js";
+import { ClusterSupervisor, type Report } from "./cluster-supervisor.js";
 import { HOST, HTTP_OFFSET, prepareDirectory, SECRET_FILE } from "./plan.js";
 import type { ClusterFlags, Plan, Planned } from "./plan.js";
 import { setUpShards } from "./shard-setup.js";
@@ -86,8 +86,8 @@ async function runCluster(flags: ClusterFlags, json: boolean, outside: Outside):
   let announced = "";
   /** Prints the commands to try, and again whenever other members change them. */
   const announce = async (): Promise<void> => {
-    if (!crews.every(({ isUp }) => isUp)) return;
-    const [first] = crews as [Crew];
+    if (!clusters.every(({ isUp }) => isUp)) return;
+    const [first] = clusters as [ClusterSupervisor];
     if (first.plan.group !== undefined) await (settingUp ??= setUpShards(dataDir, plans, stopping.signal, onProblem));
     const text = readyText(dataDir, first.plan);
     if (text !== announced) report({ event: announced === "" ? "ready" : "hints" }, text);
@@ -95,15 +95,15 @@ async function runCluster(flags: ClusterFlags, json: boolean, outside: Outside):
   };
   const hooks = { report, onChange: () => void announce().catch(end), onFailed: () => end(Exit.usage) };
   const nodeFlags = memoryFlags(plans.flatMap(({ nodes }) => nodes).length, outside);
-  const crews = plans.map((plan) => new Crew(plan, hooks, nodeFlags));
+  const clusters = plans.map((plan) => new ClusterSupervisor(plan, hooks, nodeFlags));
   // If this process exits abruptly, kill the nodes so that none is orphaned.
-  process.on("exit", () => crews.forEach((crew) => crew.kill()));
+  process.on("exit", () => clusters.forEach((cluster) => cluster.kill()));
   onStop(() => {
     report({ event: "stopping" }, "stopping; press Ctrl-C again to stop immediately");
     end(Exit.ok);
   });
   const reload = (): void => {
-    for (const crew of crews) crew.reload();
+    for (const cluster of clusters) cluster.reload();
     report(
       { event: "reloading" },
       "the nodes are reloading their secrets and certificates; their logs have the result",
@@ -111,11 +111,11 @@ async function runCluster(flags: ClusterFlags, json: boolean, outside: Outside):
   };
   onHangUpInTerminal(reload, () => end(Exit.ok));
   if (!json) outside.err(`starting ${plans.flatMap(({ nodes }) => nodes).length} nodes ...\n`);
-  for (const crew of crews) crew.start().catch(end);
+  for (const cluster of clusters) cluster.start().catch(end);
   const outcome = await ended;
   stopping.abort();
-  await Promise.all(crews.map((crew) => crew.settle()));
-  await Promise.all(crews.map((crew) => crew.stop()));
+  await Promise.all(clusters.map((cluster) => cluster.settle()));
+  await Promise.all(clusters.map((cluster) => cluster.stop()));
   report({ event: "stopped" }, "stopped");
   if (typeof outcome !== "number") throw outcome;
   return outcome;

@@ -3,7 +3,7 @@ import { createRequire } from "node:module";
 import { dirname, join, relative, resolve } from "node:path";
 
 import { errorOf, InvalidArgumentError } from "../../../runtime/index.js";
-import { countingWork, type Rewriter } from "./instrument.js";
+import { countingWork, type Rewriter } from "./count-work.js";
 import type { CompiledFile, Program } from "./program.js";
 
 /** A file cannot be read as TypeScript; the message gives the lines. Code `SYNTAX`. */

@@ -5,7 +5,7 @@ import { compileFunction } from "node:vm";
 
 import { SeededRandom, SnapshotBlob } from "../../../runtime/index.js";
 import { Persister } from "../../../storage/index.js";
-import { SPEND } from "./instrument.js";
+import { SPEND } from "./count-work.js";
 import { lockDown } from "./lockdown.js";
 import type { Program } from "./program.js";
 import { builtIns, newGlobal, nodeModule } from "./scope.js";

@@ -10,7 +10,7 @@ import type { Suite } from "../test.js";
 import type { RecordedClerk } from "../versioned-history.js";
 
 /** A store that has a majority answers well within this time. */
-const PATIENCE_MS = 20_000;
+const CALL_TIMEOUT_MS = 20_000;
 /** Messages are lost for this long, in which a clerk tries every server several times. */
 const OUTAGE_MS = 2000;
 
@@ -22,8 +22,9 @@ function linkOf(lab: Lab): ClerkLink {
 
 /** Awaits a call that nothing holds up any longer. */
 function returned<T>(lab: Lab, what: string, call: Promise<T>): Promise<T> {
-  const complain = (): string => `${what} has not returned in ${PATIENCE_MS / 1000} s, although all messages arrive`;
-  return within(lab, PATIENCE_MS, call, complain, "resends");
+  const complain = (): string =>
+    `${what} has not returned in ${CALL_TIMEOUT_MS / 1000} s, although all messages arrive`;
+  return within(lab, CALL_TIMEOUT_MS, call, complain, "resends");
 }
 
 /** Adds the rules of a versioned clerk. `start` starts the store, and returns the function that makes its clerks. */

@@ -11,7 +11,7 @@ import { abandonGroup } from "./steps/abandon.js";
 import { backup, restore, trial } from "./steps/backups.js";
 import { corrupt } from "./steps/damage.js";
 import { diverge } from "./steps/divergence.js";
-import { foundStore } from "./steps/founding.js";
+import { bootstrapStore } from "./steps/bootstrap.js";
 import * as members from "./steps/members.js";
 import * as nodes from "./steps/nodes.js";
 import { rotateSecret } from "./steps/secrets.js";
@@ -60,7 +60,9 @@ export class Operator {
   async run(): Promise<void> {
     const fleet = this.#fleet;
     const { clock, plan } = fleet;
-    const stores = await Promise.all(plan.stores.map((store, i) => foundStore(fleet, STORE_NAMES.charAt(i), store)));
+    const stores = await Promise.all(
+      plan.stores.map((store, i) => bootstrapStore(fleet, STORE_NAMES.charAt(i), store)),
+    );
     await Promise.all(stores.map((store) => this.programs.start(store)));
     const clocks = plan.clocks && new FleetClocks(fleet, plan.clocks);
     if (clocks !== undefined) await clocks.start();

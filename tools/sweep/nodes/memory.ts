@@ -6,9 +6,9 @@ import { supports } from "../../../service/internal.js";
 
 const MIB = 1 << 20;
 const MEMORY_PER_HEAP = 4;
-const LOOK_MS = 250;
-/** A leader with a working majority has this many looks to hear the voters and to log the limits. */
-const PATIENCE = 16;
+const POLL_MS = 250;
+/** A leader with a working majority has this many polls to hear the voters and to log the limits. */
+const MAX_POLLS = 16;
 
 type Heaps = readonly number[] | undefined;
 
@@ -24,15 +24,15 @@ export function memoryOfNode(heapsMib: Heaps, id: number): Pick<Runtime, "heapBy
 export function watchLimits(node: KvNode, heapsMib: Heaps, { clock }: Runtime, fail: (message: string) => void): void {
   if (heapsMib === undefined) return;
   let last: string | null = null;
-  let looks = 0;
-  const look = (): void => {
+  let polls = 0;
+  const poll = (): void => {
     const problem = limitProblem(node, heapsMib);
-    looks = problem === last ? looks + 1 : 0;
+    polls = problem === last ? polls + 1 : 0;
     last = problem;
-    if (problem !== null && looks >= PATIENCE) fail(problem);
-    else clock.setTimeout(look, LOOK_MS);
+    if (problem !== null && polls >= MAX_POLLS) fail(problem);
+    else clock.setTimeout(poll, POLL_MS);
   };
-  clock.setTimeout(look, LOOK_MS);
+  clock.setTimeout(poll, POLL_MS);
 }
 
 function limitProblem(node: KvNode, heapsMib: Heaps): string | null {

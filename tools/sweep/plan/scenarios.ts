@@ -94,7 +94,7 @@ function makeLong(random: Random, plan: Plan): Plan {
 function makeCalm(random: Random, plan: Plan): Plan {
   const chaosMs = random.int(4000, 5000);
   const { disk, kv, limits, network, servers } = plan;
-  const patient = ({ kind }: Operation): boolean => kind !== "renew";
+  const canWaitForever = ({ kind }: Operation): boolean => kind !== "renew";
   const handOvers = Array.from({ length: random.int(0, 2) }, (_, i): Fault => {
     return { kind: "transfer", atMs: 2500 + 700 * i, forMs: 0, server: random.int(0, servers - 1) };
   });
@@ -106,7 +106,7 @@ function makeCalm(random: Random, plan: Plan): Plan {
     disk: { ...disk, slowRate: 0 },
     network: { ...network, loss: 0, slow: 0, duplicate: 0 },
     clients: plan.clients.map(({ operations }) => ({
-      operations: operations.filter(patient).map((operation) => ({ ...operation, timeoutMs: 0 })),
+      operations: operations.filter(canWaitForever).map((operation) => ({ ...operation, timeoutMs: 0 })),
     })),
     faults: handOvers,
     core: everybody(servers),

@@ -22,7 +22,7 @@ import type { Mark } from "../marks.js";
 import { describeFault } from "../plan/faults.js";
 import type { GroupPlan, Plan } from "../plan/plan.js";
 import { Values } from "../values.js";
-import { Damager } from "./damager.js";
+import { BitFlipper } from "./bit-flipper.js";
 import { ShardOracle } from "./oracle.js";
 import { groupName, type ShardsPlan, type Strike } from "./plan.js";
 
@@ -56,7 +56,7 @@ export class ShardedStore {
   /** The group that was destroyed as the target of a move, until the operator has dealt with it. */
   destroyed: number | undefined;
   #isCalm = false;
-  readonly #damager: Damager;
+  readonly #bitFlipper: BitFlipper;
   readonly #steps = { recorded: 0, frozen: 0, part: 0, installed: 0 };
 
   constructor(whole: Plan, plan: ShardsPlan<GroupPlan>, runtime: SimRuntime, options: StoreOptions) {
@@ -66,7 +66,7 @@ export class ShardedStore {
       this.#makeGroup(number, number === 0 ? whole : { ...whole, ...group, interventions: [] }, runtime, options),
     );
     this.home = this.group(0).sim;
-    this.#damager = new Damager(plan.damages ?? [], forkRandom(runtime.random, "damage"), () =>
+    this.#bitFlipper = new BitFlipper(plan.damages ?? [], forkRandom(runtime.random, "damage"), () =>
       this.mark("partDamaged"),
     );
     this.oracle = new ShardOracle(plan.count, this.groups.length, {
@@ -76,7 +76,7 @@ export class ShardedStore {
       note: this.note,
       fail: (rule, message) => void (options.oracles !== false && this.home.fail(rule, message)),
       wasFastSince: (atMs) => this.groups.some(({ clocks }) => clocks.wasFastSince(atMs)),
-      hasDamagedParts: () => this.#damager.hasStruck,
+      hasDamagedParts: () => this.#bitFlipper.hasFlipped,
       onStep: (step, source, target) => this.strike(step, source, target),
     });
   }
@@ -156,7 +156,7 @@ export class ShardedStore {
         call: (method, args, hint) =>
           new Promise((resolve, reject) => {
             if (process.boot !== boot) return;
-            tap(() => this.#damager.call(args, (sent) => end.call(method, sent, hint))).then(
+            tap(() => this.#bitFlipper.call(args, (sent) => end.call(method, sent, hint))).then(
               (reply) => deliver(() => resolve(reply as never)),
               (error: unknown) => deliver(() => reject(error)),
             );

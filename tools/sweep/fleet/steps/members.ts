@@ -6,7 +6,7 @@ import { codeOf, type Fleet } from "../fleet.js";
 import { directoryOf, nameOf, textOf, type Service, type Site } from "../inventory.js";
 import type { FleetMachine } from "../machine.js";
 import { watchJoiner } from "../verdict.js";
-import { joinGroup } from "./founding.js";
+import { joinGroup } from "./bootstrap.js";
 import { itself, type Step, type StepContext } from "./step.js";
 
 /** Ids are few, so that clusters use each other's ids, and their own former ones. */

@@ -6,7 +6,7 @@ import type { Fleet } from "../fleet.js";
 import { directoryOf, nameOf, textOf, type Service, type Site } from "../inventory.js";
 import { membersProblem } from "../verdict.js";
 import { readFiles, writeFiles } from "./files.js";
-import { joinGroup } from "./founding.js";
+import { joinGroup } from "./bootstrap.js";
 import { isHome, itself, wholeStore, type Step, type StepContext } from "./step.js";
 
 /** Restarts the nodes of a held cluster one by one without the hold, as the manual's upgrade does. */

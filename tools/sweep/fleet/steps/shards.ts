@@ -3,7 +3,7 @@
 import type { ShardChangeOptions } from "../../../../server/internal.js";
 import { chance, pick } from "../../index.js";
 import type { Site } from "../inventory.js";
-import { awaitCluster, joinGroup as join, startCluster } from "./founding.js";
+import { awaitCluster, joinGroup as join, startCluster } from "./bootstrap.js";
 import { isHome, type Step } from "./step.js";
 
 const MAX_CLUSTERS = 4;

@@ -22,7 +22,7 @@ const STATUS_TIMEOUT_MS = 1000;
 
 export type Report = (event: object, text: string) => void;
 
-export interface CrewHooks {
+export interface ClusterSupervisorHooks {
   readonly report: Report;
   /** Called when a node serves for the first time, or is no longer run. */
   readonly onChange: () => void;
@@ -30,24 +30,24 @@ export interface CrewHooks {
   readonly onFailed: () => void;
 }
 
-interface Hand {
+interface RunningNode {
   readonly supervisor: Supervisor;
   state: "starting" | "up" | "failed";
 }
 
-export class Crew {
+export class ClusterSupervisor {
   #plan: Plan;
-  readonly #hooks: CrewHooks;
+  readonly #hooks: ClusterSupervisorHooks;
   readonly #flags: readonly string[];
   /** The nodes that are run, by id. */
-  readonly #hands = new Map<number, Hand>();
+  readonly #running = new Map<number, RunningNode>();
   /** Includes the supervisors of removed nodes, whose processes may not have ended yet. */
   readonly #supervisors: Supervisor[] = [];
   readonly #stopping = new AbortController();
   #following: Promise<unknown> = Promise.resolve();
 
   /** `flags` are passed to each node. */
-  constructor(plan: Plan, hooks: CrewHooks, flags: readonly string[]) {
+  constructor(plan: Plan, hooks: ClusterSupervisorHooks, flags: readonly string[]) {
     this.#flags = flags;
     this.#plan = plan;
     this.#hooks = hooks;
@@ -59,7 +59,7 @@ export class Crew {
 
   /** Whether every node that is run has served. */
   get isUp(): boolean {
-    return [...this.#hands.values()].every(({ state }) => state === "up");
+    return [...this.#running.values()].every(({ state }) => state === "up");
   }
 
   /** Starts the nodes. The result rejects if the files cannot be kept up to date. */
@@ -81,7 +81,7 @@ export class Crew {
 
   /** Makes the nodes read their secrets and certificates again. */
   reload(): void {
-    for (const { supervisor } of this.#hands.values()) supervisor.reload();
+    for (const { supervisor } of this.#running.values()) supervisor.reload();
   }
 
   kill(): void {
@@ -138,7 +138,7 @@ export class Crew {
   /** Returns the members that have their data in the cluster's directory, but are not run yet. */
   #guests(): Roster["members"] {
     const { roster, directory } = this.#plan;
-    return roster?.members.filter((member) => !this.#hands.has(member.id) && holdsDataOf(directory, member)) ?? [];
+    return roster?.members.filter((member) => !this.#running.has(member.id) && holdsDataOf(directory, member)) ?? [];
   }
 
   #write(change: Partial<Plan>): void {
@@ -148,8 +148,8 @@ export class Crew {
 
   /** A removed node that still runs exits by itself, once it has handed over its clients. */
   #release(id: number): void {
-    const isRunning = this.#hands.get(id)?.supervisor.retire();
-    this.#hands.delete(id);
+    const isRunning = this.#running.get(id)?.supervisor.retire();
+    this.#running.delete(id);
     rmSync(nodeFile(this.#plan.directory, id), { force: true });
     const text = `${this.#nameOf(id)} was removed from the cluster, and ${isRunning ? "will not be restarted" : "stays stopped"}`;
     this.#hooks.report({ event: "removed", group: this.#plan.group, id }, text);
@@ -188,23 +188,23 @@ export class Crew {
       onReady: ({ address, http, etcd }, pid) => {
         const ports = `${address}  http://${http}${etcd === undefined ? "" : `  etcd ${etcd}`}`;
         report({ event: "node", group, id, address, http, etcd, pid }, `${name}  ${ports}  process ${pid}`);
-        hand.state = "up";
+        running.state = "up";
         onChange();
       },
       onExit: (how, errorOutput, restartMs, code) => {
-        const isRemoved = code === Exit.removed || this.#hands.get(id) !== hand;
+        const isRemoved = code === Exit.removed || this.#running.get(id) !== running;
         const final = isRemoved ? "it was removed from the cluster, and stays stopped" : "it cannot start";
         const next = restartMs === null ? final : `restarting it in ${restartMs} ms`;
         const detail = errorOutput === "" ? "" : `\n  ${errorOutput.replaceAll("\n", "\n  ")}`;
         const event = { event: "exit", group, id, how, lastWords: errorOutput, restartMs };
         report(event, `${name} exited (${how}); ${next}${detail}`);
         if (code !== Exit.usage || isRemoved) return;
-        hand.state = "failed";
-        if ([...this.#hands.values()].every(({ state }) => state === "failed")) onFailed();
+        running.state = "failed";
+        if ([...this.#running.values()].every(({ state }) => state === "failed")) onFailed();
       },
     });
-    const hand: Hand = { supervisor, state: "starting" };
-    this.#hands.set(id, hand);
+    const running: RunningNode = { supervisor, state: "starting" };
+    this.#running.set(id, running);
     this.#supervisors.push(supervisor);
     supervisor.start();
   }

@@ -1,7 +1,7 @@
 // The calls whose caller the node cannot identify until it has confirmed its users, as after a restart.
 //
 // Such a call has no user yet, so it counts against its address, like a login. Its request stays unread. Once its caller is known,
-// it leaves the lobby and is admitted like any other call.
+// it is admitted like any other call.
 
 import { Shares } from "../../runtime/index.js";
 import { cancelledError, deadlineError, etcdError, EtcdError, Status } from "../errors.js";
@@ -13,7 +13,7 @@ import type { Link } from "./links.js";
 /** The waiting calls may take this fraction of the node's buffers. */
 const BUFFER_FRACTION = 1 / 4;
 
-export class Lobby {
+export class UnidentifiedCalls {
   readonly #host: Host;
   /** The bytes of the waiting calls, by address. */
   readonly #shares: Shares;

@@ -1,10 +1,10 @@
 // A link that expects a node id is refused if another node has taken over the address. That node may belong to the client's cluster
-// all the same: members can swap addresses, and a restore may give them other ids. A scout is a second link to such an address. It
-// expects no id, and carries no request unless home.ts accepts what its handshake shows.
+// all the same: members can swap addresses, and a restore may give them other ids. A fallback is a second link to such an address.
+// It expects no id, and carries no request unless home.ts accepts what its handshake shows.
 
 import { isIdentityRefusal, RefusedError, type TcpEnd } from "../../transport/index.js";
 import { addressText } from "../config/address-text.js";
-import type { SeedAddress } from "../config/seeds.js";
+import type { SeedAddress } from "../config/seed-addresses.js";
 import type { Link } from "./link.js";
 
 function meetsOtherNode({ isTrusted, isRetired, address, end }: Link): boolean {
@@ -14,7 +14,7 @@ function meetsOtherNode({ isTrusted, isRetired, address, end }: Link): boolean {
   );
 }
 
-export class Scouts {
+export class FallbackLinks {
   readonly #links = new Map<string, Link>();
   readonly #open: (address: SeedAddress) => Link;
 
@@ -28,26 +28,26 @@ export class Scouts {
 
   /**
    * Returns the connection that best explains why `link` is refused. With TLS, a link that expects another id ends at the
-   * certificate, so only its scout learns that the node belongs to another cluster.
+   * certificate, so only its fallback learns that the node belongs to another cluster.
    */
   explain(link: Link): TcpEnd {
-    const scout = meetsOtherNode(link) ? this.#links.get(addressText(link.address)) : undefined;
-    return scout !== undefined && isIdentityRefusal(scout.end.state().error) ? scout.end : link.end;
+    const fallback = meetsOtherNode(link) ? this.#links.get(addressText(link.address)) : undefined;
+    return fallback !== undefined && isIdentityRefusal(fallback.end.state().error) ? fallback.end : link.end;
   }
 
-  /** Opens the scouts that these links need, and closes the others. */
+  /** Opens the fallbacks that these links need, and closes the others. */
   update(others: readonly Link[]): void {
     for (const { address } of others.filter(meetsOtherNode)) {
       const { host, port } = address;
       if (!this.#links.has(addressText(address))) this.#links.set(addressText(address), this.#open({ host, port }));
     }
-    for (const [key, scout] of this.#links) {
-      const here = others.filter((link) => link.isAt(scout.address));
-      // A scout that was accepted may be the only way to the cluster, until an ordinary link has connected.
-      const isNeeded = here.some(meetsOtherNode) || (scout.isUsable && !others.some(({ isUsable }) => isUsable));
+    for (const [key, fallback] of this.#links) {
+      const here = others.filter((link) => link.isAt(fallback.address));
+      // A fallback that was accepted may be the only way to the cluster, until an ordinary link has connected.
+      const isNeeded = here.some(meetsOtherNode) || (fallback.isUsable && !others.some(({ isUsable }) => isUsable));
       if (isNeeded) continue;
       this.#links.delete(key);
-      void scout.end.close();
+      void fallback.end.close();
     }
   }
 }

@@ -7,8 +7,8 @@ import type { Damage } from "./plan.js";
 
 const listOf = (value: unknown): readonly unknown[] => (Array.isArray(value) ? value : []);
 
-export class Damager {
-  hasStruck = false;
+export class BitFlipper {
+  hasFlipped = false;
   readonly #damages: readonly Damage[];
   readonly #random: Random;
   readonly #onDamage: () => void;
@@ -44,7 +44,7 @@ export class Damager {
     if (!this.#damages.some((damage) => damage.on === on && damage.nth === nth)) return fields;
     const position = this.#random.int(0, bytes.length - 1);
     bytes[position] = (bytes[position] as number) ^ (1 << this.#random.int(0, 7));
-    this.hasStruck = true;
+    this.hasFlipped = true;
     this.#onDamage();
     return fields.with(at, bytes);
   }

@@ -1,4 +1,4 @@
-// How the operator begins clusters and stores.
+// How the operator bootstraps clusters and stores.
 
 import type { Random } from "../../../../runtime/index.js";
 import type { Fleet } from "../fleet.js";
@@ -40,7 +40,7 @@ export async function joinGroup(fleet: Fleet, site: Site): Promise<void> {
 }
 
 /** Starts a store's clusters, and gives it its shard groups and the programs' user. */
-export async function foundStore(fleet: Fleet, name: string, plan: StorePlan): Promise<Store> {
+export async function bootstrapStore(fleet: Fleet, name: string, plan: StorePlan): Promise<Store> {
   const store = new Store(name, plan);
   const random = fleet.makeRandom();
   fleet.stores.push(store);
