@@ -16,6 +16,8 @@ export interface RunOptions {
   readonly realLimitMs?: number;
   /** Called with the lab before the test begins; its journal will tell what happened. */
   readonly onLab?: (lab: Lab) => void;
+  /** Whether to pause often, so that an uncaught error ends the run at once. Pauses are costly in a thread without `keepGuard`. */
+  readonly isPaced?: boolean;
 }
 
 export interface Outcome {
@@ -34,7 +36,7 @@ const BREATHE: Pace = { everyMs: 50, pause: async () => {} };
  * @throws what went wrong first: a LabError, or what the subject threw
  */
 export async function runTest(test: LabTest, subject: Subject, options: RunOptions): Promise<Outcome> {
-  const { seed, time, realLimitMs, onLab } = options;
+  const { seed, time, realLimitMs, onLab, isPaced } = options;
   let lab: Lab | undefined;
   const expire = (ms: number): void =>
     lab?.fail(new LabError(`ran for more than ${ms / 1000} s of real time; look for an infinite loop`));
@@ -45,7 +47,7 @@ export async function runTest(test: LabTest, subject: Subject, options: RunOptio
     return runBody(lab, test.body);
   };
   try {
-    await (time === "virtual" ? simulate({ seed, ...(onLab && { pace: BREATHE }) }, main) : main(realRuntime(seed)));
+    await (time === "virtual" ? simulate({ seed, ...(isPaced && { pace: BREATHE }) }, main) : main(realRuntime(seed)));
     for (const check of lab!.afterwards) check();
   } catch (error) {
     if (error instanceof LabError) for (const describe of lab!.describers) error.details.push(...describe(error));

@@ -12,6 +12,7 @@ import { type Lab, LabError } from "../../../tools/labs/lab.js";
 import { runTest } from "../../../tools/labs/run.js";
 import { subjectOf } from "../../../tools/labs/student/subject.js";
 import { SUITES } from "../../../tools/labs/suites/index.js";
+import { byDepth } from "../../harness/runner/depth.js";
 import { firstFailure, RAFT_TESTS } from "./explained.js";
 import * as store from "./student-kv.js";
 import { compile, CORRECT, edited, studentOf } from "./student-variants.js";
@@ -89,7 +90,7 @@ test("an append that the clerks have made twice is no duplicate", () => {
 });
 
 const FAILURES = [undefined, "elects", "agrees", "answers", "linearizable", "sameLogs", "inOrder"] as const;
-const EVERY_MS = 1300;
+const EVERY_MS = byDepth(2600, 1300);
 
 /** Returns the hints that name a mistake, of all that these tests could have given. */
 async function accusations(tests, subject): Promise<string[]> {

@@ -49,7 +49,7 @@ const CAUGHT: Record<Mistake, [title: string, report: RegExp]> = {
 
 runSuite({ tests }, [student]);
 
-// Two mistakes fill the log with rejected requests, and the solution's Raft saves its whole log for each entry.
+// Two mistakes fill the log with rejected requests, which takes long.
 planted.shortPauseMs = byDepth(10, 0);
 const endSoon = (lab: Lab): unknown => lab.clock.setTimeout(() => lab.fail(new LabError("time is up")), 20_000);
 

@@ -116,7 +116,8 @@ class Tester {
     let outcome: Outcome | undefined;
     let thrown: unknown;
     try {
-      outcome = await runTest(test, subject, { seed, time: "virtual", onLab: (lab) => (this.#lab = lab) });
+      const onLab = (lab: Lab): void => void (this.#lab = lab);
+      outcome = await runTest(test, subject, { seed, time: "virtual", onLab, isPaced: true });
     } catch (error) {
       thrown = error;
     }

@@ -1,8 +1,10 @@
 // A small correct solution of 4B in the shape of the skeleton. The old owner pushes each shard, and then deletes it.
+// The groups run on the shipped Raft, because the student's Raft, which the controller uses, saves its whole log for each entry.
 
 import {
   decode,
   encode,
+  makeRaft,
   makeService,
   ownerOf,
   SHARD_COUNT_2023,
@@ -11,7 +13,6 @@ import {
 import type { Clerk, ClientEnd, KVServer, Raft, Service, ShardConfig } from "../../../../tools/labs/index.js";
 import type { ShardClerkOptions, ShardServerOptions } from "../../../../tools/labs/index.js";
 import type { MoveArgs, Op, Reply } from "../../../../tools/labs/project/shardsrv.js";
-import { makeRaft } from "../student-raft.js";
 import { makeConfigClerk, startConfigServer } from "./configsrv.js";
 import { has, planted } from "./mistakes.js";
 import { type Numbered, numbering, Waiters } from "./requests.js";
