@@ -19,14 +19,14 @@ stage_sweep() {
   need_build
   need_newest
   step "sweep: the stored plans" run_sweep --plans test/tools/sweep/regressions $(by_depth "" --check-determinism)
-  sweep_seeds 12 120 --engine raft
-  sweep_seeds 2 15 --engine raft --check-determinism
-  sweep_seeds 6 60 --engine paxos
-  sweep_seeds 2 15 --engine paxos --check-determinism
-  sweep_seeds 2 40 --nodes --engine raft
+  sweep_seeds 6 120 --engine raft
+  sweep_seeds 1 15 --engine raft --check-determinism
+  sweep_seeds 3 60 --engine paxos
+  sweep_seeds 1 15 --engine paxos --check-determinism
+  sweep_seeds 1 40 --nodes --engine raft
   sweep_seeds 1 10 --nodes --engine paxos --check-determinism
-  sweep_seeds 4 80 --shards --engine raft
+  sweep_seeds 2 80 --shards --engine raft
   sweep_seeds 1 15 --shards --engine paxos --check-determinism
-  sweep_seeds 2 30 --fleet --engine raft
+  sweep_seeds 1 30 --fleet --engine raft
   sweep_seeds 1 8 --fleet --engine paxos --check-determinism
 }

@@ -4,18 +4,14 @@ import { spawn } from "node:child_process";
 
 import { setRunTimeout } from "../dist/tools/timeout/index.js";
 
-const TIMED_OUT = 124;
-
-const [seconds, program, ...args] = process.argv.slice(2);
-// The command gets a process group, so that its children end with it.
-const child = spawn(program, args, { stdio: "inherit", detached: true });
-const signalGroup = (signal) => process.kill(-child.pid, signal);
-for (const signal of ["SIGHUP", "SIGINT", "SIGTERM"]) process.on(signal, () => signalGroup(signal));
+const [seconds, ...command] = process.argv.slice(2);
+// With 0, the program has no limit of its own. It only gives the command a process group, which it ends at SIGALRM.
+const child = spawn("timeout", ["0", ...command], { stdio: "inherit" });
+for (const signal of ["SIGHUP", "SIGINT", "SIGTERM"]) process.on(signal, () => child.kill(signal));
 child.on("exit", (code) => process.exit(code ?? 1));
 
 function expire() {
-  console.error(`${program} has not ended after ${seconds} s; look for a hang`);
-  signalGroup("SIGKILL");
-  process.exit(TIMED_OUT);
+  console.error(`${command[0]} has not ended after ${seconds} s; look for a hang`);
+  child.kill("SIGALRM");
 }
 setRunTimeout(expire, Number(seconds) * 1000, child.pid);
