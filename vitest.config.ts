@@ -26,6 +26,7 @@ const MODES: Readonly<Record<string, TestUserConfig>> = {
   // These need Chromium, which paints on all cores.
   browser: {
     include: ["test/**/*.browser.ts"],
+    isolate: false,
     maxWorkers: 1,
     expect: { poll: { timeout: 110_000 } },
   },

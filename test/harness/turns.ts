@@ -28,10 +28,11 @@ function atEachEvent(listener: () => void): () => void {
   return () => void (VirtualClock.prototype.advance = advance);
 }
 
+/** An unreferenced immediate runs in every turn, but lets the event loop sleep while it has no work. */
 function atEachTurn(listener: () => void): () => void {
   let immediate = setImmediate(function again() {
     listener();
-    immediate = setImmediate(again);
-  });
+    immediate = setImmediate(again).unref();
+  }).unref();
   return () => clearImmediate(immediate);
 }

@@ -21,6 +21,9 @@ export interface Damage {
   readonly to: string;
 }
 
+/** These commands load most of a node's modules, so they start from the same script as a node. */
+const LOADS_A_NODE = new Set(["backup", "inspect", "restore"]);
+
 /** A built package, reached only through `exports` and `bin` of its package.json, as a user reaches it. */
 export class Build {
   readonly directory: string;
@@ -60,7 +63,8 @@ export class Build {
 
   /** Runs the `kvraft` command. */
   run(...args: readonly string[]): Promise<Outcome> {
-    return runNode([this.script, ...args], this.directory);
+    const script = LOADS_A_NODE.has(args[0]!) ? this.nodeScript : this.script;
+    return runNode([script, ...args], this.directory);
   }
 
   /** Returns the output of `kvraft WORDS --help`. It runs the command's bundle in this process, because there are dozens of commands. */

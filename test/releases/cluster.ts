@@ -14,8 +14,6 @@ export const LIMIT = { timeoutMs: WAIT_MS };
 export const SECRET = "the secret of the release tests";
 /** The size of a cluster that needs a leader and a follower, but no majority while a node is down. */
 export const FEW_NODES = byDepth(2, 3);
-/** A node's status is large, so polling it more often would take CPU time from the work that is awaited. */
-const STATUS_POLL_MS = 75;
 
 /** A cluster of processes, each of which may run another build. */
 export class MixedCluster extends ProcessCluster {
@@ -129,13 +127,13 @@ export async function takeSnapshots(client: KvClient, ids: readonly number[]): P
       ({ status }) => status && Object.values(status.groups).every(({ disk }) => !disk?.isSavingSnapshot),
     );
   };
-  await until(WAIT_MS, "the snapshots are saved", areSaved, STATUS_POLL_MS);
+  await until(WAIT_MS, "the snapshots are saved", areSaved);
 }
 
 /** Resolves once all nodes are at this cluster version, which by default is the newest. Nodes of 0.1.0 report none, and have 1. */
 export async function awaitClusterVersion(client: KvClient, version = CLUSTER_VERSION): Promise<void> {
   const areThere = async () => (await statuses(client)).every(({ clusterVersion = 1 }) => clusterVersion === version);
-  await until(WAIT_MS, `all nodes are at cluster version ${version}`, areThere, STATUS_POLL_MS);
+  await until(WAIT_MS, `all nodes are at cluster version ${version}`, areThere);
 }
 
 /** Resolves to the code of the error, or to "ok". */

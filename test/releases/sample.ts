@@ -1,5 +1,7 @@
 // A sample of everything that a store can hold. One build writes it, and another build must read the same and be able to
 // use every feature on it.
+import { isDeepStrictEqual } from "node:util";
+
 import { expect } from "vitest";
 
 import type { Changes, Clerk } from "../../kvraft/index.js";
@@ -126,8 +128,11 @@ export async function readSample(
 /** A later build may report more fields than the release did, but no different ones. */
 export async function expectSample(clerk: Clerk, sample: Sample, expected: Record<string, unknown>): Promise<void> {
   const view = await readSample(clerk, sample);
-  for (const [name, value] of Object.entries(expected))
-    expect({ value: view[name] }, `${name} has changed`).toMatchObject({ value });
+  for (const [name, value] of Object.entries(expected)) {
+    // Equal values match, and Node finds that out much faster than vitest.
+    if (!isDeepStrictEqual(view[name], value))
+      expect({ value: view[name] }, `${name} has changed`).toMatchObject({ value });
+  }
 }
 
 async function history(clerk: Clerk, prefix: string, from: number, to: number): Promise<Changes[]> {

@@ -2,8 +2,9 @@ import { describe, expect, test } from "vitest";
 
 import type { EngineName } from "../../server/config/settings.js";
 import { Exit } from "../../tools/cli/outside.js";
-import { COMPATIBLE_RELEASES, until, within, type Release } from "../../tools/launcher/index.js";
+import { COMPATIBLE_RELEASES, type Release } from "../../tools/launcher/index.js";
 import { byDepth } from "../harness/runner/depth.js";
+import { until, within } from "../harness/waiting.js";
 import { Build, current, FORMAT_2, isBehind, LATEST, OTHER_PROTOCOL, toMixWith } from "./build.js";
 import {
   awaitClusterVersion,

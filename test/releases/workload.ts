@@ -11,7 +11,9 @@ import { LIMIT, WAIT_MS } from "./cluster.js";
 const PREFIX = "load/";
 const LOCK = "load";
 /** The pause between writes leaves CPU time for nodes that are starting. */
-const WRITE_PAUSE_MS = byDepth(40, 10);
+const WRITE_PAUSE_MS = byDepth(120, 10);
+/** The pause while the test waits for writes. */
+const SHORT_PAUSE_MS = 10;
 
 /** The prefixes that a workload's user must be allowed to read and write. */
 export const WORKLOAD_PREFIXES = [PREFIX, `locks/${LOCK}`];
@@ -25,6 +27,8 @@ export class Workload {
   readonly #end = new AbortController();
   readonly #writing: Promise<void>;
   #isWriting = true;
+  /** The number of acknowledged writes that `progress` waits for. */
+  #goal = 0;
   #failure: Error | undefined;
 
   private constructor(client: KvClient, lock: Lock, revision: number) {
@@ -47,8 +51,8 @@ export class Workload {
 
   /** Resolves once several more writes are acknowledged and watched. Throws if anything has failed so far. */
   async progress(): Promise<void> {
-    const goal = this.#acknowledged.length + byDepth(3, 5);
-    await this.#until("the writer goes on", () => this.#acknowledged.length >= goal);
+    this.#goal = this.#acknowledged.length + byDepth(3, 5);
+    await this.#until("the writer goes on", () => this.#acknowledged.length >= this.#goal);
     await this.#expectWatchedAndLocked();
   }
 
@@ -84,7 +88,7 @@ export class Workload {
       const key = PREFIX + String(this.#acknowledged.length).padStart(6, "0");
       await clerk.put(key, "value", LIMIT);
       this.#acknowledged.push(key);
-      await sleep(WRITE_PAUSE_MS);
+      await sleep(this.#acknowledged.length < this.#goal ? SHORT_PAUSE_MS : WRITE_PAUSE_MS);
     }
   }
 

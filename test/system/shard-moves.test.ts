@@ -143,7 +143,7 @@ async function story(map: ProcessCluster, groups: Record<string, ProcessCluster>
     await progress();
     const leaders = await Promise.all(victims.map((cluster) => cluster.leader()));
     const crash = async (): Promise<void> => {
-      await until(STEP_MS, "a move has begun", async () => (await placements()).some(({ to }) => to !== null));
+      await until(STEP_MS, "a move has begun", async () => (await placements()).some(({ to }) => to !== null), 20);
       await Promise.all(victims.map((cluster, i) => cluster.kill(leaders[i]!.id)));
       await Promise.all(victims.map((cluster, i) => cluster.start(leaders[i]!.id)));
     };

@@ -10,7 +10,8 @@ import { Directory } from "../../../storage/files.js";
 import { parseNames } from "../../../storage/format.js";
 import { nodeDisk } from "../../../storage/index.js";
 import { openSnapshot } from "../../../storage/snapshots.js";
-import { LocalCluster, until, type Json, type ProgramOptions } from "../../../tools/launcher/index.js";
+import { LocalCluster, until as poll, type Json, type ProgramOptions } from "../../../tools/launcher/index.js";
+import { until } from "../waiting.js";
 import { NODE_PROGRAM } from "./processes.js";
 
 const ELECTION_MS = 20_000;
@@ -156,7 +157,7 @@ export class ProcessCluster extends LocalCluster {
   async until(id: number, what: string, isSo: (group: GroupStatus) => boolean): Promise<GroupStatus> {
     // A client of all nodes would wait for the status of each node that is down, too.
     await using client = this.connect([id]);
-    return await until(CHANGE_MS, `node ${id} ${what}`, async () => {
+    return await poll(CHANGE_MS, `node ${id} ${what}`, async () => {
       const [group] = await this.#groups(client);
       return group !== undefined && isSo(group) && group;
     });

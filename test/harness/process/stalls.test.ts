@@ -1,3 +1,5 @@
+import { setTimeout as sleep } from "node:timers/promises";
+
 import { expect, test } from "vitest";
 
 import { stallFreeClock } from "./stalls.js";
@@ -14,4 +16,14 @@ test("a stall neither advances the stall-free clock nor fires its timers", async
   await timeout;
   expect(order).toEqual(["next turn", "timeout"]);
   expect(stallFreeClock.now() - begun).toBeGreaterThan(49);
+});
+
+test("the clock goes on after it has been unused for seconds", { tags: "slow" }, async () => {
+  await stallFreeClock.sleep(1);
+  const begun = stallFreeClock.now();
+  await sleep(3000);
+  const resumed = stallFreeClock.now();
+  expect(resumed).toBeGreaterThan(begun);
+  await stallFreeClock.sleep(50);
+  expect(stallFreeClock.now() - resumed).toBeGreaterThan(49);
 });

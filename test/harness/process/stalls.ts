@@ -6,20 +6,43 @@ import { realRuntime, sleepOn, type Clock, type Runtime } from "../../../runtime
 const TICK_MS = 5;
 /** The most time that can pass between two ticks, however long the process is stalled. */
 const MAX_STEP_MS = 10;
+/** The ticks take 2 % of a core, so they stop once the clock has been unused for this many. */
+const IDLE_TICKS = 400;
 
 /** Bound now, because a simulation replaces `performance.now` while it runs, and the ticks go on. */
 const wallMs = performance.now.bind(performance);
 let tickWallMs = wallMs();
 let tickMs = tickWallMs;
 
-const now = (): number => tickMs + Math.min(wallMs() - tickWallMs, MAX_STEP_MS);
+/** The timers that have neither fired nor been cleared. */
+const pending = new Set<Timer>();
+/** The ticks left until the ticker stops. Each use of the clock renews them, and they do not count down while a timer is pending. */
+let ticksLeft = 0;
+const ticker = setTimeout(tick, TICK_MS).unref();
+
+function now(): number {
+  if (ticksLeft === 0) resume();
+  ticksLeft = IDLE_TICKS;
+  return tickMs + Math.min(wallMs() - tickWallMs, MAX_STEP_MS);
+}
+
+/** No timer has been pending since the last tick, so all of that time may count. */
+function resume(): void {
+  advance(Infinity);
+  ticker.refresh();
+}
 
 function tick(): void {
+  advance(MAX_STEP_MS);
+  if (ticksLeft > 0 && pending.size === 0) ticksLeft--;
+  if (ticksLeft > 0) ticker.refresh();
+}
+
+function advance(maxStepMs: number): void {
   const wall = wallMs();
-  tickMs += Math.min(wall - tickWallMs, MAX_STEP_MS);
+  tickMs += Math.min(wall - tickWallMs, maxStepMs);
   tickWallMs = wall;
 }
-setInterval(tick, TICK_MS).unref();
 
 const real = realRuntime().clock;
 
@@ -35,13 +58,21 @@ export const stallFreeClock: Clock = {
     const timer: Timer = { handle: undefined };
     const fire = (): void => {
       const leftMs = dueMs - now();
-      if (leftMs > 0) timer.handle = real.setTimeout(fire, leftMs);
-      else fn();
+      if (leftMs > 0) {
+        timer.handle = real.setTimeout(fire, leftMs);
+        return;
+      }
+      pending.delete(timer);
+      fn();
     };
+    pending.add(timer);
     timer.handle = real.setTimeout(fire, ms);
     return timer;
   },
-  clearTimeout: (timer) => real.clearTimeout((timer as Timer).handle as object),
+  clearTimeout(timer) {
+    pending.delete(timer as Timer);
+    real.clearTimeout((timer as Timer).handle as object);
+  },
   sleep: (ms, signal) => sleepOn(stallFreeClock, ms, signal),
 };
 

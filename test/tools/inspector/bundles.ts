@@ -36,8 +36,14 @@ async function inFolder<T>(make: (folder: string) => Promise<T>): Promise<T> {
   }
 }
 
+let unedited: Promise<string> | undefined;
+
 /** The inspector's page without a record, as the build makes it; with `edits` its simulation is that of broken code. */
 export function buildPage(edits: readonly Edit[] = []): Promise<string> {
+  return edits.length === 0 ? (unedited ??= bundlePage([])) : bundlePage(edits);
+}
+
+function bundlePage(edits: readonly Edit[]): Promise<string> {
   return inFolder(async (dir) => {
     const plugins = [edit(edits), ...input.plugins];
     const bundle = await rolldown({ ...input, cwd: root, logLevel: "silent", plugins });
