@@ -49,6 +49,51 @@ describe("demo: a script", () => {
     }
   });
 
+  test.each(["raft", "paxos"])("may say the leader wherever it names a server, on %s", async (engine) => {
+    const events = [
+      "c0 puts users/1 a",
+      "3000 the leader crashes",
+      "7000 the leader restarts",
+      "8000 the leader is cut off",
+      "12000 the network heals",
+      "13000 the leader hands over to the old leader",
+      "15000 the leader is removed",
+    ];
+    const script = { ...parse(`servers 5\nengine ${engine}\n${events.join("\n")}`), file: "script.txt" };
+    for (const seed of [1, 2]) {
+      const { printed, code } = await play({ script, seed });
+      const leaderBefore = (event: RegExp) =>
+        [...printed.slice(0, printed.search(event)).matchAll(/(S\d) leads/g)].at(-1)![1];
+      const [crashed, cutOff] = [/crash of/, /partition/].map(leaderBefore);
+      expect(printed).toMatch(
+        new RegExp(`crash of ${crashed}[^]*${crashed} is back[^]*partition ${cutOff} \\| (S\\d ){4}c0`),
+      );
+      expect(printed).toContain(`leadership goes to ${cutOff}`);
+      expect(code).toBe(0);
+    }
+  });
+
+  test.each([
+    ["10 the leader crashes", /script.txt: line 1: .* no server leads then/],
+    ["the old leader restarts", /line 1: .* no earlier event names "the leader"/],
+  ])("says why there is no leader for %j", async (text, message) => {
+    await expect(playText(text)).rejects.toMatchObject({ exitCode: 2, message: expect.stringMatching(message) });
+  });
+
+  test.each([
+    ["S0 is cut off", "S0 is cut off from S1 S2 c0"],
+    ["S0, c0 are cut off from the others", "S0 c0 are cut off from S1 S2"],
+    ["S0,S1 crash", "S0 S1 crash"],
+    ["S1 no longer hears", "S1 no longer hears S0 S2"],
+  ])("%j means %j", (short, long) => {
+    expect(parse(`c0 reads x\n${short}`)).toEqual(parse(`c0 reads x\n${long}`));
+  });
+
+  test("a key may have slashes, and names no server or client", async () => {
+    const { printed, code } = await playText("c0 appends /S9/c7.json a\nc0 reads /S9/c7.json");
+    expect([code, printed]).toEqual([0, expect.stringContaining('read /S9/c7.json → "a"')]);
+  });
+
   test("names a wrong line of JSON, and refuses an empty file", () => {
     expect(() => parse('\uFEFF{ "servers": 3,\r\n"happens": [\r\n[1, "S0 burns"]] }')).toThrow('line 3: "S0 burns"');
     expect(() => parse("# only a comment")).toThrow("nothing happens");

@@ -260,12 +260,6 @@ function describeSides({ groups, clients }: Extract<Fault, { kind: "partition" }
   return `partition ${sides.join(" | ")}`;
 }
 
-/** Returns the log of the leader, or null if there is none. If several servers claim to lead, the highest term wins. */
-export function leaderOf(servers: readonly ServerView[]): ServerView["log"] {
-  const leaders = servers.flatMap(({ log }) => (log?.role === "leader" ? [log] : []));
-  return leaders.toSorted((a, b) => b.term - a.term)[0] ?? null;
-}
-
 /** Returns the total number of successful operations. */
 export function countDone({ done }: EventLog): number {
   return [...done.values()].reduce((sum, n) => sum + n, 0);

@@ -1,5 +1,6 @@
+import { leaderOf } from "../inspector/index.js";
 import type { ServerView, ClusterAction } from "../sweep/index.js";
-import { MANUAL_FAULT_KEY, leaderOf } from "./event-log.js";
+import { MANUAL_FAULT_KEY } from "./event-log.js";
 
 /** The actions that the user can take on the cluster, by key. */
 export const KEY_ACTIONS = {

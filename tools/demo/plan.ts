@@ -7,9 +7,8 @@ const ESSENTIALS: readonly { readonly kind: FaultKind; readonly related: readonl
   { kind: "crash", related: ["crashLeader", "pauseLeader", "pause", "hook"] },
 ];
 
-/** Returns the plan of a run: the user's script, or random faults under a steady load. */
-export function planOf({ script, seed, servers, clients, seconds, faults: kinds }: DemoOptions): Plan {
-  if (script !== undefined) return { ...script.plan, seed };
+/** Returns the plan of a run without a script: random faults under a steady load. */
+export function planOf({ seed, servers, clients, seconds, faults: kinds }: DemoOptions): Plan {
   const show = { seed, servers, clients, chaosMs: seconds * 1000 };
   const plan = generateShow({ ...show, faults: kinds });
   if (kinds.length < PASSING_FAULTS.length) return plan;

@@ -1,18 +1,18 @@
-import { shellWord } from "../../runtime/index.js";
-import { narrateCalls, recordPlan } from "../inspector/index.js";
+import { InvalidArgumentError, shellWord } from "../../runtime/index.js";
+import { narrateCalls, planOfScript, recordPlan } from "../inspector/index.js";
 import { toJsonLines, type HistoryEvent } from "../../sim/internal.js";
-import { PASSING_FAULTS, runPlan } from "../sweep/index.js";
+import { PASSING_FAULTS, runPlan, type Plan } from "../sweep/index.js";
 import { EventLog } from "./event-log.js";
 import { Display, type Outside } from "./display.js";
 import { formatKeys, KeyControls, type KeyPress } from "./key-controls.js";
-import { DEFAULTS, type DemoOptions } from "./options.js";
+import { DEFAULTS, UsageExit, type DemoOptions } from "./options.js";
 import { planOf } from "./plan.js";
 import { summarize } from "./summary.js";
 
 /** Runs the demo and prints its summary. Resolves to the exit code: 0, or 1 if an invariant was violated. */
 export async function runDemo(options: DemoOptions, outside: Outside): Promise<number> {
   const { seed, script, history: historyFile, inspect } = options;
-  const plan = planOf(options);
+  const plan = script === undefined ? planOf(options) : await scriptedPlan(script, seed);
   // A plan always gives the same run, so a rehearsal tells what will become of each call.
   const eventLog = new EventLog(script && narrateCalls((await recordPlan(plan)).record, script.clients));
   const controls = new KeyControls();
@@ -57,6 +57,15 @@ export async function runDemo(options: DemoOptions, outside: Outside): Promise<n
   }
   if (script === undefined) display.print(["", ...NEXT]);
   return summary.exitCode;
+}
+
+async function scriptedPlan(script: NonNullable<DemoOptions["script"]>, seed: number): Promise<Plan> {
+  try {
+    return await planOfScript(script, seed);
+  } catch (error) {
+    if (!(error instanceof InvalidArgumentError)) throw error;
+    throw new UsageExit(`error: ${script.file}: ${error.message}\n`, 2);
+  }
 }
 
 const NEXT = [

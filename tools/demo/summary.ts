@@ -1,6 +1,7 @@
 import { checkLinearizable, type CheckResult, type HistoryEvent } from "../../sim/internal.js";
+import { leaderOf } from "../inspector/index.js";
 import { describeViolation, PASSING_FAULTS, INVARIANTS, type Outcome } from "../sweep/index.js";
-import { countDone, leaderOf, type EventLog, type ActiveFault } from "./event-log.js";
+import { countDone, type EventLog, type ActiveFault } from "./event-log.js";
 import { count, seconds } from "./text.js";
 
 export interface Summary {

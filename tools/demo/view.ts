@@ -1,5 +1,6 @@
+import { leaderOf } from "../inspector/index.js";
 import type { ServerView } from "../sweep/index.js";
-import { BUCKET_MS, countDone, leaderOf, type EventLog, type DemoEvent } from "./event-log.js";
+import { BUCKET_MS, countDone, type EventLog, type DemoEvent } from "./event-log.js";
 import { isKeyAction } from "./key-controls.js";
 import { count, layOut, seconds, type Piece, type Style } from "./text.js";
 

@@ -7,7 +7,8 @@ export { inspectorHtml, InspectorMissingError } from "../../sim/internal.js";
 export { checkLesson, findMoments, momentsOf, planOfLesson, type Lesson, type Step } from "./lesson.js";
 export { lessonNames, readLesson, rehearse, reportLesson, type LessonReport, type Rehearsal } from "./lesson-files.js";
 export { narrateCalls, type CallStep } from "./narration.js";
-export { parseScript, readScript, type ScriptPlan } from "./script-files.js";
+export { parseScript, planOfScript, readScript, type ScriptPlan } from "./script-files.js";
+export { leaderOf } from "./script-leaders.js";
 export { recordLines } from "./lines.js";
 export { recordPlan, runStagePlan, type RecordedRun, type RecordPlanOptions } from "./recording.js";
 

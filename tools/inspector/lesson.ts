@@ -15,7 +15,7 @@ import { SCRIPT_EVENTS, Script } from "./script-events.js";
 import { MOMENTS, type Moment } from "./moments.js";
 import type { Run } from "./page/run.js";
 import { States } from "./page/state.js";
-import { checkNames, readSentence, type Cast, type Genre } from "./sentences.js";
+import { checkNames, namesIn, readSentence, type Cast, type Genre } from "./sentences.js";
 import { checkStagePlan, type StagePlan } from "./sharded-plan.js";
 
 /** One stop of a lesson. */
@@ -143,19 +143,26 @@ export function planOfLesson(lesson: Lesson): StagePlan {
   return planOfScenario(lesson, "lesson", (index) => `happens[${index}]`);
 }
 
-/** Like `planOfLesson`. `placeOf` names an event of `happens` in errors. */
-export function planOfScenario(scenario: Scenario, genre: Genre, placeOf: (index: number) => string): StagePlan {
+/** Like `planOfLesson`. `placeOf` names an event of `happens` in errors. A skipped event is only checked for its grammar. */
+export function planOfScenario(
+  scenario: Scenario,
+  genre: Genre,
+  placeOf: (index: number) => string,
+  isSkipped: (index: number) => boolean = () => false,
+): StagePlan {
   const { engine = "raft", far = {}, happens, servers, members = servers, sharded = false } = scenario;
   integer(1, servers)(members, "members");
   const cast = castOf(scenario, genre);
-  const script = new Script(genre);
+  const script = new Script(cast);
+  const skipped = new Script(cast);
   let lastMs = 0;
   for (const [i, [atMs, what]] of happens.entries()) {
     const field = placeOf(i);
     if (atMs < lastMs) throw new InvalidArgumentError(`${field} is at ${atMs} ms; put it before that at ${lastMs} ms`);
     lastMs = atMs;
-    const problem = readSentence(SCRIPT_EVENTS, what, field, cast)(script, atMs);
-    if (problem !== undefined) throw new InvalidArgumentError(`${field}: "${what}" at ${atMs} ms, but ${problem}`);
+    const problem = readSentence(SCRIPT_EVENTS, what, field, cast)(isSkipped(i) ? skipped : script, atMs);
+    if (problem !== undefined && !isSkipped(i))
+      throw new InvalidArgumentError(`${field}: "${what}" at ${atMs} ms, but ${problem}`);
   }
   for (const name of Object.keys(far)) checkNames(name, "far", cast);
   checkSharding(scenario, script);
@@ -175,7 +182,7 @@ export function planOfScenario(scenario: Scenario, genre: Genre, placeOf: (index
     clients: script.clients(cast.clients + (sharded ? 2 : 0)),
     ...(sharded && { sharding: { mover: cast.clients, moves: script.moves } }),
     faults: script.faults,
-    ...((members < servers || script.changes.length > 0) && {
+    ...((members < servers || script.changes.length + skipped.changes.length > 0) && {
       members: { first: members, changes: script.changes },
       upgrades: [],
     }),
@@ -205,8 +212,8 @@ function checkSharding({ engine, members, servers, sharded }: Scenario, { change
 
 /** Counts a lesson's servers and clients. The highest client number in the script gives the number of clients. */
 function castOf({ happens, servers }: Scenario, genre: Genre): Cast {
-  const named = happens.flatMap(([, what]) => [...what.matchAll(/\bc(\d+)\b/g)].map(([, number]) => Number(number)));
-  const clients = named.reduce((count, client) => Math.max(count, client + 1), 0);
+  const named = happens.flatMap(([, what]) => namesIn(what)).filter((name) => name.startsWith("c"));
+  const clients = named.reduce((count, name) => Math.max(count, Number(name.slice(1)) + 1), 0);
   return { servers, clients: genre === "script" ? Math.min(clients, MOST_SCRIPT_CLIENTS) : clients, genre };
 }
 

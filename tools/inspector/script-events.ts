@@ -1,5 +1,6 @@
 import type { Fault, MemberChange, Operation, Plan } from "../sweep/index.js";
-import { CLIENT, numbersOf, sentence, SERVER, SERVERS, WORD, type Genre, type Sentence } from "./sentences.js";
+import { AND, CLIENT, KEY, namesIn, numbersOf, sentence, SERVER, SERVERS, WORD } from "./sentences.js";
+import type { Cast, Sentence } from "./sentences.js";
 import { MAP_SERVER } from "./sharded-plan.js";
 
 /** Adds a scripted event to a lesson's plan. Returns the reason if the event is not possible at that time. */
@@ -19,16 +20,22 @@ export class Script {
   readonly electionTimeouts: { server: number; atMs: number }[] = [];
   readonly moves: { server: number; atMs: number }[] = [];
   readonly #operations: { client: number; atMs: number; operation: Operation }[] = [];
-  readonly #genre: Genre;
+  readonly #cast: Cast;
   #open: Open[] = [];
 
-  constructor(genre: Genre) {
-    this.#genre = genre;
+  constructor(cast: Cast) {
+    this.#cast = cast;
+  }
+
+  /** Returns the names of all servers and clients but these. */
+  othersThan(names: readonly string[]): string[] {
+    const all = (kind: string, length: number): string[] => Array.from({ length }, (_, number) => kind + number);
+    return [...all("S", this.#cast.servers), ...all("c", this.#cast.clients)].filter((name) => !names.includes(name));
   }
 
   /** Returns the reason to refuse an event that can have no effect. Lessons may have such events. */
   pointless(reason: string): string | undefined {
-    return this.#genre === "script" ? reason : undefined;
+    return this.#cast.genre === "script" ? reason : undefined;
   }
 
   isDown(server: number): boolean {
@@ -56,7 +63,7 @@ export class Script {
     // The operation is pipelined, so it starts at its scripted time even if the previous one has not returned.
     const operation = { thinkMs: 0, byAbort: false, pipelined: true, ...given };
     this.#operations.push({ client, atMs, operation });
-    return this.#genre === "lesson" ? this.#repetitionIn(given.key) : undefined;
+    return this.#cast.genre === "lesson" ? this.#repetitionIn(given.key) : undefined;
   }
 
   /**
@@ -91,7 +98,7 @@ export class Script {
   }
 }
 
-const ACTORS = "([Sc]\\d+(?: [Sc]\\d+)*)";
+const ACTORS = `([Sc]\\d+(?:${AND}[Sc]\\d+)*)`;
 const OPERATION_KINDS = { puts: "put", appends: "append", reads: "read", deletes: "delete" } as const;
 
 /** The events that a lesson can script. */
@@ -111,24 +118,35 @@ export const SCRIPT_EVENTS: readonly Sentence<ScriptEvent>[] = [
     const up = numbersOf(servers).find((server) => !script.end(`S${server}`, atMs));
     return up === undefined ? undefined : `S${up} is not down`;
   }),
-  sentence("S0 is cut off from S1 S2", `${ACTORS} (?:is|are) cut off from ${ACTORS}`, (one, other) => {
-    const sides = [one, other].map((side) => side.split(" "));
-    const groups = sides.map((side) => side.filter((name) => name.startsWith("S")).map(numberOf));
-    return (script, atMs) => {
+  // In these two, a missing side means all the others.
+  sentence(
+    "S0 is cut off from S1 S2",
+    `${ACTORS} (?:is|are) cut off(?: from (?:the others|${ACTORS}))?`,
+    (named, other?: string) => (script, atMs) => {
+      const one = namesIn(named);
+      const rest = other === undefined ? script.othersThan(one) : namesIn(other);
       const clients: number[] = [];
-      for (const [i, side] of sides.entries()) {
+      for (const [i, side] of [one, rest].entries()) {
         for (const name of side) if (name.startsWith("c")) clients[numberOf(name)] = i;
       }
+      const groups = [one, rest].map(serversAmong);
       const fault = { kind: "partition", atMs, forMs: 0, groups, clients: Array.from(clients, (side) => side ?? -1) };
       script.begin("links", fault as Fault);
-      const twice = one.split(" ").find((name) => other.split(" ").includes(name));
+      if (rest.length === 0) return script.pointless("there are no others");
+      const twice = one.find((name) => rest.includes(name));
       return twice === undefined ? undefined : script.pointless(`${twice} is on both sides`);
-    };
-  }),
-  sentence("S0 no longer hears S1", `${SERVERS} no longer hears? ${SERVERS}`, (to, from) => (script, atMs) => {
-    const links = numbersOf(from).flatMap((a) => numbersOf(to).map((b) => [a, b] as const));
-    script.begin("links", { kind: "cut", atMs, forMs: 0, links });
-  }),
+    },
+  ),
+  sentence(
+    "S0 no longer hears S1",
+    `${SERVERS} no longer hears?(?: the others| ${SERVERS})?`,
+    (to, from?: string) => (script, atMs) => {
+      const senders = from === undefined ? serversAmong(script.othersThan(namesIn(to))) : numbersOf(from);
+      const links = senders.flatMap((a) => numbersOf(to).map((b) => [a, b] as const));
+      script.begin("links", { kind: "cut", atMs, forMs: 0, links });
+      return links.length === 0 ? script.pointless("there are no others") : undefined;
+    },
+  ),
   sentence(
     "the network heals",
     "the network heals",
@@ -162,7 +180,7 @@ export const SCRIPT_EVENTS: readonly Sentence<ScriptEvent>[] = [
     ] as const
   ).map(([form, verb, value]) =>
     // The optional suffix sets a timeout. Without it, the client waits forever.
-    sentence(form, `${CLIENT} ${verb} ${WORD}${value}(?:, waiting (\\d+) ms)?`, (client, key, text, timeout) => {
+    sentence(form, `${CLIENT} ${verb} ${KEY}${value}(?:, waiting (\\d+) ms)?`, (client, key, text, timeout) => {
       const operation = { kind: OPERATION_KINDS[verb], key, value: text, timeoutMs: Number(timeout ?? 0) };
       return (script: Script, atMs: number) => script.operate(numberOf(client), atMs, operation);
     }),
@@ -171,4 +189,8 @@ export const SCRIPT_EVENTS: readonly Sentence<ScriptEvent>[] = [
 
 function numberOf(name: string): number {
   return Number(name.slice(1));
+}
+
+function serversAmong(names: readonly string[]): number[] {
+  return names.filter((name) => name.startsWith("S")).map(numberOf);
 }

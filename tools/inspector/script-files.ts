@@ -7,14 +7,18 @@ import { integer, InvalidArgumentError, oneOf } from "../../runtime/index.js";
 import { ENGINE_NAMES, type Intervention, type Plan } from "../sweep/index.js";
 import { decodeText, parseLesson } from "./lesson-files.js";
 import { checkScenario, MOST_MS, MOST_SERVERS, planOfScenario, type Scenario, type ScriptEvent } from "./lesson.js";
+import { isCall, mentionsLeader, nameLeaders, withAnyLeader } from "./script-leaders.js";
 
 export interface ScriptPlan {
+  /** If the script says "the leader", this lacks the events from there on. `planOfScript` adds them. */
   readonly plan: Plan;
+  /** Present if it does. */
+  readonly source?: Source;
   /** The number of the script's own clients. Any further clients of the run only check it. */
   readonly clients: number;
 }
 
-interface Source {
+export interface Source {
   readonly scenario: Scenario;
   /** The line number of each event. */
   readonly lines: readonly number[];
@@ -53,8 +57,30 @@ export function parseScript(bytes: Uint8Array, servers?: number): ScriptPlan {
   if (scenario.sharded === true) throw new InvalidArgumentError("the demo has no shards; open this with `kvraft play`");
   if (lines.length === 0) throw new InvalidArgumentError('nothing happens; add an event such as "300 c0 puts x 1"');
   const sized = { ...scenario, servers: integer(1, MOST_SERVERS)(servers ?? scenario.servers, "--servers") };
-  const plan = planOfScenario(sized, "script", (index) => `line ${lines[index]}`);
-  return { plan: allowRepeatedValues(plan), clients: plan.clients.length };
+  const source = { scenario: sized, lines };
+  const firstMention = sized.happens.findIndex(mentionsLeader);
+  const plan = planUpTo(source, sized.happens, firstMention < 0 ? Infinity : firstMention);
+  return { plan: allowRepeatedValues(plan), clients: plan.clients.length, ...(firstMention >= 0 && { source }) };
+}
+
+/** Returns the whole plan of a script for a seed. @throws InvalidArgumentError that names the line, if no server leads then */
+export async function planOfScript({ plan, source }: ScriptPlan, seed: number): Promise<Plan> {
+  if (source === undefined) return { ...plan, seed };
+  const seeded = (happens: readonly ScriptEvent[], end: number): Plan => ({
+    ...allowRepeatedValues(planUpTo(source, happens, end)),
+    seed,
+  });
+  return seeded(await nameLeaders(source.scenario.happens, seeded, placeIn(source)), Infinity);
+}
+
+function planUpTo(source: Source, happens: readonly ScriptEvent[], end: number): Plan {
+  const scenario = { ...source.scenario, happens: happens.map(([atMs, what]) => [atMs, withAnyLeader(what)] as const) };
+  const isSkipped = (index: number): boolean => index >= end && !isCall(happens[index] as ScriptEvent);
+  return planOfScenario(scenario, "script", placeIn(source), isSkipped);
+}
+
+function placeIn({ lines }: Source): (index: number) => string {
+  return (index) => `line ${lines[index]}`;
 }
 
 function parseJson(text: string): Source {

@@ -20,12 +20,22 @@ export interface Cast {
   readonly genre?: Genre;
 }
 
+/** Separates the names of a list. */
+export const AND = "(?:, ?| )";
 /** The pattern for one or more servers. */
-export const SERVERS = "(S\\d+(?: S\\d+)*)";
+export const SERVERS = `(S\\d+(?:${AND}S\\d+)*)`;
 export const SERVER = "(S\\d+)";
 export const CLIENT = "(c\\d+)";
-/** The pattern for a key or a value. */
+/** The pattern for a value. */
 export const WORD = "([A-Za-z0-9]+)";
+export const KEY = "([\\w/.:-]+)";
+/** Matches a client's call. Its key and value name no server or client, whatever they look like. */
+export const CALL = /^(c\d+) (?:puts|appends|reads|deletes) .*/;
+
+/** Returns the servers and clients that a sentence names. */
+export function namesIn(text: string): string[] {
+  return text.replace(CALL, "$1").match(/\b[Sc]\d+\b/g) ?? [];
+}
 
 export function sentence<T>(form: string, pattern: string, read: Sentence<T>["read"]): Sentence<T> {
   return { form, pattern: new RegExp(`^${pattern}$`), read };
@@ -33,7 +43,7 @@ export function sentence<T>(form: string, pattern: string, read: Sentence<T>["re
 
 /** Converts the names of servers or clients, such as "S0 S2", to their numbers. */
 export function numbersOf(names: string): number[] {
-  return names.split(" ").map((name) => Number(name.slice(1)));
+  return namesIn(names).map((name) => Number(name.slice(1)));
 }
 
 /**
@@ -57,9 +67,10 @@ export function readSentence<T>(forms: readonly Sentence<T>[], text: string, fie
 
 /** @throws InvalidArgumentError if the text names a server or client that does not exist */
 export function checkNames(text: string, field: string, { clients, servers, genre = "lesson" }: Cast): void {
-  for (const [name, kind, number] of text.matchAll(/\b([Sc])(\d+)\b/g)) {
+  for (const name of namesIn(text)) {
+    const [kind] = name;
     const count = kind === "S" ? servers : clients;
-    if (Number(number) < count) continue;
+    if (Number(name.slice(1)) < count) continue;
     const what = kind === "S" ? "servers" : "clients";
     const all = count === 1 ? `only ${kind}0` : `${kind}0 to ${kind}${count - 1}`;
     const why = count === 0 ? `nothing that happens names any ${what}` : `the ${what} of this ${genre} are ${all}`;
