@@ -189,6 +189,24 @@ const countsAsLeader: Rule = {
   },
 };
 
+const overtakesNoEntry: Rule = {
+  title: "a snapshot does not overtake entries on their way to applyCh",
+  place: "Figure 13, step 8; Figure 2, lastApplied",
+  says: "An applier that pauses between the entries of a batch can be interrupted by InstallSnapshot. The entries that the snapshot covers must not follow it on applyCh. Read lastApplied again after each pause, or send both from one place.",
+  async play(begin) {
+    const log = repeat(1, 20);
+    const batch = log.length / 2;
+    for (const delayMs of [null, 0, 5, 20]) {
+      const script = begin();
+      const firstApplied = new Promise<void>((resolve) => (script.server.onNextApply = resolve));
+      await load(script, 1, log, { upTo: batch, commit: batch });
+      await (delayMs === null ? Promise.race([firstApplied, script.sleep(ELECTION_LIMIT_MS)]) : script.sleep(delayMs));
+      await script.send(snapshotRequest(script, newTerm(script), log, log.length));
+      await expectApplied(script, log, log.length);
+    }
+  },
+};
+
 /** Makes the server a leader with a snapshot. S0 has its log, and S2 has `behind`. `fate` decides about snapshots for S2. */
 async function leadWithSnapshot(script: Script, behind: Terms, fate: () => Fate): Promise<Leadership> {
   await loadTwin(script, 0, LONG_LOG);
@@ -333,6 +351,7 @@ export const INSTALL_RULES: readonly Rule[] = [
   ignoresLateSnapshotCall,
   refusesOldTerm,
   countsAsLeader,
+  overtakesNoEntry,
   sendsSnapshot,
   continuesWithEntries,
   confirmsOnlySnapshot,

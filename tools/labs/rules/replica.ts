@@ -54,6 +54,8 @@ export class Replica {
   /** The index of the snapshot that the service has read from the persister at the start, or 0. */
   readonly restoredIndex: number;
   readonly applied: ApplyMsg[] = [];
+  /** A test sets this to act at the very instant of a delivery. */
+  onNextApply: (() => void) | undefined;
   isApplyChClosed = false;
   callCount = 0;
   readonly #lab: Lab;
@@ -81,6 +83,7 @@ export class Replica {
       for await (const msg of this.raft.applyCh) {
         this.applied.push(msg);
         onApply?.(msg);
+        this.onNextApply?.();
       }
       this.isApplyChClosed = true;
     });

@@ -93,6 +93,21 @@ export const MORE_MISTAKES: readonly RuleMistake[] = [
     ["    if (index > this.base) this.compact(", "this.cached = snapshot; if (index > this.base) this.compact("],
     ["    void this.ticker();", "this.cached = persister.readSnapshot() ?? new Uint8Array(); void this.ticker();"],
     ["data: this.persister.readSnapshot()!,", "data: this.cached,"]],
+  ...[0, 1].map((pauseMs): RuleMistake => [`an applier pauses for ${pauseMs} ms inside its batch`, "does not overtake",
+    ["    while (this.lastApplied < this.commitIndex) {",
+      `} async applier() {
+        while (!this.isKilled) {
+          let index = this.lastApplied;
+          const batch = this.log.slice(index + 1 - this.base, this.commitIndex + 1 - this.base);
+          this.lastApplied += batch.length;
+          for (const { term, command } of batch) {
+            this.applyCh.send({ type: "command", index: ++index, term, command });
+            await this.runtime.clock.sleep(${pauseMs});
+          }
+          await this.runtime.clock.sleep(10);
+        }
+        while (false) {`],
+    ["    void this.ticker();", "void this.ticker(); void this.applier();"]]),
   ["a reply to a snapshot of an old term is used", "InstallSnapshot of its earlier term",
     ["reply !== null && this.stillLeads(args.term,", "reply !== null && this.stillLeads(this.currentTerm,"],
     ["this.nextIndex[peer] = reply.conflictIndex;\n      void this.replicate(peer);",
