@@ -50,6 +50,8 @@ const MODES: Readonly<Record<string, TestUserConfig>> = {
 export default defineConfig(({ mode }) => {
   if (!(mode in MODES)) throw new Error(`unknown mode "${mode}"; use one of ${Object.keys(MODES).join(", ")}`);
   return {
+    // examples/minimal/ imports the labs as a student's project does.
+    resolve: { alias: { "kvraft/labs": fileURLToPath(new URL("./tools/labs/index.ts", import.meta.url)) } },
     plugins: [staticExports(), oldFileNames()],
     test: {
       // A simulation replaces the clock and the randomness of its process, and a stuck process can be killed.

@@ -4,13 +4,11 @@ import { spawnSync } from "node:child_process";
 
 const parts = process.argv.length > 2 ? process.argv.slice(2) : ["3A"];
 
-// The solution is copied, because it imports the labs' interfaces by a path of this repository. POSIX's `times` prints the user
-// and system time of the shell, and then that of its children.
+// The solution is copied, because a run leaves files beside it. POSIX's `times` prints the user and system time of the shell, and
+// then that of its children.
 const SCRIPT = `
   folder=$(mktemp -d)
-  for name in raft kv; do
-    sed 's|../../../tools/labs/index.js|kvraft/labs|; s|student-raft|raft|' "test/tools/labs/student-$name.ts" > "$folder/$name.ts"
-  done
+  cp examples/minimal/raft.ts examples/minimal/kv.ts "$folder"
   (root=$PWD; cd "$folder" && "$0" "$root/dist/tools/cli/main.js" lab "$1" >&2)
   status=$?
   rm -r "$folder"

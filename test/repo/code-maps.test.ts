@@ -1,5 +1,5 @@
 // The pages that lead a reader through the code must name what is there.
-import { execFileSync } from "node:child_process";
+import { execSync } from "node:child_process";
 import { posix } from "node:path";
 
 import { describe, expect, test } from "vitest";
@@ -49,9 +49,8 @@ describe("the tour", () => {
   });
 
   test("quotes what its command prints, in order", () => {
-    const [, flags] = /^npm start -- (.+)$/m.exec(text);
-    const args = ["dist/tools/demo/main.js", "--fast", ...flags.split(" ")];
-    let rest = execFileSync(process.execPath, args, { cwd: ROOT, encoding: "utf8", env: { LANG: "C.UTF-8" } });
+    const [command] = /^npm run .+$/m.exec(text);
+    let rest = execSync(command, { cwd: ROOT, encoding: "utf8", stdio: "pipe" });
     const quoted = [...text.matchAll(/^```text\n([^`]+)\n```/gm)].flatMap(([, block]) => block.split("\n"));
     expect(quoted).not.toEqual([]);
     for (const line of quoted) {

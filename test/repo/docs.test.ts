@@ -102,7 +102,7 @@ describe("the pages on testing, and docs/reference/sweep.md", () => {
 const SOURCE_GUIDES = /^(README\.md$|docs\/README\.md$|docs\/learn\/tour\.md$|docs\/develop\/)/;
 
 test("every link of a published page leads to a file that its reader has, and to an existing heading", () => {
-  const published = ["README.md", ...manifest.files];
+  const published = ["README.md", ...manifest.files].filter((path) => !path.startsWith("!"));
   const pages = published
     .filter((path) => path !== "dist")
     .flatMap((path) =>
@@ -116,7 +116,8 @@ test("every link of a published page leads to a file that its reader has, and to
     const [path = "", anchor] = link.split("#");
     const target = path === "" ? from : posix.join(posix.dirname(from), path);
     const isPublished = published.some((entry) => target === entry || target.startsWith(`${entry}/`));
-    if (!isPublished && !SOURCE_GUIDES.test(from)) return false;
+    const isExcluded = manifest.files.includes(`!${posix.dirname(target)}`);
+    if ((!isPublished || isExcluded) && !SOURCE_GUIDES.test(from)) return false;
     if (!existsSync(join(ROOT, target))) return false;
     if (anchor === undefined) return true;
     const text = readText(target);

@@ -7,7 +7,7 @@ import { RULE_TESTS } from "../../../tools/labs/rules/index.js";
 import { columnHeading, type Outcome, runTest, summary } from "../../../tools/labs/run.js";
 import { ENGINES, LAB_SIZES, RAFT, titleFor, type Subject } from "../../../tools/labs/subjects.js";
 import { concerns, type LabTest, type Suite } from "../../../tools/labs/test.js";
-import { makeRaft } from "../../tools/labs/student-raft.js";
+import { makeRaft } from "../../../examples/minimal/raft.js";
 import { withinRunLimit } from "./run-limit.js";
 import { parseLabSettings } from "./settings.js";
 import { unwatch, watch } from "./watchdog.js";

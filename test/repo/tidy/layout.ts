@@ -120,6 +120,8 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "tools/labs",
     "server",
   ],
+  /** Imports only the package's public paths. */
+  "examples/minimal": [],
   /** Starts real processes for the tests and the benchmarks. */
   "tools/launcher": ["server"],
   /** The package's main entry point: index.ts at the top. */
@@ -283,7 +285,7 @@ export function specifierProblems(tree: Tree, manifest: Manifest): string[] {
   const allPackages = [...runtimePackages, ...Object.keys(manifest.devDependencies ?? {})];
   for (const file of tree.values()) {
     const forDevelopment = /^(test|bench|scripts)\/|^[^/]+\.config\.ts$/.test(file.path);
-    const packages = forDevelopment ? allPackages : runtimePackages;
+    const packages = forDevelopment ? allPackages : file.path.startsWith("examples/") ? ["kvraft"] : runtimePackages;
     for (const { specifier, target, line, isUrl } of file.imports) {
       const where = `${file.path}:${line}`;
       // The build's own scripts run uncompiled.

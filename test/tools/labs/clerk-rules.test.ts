@@ -11,16 +11,13 @@ import { SUITES } from "../../../tools/labs/suites/index.js";
 import { readText } from "../../harness/documents.js";
 import { firstFailure } from "./explained.js";
 import { edited, type Edit } from "./solutions-2025.js";
-import { makeRaft } from "./student-raft.js";
+import { makeRaft } from "../../../examples/minimal/raft.js";
 
 const RULES = [...SUITES["3A"].tests, ...SUITES["3B"].tests].filter(({ title }) => title.startsWith("rule: "));
 
 function storeWith(...edits: Edit[]) {
-  const source = edited(readText("test/tools/labs/student-kv.ts"), edits);
-  const { code } = transformSync(
-    "kv.ts",
-    source.replaceAll(/^import .*/gm, "").replaceAll("export function", "function"),
-  );
+  const source = edited(readText("examples/minimal/kv.ts"), edits);
+  const { code } = transformSync("kv.ts", source.replaceAll(/^import .*/gm, "").replaceAll(/^export /gm, ""));
   const imports = { ...labs, makeRaft };
   const load = compileFunction(`${code}\nreturn { startKVServer, makeClerk };`, Object.keys(imports));
   return subjectOf(load(...Object.values(imports)), "kv.ts", "3A");
@@ -32,21 +29,25 @@ test.each([1, 2, 3])("a correct store passes the rule tests of 3A and 3B with se
 
 test.each<[string, string, Edit]>([
   ["gives all clerks one id", "two clerks", ["runtime.random.int(1, 2 ** 48)", "1"]],
-  ["applies duplicates", "a resent append", [" && op.sequence > (sequences.get(op.clerk) ?? 0)", ""]],
+  ["applies duplicates", "a resent append", [" && op.requestId > (this.lastRequestId.get(op.clientId) ?? 0)", ""]],
   [
     "numbers each attempt",
     "a resent append",
-    ['"KVServer.Submit", args', '"KVServer.Submit", { ...args, sequence: ++sequence }'],
+    ['"KVServer.Submit", args', '"KVServer.Submit", { ...args, requestId: ++requestId }'],
   ],
   [
     "remembers requests on the leader alone",
     "a new leader",
-    ["sequences.set(", "if (waiting.has(index)) sequences.set("],
+    ["this.lastRequestId.set(", "if (this.waiting.has(index)) this.lastRequestId.set("],
   ],
-  ["skips only the latest request", "a late copy", ["sequence > (sequences", "sequence !== (sequences"]],
-  ["confirms any entry at the index", "a deposed leader", ["clerk !== op.clerk || sequence !== op.sequence", "false"]],
-  ["ignores its stored snapshot", "a restarted server begins", ["restore(persister.readSnapshot());", ""]],
-  ["leaves the requests out of snapshots", "a snapshot knows", ["[...sequences]", "[]"]],
+  ["skips only the latest request", "a late copy", ["op.requestId > (", "op.requestId !== ("]],
+  [
+    "confirms any entry at the index",
+    "a deposed leader",
+    ["clientId !== op.clientId || requestId !== op.requestId", "false"],
+  ],
+  ["ignores its stored snapshot", "a restarted server begins", ["this.restore(persister.readSnapshot());", ""]],
+  ["leaves the requests out of snapshots", "a snapshot knows", ["[...this.lastRequestId]", "[]"]],
 ])("a store that %s first fails the rule: %s", async (_, rule, edit) => {
   expect((await firstFailure(RULES, storeWith(edit)))?.test).toContain(`rule: ${rule}`);
 });

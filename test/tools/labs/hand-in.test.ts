@@ -42,6 +42,7 @@ test("a project runs in another folder, from the copy of the package that it hol
   expect(stdout).toContain("See the whole run in a browser");
   expect(status).toBe(1);
   expect(existsSync(join(installed, "dist/tools/labs/index.d.ts"))).toBe(true);
+  expect(["examples/minimal", "dist/examples"].filter((path) => existsSync(join(installed, path)))).toEqual([]);
 
   // An installed package can create projects too, and passes on all of its files.
   const unpacked = (bytes: Buffer) =>

@@ -14,7 +14,7 @@ import { subjectOf } from "../../../tools/labs/student/subject.js";
 import { SUITES } from "../../../tools/labs/suites/index.js";
 import { byDepth } from "../../harness/runner/depth.js";
 import { firstFailure, RAFT_TESTS } from "./explained.js";
-import * as store from "./student-kv.js";
+import * as store from "../../../examples/minimal/kv.js";
 import { compile, CORRECT, edited, studentOf } from "./student-variants.js";
 
 // The usual mistakes of lab 3, told by the least that shows them.

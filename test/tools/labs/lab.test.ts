@@ -65,9 +65,8 @@ test("the bundled Raft passes when given as a file", () => {
 });
 
 test("a safety violation is explained with its hint, although the student's code was running", () => {
-  const correct = readFileSync(join(ROOT, "test/tools/labs/student-raft.ts"), "utf8");
-  const source = correct.replace("../../../tools/labs/index.js", "kvraft/labs");
-  writeFileSync(join(folder, "raft.ts"), source.replace(" || this.currentTerm !== args.term) return;", ") return;"));
+  const correct = readFileSync(join(ROOT, "examples/minimal/raft.ts"), "utf8");
+  writeFileSync(join(folder, "raft.ts"), correct.replace(" || this.currentTerm !== args.term) return;", ") return;"));
   const { status, output } = lab("a term late");
   expect(status).toBe(1);
   expect(output).toContain("FAILED: S0 leads term 2 with at most 1 of 3 votes");
@@ -75,8 +74,8 @@ test("a safety violation is explained with its hint, although the student's code
 });
 
 test("other names skip the rule tests with one notice, and an exported mapping restores them", () => {
-  const correct = readFileSync(join(ROOT, "test/tools/labs/student-raft.ts"), "utf8");
-  const source = correct.replace("../../../tools/labs/index.js", "kvraft/labs").replaceAll("voteGranted", "yes");
+  const correct = readFileSync(join(ROOT, "examples/minimal/raft.ts"), "utf8");
+  const source = correct.replaceAll("voteGranted", "yes");
   writeFileSync(join(folder, "raft.ts"), source);
   const { status, output } = lab("2A");
   expect(output.match(/paperNames = .*/g)).toEqual(['paperNames = { voteGranted: "yourName" };']);

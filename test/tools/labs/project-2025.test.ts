@@ -41,10 +41,7 @@ const passed = (text: string): object => ({ status: 0, output: expect.stringCont
 
 test("a student completes the four skeletons, and passes their suites", () => {
   complete({ "kvsrv.ts": [], "lock.ts": [], "rsm.ts": [], "kvrsm.ts": [] });
-  const raft = readText("test/tools/labs/student-raft.ts").replace(
-    /from "[./]+tools\/labs\/index\.js"/,
-    'from "kvraft/labs"',
-  );
+  const raft = readText("examples/minimal/raft.ts");
   writeFileSync(join(folder, "raft.ts"), raft);
   expect(lab("kvsrv")).toMatchObject(passed("The next part:                   npx kvraft lab lock"));
   expect(lab("lock")).toMatchObject(passed("lock is done: all 9 tests passed."));

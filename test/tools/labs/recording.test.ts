@@ -11,7 +11,7 @@ import { runTest } from "../../../tools/labs/run.js";
 import { subjectOf } from "../../../tools/labs/student/subject.js";
 import { RAFT, type Subject } from "../../../tools/labs/subjects.js";
 import { SUITES } from "../../../tools/labs/suites/index.js";
-import { makeRaft } from "./student-raft.js";
+import { makeRaft } from "../../../examples/minimal/raft.js";
 import { studentOf } from "./student-variants.js";
 
 async function pageOf(title: string, subject: Subject) {

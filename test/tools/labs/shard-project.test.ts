@@ -75,7 +75,7 @@ test("an unfinished Raft under a finished shard lab leads the student to the shi
 test("4B runs on the shipped solution of 4A while configsrv.ts is a skeleton", () => {
   for (const file of ["mistakes.ts", "requests.ts", "shardsrv.ts"]) {
     const text = readText(`test/tools/labs/solution-2023/${file}`);
-    const imports = /"([./]+tools\/labs\/index|\.\.\/student-raft|\.\/configsrv)\.js"/g;
+    const imports = /"([./]+tools\/labs\/index|[./]+examples\/minimal\/raft|\.\/configsrv)\.js"/g;
     writeFileSync(join(folder, file), text.replaceAll(imports, '"kvraft/labs"'));
   }
   const { status, output } = lab("unreliable 1");

@@ -10,17 +10,17 @@ import { LAB_SIZES, RAFT, type Subject } from "../../../tools/labs/subjects.js";
 export type Edit = readonly [from: string, to: string];
 
 // The path starts at the project's root, because the mutation command runs a compiled copy of this file.
-const SOURCE = readFileSync("test/tools/labs/student-raft.ts", "utf8").replace(/import \{[^}]*\} from .*/, "");
+const SOURCE = readFileSync("examples/minimal/raft.ts", "utf8").replaceAll(/^import .*/gm, "");
 
 export function edited(edits: readonly Edit[]): string {
   return edits.reduce((source, [from, to]) => {
     const count = source.split(from).length - 1;
-    if (count !== 1) throw new Error(`student-raft.ts has ${count} occurrences of: ${from}`);
+    if (count !== 1) throw new Error(`the minimal Raft has ${count} occurrences of: ${from}`);
     return source.replace(from, () => to);
   }, SOURCE);
 }
 
-/** Compiles a changed copy of student-raft.ts. */
+/** Compiles a changed copy of the minimal Raft. */
 export function compile(source: string): Subject["make"] {
   const { code, errors } = transformSync("raft.ts", source.replace("export function", "function"));
   if (errors.length > 0) throw new Error(errors[0]!.message);

@@ -14,7 +14,8 @@ test.each(MISTAKES)("the first failure of its part names the mistake: $name", as
   });
 });
 
-const SHAPES = ["Figure 2's names", "pre-vote in the current term", "one-way messages"];
+// minimal.test.ts runs the unchanged solution.
+const SHAPES = ["pre-vote in the current term", "one-way messages"];
 
 test.each(SHAPES)("a correct solution passes the tests of lab 2: %s", async (shape) => {
   // The churn tests and the unreliable Figure 8 take up to ten seconds if a Raft saves its whole log for each entry.

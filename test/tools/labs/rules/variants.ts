@@ -136,9 +136,9 @@ export const PASSING: Readonly<Record<string, () => Subject>> = {
   "a fixed timeout under the skeleton's random ticker": () => withEdits(
     ["this.runtime.random.int(300, 600)", "300"],
     ["clock.sleep(20)", "clock.sleep(this.runtime.random.int(50, 350))"],
-    ["    this.broadcast();\n  }\n\n  broadcast()", `void (async (term) => {
+    ["    this.broadcast();\n  }\n\n", `void (async (term) => {
       for (; this.currentTerm === term && !this.isKilled; await this.runtime.clock.sleep(HEARTBEAT_MS)) this.broadcast();
-    })(this.currentTerm); } broadcast()`]),
+    })(this.currentTerm); }\n`]),
   "one call in flight, without a timeout": () => withEdits(
     ["for (const peer of this.others) void this.replicate(peer);", `const calls = (this.calls ??= []);
     for (const peer of this.others) calls[peer] ??= this.replicate(peer).then(() => (calls[peer] = null));`]),

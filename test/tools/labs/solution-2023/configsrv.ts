@@ -4,7 +4,7 @@ import { makeService, SHARD_COUNT_2023 } from "../../../../tools/labs/index.js";
 import type { ClerkOptions, ClientEnd, ConfigClerk, KVServer, KVServerOptions } from "../../../../tools/labs/index.js";
 import type { ShardConfig } from "../../../../tools/labs/index.js";
 import type { Op, Reply } from "../../../../tools/labs/project/configsrv.js";
-import { makeRaft } from "../student-raft.js";
+import { makeRaft } from "../../../../examples/minimal/raft.js";
 import { has } from "./mistakes.js";
 import { type Numbered, numbering, Waiters } from "./requests.js";
 

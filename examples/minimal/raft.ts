@@ -1,17 +1,8 @@
-// A small, correct Raft in the shape of the skeleton (tools/labs/project/raft.ts), as a student would write it.
-// It is a solution to the labs, so it must stay out of the package. Tests plant mistakes into it by replacing pieces of its
-// text (see mistakes.ts), so each such piece has to stay unique.
-import {
-  Channel,
-  makeService,
-  type ApplyMsg,
-  type ClientEnd,
-  type Persister,
-  type Raft,
-  type RaftOptions,
-  type Runtime,
-  type Service,
-} from "../../../tools/labs/index.js";
+// Raft as the paper has it, in Figures 2 and 13: labs 2A to 2D. Read it beside the paper, and then read kv.ts.
+// It needs no locks, because code runs alone between two awaits. So after each await, it checks that its term and role still hold.
+// Tests plant mistakes into this file by replacing pieces of its text, so run `npx vitest run tools/labs` after a change.
+import { Channel, makeService } from "kvraft/labs";
+import type { ApplyMsg, ClientEnd, Persister, Raft, RaftOptions, Runtime, Service } from "kvraft/labs";
 
 const HEARTBEAT_MS = 100;
 
@@ -72,12 +63,14 @@ class RaftServer implements Raft {
   readonly service: Service;
   isKilled = false;
 
+  // Persistent state: `persist` saves it before any message depends on it.
   currentTerm = 0;
   votedFor: number | null = null;
   /** `log[0]` stands for the snapshot's last entry, whose index is `base`. */
   log: LogEntry[] = [{ term: 0, command: null }];
   base = 0;
 
+  // Volatile state. Only a leader uses nextIndex and matchIndex.
   role: "follower" | "candidate" | "leader" = "follower";
   electionAt = 0;
   heartbeatAt = 0;
@@ -126,10 +119,12 @@ class RaftServer implements Raft {
     return count > this.peers.length / 2;
   }
 
+  /** The timeout is random, so that split votes are rare (§5.2). */
   resetTimer(): void {
     this.electionAt = this.runtime.clock.now() + this.runtime.random.int(300, 600);
   }
 
+  /** The rule for all servers: a higher term in any request or reply makes this one a follower (§5.1). */
   observeTerm(term: number): void {
     if (term <= this.currentTerm) return;
     this.currentTerm = term;
@@ -137,6 +132,8 @@ class RaftServer implements Raft {
     this.votedFor = null;
     this.persist();
   }
+
+  // ---- Leader election (§5.2, lab 2A) ----
 
   async ticker(): Promise<void> {
     const { clock } = this.runtime;
@@ -171,6 +168,7 @@ class RaftServer implements Raft {
     return { term: this.currentTerm, candidateId: this.me, lastLogIndex, lastLogTerm: this.termAt(lastLogIndex) };
   }
 
+  /** The election restriction (§5.4.1): only a server that has all committed entries can win. */
   isUpToDate({ lastLogIndex, lastLogTerm }: RequestVoteArgs): boolean {
     const ownTerm = this.termAt(this.lastIndex());
     return lastLogTerm > ownTerm || (lastLogTerm === ownTerm && lastLogIndex >= this.lastIndex());
@@ -195,12 +193,15 @@ class RaftServer implements Raft {
     this.broadcast();
   }
 
+  // ---- Log replication (§5.3, lab 2B) ----
+
   broadcast(): void {
     this.heartbeatAt = this.runtime.clock.now() + HEARTBEAT_MS;
     this.resetTimer();
     for (const peer of this.others) void this.replicate(peer);
   }
 
+  /** Sends a follower the entries that it lacks. Without any, the request is a heartbeat. */
   async replicate(peer: number): Promise<void> {
     if (this.role !== "leader" || this.isKilled) return;
     const prevLogIndex = this.nextIndex[peer]! - 1;
@@ -233,12 +234,14 @@ class RaftServer implements Raft {
     if (reply !== null && this.stillLeads(args.term, reply.term)) this.matched(peer, args.lastIncludedIndex);
   }
 
+  /** A reply may arrive many terms late, and then says nothing about the present log. */
   stillLeads(requestTerm: number, replyTerm: number): boolean {
     if (this.isKilled) return false;
     this.observeTerm(replyTerm);
     return this.role === "leader" && this.currentTerm === requestTerm;
   }
 
+  /** Only an entry of the current term is committed by counting copies. Figure 8 shows why (§5.4.2). */
   matched(peer: number, index: number): void {
     this.matchIndex[peer] = Math.max(this.matchIndex[peer]!, index);
     this.nextIndex[peer] = this.matchIndex[peer] + 1;
@@ -246,6 +249,7 @@ class RaftServer implements Raft {
     if (this.isMajority(copies) && this.termAt(index) === this.currentTerm) this.commit(index);
   }
 
+  /** Hands the committed entries to the service, in order and once each. */
   commit(index: number): void {
     this.commitIndex = Math.max(this.commitIndex, index);
     while (this.lastApplied < this.commitIndex) {
@@ -263,6 +267,7 @@ class RaftServer implements Raft {
     return true;
   }
 
+  /** Only a conflict truncates the log, because a late request must not remove entries that a newer one has added. */
   appendEntries(args: AppendEntriesArgs): AppendEntriesReply {
     const { prevLogIndex, entries } = args;
     const reject = (conflictIndex: number) => ({ term: this.currentTerm, success: false, conflictIndex });
@@ -279,12 +284,14 @@ class RaftServer implements Raft {
     return { term: this.currentTerm, success: true, conflictIndex: 0 };
   }
 
+  /** Lets the leader skip a whole conflicting term with one rejection (end of §5.3). */
   firstOfTerm(index: number): number {
     let first = index;
     while (first > this.base + 1 && this.termAt(first - 1) === this.termAt(index)) first--;
     return first;
   }
 
+  /** Figure 13. A late snapshot must not take the service back. */
   installSnapshot(args: InstallSnapshotArgs): { term: number } {
     const { lastIncludedIndex: index, lastIncludedTerm: term, data } = args;
     if (this.followLeader(args.term) && index > this.commitIndex) {
@@ -295,6 +302,9 @@ class RaftServer implements Raft {
     return { term: this.currentTerm };
   }
 
+  // ---- What the service calls, and persistence (§7, labs 2C and 2D) ----
+
+  /** Returns at once. The command is committed if it later appears on applyCh at this index. */
   start(command: unknown): { index: number; term: number; isLeader: boolean } {
     if (this.role !== "leader") return { index: -1, term: this.currentTerm, isLeader: false };
     this.log.push({ term: this.currentTerm, command });
@@ -317,6 +327,7 @@ class RaftServer implements Raft {
     this.persister.save({ currentTerm, votedFor, log, base } satisfies Saved, snapshot);
   }
 
+  /** The service has saved its state up to `index`, so the log may forget those entries. */
   snapshot(index: number, snapshot: Uint8Array): void {
     if (index > this.base) this.compact(index, this.termAt(index), snapshot);
   }

@@ -1,0 +1,25 @@
+// @module-tag slow
+// examples/minimal/ solves labs 2 and 3.
+import { expect, test } from "vitest";
+
+import * as kv from "../../../examples/minimal/kv.js";
+import { makeRaft } from "../../../examples/minimal/raft.js";
+import { behindFacades } from "../../../tools/labs/student/facades.js";
+import { subjectOf } from "../../../tools/labs/student/subject.js";
+import { SUITES } from "../../../tools/labs/suites/index.js";
+import { readText } from "../../harness/documents.js";
+import { firstFailure } from "./explained.js";
+import { studentOf } from "./student-variants.js";
+
+test.each(["2A", "2B", "2C", "2D"] as const)("the minimal Raft passes %s", async (part) => {
+  expect(await firstFailure(SUITES[part].tests, studentOf(makeRaft))).toBeNull();
+});
+
+test.each(["3A", "3B"] as const)("the minimal store passes %s", async (part) => {
+  expect(await firstFailure(SUITES[part].tests, subjectOf(behindFacades(kv), "kv.ts", part))).toBeNull();
+});
+
+test("both files together have at most 500 lines", () => {
+  const text = readText("examples/minimal/raft.ts") + readText("examples/minimal/kv.ts");
+  expect(text.match(/\n/g)!.length).toBeLessThanOrEqual(500);
+});
