@@ -5,6 +5,7 @@ import { posix } from "node:path";
 /** The libraries that the build copies into dist/vendor/, by import specifier. Users do not install them. */
 export const INLINED = [
   "acorn",
+  "cjs-module-lexer",
   "commander",
   "cross-spawn",
   "import-meta-resolve",

@@ -28,7 +28,7 @@ export const FILE_IO: RealWork = {
 export const NETWORK_IO: RealWork = {
   types: /^(TCP(SERVER)?WRAP|PIPE(CONNECT|SERVER)WRAP|UDPWRAP|GET\w+REQWRAP|QUERYWRAP|HTTP2STREAM|PROCESSWRAP|WORKER)$/,
   what: "real I/O with a socket, a process or a thread",
-  advice: "replace the other side with an object in memory",
+  advice: "replace the other side with an object in memory, or use sockets only after the first cluster.run",
 };
 
 /** A node or a client of kvraft itself, on the real runtime. */

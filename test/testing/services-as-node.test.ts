@@ -48,6 +48,16 @@ const PROGRAMS: Record<string, string | Record<string, string>> = {
     "node_modules/lib/r.js": `module.exports = { kind: "required", early: require("../../main.cjs").early };`,
     "node_modules/lib/i.mjs": `export const kind = "imported";`,
   },
+  "imports that Node refuses": {
+    "main.mjs": `for (const name of ["json", "named", "found"]) console.log(await import("./" + name + ".mjs").then(() => "ok", (error) => error.name));`,
+    "json.mjs": `import data from "./data.json";`,
+    "named.mjs": `import { hidden } from "./index.cjs";`,
+    "found.mjs": `import { plain } from "./index.cjs";`,
+    "index.cjs": `module.exports = require("./names.cjs");`,
+    "names.cjs": `exports.plain = 1; Object.assign(exports, { hidden: 2 });`,
+    "data.json": "1",
+  },
+  "the environment holds text": `process.env.RETRIES ??= 3; console.log(process.env.RETRIES + 1);`,
   "positions in a stack": `import path from "node:path";\nexport default 1; export const at = new Error().stack.match(/main.mjs:\\d+:\\d+/)[0];
     console.log(at, path.basename(process.argv[1]));`,
   "globals of its own": `globalThis.mine = 1; global.Response = class { static mine = 2 };
@@ -80,6 +90,8 @@ const PROGRAMS: Record<string, string | Record<string, string>> = {
     const gzip = zlib.createGzip(); const gunzip = gzip.pipe(new zlib.Gunzip()); gzip.write("flushed"); gzip.flush();
     console.log(await new Promise((resolve) => gunzip.once("data", resolve)) + ""); gunzip.pause();
     gzip.end("x".repeat(200_000)); console.log((await text(gunzip)).length);
+    const web = new Blob(["web"]).stream().pipeThrough(new CompressionStream("gzip")).pipeThrough(new DecompressionStream("gzip"));
+    console.log(await new Response(web).text());
     console.log(await text(zlib.createInflate().end("no")).catch((error) => error.code));`,
   cryptography: `import nodeCrypto from "node:crypto"; import { promisify } from "node:util"; const data = Buffer.from("data");
     const digest = crypto.subtle.digest("SHA-256", data); data.fill(1); console.log(Buffer.from(await digest).toString("hex"));
@@ -134,7 +146,7 @@ const PROGRAMS: Record<string, string | Record<string, string>> = {
     for (const body of [new Blob(["blob"], { type: "a/b" }), form, new URLSearchParams("a=1"), new Blob(["stream"]).stream()]) {
       console.log(JSON.stringify(await (await fetch(new Request(url, { method: "PUT", body, duplex: "half" }))).text()));
     }
-    console.log(await fetch(url + "/cut").then((reply) => reply.text()).catch((error) => error.message));
+    console.log(await fetch(url + "/cut").then((reply) => reply.text()).catch((error) => error.message + error.cause.code));
     const stop = new AbortController(); const endless = await fetch(url + "/endless", { signal: stop.signal });
     const reading = endless.text(); stop.abort(); console.log(await reading.catch((error) => error.name));
     server.close().closeAllConnections();`,

@@ -28,6 +28,7 @@ const web = (): string =>
         response.on("close", () => console.log("closed", path)).end(JSON.stringify(await routes[path](query)));
       }).listen(process.env.PORT ?? 80);
       process.on("SIGTERM", () => server.close());`,
+    "package.json": '{ "type": "module" }',
     "node_modules/counter/index.js": "let count = 0; exports.next = () => ++count;",
   });
 
@@ -122,18 +123,18 @@ describe("a machine", () => {
     const file = web();
     await simulateStore({ seeds: 3 }, async (cluster) => {
       const machine = cluster.run(file, { name: "web" });
-      expect([await get("http://web/exit"), machine.exitCode]).toEqual(["ECONNRESET", 7]);
+      expect([await get("http://web/exit"), machine.exitCode]).toEqual(["UND_ERR_SOCKET", 7]);
       await cluster.chaos(3000, { faults: ["crashApp", "pauseApp"] });
       await expect(machine.listening()).rejects.toThrow("web has exited with code 7");
     });
   });
 
   test("a program has only its own environment, arguments, name and globals", async () => {
-    const program = `import os from "node:os"; import fs from "node:fs"; import dns from "node:dns/promises";
-      console.log(process.env, process.argv.slice(2), os.hostname(), globalThis.left, fs.left, await dns.lookup("box"));
+    const program = `import os from "node:os"; import fs from "node:fs"; import dns from "node:dns/promises"; import util from "node:util";
+      console.log(process.env, Object.keys(util.parseArgs({ strict: false }).values), os.hostname(), globalThis.left, fs.left, await dns.lookup("box"));
       globalThis.left = fs.left = process.env.left = "over";`;
     expect(await outputOf(program, { name: "box", env: { A: "1", B: undefined }, args: ["-v"] })).toBe(
-      "{ A: '1' } [ '-v' ] box undefined undefined { address: '127.0.0.1', family: 4 }\n",
+      "{ A: '1' } [ 'v' ] box undefined undefined { address: '127.0.0.1', family: 4 }\n",
     );
     expect("left" in globalThis).toBe(false);
   });
@@ -158,7 +159,8 @@ describe("a machine", () => {
   });
 
   test("random keys, signatures and readings of memory are equal in the two runs of a seed", async () => {
-    const program = `import { createSign, generateKeyPairSync } from "node:crypto";
+    const program = `import { createECDH, createSign, generateKeyPairSync } from "node:crypto"; import fs from "node:fs";
+      console.log(createECDH("prime256v1").generateKeys("hex"), process.platform === "linux" && fs.readFileSync("/proc/self/stat", "utf8"));
       const { privateKey } = await crypto.subtle.generateKey({ name: "ECDSA", namedCurve: "P-256" }, true, ["sign"]);
       console.log(await crypto.subtle.sign({ name: "ECDSA", hash: "SHA-256" }, privateKey, Buffer.from("a")), process.memoryUsage());
       console.log(createSign("sha256").sign(generateKeyPairSync("ec", { namedCurve: "P-256" }).privateKey, "hex"));
@@ -242,10 +244,12 @@ describe("what is not simulated", () => {
     ['await once(fs.createWriteStream(FILE), "open")', "a write to the file"],
     ['await fs.promises.open(FILE, "w")', "a write to the file"],
     ['fs.readFileSync(FILE, { flag: "a+" })', "a write to the file"],
-    ['process.getBuiltinModule("fs").mkdirSync(FILE)', "mkdirSync of node:fs"],
+    ['process.getBuiltinModule("fs").rmSync(FILE)', "rmSync of node:fs"],
+    ["fs.mkdirSync(FILE, { recursive: true })", "a write to the file"],
     ['require("child_process").execFileSync("touch", [FILE])', '"node:child_process": fake'],
     ['new (require("worker_threads").Worker)("", { eval: true })', "Worker of node:worker_threads"],
     ['require("net").createServer().listen(FILE)', "the Unix socket"],
+    ['new BroadcastChannel("all")', "the global BroadcastChannel"],
     ['require("dgram").createSocket("udp4")', "createSocket of node:dgram"],
     ['await require("kvraft/server").openStore({ dataDir: FILE })', "a dataDir in openStore"],
     ['await require("kvraft/server").startNode({ dataDir: FILE })', "startNode of kvraft/server"],

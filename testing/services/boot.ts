@@ -14,6 +14,7 @@ import { makeConsole, makeGlobals, makeProcess, type ProcessContext, type Progra
 import { builtinId } from "./resolve.js";
 import { kvraftView, type StoreAccess } from "./store.js";
 import type { Callable } from "./view.js";
+import { compressionStreams } from "./zlib.js";
 
 /** What stays the same from boot to boot. */
 export interface ServiceSpec {
@@ -86,7 +87,7 @@ export class Boot implements ScopeProgram {
       createRequire: (file) => this.#loader.requireFor(file),
       onEnd: (cleanUp) => this.#cleanUps.push(cleanUp),
     };
-    const globals = makeGlobals(system, this.#process, console);
+    const globals = makeGlobals(system, { process: this.#process, console, ...compressionStreams(realWork) });
     this.#loader = new Loader({ entry: spec.file, fakes: spec.fakes, globals, provide });
   }
 

@@ -3,6 +3,7 @@
 import { EventEmitter } from "node:events";
 import type * as http from "node:http";
 import type * as net from "node:net";
+import { PassThrough } from "node:stream";
 
 import {
   callbackIn,
@@ -23,7 +24,7 @@ export interface BuiltinContext {
   readonly name: string;
   readonly endpoint: Endpoint;
   readonly realWork: RealWork;
-  readonly process: object;
+  readonly process: { readonly argv: readonly string[] };
   readonly console: object;
   files(): Files;
   provide(id: string): unknown;
@@ -34,7 +35,7 @@ export interface BuiltinContext {
 
 /** These do no I/O, or follow the simulation already. All boots get the real module. */
 const SHARED =
-  /^(assert|buffer|constants|diagnostics_channel|events|path|punycode|querystring|readline|stream|string_decoder|timers|url|util|vm)(\/|$)/;
+  /^(assert|buffer|constants|diagnostics_channel|events|path|punycode|querystring|readline|stream|string_decoder|timers|url|util\/types|vm)(\/|$)/;
 /** Libraries load these in case they need them. So only a call is refused, unless it has one of these names. */
 const LOADABLE: Readonly<Record<string, RegExp>> = {
   child_process: /^$/,
@@ -53,11 +54,23 @@ const VIEWS: Readonly<Record<string, (context: BuiltinContext) => unknown>> = {
   "fs/promises": ({ files }) => files().promises,
   crypto: ({ realWork }) => cryptoView(realWork),
   zlib: ({ realWork }) => zlibView(realWork),
+  util: ({ process }) => {
+    const parseArgs = (config?: object): unknown =>
+      (real("util")["parseArgs"] as Callable)({ args: process.argv.slice(2), ...config });
+    return viewOf(real("util"), { parseArgs });
+  },
   net: () => viewOf(real("net")),
   http: ({ endpoint }) => httpView(endpoint, "http", {}),
   https: ({ endpoint }) => httpView(endpoint, "https", secureServers("http", "request")),
   tls: ({ endpoint }) => {
-    const own = { ...secureServers("net", "secureConnection"), createSecureContext: () => ({}) };
+    // Some libraries wrap a stream in memory as they load, which does no I/O.
+    const TLSSocket = new Proxy(real("tls")["TLSSocket"] as Callable, {
+      construct: (target, args: unknown[], newTarget) => {
+        if (!(args[0] instanceof PassThrough)) endpoint.refuse("TLSSocket of node:tls", "node:tls");
+        return Reflect.construct(target, args, newTarget) as object;
+      },
+    });
+    const own = { ...secureServers("net", "secureConnection"), TLSSocket, createSecureContext: () => ({}) };
     return refusingView(endpoint, "node:tls", real("tls"), own, /^(connect|checkServerIdentity|get\w+)$/);
   },
   dns: dnsView,
@@ -79,7 +92,7 @@ const VIEWS: Readonly<Record<string, (context: BuiltinContext) => unknown>> = {
   },
   worker_threads: ({ endpoint }) => {
     const own = { isMainThread: true, threadId: 0, parentPort: null, workerData: null };
-    return refusingView(endpoint, "node:worker_threads", real("worker_threads"), own, /^(markAs|isMarked|Message|get)/);
+    return refusingView(endpoint, "node:worker_threads", real("worker_threads"), own, /^(markAs|isMarked|get)/);
   },
   cluster: ({ endpoint }) => {
     const fork = (): never => endpoint.refuse("fork of node:cluster", "node:cluster", "run a worker's entry file");

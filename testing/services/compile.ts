@@ -1,7 +1,7 @@
 // Compiles a file once for the whole process, into a function that each boot calls for a fresh instance of the module.
 
 import { existsSync, readFileSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { basename, dirname, join } from "node:path";
 import { compileFunction, runInThisContext } from "node:vm";
 
 import { transform } from "sucrase";
@@ -99,6 +99,7 @@ export function isDeclaredModule(file: string): boolean {
 function packageTypeOf(folder: string): unknown {
   return getOrMake(packageTypes, folder, () => {
     const manifest = join(folder, "package.json");
+    if (basename(folder) === "node_modules") return null;
     if (!existsSync(manifest)) return dirname(folder) === folder ? null : packageTypeOf(dirname(folder));
     return Reflect.get(JSON.parse(readFileSync(manifest, "utf8").trim()) as object, "type") ?? null;
   });

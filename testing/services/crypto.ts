@@ -29,6 +29,15 @@ export function cryptoView(realWork: RealWork): View {
       const { publicKey, privateKey } = pair as crypto.KeyPairKeyObjectResult;
       return [publicKey, privateKey];
     }),
+    createECDH: (curve: string) => {
+      const ecdh = crypto.createECDH(curve);
+      const generate = ecdh.generateKeys.bind(ecdh);
+      const generateKeys = (...args: unknown[]): unknown => {
+        ecdh.setPrivateKey(realWork.repeat("ECDH", () => generate() && ecdh.getPrivateKey()));
+        return (ecdh.getPublicKey as Callable)(...args);
+      };
+      return Object.assign(ecdh, { generateKeys });
+    },
     createSign: (algorithm: string) => {
       const signer = crypto.createSign(algorithm);
       return Object.assign(signer, { sign: repeated("Sign.sign", signer.sign.bind(signer) as Callable) });

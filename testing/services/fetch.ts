@@ -80,6 +80,12 @@ function failed(cause: unknown): TypeError {
   return new TypeError("fetch failed", { cause });
 }
 
+/** `node:http` reports a connection that the other side has closed like one that was reset. Node's fetch tells them apart. */
+function asUndici(error: NodeJS.ErrnoException): Error {
+  if (error.code !== "ECONNRESET" || error.syscall !== undefined) return error;
+  return Object.assign(new Error("other side closed"), { name: "SocketError", code: "UND_ERR_SOCKET" });
+}
+
 function redirected({ url: from, method, headers, body }: Hop, status: number, location: string): Hop {
   const url = URL.parse(location, from.href);
   if (url === null || !/^https?:$/.test(url.protocol)) throw failed(new Error(`cannot redirect to ${location}`));
@@ -115,8 +121,9 @@ function send(
       const code = request.socket?.connecting ? "UND_ERR_CONNECT_TIMEOUT" : "UND_ERR_HEADERS_TIMEOUT";
       request.destroy(Object.assign(new Error(`${url.host} has not answered in time`), { code }));
     });
-    request.on("response", resolve);
-    request.on("error", (cause) => reject(failed(cause)));
+    let reply: http.IncomingMessage | undefined;
+    request.on("response", (incoming) => resolve((reply = incoming)));
+    request.on("error", (cause) => (reply ? reply.destroy(cause) : reject(failed(asUndici(cause)))));
     request.on("close", () => signal?.removeEventListener("abort", abort));
     if (body === null || Buffer.isBuffer(body)) request.end(body ?? undefined);
     else pipeline(Readable.from(body), request, (error) => error && reject(failed(error)));
@@ -149,7 +156,7 @@ function webStreamOf(source: Readable, signal: AbortSignal | undefined): Readabl
     });
     source.on("end", () => isCancelled || controller.close());
     source.on("error", (cause) =>
-      controller.error(signal?.aborted ? signal.reason : new TypeError("terminated", { cause })),
+      controller.error(signal?.aborted ? signal.reason : new TypeError("terminated", { cause: asUndici(cause) })),
     );
   };
   const cancel = (): void => {

@@ -3,6 +3,7 @@
 import fs from "node:fs";
 import { promisify } from "node:util";
 
+import { getOrMake } from "../../runtime/index.js";
 import { systemError, type Endpoint } from "../network/index.js";
 import { deferred, promised, refusingView, type Callable, type View } from "./view.js";
 
@@ -14,6 +15,16 @@ const WRITE_ADVICE =
   'keep data in the store and log to stdout, or pass a fake: cluster.run(file, { modules: { "node:fs": fake } })';
 
 const realSync = (name: string): Callable => Reflect.get(fs, `${name}Sync`) as Callable;
+
+const systemReadings = new Map<string, unknown>();
+
+/** The files in /proc and /sys describe the test's own process. Their first reading stands for good, so that all runs are equal. */
+function steady(name: string, call: Callable): Callable {
+  return (...args) => {
+    if (!/^\/(proc|sys)\//.test(String(args[0]))) return call(...args);
+    return getOrMake(systemReadings, JSON.stringify([name, ...args]), () => call(...args));
+  };
+}
 
 export class Files {
   readonly view: View;
@@ -76,7 +87,7 @@ export class Files {
     };
     const writeFile: Callable = (target, data) => void write(target, data);
     return {
-      ...Object.fromEntries(READS_BY_PATH.map((name) => [name, realSync(name)])),
+      ...Object.fromEntries(READS_BY_PATH.map((name) => [name, steady(name, realSync(name))])),
       open: (path, flags) => {
         if (!READING_FLAGS.has(flags)) this.#refuseWrite(path);
         const descriptor = fs.openSync(path as string, "r");
@@ -89,7 +100,11 @@ export class Files {
       },
       readFile: (path, options) => {
         if (!READING_FLAGS.has(Reflect.get(Object(options), "flag"))) this.#refuseWrite(path);
-        return onOwn("readFile")(path, options);
+        return steady("readFile", onOwn("readFile"))(path, options);
+      },
+      mkdir: (path, options) => {
+        const isThere = Reflect.get(Object(options), "recursive") === true && fs.existsSync(path as string);
+        if (!isThere) this.#refuseWrite(path);
       },
       read: onOwn("read"),
       fstat: onOwn("fstat"),

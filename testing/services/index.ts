@@ -1,6 +1,6 @@
 // Runs a Node program from its entry file on a simulated machine. Only `cluster.run` loads this folder and its parsers.
 //
-//   boot.ts        the life of one process          loader.ts     its modules, with resolve, compile and module-syntax
+//   boot.ts        the life of one process          loader.ts     its modules, with resolve, compile, module-syntax and import-checks
 //   process.ts     its process and globals          builtins.ts   its Node modules, with files, zlib and crypto
 //   store.ts       its kvraft                       fetch.ts      fetch, also for the test's body
 

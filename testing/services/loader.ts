@@ -6,6 +6,7 @@ import { fileURLToPath, pathToFileURL } from "node:url";
 
 import { getOrMake } from "../../runtime/index.js";
 import { compile, isDeclaredModule, TYPESCRIPT, type ModuleBody } from "./compile.js";
+import { checkImports } from "./import-checks.js";
 import type { Binding, ModuleSyntax } from "./module-syntax.js";
 import { builtinId, isFile, resolveId, resolverOf, type Loading } from "./resolve.js";
 
@@ -165,7 +166,7 @@ export class Loader {
   #link(id: string): Instance {
     const known = this.#instances.get(id);
     if (known !== undefined) return known;
-    const isLoaded = isFile(id) && typeof (this.#options.fakes.get(id) ?? "") === "string";
+    const isLoaded = this.#isLoaded(id);
     const compiled = isLoaded ? compile(id) : undefined;
     const instance: Instance = {
       id,
@@ -184,6 +185,11 @@ export class Loader {
       throw error;
     }
     return instance;
+  }
+
+  /** Whether a module comes from its file, and not from the simulator or the test. */
+  #isLoaded(id: string): boolean {
+    return isFile(id) && typeof (this.#options.fakes.get(id) ?? "") === "string";
   }
 
   /** A fake may be written as an ES module, with a default export of its own. */
@@ -214,6 +220,11 @@ export class Loader {
     for (const specifier of syntax.requests) {
       getOrMake(requested, specifier, () => this.#link(this.#resolve(specifier, id, "import")));
     }
+    const fileOf = (from: string): string | undefined => {
+      const other = (requested.get(from) as Instance).id;
+      return this.#isLoaded(other) ? other : undefined;
+    };
+    checkImports(id, syntax, fileOf);
     instance.run = () => {
       for (const binding of syntax.imports.values()) this.#checkImport(instance, binding);
       const step = steps.next();

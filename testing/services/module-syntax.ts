@@ -25,6 +25,8 @@ export interface ModuleSyntax {
   readonly reexports: Map<string, Binding>;
   /** The specifiers of `export *`. */
   readonly stars: string[];
+  /** The specifiers that are imported with `type: "json"`. */
+  readonly json: Set<string>;
   hasTopLevelAwait: boolean;
 }
 
@@ -48,6 +50,7 @@ export function rewriteModule(source: string): { code: string; syntax: ModuleSyn
     exports: new Map(),
     reexports: new Map(),
     stars: [],
+    json: new Set(),
     hasTopLevelAwait: false,
   };
   const edits = program.body.flatMap((statement) => takeDeclaration(statement, syntax));
@@ -69,6 +72,8 @@ function takeDeclaration(node: Program["body"][number], syntax: ModuleSyntax): E
   const { start, end } = node;
   const from = "source" in node && node.source ? String(node.source.value) : undefined;
   if (from !== undefined) syntax.requests.push(from);
+  if ("attributes" in node && node.attributes.some(({ value }) => value.value === "json"))
+    syntax.json.add(from as string);
   switch (node.type) {
     case "ImportDeclaration":
       for (const each of node.specifiers) {

@@ -4,7 +4,7 @@ import { Console } from "node:console";
 import { EventEmitter } from "node:events";
 import { readFileSync } from "node:fs";
 import { Readable, Writable } from "node:stream";
-import { parseEnv } from "node:util";
+import { inspect, parseEnv } from "node:util";
 
 import type { Endpoint } from "../network/index.js";
 import { realProcess } from "./resolve.js";
@@ -25,7 +25,7 @@ export interface ProcessContext {
   getBuiltinModule(id: string): unknown;
 }
 
-export type ProgramProcess = EventEmitter & { exitCode?: unknown; stdout: Writable; stderr: Writable };
+export type ProgramProcess = EventEmitter & { exitCode?: unknown; argv: string[]; stdout: Writable; stderr: Writable };
 
 /** These describe the installation of Node, or follow the simulation already. */
 const OF_REAL_PROCESS = [
@@ -46,11 +46,20 @@ const OF_REAL_PROCESS = [
 ];
 const READINGS = ["availableMemory", "constrainedMemory", "cpuUsage", "memoryUsage", "resourceUsage"];
 const REFUSED = ["binding", "chdir", "dlopen", "setgid", "setuid"];
+const USE_EVENTS = "use an EventEmitter, or replace that module with a fake through the option modules of run";
+const USE_HTTP = "use a package that is built on node:http, such as ws";
+/** The first two would use the connection pool of the test's process, and the others deliver in real time. */
+const REFUSED_GLOBALS = {
+  WebSocket: USE_HTTP,
+  EventSource: USE_HTTP,
+  MessageChannel: USE_EVENTS,
+  BroadcastChannel: USE_EVENTS,
+};
 const ABORT_EXIT_CODE = 134;
 
 export function makeProcess(context: ProcessContext): ProgramProcess {
   const { file, args, pid, endpoint, print, guarded, exit } = context;
-  const env = { ...context.env };
+  const env = environmentOf(context.env);
   const startedMs = performance.now();
   const members: View = {
     [Symbol.toStringTag]: "process",
@@ -95,6 +104,13 @@ export function makeProcess(context: ProcessContext): ProgramProcess {
   return own;
 }
 
+/** As in Node, a value becomes a string when it is assigned. */
+function environmentOf(variables: ProcessContext["env"]): Record<string, string> {
+  const all = { ...variables };
+  Object.defineProperty(all, inspect.custom, { value: () => ({ ...all }), configurable: true });
+  return new Proxy(all, { set: (_, name, value) => Reflect.set(all, name, String(value)) });
+}
+
 function outputStream(fd: number, print: (data: Uint8Array) => void): Writable {
   const write = (bytes: Buffer, _encoding: string, done: () => void): void => {
     print(bytes);
@@ -114,20 +130,13 @@ export function makeConsole({ stdout, stderr }: ProgramProcess): Console {
 }
 
 /** Returns the names that shadow the real globals in a boot's files. What the program adds to `globalThis` lands there too. */
-export function makeGlobals(context: ProcessContext, process: ProgramProcess, console: Console): object {
-  const globals = Object.assign(Object.create(null) as View, {
-    process,
-    console,
+export function makeGlobals(context: ProcessContext, own: View): object {
+  const globals = Object.assign(Object.create(null) as View, own, {
     queueMicrotask: (callback: Callable) => queueMicrotask(context.guarded(callback)),
   }) as View;
-  // These would use the connection pool of the test's process.
-  for (const name of ["WebSocket", "EventSource"].filter((each) => each in globalThis)) {
+  for (const [name, advice] of Object.entries(REFUSED_GLOBALS).filter(([each]) => each in globalThis)) {
     globals[name] = function (): never {
-      return context.endpoint.refuse(
-        `the global ${name}`,
-        name,
-        "use a package that is built on node:http, such as ws",
-      );
+      return context.endpoint.refuse(`the global ${name}`, name, advice);
     };
   }
   // Symbols are not inherited, because under one of them the package undici would find Node's real dispatcher.

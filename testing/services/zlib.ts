@@ -1,6 +1,6 @@
 // A boot's `node:zlib`. Each stream hands its chunks to a real one, which works while virtual time stands still.
 
-import { Transform, type TransformCallback } from "node:stream";
+import { Duplex, Transform, type TransformCallback } from "node:stream";
 import zlib from "node:zlib";
 
 import { callbackIn, type RealWork } from "../network/index.js";
@@ -99,4 +99,23 @@ export function zlibView(realWork: RealWork): View {
     create.prototype = ZlibStream.prototype;
     return create;
   });
+}
+
+const WEB_FORMATS: Readonly<Record<string, readonly [compress: string, decompress: string]>> = {
+  gzip: ["Gzip", "Gunzip"],
+  deflate: ["Deflate", "Inflate"],
+  "deflate-raw": ["DeflateRaw", "InflateRaw"],
+  brotli: ["BrotliCompress", "BrotliDecompress"],
+};
+
+/** Returns the globals CompressionStream and DecompressionStream. */
+export function compressionStreams(realWork: RealWork): View {
+  const webStream = (direction: number): unknown =>
+    function (name: string): object {
+      const format = WEB_FORMATS[name]?.[direction];
+      if (format === undefined)
+        throw new TypeError(`the format must be one of ${Object.keys(WEB_FORMATS).join(", ")}, not ${name}`);
+      return Duplex.toWeb(new ZlibStream(realWork, format));
+    };
+  return { CompressionStream: webStream(0), DecompressionStream: webStream(1) };
 }
