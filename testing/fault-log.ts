@@ -21,9 +21,10 @@ export class FaultLog {
     this.#recorder = recorder;
   }
 
-  /** Logs a fault of the test that has no duration. */
-  note(kind: string, text: string, actors: readonly number[]): void {
-    this.begin(kind, text, actors)();
+  /** Logs a signal of the test. The page shows that in the program's lane, and not as a fault. */
+  note(text: string): void {
+    const nowMs = this.#clock.now();
+    this.faults.push({ number: undefined, text, fromMs: nowMs, toMs: nowMs });
   }
 
   /** Logs the start of a fault that hits these actors of the record. Returns a function that logs its end. */

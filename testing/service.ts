@@ -77,6 +77,7 @@ export class Service implements ProgramMain {
   }
 
   kill(signal: NodeJS.Signals): void {
+    this.#context.recorder?.[Internal.programEvent](this.#program().actor, "signal", `gets ${signal}`);
     if (signal !== "SIGKILL" && (this.#boot?.deliver(signal) || HARMLESS_SIGNALS.has(signal))) return;
     this.signalCode = signal;
     this.#hangUp(`is killed by ${signal}`);
@@ -102,13 +103,11 @@ function signalName(signal: unknown): NodeJS.Signals {
 }
 
 export class ServiceHandle extends MachineHandle implements SimulatedService {
-  readonly #program: Program;
   readonly #service: Service;
   readonly #context: ServiceContext;
 
   constructor(program: Program, service: Service, context: ServiceContext) {
     super(program, context.log);
-    this.#program = program;
     this.#service = service;
     this.#context = context;
   }
@@ -131,7 +130,7 @@ export class ServiceHandle extends MachineHandle implements SimulatedService {
     if (name === "SIGKILL") return this.crash();
     if (name === "SIGSTOP") return this.isPaused ? undefined : this.pause();
     if (name === "SIGCONT") this.resume();
-    this.#context.log.note("signal", `${this.name} gets ${name}`, [this.#program.actor]);
+    this.#context.log.note(`${this.name} gets ${name}`);
     this.#service.kill(name);
   }
 

@@ -351,7 +351,14 @@ describe("a failure", () => {
     expect(failure.message).toContain(`The last output of web:\n${"  closed /count\n".repeat(4)}\nFaults:`);
     expect(failure.message).toContain("web gets SIGTERM (by the test)");
     const record = JSON.stringify(recordOf(failure));
-    for (const shown of ["GET web:80/count", '"GET /exit', "ECONNRESET", "closed /count", "exits with code 7"]) {
+    for (const shown of [
+      "GET web:80/count",
+      '"GET /exit',
+      "ECONNRESET",
+      "closed /count",
+      "exits with code 7",
+      "gets SIGTERM",
+    ]) {
       expect(record).toContain(shown);
     }
   });
