@@ -17,7 +17,7 @@ const GUIDES = [
   "develop/test-kinds",
   "develop/sweep",
   "develop/mutants",
-  "learn/timeline",
+  "learn/visualizer",
   "reference/platforms",
 ];
 const [, recordedHistories] = readText("docs/use/histories.md").split("## Recorded histories");
