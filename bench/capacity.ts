@@ -1,9 +1,13 @@
 /** Fills nodes with gigabytes of values, and measures memory, CPU time, pauses and restarts, beside etcd. See --help. */
+import { mkdirSync } from "node:fs";
 import { loadavg } from "node:os";
 import { parseArgs } from "node:util";
 
-import { measureEtcd, measureKvraft, type Capacity } from "./lib/capacity/one-node.js";
-import type { Data } from "./lib/capacity/puts.js";
+import { etcd } from "./lib/capacity/etcd.js";
+import { servedKvraft } from "./lib/capacity/kvraft.js";
+import { measureNode, type Capacity } from "./lib/capacity/one-node.js";
+import { callersOf, putEach, type Data } from "./lib/capacity/puts.js";
+import type { System } from "./lib/capacity/system.js";
 import { MAX_PEAK, measureCluster } from "./lib/capacity/three-nodes.js";
 import { hasEtcd, PACKAGES } from "./lib/etcd/cluster.js";
 import { grouped, markdownTable } from "./lib/figures.js";
@@ -84,16 +88,23 @@ function goalsOf(small: Run, large: Run): Finding[] {
   ];
 }
 
+function systemOf(name: string, data: Data): Promise<System<number>> {
+  if (name === "kvraft") return servedKvraft(options.dir, (clerk, puts) => putEach(clerk, data, puts));
+  const argumentsOf = (puts: number): string[] => [puts, data.keys, valueBytes, callersOf(data)].map(String);
+  return etcd(options.dir, "bench/lib/etcd/fill.go", argumentsOf);
+}
+
 async function main(): Promise<void> {
+  mkdirSync(options.dir, { recursive: true });
   const describeHost = watchHost();
   const runs: Run[] = [];
   for (const name of parts.filter((part) => part !== "cluster")) {
     for (const gigabytes of sizes) {
       console.error(`${name}, ${gigabytes} GB`);
-      const measure = name === "etcd" ? measureEtcd : measureKvraft;
       const data = dataOf(gigabytes);
       const overwrites = Math.ceil(data.keys * Number(options.overwrite));
-      runs.push({ name, gigabytes, ...(await measure({ folder: options.dir, data, overwrites })) });
+      await using system = await systemOf(name, data);
+      runs.push({ name, gigabytes, ...(await measureNode(system, data, overwrites)) });
     }
   }
   const header = ["", ...runs.map(({ name, gigabytes }) => `${name}, ${gigabytes} GB`)];

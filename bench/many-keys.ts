@@ -2,15 +2,21 @@
 import { mkdirSync } from "node:fs";
 import { parseArgs } from "node:util";
 
+import { etcd } from "./lib/capacity/etcd.js";
+import { embeddedKvraft, servedKvraft } from "./lib/capacity/kvraft.js";
+import { measure, type Plan } from "./lib/capacity/many-keys.js";
+import { hasRedis, redis } from "./lib/capacity/redis.js";
+import { putWith, type Puts } from "./lib/capacity/small-puts.js";
 import { hasEtcd, PACKAGES } from "./lib/etcd/cluster.js";
 import { grouped, markdownTable } from "./lib/figures.js";
-import { etcd } from "./lib/many-keys/etcd.js";
-import { embeddedKvraft, servedKvraft } from "./lib/many-keys/kvraft.js";
-import { measure, type Plan } from "./lib/many-keys/measure.js";
-import { hasRedis, redis } from "./lib/many-keys/redis.js";
 import { watchHost } from "./lib/sides.js";
 
-const SYSTEMS = { kvraft: servedKvraft, embedded: embeddedKvraft, redis, etcd };
+const SYSTEMS = {
+  kvraft: (folder: string) => servedKvraft(folder, putWith),
+  embedded: embeddedKvraft,
+  redis,
+  etcd: (folder: string) => etcd(folder, "bench/lib/etcd/many-keys.go", (puts: Puts) => [JSON.stringify(puts)]),
+};
 const NAMES = Object.keys(SYSTEMS);
 
 const HELP = `npm run bench -- many-keys [options]

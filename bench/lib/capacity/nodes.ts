@@ -32,7 +32,8 @@ export async function untilRested(nodes: Nodes, id: number): Promise<void> {
 export async function untilAnswers(server: Child, read: () => Promise<unknown>): Promise<void> {
   while (server.isRunning) {
     try {
-      return void (await read());
+      await read();
+      return;
     } catch {
       await sleep(POLL_MS);
     }

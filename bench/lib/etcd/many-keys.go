@@ -1,6 +1,6 @@
 // Puts small keys into one etcd, for the many-keys benchmark.
 //
-// Usage: many-keys ENDPOINT PUTS. bench/lib/many-keys/load.ts describes PUTS, which is JSON, and the keys and values. The program prints
+// Usage: many-keys ENDPOINT PUTS. bench/lib/capacity/small-puts.ts describes PUTS, which is JSON, and the keys and values. The program prints
 // the duration of the slowest call in milliseconds.
 package main
 

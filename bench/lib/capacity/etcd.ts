@@ -1,14 +1,13 @@
-// etcd in the many-keys benchmark, under its Go client.
+// etcd under its Go client, with a quota that is large enough.
 
 import { execFile } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 
 import { addresses, freePorts, LocalCluster, LOOPBACK, type Child } from "../../../tools/launcher/index.js";
-import { REST_MS, untilAnswers } from "../capacity/nodes.js";
+import { REST_MS, untilAnswers } from "./nodes.js";
 import { compileGo, startLargeEtcd } from "../etcd/cluster.js";
-import { keyOf } from "./load.js";
-import type { System } from "./measure.js";
+import { READY_KEY, type System } from "./system.js";
 
 /** Counts the keys of a range through etcd's JSON gateway. */
 async function count(url: string, key: string, end = ""): Promise<number> {
@@ -18,8 +17,13 @@ async function count(url: string, key: string, end = ""): Promise<number> {
   return Number(((await response.json()) as { count?: string }).count ?? 0);
 }
 
-export async function etcd(folder: string): Promise<System> {
-  const program = await compileGo("bench/lib/etcd/many-keys.go", folder);
+/** The Go program in `source` makes the puts. It gets etcd's URL and `argumentsOf`, and prints the duration of the slowest. */
+export async function etcd<Puts>(
+  folder: string,
+  source: string,
+  argumentsOf: (puts: Puts) => string[],
+): Promise<System<Puts>> {
+  const program = await compileGo(source, folder);
   // This cluster only provides the directory and an address.
   const place = new LocalCluster({ script: "", folder, nodes: await addresses(1) });
   const url = `http://${LOOPBACK}:${(await freePorts(1))[0]}`;
@@ -27,11 +31,11 @@ export async function etcd(folder: string): Promise<System> {
   return {
     async start() {
       server = startLargeEtcd(place, url);
-      await untilAnswers(server, () => count(url, keyOf(0)));
+      await untilAnswers(server, () => count(url, READY_KEY));
       return server.pid;
     },
     kill: async () => server?.kill(),
-    put: async (puts) => Number((await promisify(execFile)(program, [url, JSON.stringify(puts)])).stdout),
+    put: async (puts) => Number((await promisify(execFile)(program, [url, ...argumentsOf(puts)])).stdout),
     rest: () => sleep(REST_MS),
     contents: async () => ({ keys: await count(url, "\0", "\0") }),
     async [Symbol.asyncDispose]() {

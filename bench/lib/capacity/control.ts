@@ -9,7 +9,7 @@ import { realRuntime, type Clock } from "../../../runtime/index.js";
 import { KvNode } from "../../../server/node.js";
 import { streamChunks } from "../../../service/snapshot-chunks.js";
 import { answer } from "./ipc.js";
-import type { Pace } from "./measure.js";
+import type { Pace } from "./system.js";
 
 let isHurried = false;
 

@@ -1,16 +1,17 @@
-// kvraft in the many-keys benchmark: as `kvraft serve`, and embedded in a program.
+// kvraft with default settings: as `kvraft serve`, and embedded in a program.
 
 import { dirname } from "node:path";
 import { fileURLToPath } from "node:url";
 
-import type { GroupStatus } from "../../../server/index.js";
+import type { Clerk } from "../../../kvraft/index.js";
+import type { GroupStatus, KvClient } from "../../../server/index.js";
 import { fullness } from "../../../server/protocol/status.js";
-import { prepareNodes, SLOW_CALL, untilRested } from "../capacity/nodes.js";
+import { prepareNodes, SLOW_CALL, untilRested } from "./nodes.js";
 import { ask } from "../goals.js";
 import { serving, type Nodes } from "../nodes.js";
 import { call } from "./ipc.js";
-import { keyOf, putWith } from "./load.js";
-import type { Contents, System } from "./measure.js";
+import type { Puts as SmallPuts } from "./small-puts.js";
+import { READY_KEY, type Contents, type System } from "./system.js";
 
 const NODE_FLAGS = ["--import", new URL("./control.js", import.meta.url).href];
 const EMBEDDED = fileURLToPath(new URL("./embedded.js", import.meta.url));
@@ -30,38 +31,49 @@ async function whileRunning<T>(nodes: Nodes, work: Promise<T>): Promise<T> {
 const callNode = <T>(nodes: Nodes, method: string, body?: unknown): Promise<T> =>
   whileRunning(nodes, call(nodes.process(1), method, body));
 
-function controlsOf(nodes: Nodes): Omit<System, "start" | "put"> {
+function controlsOf(nodes: Nodes): Omit<System<never>, "start" | "put"> {
   return {
     kill: () => nodes.kill(1),
     snapshot: (pace) => callNode(nodes, "snapshot", pace),
-    rest: () => untilRested(nodes, 1),
+    async rest(pace = "throttle") {
+      await callNode(nodes, "pace", pace);
+      await untilRested(nodes, 1);
+      await callNode(nodes, "pace", "throttle");
+    },
     contents: async () => contentsOf(await callNode(nodes, "status")),
     takePause: () => whileRunning(nodes, ask(nodes, 1, "pause")),
     [Symbol.asyncDispose]: () => nodes.close(),
   };
 }
 
-export async function servedKvraft(folder: string): Promise<System> {
+export async function servedKvraft<Puts>(
+  folder: string,
+  putWith: (clerk: Clerk, puts: Puts) => Promise<number>,
+): Promise<System<Puts>> {
   const nodes = await prepareNodes(folder, 1, serving(), NODE_FLAGS);
-  const client = nodes.connect();
+  let client: KvClient | undefined;
+  const disconnect = async (): Promise<void> => await client?.[Symbol.asyncDispose]();
   return {
     ...controlsOf(nodes),
     async start() {
       const { pid } = await nodes.start(1);
-      // A new client has no reconnect backoff, which would count as part of the restart.
-      await using reader = nodes.connect();
-      await whileRunning(nodes, reader.clerk.entry(keyOf(0), SLOW_CALL));
+      // A new client has no reconnect backoff, which would count as part of the restart or of the first put.
+      client = nodes.connect();
+      await whileRunning(nodes, client.clerk.entry(READY_KEY, SLOW_CALL));
       return pid;
     },
-    put: (puts) => whileRunning(nodes, putWith(client.clerk, puts)),
-    async [Symbol.asyncDispose]() {
-      await client[Symbol.asyncDispose]();
-      await nodes.close();
+    kill: () => disconnect().then(() => nodes.kill(1)),
+    put: (puts) => whileRunning(nodes, putWith((client as KvClient).clerk, puts)),
+    async backup() {
+      let bytes = 0;
+      for await (const { length } of (client as KvClient).backup()) bytes += length;
+      return bytes;
     },
+    [Symbol.asyncDispose]: () => disconnect().then(() => nodes.close()),
   };
 }
 
-export async function embeddedKvraft(folder: string): Promise<System> {
+export async function embeddedKvraft(folder: string): Promise<System<SmallPuts>> {
   const nodes = await prepareNodes(folder, 1, (id, cluster) => [dirname(cluster.dataOf(id))], NODE_FLAGS);
   nodes.scripts.set(1, EMBEDDED);
   return {

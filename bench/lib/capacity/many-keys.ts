@@ -2,37 +2,12 @@
 
 import { grouped, percentile } from "../figures.js";
 import { cpuMsOf } from "../nodes.js";
-import type { Pause } from "../probe.js";
 import { residentOf, takePeakOf } from "../resident.js";
-import type { Puts } from "./load.js";
+import type { Puts } from "./small-puts.js";
+import type { Pace, System } from "./system.js";
 
 /** The steady writer checks whether it is done after each so many puts. */
 const STEADY_PUTS = 20_000;
-
-export interface Contents {
-  readonly keys: number;
-  /** The size as a fraction of the store's limit. */
-  readonly fullness?: number;
-}
-
-/** Whether kvraft writes a snapshot at full speed, or throttles it as usual. */
-export type Pace = "hurry" | "throttle";
-
-/** One server process and its client. */
-export interface System extends AsyncDisposable {
-  /** Resolves to the process id once the server has answered a read. */
-  start(): Promise<number>;
-  kill(): Promise<unknown>;
-  /** Resolves to the duration of the slowest call in milliseconds. */
-  put(puts: Puts): Promise<number>;
-  /** Resolves once a snapshot has all earlier puts. etcd needs none, because its state is a file. */
-  snapshot?(pace: Pace): Promise<unknown>;
-  /** Waits until the server has finished its background work. */
-  rest(): Promise<void>;
-  contents(): Promise<Contents>;
-  /** Resolves to the longest pause since the last call. Only a Node process can report it. */
-  takePause?(): Promise<Pause>;
-}
 
 export interface Plan {
   readonly keys: number;
@@ -53,7 +28,7 @@ const inSeconds = (ms: number): string => `${(ms / 1000).toFixed(1)} s`;
 const secondsSince = (begun: number): string => inSeconds(performance.now() - begun);
 
 /** Yields each figure as soon as it is measured. */
-export async function* measure(system: System, plan: Plan): AsyncIterable<Figure> {
+export async function* measure(system: System<Puts>, plan: Plan): AsyncIterable<Figure> {
   const { keys, hasTtl, sample, steadyMs, steadyPace } = plan;
   let pid = await system.start();
   const emptyBytes = residentOf(pid);

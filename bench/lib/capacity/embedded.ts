@@ -2,10 +2,11 @@
 
 import { openStore } from "../../../server/index.js";
 import { answer } from "./ipc.js";
-import { keyOf, putWith, type Puts } from "./load.js";
+import { putWith, type Puts } from "./small-puts.js";
+import { READY_KEY } from "./system.js";
 
 const store = await openStore({ dataDir: process.argv[2] });
-answer("read", () => store.get(keyOf(0)));
+answer("read", () => store.get(READY_KEY));
 answer("put", (puts: Puts) => putWith(store, puts));
 process.on("disconnect", () => process.exit());
 console.log(JSON.stringify({ type: "ready" }));

@@ -6,9 +6,9 @@ import { connect, type Socket } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { Child, freePorts, LocalCluster, LOOPBACK } from "../../../tools/launcher/index.js";
-import { REST_MS, untilAnswers } from "../capacity/nodes.js";
-import { CALLERS, keyOf, ttlMsOf, valueOf, type Puts } from "./load.js";
-import type { System } from "./measure.js";
+import { REST_MS, untilAnswers } from "./nodes.js";
+import { CALLERS, keyOf, ttlMsOf, valueOf, type Puts } from "./small-puts.js";
+import { READY_KEY, type System } from "./system.js";
 
 const POLL_MS = 50;
 const BULK_PIPELINE = 4096;
@@ -59,7 +59,7 @@ async function put(port: number, { from, to, keys, isBulk, hasTtl }: Puts): Prom
   return slowestMs;
 }
 
-export async function redis(folder: string): Promise<System> {
+export async function redis(folder: string): Promise<System<Puts>> {
   // This cluster only provides the directory.
   const place = new LocalCluster({ script: "", folder, nodes: [] });
   const [port] = (await freePorts(1)) as [number];
@@ -70,7 +70,7 @@ export async function redis(folder: string): Promise<System> {
   return {
     async start() {
       server = new Child("redis-server", ["--bind", LOOPBACK, "--port", String(port), "--dir", place.directory]);
-      await untilAnswers(server, () => command(port, "GET", keyOf(0)));
+      await untilAnswers(server, () => command(port, "GET", READY_KEY));
       return server.pid;
     },
     kill: async () => server?.kill(),
