@@ -1,6 +1,7 @@
 // The entry point for other modules of this repository. Unlike index.ts, it is not published.
 
 export * from "./index.js";
+export { ddmin } from "./ddmin.js";
 export { describeData } from "./describe.js";
 export { framesBelow } from "./globals/callers.js";
 export { unwatched } from "./globals/real-io.js";

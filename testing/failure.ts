@@ -5,7 +5,7 @@ import { inspect, stripVTControlCharacters } from "node:util";
 
 import { KvraftError } from "../runtime/index.js";
 import { inspectorHtml, type RunRecorder } from "../sim/internal.js";
-import { writeText } from "../tools/inspector/files.js";
+import { writeText } from "../sim/output/index.js";
 import type { LoggedFault } from "./fault-log.js";
 import { replayVariables } from "./options.js";
 import { chaosFaultsOf, codeOf, type Run } from "./run.js";

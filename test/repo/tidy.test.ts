@@ -70,6 +70,13 @@ describe("tidy rules", () => {
     expect(layerProblems(parseTree(files))).toEqual([]);
   });
 
+  test("testing/ may import nothing of tools/", () => {
+    const files = { "testing/a.ts": 'import "../tools/inspector/index.js";', "tools/inspector/index.ts": "" };
+    expect(layerProblems(parseTree(files))).toEqual([
+      "testing/a.ts:1: testing/ must not import tools/inspector/ (tools/inspector/index.ts)",
+    ]);
+  });
+
   test("an import past index.ts and a file outside all modules are found", () => {
     expect(layerProblems(parseTree({ "raft/a.ts": 'import "./core/log.js";', "raft/core/log.ts": "" }))).toEqual([
       "raft/a.ts:1: import raft/core/ through raft/core/index.ts, not raft/core/log.ts",

@@ -1,8 +1,8 @@
 import { inspectorHtml, pageWith, type RunRecord } from "../../sim/internal.js";
-import { writeText } from "./files.js";
+import { writeText } from "../../sim/output/index.js";
 import type { Lesson } from "./lesson.js";
 
-export { checkWritable, makeFolders, notWritable, writeText } from "./files.js";
+export { checkWritable, makeFolders, notWritable, writeText } from "../../sim/output/index.js";
 export { inspectorHtml, InspectorMissingError } from "../../sim/internal.js";
 export { checkLesson, findMoments, momentsOf, planOfLesson, type Lesson, type Step } from "./lesson.js";
 export { lessonNames, readLesson, rehearse, reportLesson, type LessonReport, type Rehearsal } from "./lesson-files.js";

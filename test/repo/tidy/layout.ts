@@ -24,6 +24,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   shards: ["runtime", "labrpc", "service", "kvraft"],
   adapters: ["runtime", "kvraft"],
   sim: ["runtime", "labrpc", "storage", "consensus", "raft", "service", "kvraft", "shards"],
+  "sim/output": ["runtime"],
   "tools/sweep": [
     "runtime",
     "labrpc",
@@ -38,7 +39,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "etcd",
     "shards",
   ],
-  "tools/inspector": ["runtime", "storage", "raft", "kvraft", "shards", "sim", "tools/sweep"],
+  "tools/inspector": ["runtime", "storage", "raft", "kvraft", "shards", "sim", "sim/output", "tools/sweep"],
   "testing/network": ["runtime", "sim"],
   "testing/services": ["", "runtime", "kvraft", "adapters", "sim", "server", "testing/network"],
   testing: [
@@ -49,7 +50,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "service",
     "kvraft",
     "sim",
-    "tools/inspector",
+    "sim/output",
     "testing/network",
     "testing/services",
   ],
@@ -69,7 +70,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "tools/sweep",
     "tools/inspector",
   ],
-  "tools/sweep/runner": ["tools/timeout", "tools/sweep", "tools/sweep/nodes", "tools/sweep/fleet"],
+  "tools/sweep/runner": ["sim", "tools/timeout", "tools/sweep", "tools/sweep/nodes", "tools/sweep/fleet"],
   etcd: ["runtime", "labrpc", "transport", "consensus", "service", "kvraft"],
   server: [
     "etcd",
@@ -183,8 +184,6 @@ function mayBypassEntryPoint(importer: string, module: string, target: string): 
   if (importer === "test" || importer === "bench") return true;
   // The sweep runs etcd's services without their sockets, which the entry point would load.
   if (importer === "tools/sweep" && module === "etcd") return !/^etcd\/(wire\/|front\.|index\.)/.test(target);
-  // The entry point would load the whole sweep into a user's test.
-  if (importer === "testing") return target === "tools/inspector/files.ts";
   // A simulated program gets the published names.
   if (importer === "testing/services") return module === "adapters" || target === "server/index.ts";
   // A fleet calls them through a port of its own.

@@ -1,6 +1,6 @@
+import { ddmin } from "../../../sim/internal.js";
 import type { FleetPlan } from "../fleet/index.js";
 import { withoutDns, withoutHeaps, type Outcome } from "../index.js";
-import { ddmin } from "./ddmin.js";
 
 /** Removing a part changes the random delays and may hide the failure, so the shrinker tries this many seeds. */
 const SEEDS = 2;

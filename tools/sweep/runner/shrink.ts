@@ -1,5 +1,5 @@
+import { ddmin } from "../../../sim/internal.js";
 import { runPlan, withoutDns, withoutHeaps, type MemberChange, type Outcome, type Plan } from "../index.js";
-import { ddmin } from "./ddmin.js";
 import { programOf } from "./judge.js";
 import { SCALE_LISTS, scaleSizeOf, SMALLER_LOADS } from "./shrink-scale.js";
 
