@@ -1,5 +1,6 @@
 // The entry point for other modules of this repository. Unlike index.ts, it is not published.
 
 export * from "./index.js";
+export { callPeer } from "./call-peer.js";
 export { End } from "./call.js";
 export { carryOut, checkHint, checkMethod, encodeRequest, serve } from "./serve.js";

@@ -4,8 +4,8 @@
 // takes effect with a release, but with a version entry in the log. The leader polls all members, and proposes that entry once
 // each of them supports the version. A new cluster has nothing to stay compatible with, and does not wait for absent servers.
 
-import { ignoreExpected, isCount, withDeadline, type Clock, type TimerHandle } from "../runtime/index.js";
-import type { ClientEnd } from "../labrpc/internal.js";
+import { ignoreExpected, isCount, type Clock, type TimerHandle } from "../runtime/index.js";
+import { callPeer, type ClientEnd } from "../labrpc/internal.js";
 import { isSameList, type ReplicatedLog } from "../consensus/index.js";
 import { supports } from "./features.js";
 import { OkReplyAt, Status, type Reply } from "./messages.js";
@@ -125,8 +125,8 @@ export class Upgrader {
 
   async #requestReport(peer: ClientEnd | undefined): Promise<VersionReport | null> {
     if (peer === undefined) return null;
-    const { clock, method, pollTimeoutMs: timeoutMs } = this.#options;
-    const reply = await withDeadline(clock, method, { timeoutMs }, peer.call<Reply>(method, [])).catch(() => null);
+    const { clock, method, pollTimeoutMs } = this.#options;
+    const reply = await callPeer<Reply>(clock, peer, method, [], pollTimeoutMs);
     return reply?.[0] === Status.ok && isCount(reply[OkReplyAt.answers][0])
       ? (reply[OkReplyAt.answers] as VersionReport)
       : null;

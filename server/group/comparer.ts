@@ -5,8 +5,8 @@
 // A copy and its source count once: see lineage.ts.
 
 import type { ReplicatedLog } from "../../consensus/index.js";
-import { makeService, type ClientEnd, type Service } from "../../labrpc/internal.js";
-import { ignoreExpected, Internal, InvalidArgumentError, isCount, onAbort, withDeadline } from "../../runtime/index.js";
+import { callPeer, makeService, type ClientEnd, type Service } from "../../labrpc/internal.js";
+import { ignoreExpected, Internal, InvalidArgumentError, isCount, onAbort } from "../../runtime/index.js";
 import type { Clock, TimerHandle } from "../../runtime/index.js";
 import { supports, type ReplicatedService } from "../../service/internal.js";
 import { reportTo, type Logger } from "../../transport/index.js";
@@ -22,7 +22,6 @@ const URGENT_SHARE = 1 / 4;
 const KEPT_DIGESTS = 16;
 /** The result of an urgent comparison stays the latest for this long, so that the operator's client sees it. */
 const RESULT_MS = 3000;
-const CALL_TIMEOUT_MS = 2000;
 const MIN_POLL_MS = 50;
 const MAX_POLL_MS = 2000;
 
@@ -151,8 +150,7 @@ export class Comparer {
 
   #call<T>(id: number, method: string, args: unknown): Promise<T | null> {
     const { clock, endOf } = this.#options;
-    const reply = endOf(id)?.call<T>(`${REPLICA_SERVICE}.${method}`, args) ?? Promise.resolve(null);
-    return withDeadline(clock, method, { timeoutMs: CALL_TIMEOUT_MS }, reply).catch(() => null);
+    return callPeer(clock, endOf(id), `${REPLICA_SERVICE}.${method}`, args);
   }
 
   #digestAt(index: number): DigestReply {

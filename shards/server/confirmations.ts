@@ -4,13 +4,14 @@
 // chunks that it exports, and holds back the last part until the vote has passed. A target takes the parts of one export only, so
 // an installed shard is a confirmed one, whatever has happened to the leader or the mover since.
 
+import { callPeer } from "../../labrpc/internal.js";
 import { ignoreExpected, InvalidArgumentError, isCount, onAbort, poll, type Runtime } from "../../runtime/index.js";
 import { randomToken } from "../../service/internal.js";
 import type { KVServerBase, KvStore, WriteOp } from "../../kvraft/internal.js";
 import { Outcome, RepairKind, type RepairCommand } from "../protocol.js";
 import type { Exports } from "./exports.js";
 import { MoveDigest, type Stage } from "./move-digest.js";
-import { callPeer, type Peers } from "./peers.js";
+import { REPAIR_SERVICE, type Peers } from "./peers.js";
 import { Vote, type DigestReply } from "./vote.js";
 
 /** A request for a digest is a long poll. */
@@ -124,7 +125,7 @@ export class Confirmations {
     const { peers, replica, runtime } = this.#options;
     const { clock } = runtime;
     const ask = (id: number, stage: Stage): Promise<DigestReply | null> =>
-      callPeer(clock, peers.endOf(id), "Digest", [digest.token, stage, replica.lastApplied]);
+      callPeer(clock, peers.endOf(id), `${REPAIR_SERVICE}.Digest`, [digest.token, stage, replica.lastApplied]);
     const voters = (): number[] =>
       replica.raft.members().committed.members.flatMap(({ id, isVoter }) => (isVoter ? id : []));
     return new Vote({ digest, clock, signal, voters, ask, onDissent: () => this.#compare() });

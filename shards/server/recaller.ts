@@ -5,11 +5,12 @@
 // led only earlier, so it also asks the leader until one has confirmed the recall.
 // Below cluster version 4 there is no such entry, and the replica can end only the watches that it holds.
 
+import { callPeer } from "../../labrpc/internal.js";
 import { InvalidArgumentError, isCount, poll, type Clock } from "../../runtime/index.js";
 import { supports } from "../../service/internal.js";
 import type { KVServerBase } from "../../kvraft/internal.js";
 import { RepairKind, type RepairCommand, type Revisions } from "../protocol.js";
-import { callPeer, type Peers } from "./peers.js";
+import { REPAIR_SERVICE, type Peers } from "./peers.js";
 
 const RETRY_MS = 100;
 
@@ -39,7 +40,7 @@ export class Recaller {
   constructor(options: RecallerOptions) {
     const { replica } = options;
     this.#options = options;
-    replica.raft.onStateChange(() => void (this.#hasLed ||= replica.raft.getState().isLeader));
+    replica.raft.onStateChange(() => (this.#hasLed ||= replica.raft.getState().isLeader));
     replica.onDiverged(() => this.#onDiverged());
   }
 
@@ -80,7 +81,8 @@ export class Recaller {
     void this.#log(index, revisions);
     const askLeader = async (): Promise<boolean> => {
       const leader = peers.endOf(replica.raft.leaderHint() ?? -1);
-      const [isLogged = false] = (await callPeer<[boolean]>(clock, leader, "Recall", [index, revisions])) ?? [];
+      const reply = await callPeer<[boolean]>(clock, leader, `${REPAIR_SERVICE}.Recall`, [index, revisions]);
+      const [isLogged = false] = reply ?? [];
       return isLogged;
     };
     poll(clock, { intervalMs: RETRY_MS, signal: this.#stopped.signal }, askLeader).then(
