@@ -12,6 +12,7 @@ import { cancelledError, etcdError, EtcdError, Status, isEtcdError } from "./err
 import { kvService } from "./kv.js";
 import { leaseService } from "./leases.js";
 import { EventType, FilterType } from "./messages.js";
+import { LOCAL_RANGE } from "./kv-requests.js";
 import type * as M from "./messages.js";
 import type { Replica } from "./replica.js";
 import { UNLIMITED_MEMORY } from "./rpc.js";
@@ -23,21 +24,7 @@ const DEFAULT_TTL = 60;
 const CLEANUP_ATTEMPTS = 10;
 
 const NO_KEY = { key: "", rangeEnd: "", prevKv: false } as const;
-const RANGE: M.RangeRequest = {
-  key: "",
-  rangeEnd: "",
-  limit: 1,
-  revision: 0,
-  sortOrder: SortOrder.ascend,
-  sortTarget: SortTarget.created,
-  serializable: true,
-  keysOnly: false,
-  countOnly: false,
-  minModRevision: 0,
-  maxModRevision: 0,
-  minCreateRevision: 0,
-  maxCreateRevision: 0,
-};
+const RANGE: M.RangeRequest = { ...LOCAL_RANGE, limit: 1, sortOrder: SortOrder.ascend, sortTarget: SortTarget.created };
 const PUT: M.PutRequest = { key: "", value: "", lease: 0, prevKv: false, ignoreValue: false, ignoreLease: false };
 const NO_OP: M.RequestOp = { requestRange: null, requestPut: null, requestDeleteRange: null, requestTxn: null };
 const WATCH = { ...NO_KEY, startRevision: 0, progressNotify: false, filters: [], watchId: 0, fragment: false } as const;

@@ -6,26 +6,12 @@
 import { EtcdTxnResultAt, SLICE_WORK, type RangeResult } from "../kvraft/internal.js";
 import { extendChecksum } from "../service/internal.js";
 import { bytesOfReads } from "./kv-memory.js";
-import { rangeStepOf } from "./kv-requests.js";
+import { LOCAL_RANGE, rangeStepOf } from "./kv-requests.js";
 import { rangeResponseOf } from "./kv-responses.js";
-import type { HashKvResponse, KeyValue, RangeRequest } from "./messages.js";
+import type { HashKvResponse, KeyValue } from "./messages.js";
 import type { Replica } from "./replica.js";
 import type { Call, HashService } from "./rpc.js";
 
-const ALL_KEYS: Omit<RangeRequest, "revision"> = {
-  key: "\0",
-  rangeEnd: "\0",
-  limit: 0,
-  sortOrder: 0,
-  sortTarget: 0,
-  serializable: true,
-  keysOnly: false,
-  countOnly: false,
-  minModRevision: 0,
-  maxModRevision: 0,
-  minCreateRevision: 0,
-  maxCreateRevision: 0,
-};
 /** The work of hashing a key, and the bytes that add one unit to it, in the units of `SLICE_WORK`. */
 const KEY_WORK = 4;
 const BYTES_PER_WORK = 256;
@@ -36,7 +22,7 @@ export function hashService(replica: Replica): HashService {
     await call.rights.operate("hash the keys", async () => {});
     // The barrier lets a follower hash a revision that another node has just reported.
     if (replica.leader !== null) await replica.linearize();
-    const step = rangeStepOf({ ...ALL_KEYS, revision });
+    const step = rangeStepOf({ ...LOCAL_RANGE, key: "\0", rangeEnd: "\0", revision });
     await call.memory.reserveResponse(bytesOfReads(replica.store, [step]));
     const result = await replica.read([[], [step], []], call);
     const header = replica.header(result[EtcdTxnResultAt.revision]);

@@ -10,6 +10,23 @@ import { etcdError } from "./errors.js";
 import { checkDuplicates } from "./kv-duplicates.js";
 import type * as M from "./messages.js";
 
+/** The defaults for the ranges that the node itself reads: serializable, without a limit, an order or a filter. */
+export const LOCAL_RANGE: M.RangeRequest = {
+  key: "",
+  rangeEnd: "",
+  limit: 0,
+  revision: 0,
+  sortOrder: SortOrder.none,
+  sortTarget: SortTarget.key,
+  serializable: true,
+  keysOnly: false,
+  countOnly: false,
+  minModRevision: 0,
+  maxModRevision: 0,
+  minCreateRevision: 0,
+  maxCreateRevision: 0,
+};
+
 /** etcd's default for `--max-txn-ops`. A nested transaction gets what the longest list of its parent leaves of this number. */
 const MAX_TXN_OPS = 128;
 /** V8 hashes a string of over 16,383 characters by its length alone, so a Map of such keys would take quadratic time in `apply`. */
