@@ -19,6 +19,7 @@ import {
 import {
   branchesOf,
   isFailed,
+  isRefusal,
   MAX_TXN_WORK,
   OpKind,
   QueryKind,
@@ -133,10 +134,8 @@ export class Replica {
       work < CHEAP_WORK ? this.#options.client.submit(op, CALL_OPTIONS) : this.#submitCostly(op, work, holder);
     const result = await submitted.catch(rethrowAsEtcd);
     if (isFailed(result)) throw errorOfFailure(result.failure);
-    // The store has become sharded between the leader's check of the command and its log entry. The result of a transaction
-    // also begins with a number, its revision, but does not end with one.
-    if (Array.isArray(result) && result[0] === Refused.sharded && typeof result.at(-1) === "number")
-      throw shardedError();
+    // The store has become sharded between the leader's check of the command and its log entry.
+    if (isRefusal(result, Refused.sharded)) throw shardedError();
     const revision = typeof result === "number" ? result : (result as EtcdTxnResult)[0];
     if (this.store.revision < revision) await this.#untilRevision(revision, APPLY_WAIT_MS)?.catch(() => {});
     this.#knowsAnswered = true;
@@ -298,7 +297,7 @@ export class Replica {
     const { clock } = this.runtime;
     this.#timer ??= clock.setTimeout(this.#sweep, SWEEP_MS);
     const deadlineMs = clock.now() + timeoutMs;
-    return new Promise((resolve, reject) => void this.#waiters.push({ isReady, deadlineMs, resolve, reject }));
+    return new Promise((resolve, reject) => this.#waiters.push({ isReady, deadlineMs, resolve, reject }));
   }
 
   #wake(): void {

@@ -3,11 +3,11 @@
 import { isCount } from "../runtime/index.js";
 import { SINCE } from "../service/internal.js";
 import { AppendAt, CheckpointAt, DeleteRangeAt, ExpireAt, GrantAt, IncrementAt, OpAt, OpKind } from "./commands.js";
-import { isQueueKey, isRange, keepsLease, leaseOfPut, ttlOfPut } from "./commands.js";
+import { FIRST_SHARD_KIND, isQueueKey, isRange, keepsLease, leaseOfPut, ttlOfPut } from "./commands.js";
 import { PutAt, PutForAt, PutIfAt, RevokeAt, TouchAt, TransactionAt } from "./commands.js";
 import type { LeaderOp, Touched, TransactionOp, WriteOp } from "./commands.js";
 import { isEtcdOp } from "./etcd-checks.js";
-import { branchesOf, StepKind, type Branches } from "./etcd-commands.js";
+import { branchesOf, isEtcdPut, StepKind, type Branches } from "./etcd-commands.js";
 import { areConditions, endsWithLease, endsWithNewLease, isListOf, isPositive } from "./field-checks.js";
 import { isText, isTtl, isValue } from "./values.js";
 
@@ -32,6 +32,8 @@ interface Facts<Op> {
   readonly setsTtl: (op: Op) => boolean;
   /** Whether a lock, an election or a lease may wait for it. The leader never holds it back to let expiry catch up. */
   readonly servesLock: (op: Op) => boolean;
+  /** Whether its work is bounded by its own size, so that the store may apply it without steps: the fast path. */
+  readonly isQuick: boolean | ((op: Op) => boolean);
   /** The position of the leader's timestamp (stamps.ts), if it may have one. */
   readonly stampAt: number | null;
 }
@@ -53,9 +55,10 @@ const versionForTtl = (ttlMs: number): number => (ttlMs > MAX_V1_TTL_MS ? SINCE.
 const ONE_KEY = {
   keysAt: [OpAt.key],
   touches: writesKey,
+  isQuick: true,
   servesLock: (op: Command) => isQueueKey(op[OpAt.key] as string),
 };
-const NO_KEY = { keysAt: [], touches: noKeys };
+const NO_KEY = { keysAt: [], touches: noKeys, isQuick: false };
 const NO_TTL = { usesLease: never, setsTtl: never, stampAt: null };
 
 const PUT = {
@@ -80,6 +83,7 @@ const OF_ETCD = {
   touches: () => ({ read: [""], write: [""] }),
   // etcd's clients build their locks from plain transactions.
   servesLock: always,
+  isQuick: false,
 };
 
 const COMMANDS: { readonly [Kind in Exclude<(typeof OpKind)[keyof typeof OpKind], 0>]: Facts<CommandOf<Kind>> } = {
@@ -100,6 +104,7 @@ const COMMANDS: { readonly [Kind in Exclude<(typeof OpKind)[keyof typeof OpKind]
     isValid: (op) => op.length === 4,
     keysAt: Object.values(DeleteRangeAt),
     addsData: never,
+    isQuick: false,
   },
   [OpKind.get]: {
     ...SIMPLE,
@@ -107,6 +112,7 @@ const COMMANDS: { readonly [Kind in Exclude<(typeof OpKind)[keyof typeof OpKind]
     isValid: (op) => op.length === 2,
     touches: ([, key]) => ({ read: [key], write: [] }),
     addsData: never,
+    isQuick: false,
   },
   [OpKind.transaction]: {
     places: NO_STEP,
@@ -127,6 +133,7 @@ const COMMANDS: { readonly [Kind in Exclude<(typeof OpKind)[keyof typeof OpKind]
     usesLease: (op) => stepsIn(op).some(usesLease),
     setsTtl: (op) => stepsIn(op).some(setsTtl),
     servesLock: (op) => stepsIn(op).some(servesLock),
+    isQuick: false,
     stampAt: TransactionAt.otherwiseOps + 1,
   },
   [OpKind.putFor]: {
@@ -140,6 +147,7 @@ const COMMANDS: { readonly [Kind in Exclude<(typeof OpKind)[keyof typeof OpKind]
     usesLease: never,
     setsTtl: (op) => op[PutForAt.queue] === undefined,
     servesLock: (op) => op[PutForAt.queue] !== undefined,
+    isQuick: false,
     stampAt: null,
   },
   [OpKind.increment]: {
@@ -182,18 +190,23 @@ const COMMANDS: { readonly [Kind in Exclude<(typeof OpKind)[keyof typeof OpKind]
     minVersion: (op) => (op[ExpireAt.ifEmpty] === true ? SINCE.expireIfEmpty : SINCE.leaseClock),
   },
   [OpKind.checkpoint]: { ...OF_LEADER, minVersion: () => SINCE.leaseClock, stampAt: CheckpointAt.renewed + 1 },
-  [OpKind.etcdTxn]: { ...OF_ETCD, addsData: (op) => hasPut(branchesOf(op)) },
+  [OpKind.etcdTxn]: { ...OF_ETCD, addsData: (op) => hasPut(branchesOf(op)), isQuick: isEtcdPut },
   [OpKind.etcdGrant]: { ...OF_ETCD, addsData: always },
   [OpKind.etcdRevoke]: { ...OF_ETCD, addsData: never },
   [OpKind.compact]: { ...OF_ETCD, addsData: never },
 };
 
-/** The commands of shards/, which have higher numbers, and those that a subclass of `KvStore` adds, which may have any shape. */
+/** The commands of shards/, and those that a subclass of `KvStore` adds, which may have any shape. */
 const OF_OTHERS: Facts<Command> = {
   ...OF_LEADER,
-  minVersion: (op) => (op[0] > OpKind.touch ? SINCE.shards : 1),
+  minVersion: (op) => (isShardKind(op[0]) ? SINCE.shards : 1),
   touches: writesKey,
 };
+
+/** Whether a kind belongs to shards/. A kind with a row in this table never does, however high its number is. */
+export function isShardKind(kind: number): boolean {
+  return kind >= FIRST_SHARD_KIND && !(kind in COMMANDS);
+}
 
 export function factsOf(op: Command): Facts<Command> {
   if (typeof op[0] !== "number") return OF_OTHERS;
@@ -213,6 +226,16 @@ export const addsData = (op: Command): boolean => factsOf(op).addsData(op);
 export const usesLease = (op: Command | null): boolean => op !== null && factsOf(op).usesLease(op);
 export const setsTtl = (op: Command | null): boolean => op !== null && factsOf(op).setsTtl(op);
 export const servesLock = (op: Command | null): boolean => op !== null && factsOf(op).servesLock(op);
+
+/** The column `isQuick` as an array, because the store reads it twice for every write. */
+const QUICK_BY_KIND: Facts<never>["isQuick"][] = [];
+for (const [kind, facts] of Object.entries(COMMANDS)) QUICK_BY_KIND[Number(kind)] = facts.isQuick;
+
+export function isQuick(op: Command): boolean {
+  const kind = op[0];
+  const quick = typeof kind === "number" && QUICK_BY_KIND[kind];
+  return quick === true || (typeof quick === "function" && quick(op as never));
+}
 
 /** Returns how many keys a command may give a TTL. */
 export function ttlsIn(op: Command | null): number {

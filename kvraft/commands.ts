@@ -1,4 +1,5 @@
 import { EtcdKind, type EtcdOp, type EtcdTxnResult, type Failed, type Int64 } from "./etcd-commands.js";
+import type { SharedLeaseRow, SizeRow, SurveyPage } from "./survey.js";
 import type { Value } from "./values.js";
 
 export { isText, isTtl, MAX_TTL_MS, type Value } from "./values.js";
@@ -40,6 +41,9 @@ export const OpKind = {
   /** Gives an existing key a new TTL and keeps its value, from cluster version 3 on. */
   touch: 18,
 } as const;
+
+/** The kinds of shards/protocol.ts begin here. A new kind of the store may take any number that is not one of those. */
+export const FIRST_SHARD_KIND = 20;
 
 /**
  * A write to one key or a range of keys, which can stand alone or be part of a transaction. With `ttlMs`, `lease` is the id of a
@@ -158,6 +162,13 @@ export const Refused = {
 
 /** The result of a refused write. `wanted` is the number of bytes or keys that it would have reached, and `limit` the maximum. */
 export type Refusal = readonly [why: (typeof Refused)[keyof typeof Refused], wanted: number, limit: number];
+const RefusalAt = { why: 0, limit: 2 } as const;
+
+/** Returns whether a write was refused. With `why`, only that reason counts. No other result has a number in third place. */
+export function isRefusal(result: unknown, why?: Refusal[0]): result is Refusal {
+  if (!Array.isArray(result) || result.length !== 3 || typeof result[RefusalAt.limit] !== "number") return false;
+  return why === undefined || result[RefusalAt.why] === why;
+}
 
 /** A transaction's result: whether its conditions held, the revision that it created or read, and each operation's result. */
 export type TransactionResult = readonly [
@@ -175,6 +186,29 @@ export const TransactionResultAt = { isTrue: 0, revision: 1, results: 2 } as con
  * - deleteRange: the number of deleted keys.
  */
 export type Effect = number;
+type RevisionAndEffect = readonly [revision: number, effect: Effect];
+
+/** The result of each kind of write that is not refused; see `WriteResult`. A new kind does not compile without its row. */
+interface WriteResults {
+  [OpKind.put]: number;
+  [OpKind.append]: number;
+  [OpKind.delete]: number;
+  [OpKind.putIf]: RevisionAndEffect;
+  [OpKind.deleteRange]: RevisionAndEffect;
+  [OpKind.transaction]: TransactionResult;
+  [OpKind.grant]: number;
+  [OpKind.revoke]: number;
+  [OpKind.putFor]: number | RevisionAndEffect;
+  [OpKind.increment]: readonly [revision: number, sum: number];
+  [OpKind.touch]: number;
+  [OpKind.etcdTxn]: EtcdTxnResult | Failed;
+  [OpKind.compact]: number | Failed;
+  [OpKind.etcdGrant]: number | Failed;
+  [OpKind.etcdRevoke]: number | Failed;
+}
+
+type PutInQueue = readonly [kind: typeof OpKind.putFor, ...fields: unknown[], queue: string];
+export type ResultOf<Op extends WriteOp> = Op extends PutInQueue ? RevisionAndEffect : WriteResults[Op[0]];
 
 /**
  * The result of a write. It names the revision that the write created, or the current revision if it changed nothing. Plain
@@ -185,13 +219,7 @@ export type Effect = number;
  * - increment: the revision and the new number.
  * - grant, revoke: 1, or 0 if the lease was already granted or revoked.
  */
-export type WriteResult =
-  | number
-  | readonly [revision: number, effect: Effect]
-  | Refusal
-  | TransactionResult
-  | EtcdTxnResult
-  | Failed;
+export type WriteResult = WriteResults[WriteOp[0]] | Refusal;
 
 /** The wire form of an `Entry`. The value is null in a keys-only list. */
 export type KeyValue = readonly [key: string, value: Value | null, version: number, created: number, modified: number];
@@ -284,12 +312,38 @@ export type RevisionRow = readonly [revision: number, ...changes: ChangeRow[]];
 /** One page of changes. `next` is the revision to request next. */
 export type ChangesResult = readonly [next: number, changes: readonly RevisionRow[]];
 export const ChangesResultAt = { next: 0, changes: 1 } as const;
+/** The result of `changes` from revision 0. stream-protocol.ts describes the optional fields. */
+type ProbeResult = readonly [next: number, changes: readonly [], hasStreams?: number, clusterVersion?: number];
 /** The result if the requested revision has been compacted: the oldest available revision. */
 export type Compacted = readonly [oldest: number];
 export type LeaseTtlResult = readonly [remainingMs: number, ttlMs: number] | null;
 export const LeaseTtlResultAt = { remainingMs: 0, ttlMs: 1 } as const;
 /** The result of any query to the key/value store, in its wire form. */
 export type QueryResult = number | ReadResult | EntryResult | ListResult | ChangesResult | Compacted | LeaseTtlResult;
+
+/** The result of each kind of query. A new kind does not compile without its row. */
+interface QueryResults {
+  [QueryKind.entry]: EntryResult | Compacted;
+  [QueryKind.list]: ListResult | Compacted;
+  [QueryKind.changes]: ChangesResult | Compacted;
+  [QueryKind.renewLease]: number;
+  [QueryKind.readIndex]: number;
+  [QueryKind.leaseTtl]: LeaseTtlResult;
+  [QueryKind.sizes]: SurveyPage<SizeRow>;
+  [QueryKind.leases]: SurveyPage<SharedLeaseRow>;
+}
+
+/** The results of the queries that name revision 0, which is never compacted. */
+interface LatestResults {
+  [QueryKind.entry]: EntryResult;
+  [QueryKind.changes]: ProbeResult;
+}
+
+export type QueryResultOf<Q extends Query> = Q extends readonly [keyof LatestResults, string, 0]
+  ? LatestResults[Q[0]]
+  : Q extends Exclude<Query, string>
+    ? QueryResults[Q[0]]
+    : ReadResult;
 
 // ---- limits and properties ----------------------------------------------------------------------------------------------------
 

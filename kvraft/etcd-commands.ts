@@ -117,6 +117,19 @@ export function branchesOf(txn: readonly [kind: number, ...Branches]): Branches 
   return [txn[TxnStepAt.compares], txn[TxnStepAt.success], txn[TxnStepAt.failure]];
 }
 
+/** The transaction of etcd's Put call. */
+export type EtcdPut = readonly [
+  kind: typeof EtcdKind.etcdTxn,
+  compares: readonly [],
+  success: readonly [PutStep],
+  failure: readonly EtcdStep[],
+];
+
+export function isEtcdPut(op: readonly [kind: number, ...Branches]): op is EtcdPut {
+  const [, compares, success] = op;
+  return compares.length === 0 && success.length === 1 && success[0]?.[0] === StepKind.put;
+}
+
 // Each step's result starts with the store's revision after that step.
 
 /**

@@ -3,7 +3,8 @@
  * @module kvraft/service
  */
 export type { Result } from "./results.js";
-export { Client, type ClientOptions, type ServiceCallOptions } from "./client/client.js";
+export type { ServiceCallOptions } from "./client/call-options.js";
+export { Client, type ClientOptions } from "./client/client.js";
 export { EntryKind, MAX_COMMANDS, type Batch, type Check, type Entry, type RequestArgs, type Slot } from "./entries.js";
 export {
   ClosedError,

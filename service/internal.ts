@@ -6,6 +6,7 @@ export { BatcherPool, type ChangingServers } from "./client/batcher-pool.js";
 export { WAITING_MS } from "./client/batcher.js";
 export { type Call, type CallOwner, type CallQueue, type CallRouter, type Claim, type Span } from "./client/call.js";
 export { endEarly, fail, settle } from "./client/call.js";
+export type { InternalCallOptions } from "./client/call-options.js";
 export { DISPOSE_TIMEOUT_MS, invalidOptions } from "./client/client.js";
 export { batchesIn, clusterTag, randomToken } from "./entries.js";
 export { NEVER_OPENED } from "./entries.js";

@@ -23,7 +23,6 @@ export { describeMapWrite, describeStep, mapWriteOf } from "./server/describe.js
 export { GroupStore } from "./server/group-store.js";
 export { highestNumberIn, outlineOf, SavedStore, type NewStore, type SavedGroup } from "./server/rebase.js";
 export { ShardServer as NodeShardServer } from "./server/server.js";
-export { isRefusal } from "./server/usage.js";
 export { countedBy, sizesOf, type ShardSizes } from "./sizes.js";
 export type { Slot } from "./server/slot.js";
 export { AdminCommandAt, ExportPartAt, resumedEpoch } from "./protocol.js";

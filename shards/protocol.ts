@@ -5,7 +5,7 @@
 // `OpKind` and `QueryKind`, and are part of the log format.
 
 import { isCount } from "../runtime/index.js";
-import { isCommandFor, isQuery, isStreamQuery, minClusterVersion, QueryKind } from "../kvraft/internal.js";
+import { isCommandFor, isQuery, isShardKind, isStreamQuery, minClusterVersion, QueryKind } from "../kvraft/internal.js";
 import type { Query, StreamQuery, WriteOp } from "../kvraft/internal.js";
 import { SINCE } from "../service/internal.js";
 import { MAX_SHARDS } from "./config.js";
@@ -214,7 +214,7 @@ export interface GroupReport {
 
 /** Returns whether a validated command or query is one of this file. */
 export function isShardCall(what: unknown): what is ShardCommand | ShardQuery {
-  return typeof what !== "string" && (what as ShardCommand)[0] >= ShardKind.routed;
+  return typeof what !== "string" && isShardKind((what as ShardCommand)[0]);
 }
 
 /** Returns the cluster version that a validated command of this file needs, or 0 if every group with shards accepts it. */
@@ -264,7 +264,7 @@ const QUERY_FIELDS: Fields = new Map([
 const VOTED_EXPORT_FIELDS: Fields = new Map([[ShardKind.export, [isShard, isEpoch, isCount, isEpoch, isFlag]]]);
 
 function hasFields(what: unknown, kinds: Fields): boolean {
-  if (!Array.isArray(what) || !(what[0] >= ShardKind.routed)) return false;
+  if (!Array.isArray(what)) return false;
   const fields = kinds.get(what[0]);
   return fields?.length === what.length - 1 && fields.every((isValid, i) => isValid(what[i + 1]));
 }

@@ -4,7 +4,7 @@
 // write that the checker's model of one key cannot express (a TTL, a lease, bytes, a range, a transaction) excludes its keys.
 
 import { AppendAt, DeleteAt, DeleteRangeAt, EntryQueryAt, OpKind, QueryKind } from "../kvraft/internal.js";
-import { touchedByWrite, TransactionAt } from "../kvraft/internal.js";
+import { isRefusal, touchedByWrite, TransactionAt } from "../kvraft/internal.js";
 import type { KeyValue, Query, ReadResult, StoreClient, WriteOp } from "../kvraft/internal.js";
 import { getOrMake, type Clock, type KvraftError } from "../runtime/index.js";
 import { checkLinearizable, type CheckResult } from "../sim/internal.js";
@@ -15,7 +15,6 @@ type Completion = (type: HistoryEventType, value?: HistoryValue) => void;
 
 /** Bounds the search to a fraction of a second for each key. */
 const MAX_SEARCH_NODES = 200_000;
-const REFUSAL_LENGTH = 3;
 
 export class StoreHistory {
   readonly #clock: Clock;
@@ -58,7 +57,7 @@ export class StoreHistory {
     const complete = this.#invoke(invocation);
     pending.then(
       (result) => {
-        if (Array.isArray(result) && result.length === REFUSAL_LENGTH) complete("fail");
+        if (isRefusal(result)) complete("fail");
         else complete("ok", outputOf(op, result));
       },
       (error: KvraftError) => complete(error.maybeApplied ? "info" : "fail"),

@@ -1,12 +1,44 @@
 // The helpers with which the parts of the clerk turn a call into requests of the service client.
 
 import type { CallOptions, Clock } from "../../runtime/index.js";
-import type { Client, ServiceCallOptions, Span } from "../../service/internal.js";
-import { OpAt, type Query, type QueryResult, type Value, type WriteOp, type WriteResult } from "../commands.js";
-import { NotTextError } from "../errors.js";
-import { isContentionKey } from "./contention.js";
+import type { Client, InternalCallOptions, Span } from "../../service/internal.js";
+import { isRefusal, LOCKS, OpAt } from "../commands.js";
+import type { Query, QueryResult, QueryResultOf, Refusal, ResultOf, Value, WriteOp, WriteResult } from "../commands.js";
+import { errorOfRefusal, NotTextError } from "../errors.js";
 
 export type StoreClient = Client<WriteOp, WriteResult, Query, QueryResult>;
+
+// A reply does not say which kind of request it answers. These two functions give it the type that commands.ts declares.
+
+export function submit<const Op extends WriteOp>(
+  client: StoreClient,
+  op: Op,
+  call: InternalCallOptions,
+): Promise<ResultOf<Op> | Refusal> {
+  return client.submit(op, call) as Promise<ResultOf<Op> | Refusal>;
+}
+
+export function query<const Q extends Query>(
+  client: Client<never, unknown, Query>,
+  request: Q,
+  call: InternalCallOptions,
+): Promise<QueryResultOf<Q>> {
+  return client.query(request, call) as Promise<QueryResultOf<Q>>;
+}
+
+/** Returns the result of a write, or throws the error for its refusal. `key` is undefined if several keys may be the cause. */
+export function accepted<T>(name: string, key: string | undefined, result: T | Refusal): T {
+  if (isRefusal(result)) throw errorOfRefusal(name, key, result);
+  return result;
+}
+
+/** A key's contention lock (contention.ts) is named by the key plus this suffix, so that permissions by prefix cover it. */
+export const LOCK_SUFFIX = "/.transactions";
+
+function isContentionKey(key: string): boolean {
+  // Every call of the clerk runs this check, and comparing one character is several times faster than `startsWith`.
+  return key[0] === LOCKS[0] && key.startsWith(LOCKS) && key.includes(`${LOCK_SUFFIX}/`);
+}
 
 /** Builds the options of a call field by field, because V8 takes microseconds for a spread that is followed by more fields. */
 export function callOf(
@@ -15,7 +47,7 @@ export function callOf(
   key?: string,
   span?: Span,
   route?: string | number,
-): ServiceCallOptions {
+): InternalCallOptions {
   // The locks on which contending transactions queue bypass the clerk's per-key call order. A transaction waits for its lock, so
   // the lock must not wait behind a later deleteRange, which waits for the transaction.
   const ordered = key !== undefined && isContentionKey(key) ? undefined : key;
@@ -26,7 +58,7 @@ export function callOf(
     route,
     signal: callOptions?.signal,
     timeoutMs: callOptions?.timeoutMs,
-  } as ServiceCallOptions;
+  } as InternalCallOptions;
 }
 
 /** Returns the limits for a further request of a call that began at `beganAt`. */

@@ -7,18 +7,13 @@
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { checkOptions, forkRandom, InvalidArgumentError, isCount, mustBe } from "../../runtime/index.js";
 import type { CallOptions, Runtime } from "../../runtime/index.js";
-import {
-  Client,
-  VersionError,
-  type BatcherPool,
-  type ClientOptions,
-  type ServiceCallOptions,
-} from "../../service/internal.js";
+import { Client, VersionError } from "../../service/internal.js";
+import type { BatcherPool, ClientOptions, InternalCallOptions } from "../../service/internal.js";
 import { VERSION_GATE } from "../command-versions.js";
 import { JOBS, LOCKS, OpKind, PutAt, QueryKind, ReadResultAt } from "../commands.js";
-import type { EntryResult, ReadResult, Refusal, Value, WriteOp } from "../commands.js";
+import type { ReadResult, ResultOf, Value, WriteOp } from "../commands.js";
 import { entryWithLease, type Changes, type Entry } from "../entry.js";
-import { CompactedError, errorOfRefusal } from "../errors.js";
+import { CompactedError } from "../errors.js";
 import { KV_SERVICE } from "../service-name.js";
 import { sumOf } from "../store/refusals.js";
 import { PROBE_VERSION_AT } from "../stream-protocol.js";
@@ -26,7 +21,7 @@ import { checkSurplus } from "../surplus-arguments.js";
 import { checkArguments, checkCount, checkFlag, checkKey, checkValue, closeOptionsOf } from "./arguments.js";
 import { Known, optionsAfter, refuseListener, refuseWork, sizeOf } from "./arguments.js";
 import type { IncrementOptions, KvCallOptions, ListOptions, PutOptions } from "./call-options.js";
-import { callOf, remainingOf, textOf, type StoreClient } from "./calls.js";
+import { accepted, callOf, query, remainingOf, submit, textOf, type StoreClient } from "./calls.js";
 import { claimSuffix } from "./claims.js";
 import { ClientStreams } from "./client-streams.js";
 import { compare, type Comparison, type TxnOp, type TxnResult } from "./compare.js";
@@ -50,6 +45,9 @@ import { Watches, type WatchOptions } from "./watch.js";
 
 /** The options of a `Clerk`, the client of the key/value store. */
 export type ClerkOptions = Pick<ClientOptions, "runtime" | "maxBytes" | "onWaiting">;
+
+/** A write that begins with its key. Its result is a revision, which may be negated, or begins with one. */
+type KeyWrite = Extract<WriteOp, { readonly 1: string }>;
 
 export class KVClerk implements Clerk {
   readonly #client: StoreClient;
@@ -93,8 +91,8 @@ export class KVClerk implements Clerk {
 
   /** Returns the cluster version of the store that holds `prefix`, or 0 if it is below 3. */
   static async clusterVersion(clerk: KVClerk, prefix: string, options: CallOptions): Promise<number> {
-    const probe = await clerk.#client.query([QueryKind.changes, prefix, 0], { ...options, name: "clusterVersion" });
-    return (probe as readonly number[])[PROBE_VERSION_AT] ?? 0;
+    const probe = await query(clerk.#client, [QueryKind.changes, prefix, 0], { ...options, name: "clusterVersion" });
+    return probe[PROBE_VERSION_AT] ?? 0;
   }
 
   async get(key: string, options?: KvCallOptions, ...surplus: unknown[]): Promise<string> {
@@ -144,8 +142,7 @@ export class KVClerk implements Clerk {
     }
     // Cluster version 1 has no such write. A transaction's contention lock keeps a hot key fair.
     const add = async (tx: Transaction): Promise<number> => {
-      const sum = sumOf((await tx.entry(key))?.value, by);
-      if (typeof sum !== "number") throw errorOfRefusal(name, key, sum);
+      const sum = accepted(name, key, sumOf((await tx.entry(key))?.value, by));
       tx.put(key, String(sum));
       return sum;
     };
@@ -155,7 +152,7 @@ export class KVClerk implements Clerk {
   async touch(key: string, ttlMs: number, options?: KvCallOptions, ...surplus: unknown[]): Promise<boolean> {
     checkTtl(ttlMs);
     checkArguments("touch", options ?? undefined, Known.key, surplus);
-    const [, result] = await this.#write("touch", [OpKind.touch, key, this.#newLease(), ttlMs], options);
+    const result = await this.#write("touch", [OpKind.touch, key, this.#newLease(), ttlMs], options);
     return result > 0;
   }
 
@@ -187,7 +184,7 @@ export class KVClerk implements Clerk {
 
   async delete(key: string, passed?: KvCallOptions, ...surplus: unknown[]): Promise<boolean> {
     const options = optionsAfter("delete", key, passed, Known.key, surplus);
-    const [, result] = await this.#write("delete", [OpKind.delete, key], options);
+    const result = await this.#write("delete", [OpKind.delete, key], options);
     return result > 0;
   }
 
@@ -197,7 +194,7 @@ export class KVClerk implements Clerk {
 
   async #entry(name: string, key: string, options?: KvCallOptions): Promise<Entry | null> {
     checkKey(key);
-    const result = (await this.#client.query([QueryKind.entry, key, 0], callOf(name, options, key))) as EntryResult;
+    const result = await query(this.#client, [QueryKind.entry, key, 0], callOf(name, options, key));
     options?.onRevision?.(result[0]);
     return entryWithLease(result);
   }
@@ -337,23 +334,17 @@ export class KVClerk implements Clerk {
       leases: this.#leases,
       newLease: () => (this.#hasLocalLeases ? newLocalLeaseId : newLeaseId)(this.#runtime),
       grant: async (lease, ttlMs, callOptions, route) => {
-        const result = await this.#client.submit([OpKind.grant, lease, ttlMs], leaseCall(callOptions, route));
-        if (typeof result !== "number") throw errorOfRefusal("lease", undefined, result as Refusal);
+        const result = await submit(this.#client, [OpKind.grant, lease, ttlMs], leaseCall(callOptions, route));
+        accepted("lease", undefined, result);
       },
       revoke: (lease, callOptions, route) => this.#client.submit([OpKind.revoke, lease], leaseCall(callOptions, route)),
       join: async (queue, key, value, lease, ttlMs, callOptions) => {
-        const [created, ahead] = await this.#write(
-          "lock",
-          [OpKind.putFor, key, value, lease, ttlMs, queue],
-          callOptions,
-        );
+        const op = [OpKind.putFor, key, value, lease, ttlMs, queue] as const;
+        const [created, ahead] = await this.#write("lock", op, callOptions);
         return { created, ahead };
       },
       renew: (lease, callOptions, route) =>
-        this.#client.query([QueryKind.renewLease, lease], {
-          ...leaseCall(callOptions, route),
-          isUrgent: true,
-        }) as Promise<number>,
+        query(this.#client, [QueryKind.renewLease, lease], { ...leaseCall(callOptions, route), isUrgent: true }),
       delete: (key, callOptions) => this.delete(key, callOptions),
       entries: (prefix, callOptions) => this.#all(prefix, callOptions),
       watch: (watched, passed) => this.watch(watched, passed),
@@ -411,29 +402,24 @@ export class KVClerk implements Clerk {
 
   #read(name: string, key: string, options?: KvCallOptions): Promise<ReadResult> {
     checkKey(key);
-    if (options?.onRevision === undefined)
-      return this.#client.query(key, callOf(name, options, key)) as Promise<ReadResult>;
+    if (options?.onRevision === undefined) return query(this.#client, key, callOf(name, options, key));
     return this.#entry(name, key, options).then((entry) => entry && [entry.value, entry.version]);
   }
 
-  async #write(
-    name: string,
-    op: WriteOp & readonly [number, string, ...unknown[]],
-    options: KvCallOptions | undefined,
-  ): Promise<readonly [revision: number, effect: number]> {
+  async #write<const Op extends KeyWrite>(name: string, op: Op, options?: KvCallOptions): Promise<ResultOf<Op>> {
     const [kind, key, value] = op;
     checkKey(key);
     if (kind === OpKind.append) checkKey(value, "value");
     else if (op.length > 2 && kind !== OpKind.increment && kind !== OpKind.touch) checkValue(value);
-    const result = (await this.#client.submit(op, callOf(name, options, key))) as number | readonly number[];
-    if (typeof result !== "number" && result.length === 3) throw errorOfRefusal(name, key, result as Refusal);
-    const [revision, effect] = typeof result === "number" ? [Math.abs(result), result] : (result as [number, number]);
-    options?.onRevision?.(revision);
-    return [revision, effect];
+    const result = accepted<ResultOf<Op>>(name, key, await submit(this.#client, op, callOf(name, options, key)));
+    options?.onRevision?.(revisionIn(result));
+    return result;
   }
 }
 
-function leaseCall(options: CallOptions, route: string | undefined): ServiceCallOptions {
+const revisionIn = (result: ResultOf<KeyWrite>): number => (typeof result === "number" ? Math.abs(result) : result[0]);
+
+function leaseCall(options: CallOptions, route: string | undefined): InternalCallOptions {
   return callOf("lease", options, undefined, undefined, route);
 }
 

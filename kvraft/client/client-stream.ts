@@ -12,7 +12,7 @@ import {
   type Call,
   type Client,
 } from "../../service/internal.js";
-import type { ServiceCallOptions } from "../../service/internal.js";
+import type { InternalCallOptions, ServiceCallOptions } from "../../service/internal.js";
 import type { RevisionRow } from "../commands.js";
 import { TooManyWatchesError } from "../errors.js";
 import {
@@ -152,9 +152,8 @@ export class ClientStream {
     this.next = 0;
     const ended = new ClosedError();
     for (const call of session.calls) if (!call.isOver) endEarly(call, () => ended);
-    this.#client
-      .query([StreamKind.unsubscribe, session.token, []], { timeoutMs: CLOSE_TIMEOUT_MS, route: this.#shard })
-      .catch(() => {});
+    const options: InternalCallOptions = { timeoutMs: CLOSE_TIMEOUT_MS, route: this.#shard };
+    this.#client.query([StreamKind.unsubscribe, session.token, []], options).catch(() => {});
   }
 
   #reset(lost: Session): void {
@@ -179,7 +178,8 @@ export class ClientStream {
       session.calls.delete(sent as Call);
       return session === this.#session;
     };
-    this.#client.query(query, { ...options, onBegin, route: this.#shard }).then(
+    const routed: InternalCallOptions = { ...options, onBegin, route: this.#shard };
+    this.#client.query(query, routed).then(
       (result) => isCurrent() && onResult(result as never),
       (error: Error) => isCurrent() && onError(error),
     );

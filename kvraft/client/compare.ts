@@ -4,23 +4,12 @@ import { InvalidArgumentError } from "../../runtime/index.js";
 import type { Span } from "../../service/internal.js";
 import { isWriteOp } from "../command-checks.js";
 import { Field, OpKind } from "../commands.js";
-import type {
-  Condition,
-  KeyValue,
-  RangeCondition,
-  Refusal,
-  Relation,
-  TransactionOp,
-  TransactionResult,
-  Value,
-  WriteOp,
-} from "../commands.js";
+import type { Condition, KeyValue, RangeCondition, Relation, TransactionOp, Value } from "../commands.js";
 import { entryOf, type Entry } from "../entry.js";
-import { errorOfRefusal } from "../errors.js";
 import { checkSurplus } from "../surplus-arguments.js";
 import { checkArguments, checkBytes, Known } from "./arguments.js";
 import type { KvCallOptions } from "./call-options.js";
-import { callOf, onlyKeyOf, type StoreClient } from "./calls.js";
+import { accepted, callOf, onlyKeyOf, submit, type StoreClient } from "./calls.js";
 import { ownOf, putOf, type Lifetime } from "./values.js";
 
 /**
@@ -68,8 +57,8 @@ export async function compare(
   const name = "compare";
   const areLists = [comparisons, then, otherwise].every((list) => Array.isArray(list) && list.every(Array.isArray));
   const encode = (step: TxnOp): TransactionOp => operationOf(step, newLease);
-  const op: WriteOp | null = areLists
-    ? [OpKind.transaction, comparisons.map(conditionOf), then.map(encode), otherwise.map(encode)]
+  const op = areLists
+    ? ([OpKind.transaction, comparisons.map(conditionOf), then.map(encode), otherwise.map(encode)] as const)
     : null;
   if (op === null || !isWriteOp(op)) {
     throw new InvalidArgumentError(
@@ -78,11 +67,10 @@ export async function compare(
     );
   }
   checkBytes(op);
-  const [, conditions, thenOps, otherwiseOps] = op as WriteOp & { 0: typeof OpKind.transaction };
-  const span = spanOf(conditions, [...thenOps, ...otherwiseOps]);
-  const result = (await client.submit(op, callOf(name, options, undefined, span))) as TransactionResult | Refusal;
-  if (typeof result[0] === "number") throw errorOfRefusal(name, onlyKeyOf([...then, ...otherwise]), result);
-  const [ok, revision, results] = result;
+  const [, conditions, thenOps, otherwiseOps] = op;
+  const ops = [...thenOps, ...otherwiseOps];
+  const result = await submit(client, op, callOf(name, options, undefined, spanOf(conditions, ops)));
+  const [ok, revision, results] = accepted(name, onlyKeyOf(ops), result);
   options.onRevision?.(revision);
   return { ok, revision, results: results.map(resultOf) };
 }

@@ -7,11 +7,10 @@
 
 import { KeyMap, KeySet, KvraftError, type CallOptions, type Runtime, type TimerHandle } from "../../runtime/index.js";
 import { LOCKS, RANGE, type Condition, type RangeCondition, type SimpleOp } from "../commands.js";
+import { LOCK_SUFFIX } from "./calls.js";
 import type { Lock, LockOptions } from "./lock.js";
 import type { TransactionOrder } from "./transaction-order.js";
 
-/** The name of a key's contention lock is the key plus this suffix, so that permissions by prefix cover the lock. */
-const LOCK_SUFFIX = "/.transactions";
 const MAX_OPTIMISTIC_ATTEMPTS = 3;
 /** A transaction joins the wait queue one attempt earlier if a key has advanced by this many revisions between two attempts. */
 const FAR_BEHIND = 8;
@@ -51,11 +50,6 @@ interface Handover {
   readonly lock: Lock;
   readonly acquiredAt: number;
   readonly timer: TimerHandle;
-}
-
-export function isContentionKey(key: string): boolean {
-  // Every call of the clerk runs this check, and comparing one character is several times faster than `startsWith`.
-  return key[0] === LOCKS[0] && key.startsWith(LOCKS) && key.includes(`${LOCK_SUFFIX}/`);
 }
 
 /** The state that the transactions of one clerk share. */

@@ -2,12 +2,12 @@
 // means. Such a range is deleted in parts, by one transaction, so that their counts show whether to warn.
 
 import type { Runtime } from "../../runtime/index.js";
-import { JOBS, LOCKS, OpKind, type Refusal, type SimpleOp, type TransactionResult, type WriteOp } from "../commands.js";
-import { errorOfRefusal, show } from "../errors.js";
+import { JOBS, LOCKS, OpKind } from "../commands.js";
+import { show } from "../errors.js";
 import { prefixEnd } from "../keys.js";
 import { checkKey } from "./arguments.js";
 import type { KvCallOptions } from "./call-options.js";
-import { callOf, type StoreClient } from "./calls.js";
+import { accepted, callOf, submit, type StoreClient } from "./calls.js";
 
 /** The prefixes of the clerk's own keys in ascending order, and the consequence of deleting those. */
 const OWN_KEYS = new Map([
@@ -28,17 +28,16 @@ export async function deleteRange(
     .flatMap((own) => (own !== prefix && own.startsWith(prefix) ? [own, prefixEnd(own)] : []))
     .filter((cut) => cut > from && (before === "" || cut < before));
   const starts = [from, ...cuts];
-  const parts = starts.map((start, i): SimpleOp => [OpKind.deleteRange, prefix, start, cuts[i] ?? before]);
-  const op: WriteOp = cuts.length === 0 ? (parts[0] as SimpleOp) : [OpKind.transaction, [], parts, []];
   const call = callOf(name, options, prefix, { keys: [], prefixes: [prefix] });
-  const result = (await client.submit(op, call)) as readonly [number, number] | TransactionResult | Refusal;
-  if (result.length === 2) {
-    const [revision, count] = result;
+  if (cuts.length === 0) {
+    const result = await submit(client, [OpKind.deleteRange, prefix, from, before], call);
+    const [revision, count] = accepted(name, prefix, result);
     options.onRevision?.(revision);
     return count;
   }
-  if (typeof result[0] === "number") throw errorOfRefusal(name, prefix, result);
-  const [, revision, counts] = result as readonly [boolean, number, readonly number[]];
+  const parts = starts.map((start, i) => [OpKind.deleteRange, prefix, start, cuts[i] ?? before] as const);
+  const [, revision, results] = accepted(name, prefix, await submit(client, [OpKind.transaction, [], parts, []], call));
+  const counts = results.map(Number);
   for (const [own, consequence] of OWN_KEYS) {
     if ((counts[starts.indexOf(own)] ?? 0) === 0) continue;
     runtime.warn?.(

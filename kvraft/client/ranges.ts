@@ -7,23 +7,14 @@
 
 import { InvalidArgumentError, type CallOptions, type Clock } from "../../runtime/index.js";
 import type { ServiceCallOptions } from "../../service/internal.js";
-import {
-  KeyValueAt,
-  ListFlag,
-  ListResultAt,
-  QueryKind,
-  type Compacted,
-  type ListQuery,
-  type ListResult,
-  type Span,
-  type TimedKeyValue,
-} from "../commands.js";
+import { KeyValueAt, ListFlag, ListResultAt, QueryKind } from "../commands.js";
+import type { ListQuery, ListResult, Span, TimedKeyValue } from "../commands.js";
 import { entryOf, type Entry } from "../entry.js";
 import { CompactedError, RecalledError } from "../errors.js";
 import { dependsOnOrder } from "../keys.js";
 import { checkCount, checkFlag, checkKey } from "./arguments.js";
 import type { ListOptions } from "./call-options.js";
-import { callOf, remainingOf, type StoreClient } from "./calls.js";
+import { callOf, query, remainingOf, type StoreClient } from "./calls.js";
 
 /** A list starts over this often at most, because steady writes to a large range could make it fail forever. */
 const MAX_RESTARTS = 3;
@@ -123,8 +114,8 @@ export class PageReader {
     const keysOnly = this.#range.keysOnly || wanted === 0;
     const [prefix, from, to] = this.#rest;
     const plain = [QueryKind.list, prefix, from, to, limit, keysOnly, at] as const;
-    const query: ListQuery = flags === 0 ? plain : [...plain, flags];
-    const result = (await this.#client.query(query, call)) as ListResult | Compacted;
+    const request: ListQuery = flags === 0 ? plain : [...plain, flags];
+    const result = await query(this.#client, request, call);
     if (result.length === 1) {
       this.#compacted = new CompactedError(this.#name, at, result[0]);
       if (this.#total === undefined) throw this.#compacted;

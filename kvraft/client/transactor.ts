@@ -1,19 +1,11 @@
 // Connects the attempts of a transaction (transaction.ts) to the clerk's requests, its call order and its contention locks.
 
 import { within, type CallOptions } from "../../runtime/index.js";
-import type { ServiceCallOptions, Span } from "../../service/internal.js";
-import {
-  OpKind,
-  QueryKind,
-  TransactionResultAt,
-  type Refusal,
-  type TransactionResult,
-  type WriteOp,
-} from "../commands.js";
-import { errorOfRefusal } from "../errors.js";
+import type { InternalCallOptions, Span } from "../../service/internal.js";
+import { OpKind, QueryKind } from "../commands.js";
 import { checkBytes } from "./arguments.js";
 import type { KvCallOptions } from "./call-options.js";
-import { onlyKeyOf, type StoreClient } from "./calls.js";
+import { accepted, onlyKeyOf, query, submit, type StoreClient } from "./calls.js";
 import { spanOf } from "./compare.js";
 import { Contender, type Contention } from "./contention.js";
 import { transact, type Transaction, type TransactionHost } from "./transaction.js";
@@ -39,7 +31,7 @@ export function runTransaction<T>(
     const contender = new Contender(contention, order);
     // In a sharded store, all reads and writes must stay within the folder of the first key that the transaction reads.
     let route: string | undefined;
-    const trackedCall = (key?: string, span?: Span): ServiceCallOptions =>
+    const trackedCall = (key?: string, span?: Span): InternalCallOptions =>
       ({
         name,
         key,
@@ -48,32 +40,30 @@ export function runTransaction<T>(
         claim: order.claim,
         isTracked: true,
         signal: callOptions.signal,
-      }) as ServiceCallOptions;
+      }) as InternalCallOptions;
     const host: TransactionHost = {
       read: (key, at) => {
         route ??= key;
-        return client.query([QueryKind.entry, key, at], trackedCall(key)) as ReturnType<TransactionHost["read"]>;
+        return query(client, [QueryKind.entry, key, at], trackedCall(key));
       },
       list: (span, limit, keysOnly, at) => {
         route ??= span[0];
         const call = trackedCall(undefined, { keys: [], prefixes: [span[0]] });
-        const page = client.query([QueryKind.list, ...span, limit, keysOnly, at], call);
-        return page as ReturnType<TransactionHost["list"]>;
+        return query(client, [QueryKind.list, ...span, limit, keysOnly, at], call);
       },
       newLease,
       runtime: contention.store.runtime,
       commit: async (conditions, ops) => {
-        const op: WriteOp = [OpKind.transaction, conditions, ops, []];
+        const op = [OpKind.transaction, conditions, ops, []] as const;
         checkBytes(op);
         if (!contender.mayCommit(conditions, ops)) return false;
         // The commit is ordered among the clerk's calls by its written keys only, so that transactions which read a common key
         // do not wait for each other.
-        const sent = client.submit(op, trackedCall(undefined, spanOf([], ops)));
+        const sent = submit(client, op, trackedCall(undefined, spanOf([], ops)));
         contender.onCommitSent();
-        const result = (await sent) as TransactionResult | Refusal;
-        if (typeof result[0] === "number") throw errorOfRefusal(name, onlyKeyOf(ops), result);
-        if (result[TransactionResultAt.isTrue]) options.onRevision?.(result[TransactionResultAt.revision]);
-        return result[TransactionResultAt.isTrue];
+        const [isTrue, revision] = accepted(name, onlyKeyOf(ops), await sent);
+        if (isTrue) options.onRevision?.(revision);
+        return isTrue;
       },
       onReadOnly: (revision) => options.onRevision?.(revision),
       beforeRetry: () => {

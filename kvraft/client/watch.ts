@@ -5,16 +5,10 @@
 
 import { AbortError, Internal, InvalidArgumentError, onAbort, Queue, type Runtime } from "../../runtime/index.js";
 import { ClosedError, endEarly, type Call, type Client, type ServiceCallOptions } from "../../service/internal.js";
+import { query } from "./calls.js";
 import type { ClientStream, StreamListener } from "./client-stream.js";
 import type { ClientStreams } from "./client-streams.js";
-import {
-  KeyValueAt,
-  QueryKind,
-  type ChangesResult,
-  type Compacted,
-  type Query,
-  type RevisionRow,
-} from "../commands.js";
+import { KeyValueAt, QueryKind, type Query, type RevisionRow } from "../commands.js";
 import { changesOf, type Changes } from "../entry.js";
 import { CompactedError, show } from "../errors.js";
 import {
@@ -74,9 +68,9 @@ export class Watches {
 
   /** Returns the store's next revision, and finds out whether the cluster has streams. */
   async probe(prefix: string, options: ServiceCallOptions): Promise<number> {
-    const [next, , flag] = (await this.client.query([QueryKind.changes, prefix, 0], options)) as readonly unknown[];
+    const [next, , flag] = await query(this.client, [QueryKind.changes, prefix, 0], options);
     this.streams.plain.onProbe(flag === HAS_STREAMS);
-    return next as number;
+    return next;
   }
 
   /**
@@ -270,8 +264,8 @@ class Watch implements StreamListener {
 
   #longPoll(): void {
     const options = { name: this.name, longPoll: true, onBegin: this.#onBegin() };
-    const reply = this.#owner.client.query([QueryKind.changes, this.#prefix, this.#next], options);
-    this.#await(reply as Promise<ChangesResult | Compacted>, (result) => {
+    const reply = query(this.#owner.client, [QueryKind.changes, this.#prefix, this.#next], options);
+    this.#await(reply, (result) => {
       if (result.length === 1) return this.onError(new CompactedError(this.name, this.#next, result[0]));
       const [next, revisions] = result;
       this.#checkStart(next);
@@ -284,7 +278,7 @@ class Watch implements StreamListener {
   }
 
   #onBegin(): (call: Call) => void {
-    return (call) => void (this.#call = call);
+    return (call) => (this.#call = call);
   }
 
   #await<T>(result: Promise<T>, onResult: (result: T) => void): void {

@@ -2,7 +2,7 @@
 
 import { mustPause, type Steps } from "../../runtime/index.js";
 import type { Changeset } from "./changeset.js";
-import { OpKind, type Effect, type SimpleOp, type WriteResult } from "../commands.js";
+import { OpKind, type Effect, type ResultOf, type SimpleOp } from "../commands.js";
 import { fromByteString } from "../keys.js";
 import type { Fanout } from "./fanout.js";
 import { pastOf } from "./change-log.js";
@@ -44,7 +44,7 @@ export function* record(changes: Changeset, { history, items }: StoreView, maxBy
 }
 
 /** Returns the result of a simple write, which names the store's revision after it. */
-export function resultOf(kind: SimpleOp[0], effect: Effect, revision: number): WriteResult {
+export function resultOf(kind: SimpleOp[0], effect: Effect, revision: number): ResultOf<SimpleOp> {
   if (kind === OpKind.putIf || kind === OpKind.deleteRange) return [revision, effect];
   return kind === OpKind.delete && effect === 0 ? 0 - revision : revision;
 }

@@ -4,10 +4,11 @@
 // becomes the command's revision. Results depend only on the keyspace and the `WriteContext`, never on the history, in which
 // servers may differ.
 //
-// A command runs in steps, between which the server may pause it. Only those that `isQuick` names skip that.
+// A command runs in steps, between which the server may pause it. Those that the command table marks as quick skip that.
 
 import { chargeBytes, mustPause, runToEnd, utf8Length, type Steps } from "../../runtime/index.js";
 import { supports } from "../../service/internal.js";
+import { isQuick } from "../command-table.js";
 import {
   AppendAt,
   CheckpointAt,
@@ -23,11 +24,11 @@ import {
   RevokeAt,
   ttlOfPut,
 } from "../commands.js";
-import type { LeaderOp, Refusal, SimpleOp, Span, WriteOp, WriteResult } from "../commands.js";
-import type { Int64 } from "../etcd-commands.js";
+import type { LeaderOp, Refusal, ResultOf, SimpleOp, Span, WriteOp, WriteResult } from "../commands.js";
+import type { EtcdPut, Int64 } from "../etcd-commands.js";
 import { stampOf } from "../stamps.js";
 import { removalOf, type Step } from "./changeset.js";
-import { applyEtcd, applyEtcdPut, isEtcdPut, type EtcdPut, type EtcdTarget } from "./etcd/writes.js";
+import { applyEtcd, applyEtcdPut, type EtcdTarget } from "./etcd/writes.js";
 import { pastOf } from "./change-log.js";
 import type { RemovedItems } from "./item-map.js";
 import { isShort } from "./item-record.js";
@@ -101,15 +102,7 @@ export class Writer {
 
   /** Whether a command needs no steps. A write to a store with garbage may have to collect it to find out whether it fits. */
   isQuick(op: WriteOp | LeaderOp): op is QuickWrite {
-    const kind = op[0];
-    const isOfKey =
-      kind === OpKind.put ||
-      kind === OpKind.putIf ||
-      kind === OpKind.append ||
-      kind === OpKind.delete ||
-      kind === OpKind.increment ||
-      kind === OpKind.touch;
-    return (isOfKey || (op[0] === OpKind.etcdTxn && isEtcdPut(op))) && !this.#keys.hasGarbage;
+    return isQuick(op) && !this.#keys.hasGarbage;
   }
 
   applyQuickly(op: QuickWrite, context: WriteContext): WriteResult {
@@ -198,7 +191,7 @@ export class Writer {
     return typeof result === "number" ? resultOf(op[0], result, this.#revision) : result;
   }
 
-  #increment([, key, by, lease, ttlMs]: Increment, context: WriteContext): WriteResult {
+  #increment([, key, by, lease, ttlMs]: Increment, context: WriteContext): ResultOf<Increment> | Refusal {
     const item = this.#keys.items.get(key);
     const sum = sumOf(item?.value, by);
     if (typeof sum !== "number") return sum;
@@ -209,7 +202,7 @@ export class Writer {
     return typeof result === "number" ? [this.#revision, sum] : result;
   }
 
-  #touch([, key, lease, ttlMs]: Touch, context: WriteContext): WriteResult {
+  #touch([, key, lease, ttlMs]: Touch, context: WriteContext): ResultOf<Touch> | Refusal {
     const item = this.#keys.items.get(key);
     if (item === undefined) return 0 - this.#revision;
     const result = this.#putFor(key, item.value, { lease, ttlMs, isRenewed: false }, context);
@@ -256,7 +249,7 @@ export class Writer {
   }
 
   /** Applies a transaction atomically, in one revision. */
-  #transact(op: TransactionWrite, context: WriteContext): Steps<WriteResult> {
+  #transact(op: TransactionWrite, context: WriteContext): Steps<ResultOf<TransactionWrite> | Refusal> {
     return applyTransaction(op, context, {
       keys: this.#keys,
       unknown: supports(context.rules, "etcdApi") ? 1 : 0,

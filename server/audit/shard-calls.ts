@@ -1,9 +1,9 @@
 // Operators manage shards with commands and queries of a key/value group, and not through the node's admin service. So their audit
 // lines are written here, from each request and its reply.
 
-import { OpKind, TransactionAt, TransactionResultAt, type WriteOp } from "../../kvraft/internal.js";
+import { isRefusal, OpKind, TransactionAt, TransactionResultAt, type WriteOp } from "../../kvraft/internal.js";
 import type { SharedStep } from "../../service/internal.js";
-import { describeMapWrite, describeStep, isRefusal, isShardCall, mapWriteOf, Outcome } from "../../shards/internal.js";
+import { describeMapWrite, describeStep, isShardCall, mapWriteOf, Outcome } from "../../shards/internal.js";
 import type { GroupStore, ShardCommand } from "../../shards/internal.js";
 import { clip } from "../../transport/index.js";
 import { withAnswers, type AuditLog } from "./audit-log.js";
@@ -35,7 +35,7 @@ function failureOf(write: WriteOp | null, answer: unknown): string | null {
   if (answer === undefined) return "outcome unknown";
   if (typeof answer === "string") return answer === Outcome.done ? null : answer;
   if (write === null || !Array.isArray(answer)) return null;
-  if (isRefusal(answer as never)) return "refused";
+  if (isRefusal(answer)) return "refused";
   const [, effect] = answer as number[];
   const isUnchanged =
     write[0] === OpKind.transaction

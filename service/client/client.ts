@@ -24,8 +24,8 @@ import {
   type CallRouter,
   type Claim,
   type RoutingOptions,
-  type Span,
 } from "./call.js";
+import { SERVICE_CALL_OPTIONS, type InternalCallOptions, type ServiceCallOptions } from "./call-options.js";
 import type { CommandBatcher } from "./command-batcher.js";
 import { ClosedError } from "../errors.js";
 import { OrderBarrier, KeyOrder } from "./key-order.js";
@@ -45,40 +45,6 @@ export interface ClientOptions extends BatcherPoolOptions {
   readonly [Internal.readLocally]?: (query: never) => unknown;
 }
 
-/** The options of one `submit` or `query` call of a `Client`. The names `claim`, `onBegin`, `route` and `span` are reserved. */
-export interface ServiceCallOptions extends CallOptions {
-  /** The name of the call in error messages. Default: "the call". */
-  readonly name?: string;
-  /** Calls of this client that name the same key take effect in the order in which they were made. */
-  readonly key?: string | undefined;
-  /** @internal Replaces `key` for a command that touches several keys. */
-  readonly span?: Span | undefined;
-  /**
-   * @internal Gives the call the position that a multi-call operation reserved with `claim()`, instead of ordering it after all of
-   * the client's earlier calls.
-   */
-  readonly claim?: Claim | undefined;
-  /** @internal See `RoutingOptions`. */
-  readonly route?: string | number | undefined;
-  /** Marks a query that may wait forever. It is never batched, and it is cancelled when the client closes. */
-  readonly longPoll?: boolean;
-  /** @deprecated Use `longPoll`. */
-  readonly waits?: boolean;
-  /** A small query without a key, such as a keep-alive, that overtakes this client's backlog of other calls. */
-  readonly isUrgent?: boolean;
-  /** Marks a query without a key whose result must not reflect this client's later commands. They wait until it has ended. */
-  readonly goesFirst?: boolean;
-  /** Marks a call as part of a multi-call operation (see `track`) that began before `close()`, so the client still accepts it. */
-  readonly isTracked?: boolean;
-  /** @deprecated Use `isTracked`. */
-  readonly isPart?: boolean;
-  /**
-   * @internal Receives the pending call, to cancel it with `endEarly`. For a caller that polls, this is cheaper than an
-   * AbortSignal.
-   */
-  readonly onBegin?: (call: Call) => void;
-}
-
 export const DISPOSE_TIMEOUT_MS = 1000;
 
 const CLIENT_OPTIONS = [
@@ -92,23 +58,6 @@ const CLIENT_OPTIONS = [
   "sizeOf",
   "onClosed",
   "makeRouter",
-];
-/** The most frequent names come first, because every call is checked. */
-const SERVICE_CALL_OPTIONS = [
-  "name",
-  "key",
-  "span",
-  "signal",
-  "timeoutMs",
-  "claim",
-  "isTracked",
-  "longPoll",
-  "onBegin",
-  "route",
-  "isUrgent",
-  "goesFirst",
-  "waits",
-  "isPart",
 ];
 
 /** Returns the error for options that a call does not take, so that the call can reject with it. */
@@ -206,7 +155,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   }
 
   /** A query that may have to follow an earlier call of this client, or that must fail, takes the usual way. */
-  #mayReadLocally(options: ServiceCallOptions): boolean {
+  #mayReadLocally(options: InternalCallOptions): boolean {
     if (this.#readLocally === undefined || this.#commands > 0 || this.#closing !== undefined) return false;
     return options.claim === undefined && this.#barrier?.isOpen !== false && refusal("query", options) === undefined;
   }
@@ -249,7 +198,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   /** Resolves once no call is pending. */
   idle(): Promise<void> {
     if (this.#pending === 0) return Promise.resolve();
-    return new Promise((resolve) => void this.#idleWaiters.push(resolve));
+    return new Promise((resolve) => this.#idleWaiters.push(resolve));
   }
 
   /**
@@ -275,7 +224,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     return closeWithin(this, DISPOSE_TIMEOUT_MS);
   }
 
-  #call<T>(isCommand: boolean, what: unknown, options: ServiceCallOptions): Promise<T> {
+  #call<T>(isCommand: boolean, what: unknown, options: InternalCallOptions): Promise<T> {
     const invalid = invalidOptions(isCommand ? "submit" : "query", options, SERVICE_CALL_OPTIONS);
     if (invalid) return Promise.reject(invalid);
     const { name = "the call", isTracked = options.isPart === true } = options;
@@ -325,7 +274,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     isCommand: boolean,
     what: unknown,
     bytes: number,
-    options: ServiceCallOptions,
+    options: InternalCallOptions,
     resolve: Call["resolve"],
     reject: Call["reject"],
   ): Call {

@@ -5,7 +5,8 @@
 // in the client's session like any other, and a retry of a write that was applied before the freeze gets its first result.
 
 import { Internal, type Steps } from "../../runtime/index.js";
-import { highestNumberOf, KvStore, OpAt, OpKind, Refused, touchedByWrite, prefixEnd } from "../../kvraft/internal.js";
+import { highestNumberOf, isRefusal, isShardKind, KvStore, OpAt, OpKind, Refused } from "../../kvraft/internal.js";
+import { prefixEnd, touchedByWrite } from "../../kvraft/internal.js";
 import type { Refusal, RestoredState, WriteContext, WriteOp, WriteResult } from "../../kvraft/internal.js";
 import { supports } from "../../service/internal.js";
 import { folderOf, hashFolder, type ShardOf } from "../folders.js";
@@ -16,7 +17,7 @@ import { isRepairCommand, RepairKind, type RepairCommand, type Revisions } from 
 import { groupSnapshot, RestoredGroup } from "./group-snapshot.js";
 import type { Enrollment, Slot } from "./slot.js";
 import { Arrival, emptySnapshot } from "./transfer.js";
-import { isRefusal, Usage } from "./usage.js";
+import { Usage } from "./usage.js";
 
 /** The map has only a short history, and no other limit: an operator must be able to move shards out of a full group. */
 export const MAP_LIMITS = { valueBytes: Infinity, stateBytes: Infinity, keys: Infinity, historyBytes: 256 << 10 };
@@ -114,7 +115,7 @@ export class GroupStore extends KvStore {
     op: WriteOp | ShardCommand | RepairCommand,
     context: WriteContext,
   ): Steps<WriteResult> {
-    if (op[0] < ShardKind.routed && !this.isSharded) return super[Internal.applyInSteps](op as WriteOp, context);
+    if (!isShardKind(op[0]) && !this.isSharded) return super[Internal.applyInSteps](op as WriteOp, context);
     this.#passOn(context.rules);
     // The base class declares only the results of plain writes.
     if (op[0] === ShardKind.routed) return this.#applyRouted(op, context) as Steps<WriteResult>;
@@ -141,7 +142,7 @@ export class GroupStore extends KvStore {
   }
 
   *#applyAdmin(op: AdminCommand, context: WriteContext): Steps<InstallResult | Refusal> {
-    if (op[0] < ShardKind.routed) return [Refused.sharded, 0, 0];
+    if (!isShardKind(op[0])) return [Refused.sharded, 0, 0];
     if (op[0] === ShardKind.createMap) return yield* this.#createMap();
     if (op[0] === ShardKind.enroll) {
       const [, member, count, mapAddress] = op;

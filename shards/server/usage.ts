@@ -5,7 +5,7 @@
 // is collected, which makes the refusal the same on every replica. The history is not part of any result, and may differ.
 
 import { Internal, type Steps } from "../../runtime/index.js";
-import { Refused, type KvStore, type Refusal } from "../../kvraft/internal.js";
+import { isRefusal, Refused, type KvStore, type Refusal } from "../../kvraft/internal.js";
 import type { WriteContext, WriteOp, WriteResult } from "../../kvraft/internal.js";
 
 /** When the histories exceed their limit, the longest is cut by this further fraction of it, so that few writes search for it. */
@@ -104,12 +104,6 @@ export class Usage {
     counts.keys = size;
     counts.historyBytes = historyBytes;
   }
-}
-
-/** Returns whether a write was refused, and so has changed nothing. With `why`, only that reason counts. */
-export function isRefusal(result: WriteResult, why?: Refusal[0]): result is Refusal {
-  if (!Array.isArray(result) || result.length !== 3) return false;
-  return why === undefined ? typeof result[0] === "number" : result[0] === why;
 }
 
 /** Restates a store's refusal in terms of the whole group. */

@@ -16,6 +16,7 @@ import {
   GrantAt,
   IncrementAt,
   isFailed,
+  isRefusal,
   LeaseTtlQueryAt,
   ListQueryAt,
   OpKind,
@@ -208,7 +209,7 @@ function describeAnswer(answer: Result): string {
   const found = (answer instanceof Uint8Array ? decode(answer) : answer) as readonly unknown[] | null;
   const ofShards = describeShardResult(found);
   if (ofShards !== null) return ofShards;
-  if (isFailed(found)) return "refused";
+  if (isFailed(found) || isRefusal(found)) return "refused";
   return found === null ? "absent" : describeFound(found);
 }
 
@@ -219,7 +220,6 @@ function describeFound(found: readonly unknown[]): string {
   if (typeof second === "boolean") return `${second ? "done" : "not done"}, revision ${String(first)}`;
   if (typeof first !== "number") return `${quote(textOf(first as Value), LONGEST_VALUE)} version ${String(second)}`;
   if (found.length === 1) return `the oldest revision is ${first}`;
-  if (typeof third === "number") return "refused";
   if (second === null) return `absent, revision ${first}`;
   if (!Array.isArray(second)) return `${String(second)}, revision ${first}`;
   if (typeof third === "boolean") return `a list of ${second.length}${third ? " and more" : ""}, revision ${first}`;

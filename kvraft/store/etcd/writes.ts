@@ -23,7 +23,7 @@ import {
   StepKind,
 } from "../../etcd-commands.js";
 import type { Branches, DeleteStep, EtcdOp, EtcdRow, EtcdStep, EtcdTxnResult, Failed } from "../../etcd-commands.js";
-import type { Int64, PutStep, RangeStep, StepResult, TxnStep } from "../../etcd-commands.js";
+import type { EtcdPut, Int64, PutStep, RangeStep, StepResult, TxnStep } from "../../etcd-commands.js";
 import { sizeOf, type Item } from "../items.js";
 import { maxGrowthOf } from "../footprint.js";
 import { MAX_EAGER_DELETES, type Keyspace } from "../keyspace.js";
@@ -74,19 +74,6 @@ export function* applyEtcd(
         ? store.revision()
         : { failure: Failure.leaseNotFound };
   }
-}
-
-/** The transaction of etcd's Put call. */
-export type EtcdPut = readonly [
-  kind: typeof EtcdKind.etcdTxn,
-  compares: readonly [],
-  success: readonly [PutStep],
-  failure: readonly EtcdStep[],
-];
-
-export function isEtcdPut(op: readonly [kind: number, ...Branches]): op is EtcdPut {
-  const [, compares, success] = op;
-  return compares.length === 0 && success.length === 1 && success[0]?.[0] === StepKind.put;
 }
 
 /** Like `applyEtcd`, without steps. A put that fails has changed nothing, so it needs no undo. */

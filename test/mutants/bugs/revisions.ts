@@ -34,7 +34,7 @@ export const revisionMutants: readonly Mutant[] = [
     "kvraft/client/ranges.ts",
     "const [revision, page, more, total] = result;",
     "const [revision, first, more, total] = result;\n" +
-      "    const next = (await this.#client.query(query, call)) as ListResult;\n" +
+      "    const next = (await query(this.#client, request, call)) as ListResult;\n" +
       "    const page = [...first.slice(0, 1), ...next[1].slice(1)];",
   ]),
   told("transaction-misses-a-delete", "a transaction does not see that a key it has read was deleted since", 400, [

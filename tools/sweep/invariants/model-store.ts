@@ -13,6 +13,7 @@ import {
   GrantAt,
   IncrementAt,
   isFailed,
+  isRefusal,
   KEEP_LEASE,
   OpAt,
   OpKind,
@@ -351,11 +352,11 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     const results: (number | KeyValue | null)[] = [];
     for (const op of isTrue ? then : otherwise) {
       const result = op[0] === OpKind.get ? rowOf(this.items.get(op[GetAt.key])) : this.#write(op);
-      if (Array.isArray(result) && result.length === 3) {
+      if (isRefusal(result)) {
         this.#takeBack(copy);
         return result;
       }
-      results.push(result as number | KeyValue | null);
+      results.push(result);
     }
     return [isTrue, this.#draftRevision, results];
   }

@@ -1,7 +1,8 @@
 // The reference model of one shard. It never moves: whichever group commits a write, the write is applied here. So after a move the
 // new owner must hold exactly this model's state. The model checks the invariants on writes, revisions and leases.
 
-import { CheckpointAt, ExpireAt, fromStored, OpKind, Refused, TransactionAt } from "../../../kvraft/internal.js";
+import { CheckpointAt, ExpireAt, fromStored, isRefusal, OpKind } from "../../../kvraft/internal.js";
+import { Refused, TransactionAt } from "../../../kvraft/internal.js";
 import type { Int64, KvStore, LeaderOp, WriteOp, WriteResult } from "../../../kvraft/internal.js";
 import type { ApplyContext } from "../../../service/internal.js";
 import type { Invariant } from "../invariant-list.js";
@@ -50,8 +51,7 @@ export class ShardModel implements StoreModel {
   /** Follows a write that `group` has committed, and checks its result and the state that it has left in `real`. */
   onWrite(group: string, op: WriteOp | LeaderOp, context: ApplyContext, result: WriteResult, real: KvStore): void {
     const { store } = this;
-    if (Array.isArray(result) && result.length === 3 && LIMITS.includes(result[0]))
-      return this.#context.mark("groupFull");
+    if (isRefusal(result) && LIMITS.includes(result[0])) return this.#context.mark("groupFull");
     const before = store.revision;
     const due = op[0] === OpKind.expire ? op[ExpireAt.leases].filter((lease) => store.leases.has(lease)) : [];
     const expected = store.apply(op as WriteOp, context);

@@ -1,0 +1,45 @@
+import type { CallOptions } from "../../runtime/index.js";
+import type { Call, Claim, Span } from "./call.js";
+
+/** The options of one `submit` or `query` call of a `Client`. The names `claim`, `onBegin`, `route` and `span` are reserved. */
+export interface ServiceCallOptions extends CallOptions {
+  /** The name of the call in error messages. Default: "the call". */
+  readonly name?: string;
+  /** Calls of this client that name the same key take effect in the order in which they were made. */
+  readonly key?: string | undefined;
+  /** Marks a query that may wait forever. It is never batched, and it is cancelled when the client closes. */
+  readonly longPoll?: boolean;
+  /** A small query without a key, such as a keep-alive, that overtakes this client's backlog of other calls. */
+  readonly isUrgent?: boolean;
+  /** Marks a query without a key whose result must not reflect this client's later commands. They wait until it has ended. */
+  readonly goesFirst?: boolean;
+  /** Marks a call as part of a multi-call operation (see `track`) that began before `close()`, so the client still accepts it. */
+  readonly isTracked?: boolean;
+  /** @deprecated Use `longPoll`. */
+  readonly waits?: boolean;
+  /** @deprecated Use `isTracked`. */
+  readonly isPart?: boolean;
+}
+
+/** Adds the options that only this package passes, for ranges, transactions, shards and watches. */
+export interface InternalCallOptions extends ServiceCallOptions {
+  /** Replaces `key` for a command that touches several keys. */
+  readonly span?: Span | undefined;
+  /**
+   * Gives the call the position that a multi-call operation reserved with `claim()`, instead of ordering it after all of the
+   * client's earlier calls.
+   */
+  readonly claim?: Claim | undefined;
+  /** See `RoutingOptions`. */
+  readonly route?: string | number | undefined;
+  /** Receives the pending call, to cancel it with `endEarly`. For a caller that polls, this is cheaper than an AbortSignal. */
+  readonly onBegin?: (call: Call) => void;
+}
+
+type Names = readonly (keyof InternalCallOptions)[];
+const IN_EVERY_CLERK_CALL: Names = ["name", "key", "span", "route", "signal", "timeoutMs"];
+const OCCASIONAL: Names = ["claim", "isTracked", "longPoll", "onBegin", "isUrgent", "goesFirst"];
+const DEPRECATED: Names = ["waits", "isPart"];
+
+/** The most frequent names come first, because every call is checked. */
+export const SERVICE_CALL_OPTIONS = [...IN_EVERY_CLERK_CALL, ...OCCASIONAL, ...DEPRECATED];
