@@ -157,7 +157,7 @@ class FollowingClock implements Clock, FakeTime {
     this.#nowMs += ms;
     this.#hasSkipped = true;
     if (this.#gateOpeners.length === 0) this.#gatedSince = this.realClock.now();
-    this.#gate ??= new Promise((resolve) => void this.#gateOpeners.push(resolve));
+    this.#gate ??= new Promise((resolve) => this.#gateOpeners.push(resolve));
     this.#settle();
   }
 

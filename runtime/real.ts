@@ -88,7 +88,7 @@ class RealClock implements Clock {
 
 /** Implements `sleep` with a clock's timers. The real and the virtual clock share it. */
 export function sleepOn(clock: Clock, ms: number, signal?: AbortSignal): Promise<void> {
-  if (!signal) return new Promise((resolve) => void clock.setTimeout(resolve, ms));
+  if (!signal) return new Promise((resolve) => clock.setTimeout(resolve, ms));
   return new Promise((resolve, reject) => {
     if (signal.aborted) return reject(signal.reason as Error);
     const onAbort = (): void => {

@@ -40,7 +40,7 @@ export async function lockDirectory(directory: string): Promise<DiskLock> {
     ownNames().add(name);
     const release = async (): Promise<void> => {
       await removeName(`${path}/${name}`);
-      await new Promise<void>((resolve) => void server.close(() => resolve()));
+      await new Promise<void>((resolve) => server.close(() => resolve()));
       ownNames().delete(name);
     };
     try {

@@ -168,7 +168,7 @@ function pagingOf(wal: Wal, { memoryBytes }: PagingOptions): Paging {
   return {
     memoryBytes,
     read: (from, to) => reader.read(from, to),
-    retainAfter: (index) => void (wal.retainedAfter = index),
+    retainAfter: (index) => (wal.retainedAfter = index),
   };
 }
 

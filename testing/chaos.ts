@@ -132,7 +132,7 @@ export class Chaos {
       // Otherwise a program that works in bursts would be hit only in the first call of each.
       skips: moment === "lock" ? 0 : Math.floor(sample(random, [1, 5])) - 1,
       // The timer lets the code that is running reach its next wait, and fires before the reply arrives.
-      fire: (program) => void clock.setTimeout(() => this.#hitProgram(fault, program, moment), 0),
+      fire: (program) => clock.setTimeout(() => this.#hitProgram(fault, program, moment), 0),
     };
     moments.arm(trigger);
     const leftMs = period.endMs - clock.now();

@@ -222,7 +222,7 @@ class MultiConnectionEnd implements NodeEnd {
     const bytes = Buffer.allocUnsafeSlow(2 + name.length);
     bytes.writeUInt16BE(name.length, 0);
     bytes.set(name, 2);
-    const route: Route = { bytes, bulk: this.#isBulk(method) ? 1 : 0, onBulkSettled: () => void route.bulk-- };
+    const route: Route = { bytes, bulk: this.#isBulk(method) ? 1 : 0, onBulkSettled: () => route.bulk-- };
     if (this.#routes.size === MAX_ROUTES) this.#routes.clear();
     this.#routes.set(method, route);
     return route;

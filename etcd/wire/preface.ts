@@ -46,7 +46,8 @@ export function readPreface(socket: Socket, listener: PrefaceListener): void {
       if (!bytes.equals(GO_OPENING.subarray(0, bytes.length))) return finish(bytes.toString("latin1", 0, 3) === "PRI");
       if (bytes.length < GO_OPENING.length) return;
       next = bytes.length;
-      return void socket.write(EMPTY_SETTINGS);
+      socket.write(EMPTY_SETTINGS);
+      return;
     }
     for (let frame = frameAt(bytes, next); frame !== undefined; frame = frameAt(bytes, next)) {
       if (!isAcknowledged && frame.equals(SETTINGS_ACK)) {

@@ -65,7 +65,7 @@ export async function serveHttp(options: HttpOptions, maxConnections = MAX_CONNE
   server.requestTimeout = 10_000;
   server.headersTimeout = 5000;
   const limiter = new HandshakeLimiter(Math.min(maxConnections, MAX_CONNECTIONS));
-  server.on("connection", (socket) => void limiter.enter(socket));
+  server.on("connection", (socket) => limiter.enter(socket));
   await listenOn(server, { host, port });
   const bound = server.address() as AddressInfo;
   return {

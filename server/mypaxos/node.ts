@@ -99,8 +99,8 @@ export class PaxosNode extends EventEmitter<PaxosNodeEvents> implements AsyncDis
       stateMachines: named((machine) => machine),
       groupSettings: named(({ hasSnapshots }) => (hasSnapshots ? settings : { ...settings, maxRaftState: -1 })),
     });
-    node.on("error", (error, group) => void this.emit("failure", error, groupIdOf(group)));
-    node.on("leader", ({ group, ...rest }) => void this.emit("leader", { group: groupIdOf(group), ...rest }));
+    node.on("error", (error, group) => this.emit("failure", error, groupIdOf(group)));
+    node.on("leader", ({ group, ...rest }) => this.emit("leader", { group: groupIdOf(group), ...rest }));
     this.#node = await node.start();
     return node;
   }

@@ -37,7 +37,7 @@ export class ProposalBatcher<C, R> {
     if (bytes > MAX_BATCH_BYTES) return this.#proposeAlone(batch);
     if (this.#waiters.length === 0) this.#atTickEnd(this.#flush);
     this.#bytes += bytes;
-    return new Promise((resolve, reject) => void this.#waiters.push({ batch, resolve, reject }));
+    return new Promise((resolve, reject) => this.#waiters.push({ batch, resolve, reject }));
   }
 
   readonly #flush = (): void => {

@@ -181,7 +181,7 @@ export abstract class Machine {
     const process: Process = {
       clock,
       // The callback runs after all work that is queued for the CPU by then.
-      atTurnEnd: (fn) => void clock.setTimeout(fn, 0),
+      atTurnEnd: (fn) => clock.setTimeout(fn, 0),
       random: forkRandom(this.#random, `life ${boot}`),
       suspendedMs: () => this.clock.suspendedMs() - suspendedAtBootMs,
       me: this.number,

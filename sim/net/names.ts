@@ -80,12 +80,12 @@ export class SimResolver implements Resolver {
 
   async lookup(name: string): Promise<readonly string[]> {
     if (this.#busyThreads < this.threads) this.#busyThreads++;
-    else await new Promise<void>((resolve) => void this.#queue.push(resolve));
+    else await new Promise<void>((resolve) => this.#queue.push(resolve));
 
     const { delayMs, code } = this.#server.outcomeOf(name);
     // The address is read first, so a slow answer may be outdated when it arrives.
     const address = this.#server.addressOf(name);
-    await new Promise<void>((resolve) => void this.#host.network.clock.setTimeout(() => this.#tell(resolve), delayMs));
+    await new Promise<void>((resolve) => this.#host.network.clock.setTimeout(() => this.#tell(resolve), delayMs));
 
     const next = this.#queue.shift();
     if (next === undefined) this.#busyThreads--;

@@ -94,7 +94,7 @@ class TcpListener extends EventEmitter implements Listener {
   listen({ host, port }: { readonly host: string; readonly port: number }, onListening: () => void): void {
     const { listeners } = this.#stack;
     if (listeners.has(port)) {
-      return this.#stack.tellLater(() => void this.emit("error", failure("listen", "EADDRINUSE", host, port)));
+      return this.#stack.tellLater(() => this.emit("error", failure("listen", "EADDRINUSE", host, port)));
     }
     const address = nameServerOf(this.#stack.host.network)?.addressOf(host) ?? host;
     this.#at = { address, port: port === 0 ? this.#stack.freePort() : port };
@@ -206,7 +206,7 @@ class TcpSocket extends EventEmitter implements Socket {
     if (this.#isDead) return this.#refuse(called);
     this.#other = called;
     if (this.#isClosed) this.#pump();
-    else this.#stack.tell(() => void this.emit("connect"));
+    else this.#stack.tell(() => this.emit("connect"));
   }
 
   // ---- sending ------------------------------------------------------------------------------------------------------------
@@ -276,7 +276,7 @@ class TcpSocket extends EventEmitter implements Socket {
     if (!this.writableNeedDrain || this.#isClosed) return;
     this.writableNeedDrain = false;
     // The drain event is never emitted synchronously from `write`.
-    void SETTLED.then(() => this.#stack.tell(() => void this.emit("drain")));
+    void SETTLED.then(() => this.#stack.tell(() => this.emit("drain")));
   }
 
   #take(bytes: number): Buffer {
@@ -365,7 +365,7 @@ class TcpSocket extends EventEmitter implements Socket {
     if (this.#other === null) this.#way.forget();
     if (this.#other === null || this.#hasSentEnd) this.#stack.sockets.delete(this);
     this.#pump();
-    this.#stack.tellLater(() => void this.emit("close"));
+    this.#stack.tellLater(() => this.emit("close"));
   }
 
   /** Called when the socket's process crashes. If `power` is true, its machine lost power too. */

@@ -25,7 +25,7 @@ export async function runShardedPlan(
 ): Promise<Outcome> {
   let report = { traceHash: "", events: 0, virtualMs: 0 };
   const { seed } = plan;
-  const load = await simulate({ seed, ...(pace && { pace }), onEnd: (end) => void (report = end) }, async (runtime) => {
+  const load = await simulate({ seed, ...(pace && { pace }), onEnd: (end) => (report = end) }, async (runtime) => {
     const sim = new SimulatedCluster(plan, runtime, observers, shardedProgram(plan));
     const clients = new Load(sim);
     await Promise.race([sim.broken, play(sim, clients, sharding)]);

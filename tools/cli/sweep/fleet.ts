@@ -69,7 +69,7 @@ export function keepAsLog(engine: EngineName): KeepFailure {
     writePlan(`${base}.json`, plan);
     if (!canRun) return null;
     const lines = [describeFleet(plan), ""];
-    await runFleet(plan, { onLine: (line) => void lines.push(line) });
+    await runFleet(plan, { onLine: (line) => lines.push(line) });
     writeText(`${base}.log`, `${lines.join("\n")}\n`);
     return `${base}.log`;
   };

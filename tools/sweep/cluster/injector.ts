@@ -114,22 +114,22 @@ export class Injector {
     switch (fault.kind) {
       case "diskSlow":
         timing.factor = fault.factor;
-        return done(() => void (timing.factor = 1));
+        return done(() => (timing.factor = 1));
       case "diskHung":
         timing.hungUntil = this.#clock.now() + fault.forMs;
-        return done(() => void (timing.hungUntil = 0));
+        return done(() => (timing.hungUntil = 0));
       case "diskFull":
         faults.capacityBytes = 0;
-        return done(() => void (faults.capacityBytes = Infinity));
+        return done(() => (faults.capacityBytes = Infinity));
       case "syncFails":
         faults.syncErrorRate = fault.rate;
-        return done(() => void (faults.syncErrorRate = 0));
+        return done(() => (faults.syncErrorRate = 0));
       case "writeFails":
         faults.writeErrorRate = fault.rate;
-        return done(() => void (faults.writeErrorRate = 0));
+        return done(() => (faults.writeErrorRate = 0));
       case "shortWrites":
         faults.shortWriteRate = fault.rate;
-        return done(() => void (faults.shortWriteRate = 0));
+        return done(() => (faults.shortWriteRate = 0));
     }
   }
 }

@@ -58,7 +58,7 @@ export class Interventions {
   #await(intervention: ClusterIntervention): void {
     const { clock, hub } = this.#sim;
     // A zero-delay timer keeps the action from interrupting the current event.
-    hub.addAlarm(intervention.seq, () => void clock.setTimeout(() => this.#act(intervention), 0));
+    hub.addAlarm(intervention.seq, () => clock.setTimeout(() => this.#act(intervention), 0));
   }
 
   #act(intervention: ClusterIntervention): void {

@@ -96,7 +96,7 @@ export class Fleet {
       loggerOf: (service) => this.#judging(service, this.#loggerOf(nameOf(service))),
       note: (text) => this.note(text),
       fail: (rule, message) => this.fail(rule, message),
-      onStop: () => void (this.#stoppedAtMs = this.clock.now()),
+      onStop: () => (this.#stoppedAtMs = this.clock.now()),
     };
     this.pool = new Pool(Array.from({ length: servers }, (_, number) => new FleetMachine(number, context)));
   }

@@ -23,7 +23,7 @@ export async function runFleet(plan: FleetPlan, { onLine }: FleetOptions = {}): 
   let report = { traceHash: "", events: 0, virtualMs: 0 };
   let escaped: Violation | null = null;
   try {
-    await simulate({ seed: plan.seed, limitMs: LIMIT_MS, onEnd: (end) => void (report = end) }, (runtime) => {
+    await simulate({ seed: plan.seed, limitMs: LIMIT_MS, onEnd: (end) => (report = end) }, (runtime) => {
       const fleet = (parts.fleet = new Fleet(plan, runtime, onLine));
       if (plan.dns !== undefined) startFleetDns(fleet, plan.dns);
       parts.operator = new Operator(fleet);

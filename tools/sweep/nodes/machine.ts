@@ -67,7 +67,7 @@ export class NodeMachine extends Machine {
     const runtime = heapBytes === undefined ? process : Object.assign(process, { heapBytes });
     const own = { runtime, disk, sockets };
     const node = await startNode({ dataDir: "/data", nodes, myid: this.id, ...secret, ...this.settings, ...own });
-    node.on("error", (error, group) => void failures.push({ id: this.id, group, error }));
+    node.on("error", (error, group) => failures.push({ id: this.id, group, error }));
     this.node = node;
     return node;
   }

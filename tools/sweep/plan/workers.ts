@@ -6,7 +6,6 @@ const ttlMs = integer(1, 1e6);
 
 /** A fault that hits a worker's process `afterMs` into a task: the process crashes, pauses, or is cut off from the servers. */
 const clientFault = allOf({ kind: oneOf(["dies", "sleeps", "cutOff"]), afterMs: ms, forMs: ms });
-export type ClientFault = Of<typeof clientFault>;
 
 /** Each task begins after `thinkMs`, and is abandoned after `timeoutMs`. A timeout of 0 means none. */
 const every = { thinkMs: ms, timeoutMs: ms };

@@ -6,6 +6,8 @@ import { ExportPartAt, InstallAt, ShardKind } from "../../../shards/internal.js"
 import type { Damage } from "./plan.js";
 
 const listOf = (value: unknown): readonly unknown[] => (Array.isArray(value) ? value : []);
+/** Returns the first command, query or result of a batch. */
+const firstIn = (batch: unknown): readonly unknown[] => listOf(listOf(batch)[0]);
 
 export class BitFlipper {
   hasFlipped = false;
@@ -25,15 +27,18 @@ export class BitFlipper {
     if (this.#damages.length === 0) return send(args);
     const request = listOf(args);
     const slots = listOf(request[RequestArgsAt.slots]);
-    const command = listOf(slots[0]);
+    const command = firstIn(slots);
     if (command[0] === ShardKind.install && command[InstallAt.checksum] !== undefined)
       return send(request.with(RequestArgsAt.slots, slots.with(0, this.#damage("install", command, InstallAt.bytes))));
-    if (listOf(listOf(request[0])[0])[0] !== ShardKind.export) return send(args);
+    const [queries] = request;
+    const [queryKind] = firstIn(queries);
+    if (queryKind !== ShardKind.export) return send(args);
     return send(args).then((reply) => {
-      const answers = listOf(listOf(reply)[OkReplyAt.answers]);
-      const part = listOf(answers[0]);
+      const fields = listOf(reply);
+      const answers = listOf(fields[OkReplyAt.answers]);
+      const part = firstIn(answers);
       if (!(part[ExportPartAt.bytes] instanceof Uint8Array)) return reply;
-      return listOf(reply).with(OkReplyAt.answers, answers.with(0, this.#damage("export", part, ExportPartAt.bytes)));
+      return fields.with(OkReplyAt.answers, answers.with(0, this.#damage("export", part, ExportPartAt.bytes)));
     });
   }
 

@@ -69,7 +69,7 @@ export class Recording {
       title,
       observers: [watch],
       onHistory: (events) => (history = events),
-      pace: { everyMs: BREATH_MS, pause: () => new Promise((resolve) => void setTimeout(resolve, 0)) },
+      pace: { everyMs: BREATH_MS, pause: () => new Promise((resolve) => setTimeout(resolve, 0)) },
     });
     return new Recording(plan, load(record), watch, outcome, history);
   }
