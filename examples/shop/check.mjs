@@ -16,7 +16,8 @@ if (mistake !== undefined && !MISTAKES.includes(mistake)) {
 
 // A mistake is a faulty version of one file.
 const file = (path) => new URL(path, import.meta.url);
-const modules = mistake === undefined ? {} : { [file(`${mistake}.mjs`)]: file(`mistakes/${mistake}.mjs`) };
+const name = `${String(mistake)}.mjs`;
+const modules = mistake === undefined ? {} : { [file(name)]: file(`mistakes/${name}`) };
 
 try {
   await simulateStore({ seeds: Number(seeds) }, (cluster) => shopScenario(cluster, modules));
