@@ -1,6 +1,5 @@
 // Raft as the paper has it, in Figures 2 and 13: labs 2A to 2D. Read it beside the paper, and then read kv.ts.
 // It needs no locks, because code runs alone between two awaits. So after each await, it checks that its term and role still hold.
-// Tests plant mistakes into this file by replacing pieces of its text, so run `npx vitest run tools/labs` after a change.
 import { Channel, makeService } from "kvraft/labs";
 import type { ApplyMsg, ClientEnd, Persister, Raft, RaftOptions, Runtime, Service } from "kvraft/labs";
 
@@ -195,6 +194,7 @@ class RaftServer implements Raft {
 
   // ---- Log replication (§5.3, lab 2B) ----
 
+  /** It resets the election timer too, so that a leader that is deposed has a fresh timeout. */
   broadcast(): void {
     this.heartbeatAt = this.runtime.clock.now() + HEARTBEAT_MS;
     this.resetTimer();

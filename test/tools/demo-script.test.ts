@@ -73,6 +73,11 @@ describe("demo: a script", () => {
     }
   });
 
+  test("the leader that has handed over is the old leader", async () => {
+    const { printed } = await playText("100 S0 times out\n1s the leader hands over to S1\n3s the old leader crashes");
+    expect(printed).toMatch(/S1 leads[^]*crash of S0/);
+  });
+
   test.each([
     ["10 the leader crashes", /script.txt: line 1: .* no server leads then/],
     ["the old leader restarts", /line 1: .* no earlier event names "the leader"/],
@@ -83,15 +88,16 @@ describe("demo: a script", () => {
   test.each([
     ["S0 is cut off", "S0 is cut off from S1 S2 c0"],
     ["S0, c0 are cut off from the others", "S0 c0 are cut off from S1 S2"],
-    ["S0,S1 crash", "S0 S1 crash"],
+    ["S0,S1, S0 crash", "S0 S1 crash"],
+    ["c0 puts x 1// a comment", "c0 puts x 1"],
     ["S1 no longer hears", "S1 no longer hears S0 S2"],
   ])("%j means %j", (short, long) => {
     expect(parse(`c0 reads x\n${short}`)).toEqual(parse(`c0 reads x\n${long}`));
   });
 
   test("a key may have slashes, and names no server or client", async () => {
-    const { printed, code } = await playText("c0 appends /S9/c7.json a\nc0 reads /S9/c7.json");
-    expect([code, printed]).toEqual([0, expect.stringContaining('read /S9/c7.json → "a"')]);
+    const { printed, code } = await playText("c0 appends /S9//c7.json a\nc0 reads /S9//c7.json");
+    expect([code, printed]).toEqual([0, expect.stringContaining('read /S9//c7.json → "a"')]);
   });
 
   test("names a wrong line of JSON, and refuses an empty file", () => {

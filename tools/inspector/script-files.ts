@@ -29,7 +29,8 @@ const DEFAULT_SERVERS = 3;
 const DEFAULT_GAP_MS = 1000;
 
 const LINE_BREAK = /\r\n?|\n/;
-const COMMENT = /(#|\/\/).*/;
+/** Two slashes inside a key begin no comment. */
+const COMMENT = /#.*|(?<! (?:puts|appends|reads|deletes)\s+\S+)\/\/.*/;
 const SETTING = /^(servers|members|engine):? (.*)$/;
 const TIMED_EVENT = /^(\d+(?:\.\d+)?) ?(ms|s)?:? (.+)$/;
 
@@ -76,7 +77,13 @@ export async function planOfScript({ plan, source }: ScriptPlan, seed: number): 
 function planUpTo(source: Source, happens: readonly ScriptEvent[], end: number): Plan {
   const scenario = { ...source.scenario, happens: happens.map(([atMs, what]) => [atMs, withAnyLeader(what)] as const) };
   const isSkipped = (index: number): boolean => index >= end && !isCall(happens[index] as ScriptEvent);
-  return planOfScenario(scenario, "script", placeIn(source), isSkipped);
+  // An error quotes the sentence with a server's name, so the place adds what the script says.
+  const placeOf = (index: number): string => {
+    const written = source.scenario.happens[index] as ScriptEvent;
+    const [, what] = written;
+    return placeIn(source)(index) + (mentionsLeader(written) ? ` (${what})` : "");
+  };
+  return planOfScenario(scenario, "script", placeOf, isSkipped);
 }
 
 function placeIn({ lines }: Source): (index: number) => string {

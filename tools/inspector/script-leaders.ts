@@ -37,7 +37,7 @@ export async function nameLeaders(
   let old: number | undefined;
   for (const [index, [atMs, what]] of happens.entries()) {
     const isOld = (mention: string): boolean => mention.includes("old") || /restarts?$/.test(what);
-    const needsRehearsal = (what.match(MENTION) ?? []).some((mention) => !isOld(mention));
+    const needsRehearsal = (what.match(/the (old )?leader/g) ?? []).some((mention) => !isOld(mention));
     const present = needsRehearsal ? await leaderAt(planUpTo(named, index), atMs) : undefined;
     const nameOf = (mention: string): string => {
       const server = isOld(mention) ? old : present;

@@ -43,7 +43,7 @@ export function sentence<T>(form: string, pattern: string, read: Sentence<T>["re
 
 /** Converts the names of servers or clients, such as "S0 S2", to their numbers. */
 export function numbersOf(names: string): number[] {
-  return namesIn(names).map((name) => Number(name.slice(1)));
+  return [...new Set(namesIn(names))].map((name) => Number(name.slice(1)));
 }
 
 /**
