@@ -10,7 +10,7 @@ import { runInThisContext } from "node:vm";
 
 import { isFakeDate, isFakeTimer, REAL_FUNCTION, simulatorFence, realFunction, type Clock } from "../runtime/index.js";
 import { SimulationGuardError } from "./errors.js";
-import { callerOf, isCalledByErrorHandler, TEST_RUNNER, type AnyFunction } from "./globals/callers.js";
+import { callerOf, framesBelow, isCalledByErrorHandler, TEST_RUNNER, type AnyFunction } from "./globals/callers.js";
 import { CLOCK_PATCHES } from "./globals/clocks.js";
 import { installFence } from "./globals/fence.js";
 import { Patch } from "./globals/patch.js";
@@ -49,6 +49,11 @@ const P_RETRY = /[\\/]node_modules[\\/]p-retry[\\/]/;
 /** Returns the scopes of the running simulation, or null unless it has virtual globals. */
 export function runningScopes(): Scopes | null {
   return running?.scopes ?? null;
+}
+
+/** Returns the file of each of the innermost frames of the stack. For evaluated code, that is its `sourceURL`. */
+export function callingFiles(depth: number): string[] {
+  return framesBelow(callingFiles, depth).map((frame) => frame.getScriptNameOrSourceURL() ?? "");
 }
 
 function callingRun(): Scopes | null {

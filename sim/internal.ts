@@ -3,11 +3,9 @@
 export * from "./index.js";
 export { ddmin } from "./ddmin.js";
 export { describeData } from "./describe.js";
-export { framesBelow } from "./globals/callers.js";
-export { unwatched } from "./globals/real-io.js";
-export { asUnwinding, exitError, isUnwinding } from "./globals/scope.js";
+export { asUnwinding, exitError, isUnwinding, outsideScopes } from "./globals/scope.js";
 export type { Scope, ScopeProgram, Scopes, StandIns, WrappedCall } from "./globals/scope.js";
-export { HARMLESS_SIGNALS, installStubsEarly, intercept, runningScopes, keepGuard } from "./guard.js";
+export { callingFiles, HARMLESS_SIGNALS, installStubsEarly, intercept, runningScopes, keepGuard } from "./guard.js";
 export type { MachineContext } from "./cluster/machine.js";
 export { entryIn, HOLE, logChanges, storedLog } from "./record/logs.js";
 export { checkConditions, NameServer, socketsOf } from "./net/index.js";

@@ -2,7 +2,7 @@
 // folder is loaded with the harness, because the test's body may open a socket in the same tick in which it calls `run`.
 
 import { getOrMake } from "../../runtime/index.js";
-import { intercept, unwatched, type Scope, type Scopes } from "../../sim/internal.js";
+import { intercept, outsideScopes, type Scope, type Scopes } from "../../sim/internal.js";
 import { Endpoint, type Place } from "./endpoint.js";
 import { Names } from "./names.js";
 import { RealWork, type Journal } from "./real-work.js";
@@ -32,7 +32,7 @@ export class ProgramNetwork {
     const { scopes, journal, fetch } = context;
     this.#context = context;
     // Node loads the classes of fetch at their first use. That compiles WebAssembly, which must not become an event of one run.
-    unwatched(() => Response.name);
+    outsideScopes(() => Response.name);
     this.realWork = new RealWork(scopes, journal);
     const current = (): Endpoint => this.current();
     scopes.standIns = standInsOf(current, this.realWork, ({ args }) => fetch(current(), args));

@@ -1,7 +1,7 @@
 // The error for something that a simulated machine cannot do. It names the module that has asked for it, and the way out.
 
 import { KvraftError } from "../../runtime/index.js";
-import { framesBelow } from "../../sim/internal.js";
+import { callingFiles } from "../../sim/internal.js";
 
 const STACK_DEPTH = 30;
 const PACKAGE = /.*[\\/]node_modules[\\/]((?:@[^\\/]+[\\/])?[^\\/]+)/;
@@ -16,8 +16,7 @@ export function packageOf(file: string | undefined): string | undefined {
 }
 
 export function callingFile(): string | undefined {
-  const files = framesBelow(callingFile, STACK_DEPTH).map((frame) => frame.getScriptNameOrSourceURL() ?? "");
-  return files.find((file) => programFiles.has(file));
+  return callingFiles(STACK_DEPTH).find((file) => programFiles.has(file));
 }
 
 /** `module` is the one to replace, unless a package has made the call. */

@@ -7,3 +7,4 @@ export function installStubsEarly(): void {}
 export const runningScopes = (): null => null;
 export function intercept(): void {}
 export const HARMLESS_SIGNALS = new Set<string>();
+export const callingFiles = (): string[] => [];
