@@ -251,6 +251,10 @@ describe("signals", () => {
   });
 
   test("a program that signals its own process reaches its listener, or dies", async () => {
+    // A listener that an earlier test file has left in this process would count as the program's.
+    const others = process.listeners("SIGHUP");
+    process.removeAllListeners("SIGHUP");
+    onTestFinished(() => others.forEach((listener) => process.on("SIGHUP", listener)));
     const { message } = await failureOf({}, async (cluster) => {
       const program = cluster.spawn(() => {
         process.once("SIGHUP", () => process.kill(process.pid, "SIGHUP"));

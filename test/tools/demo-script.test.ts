@@ -49,29 +49,33 @@ describe("demo: a script", () => {
     }
   });
 
-  test.each(["raft", "paxos"])("may say the leader wherever it names a server, on %s", async (engine) => {
-    const events = [
-      "c0 puts users/1 a",
-      "3000 the leader crashes",
-      "7000 the leader restarts",
-      "8000 the leader is cut off",
-      "12000 the network heals",
-      "13000 the leader hands over to the old leader",
-      "15000 the leader is removed",
-    ];
-    const script = { ...parse(`servers 5\nengine ${engine}\n${events.join("\n")}`), file: "script.txt" };
-    for (const seed of [1, 2]) {
-      const { printed, code } = await play({ script, seed });
-      const leaderBefore = (event: RegExp) =>
-        [...printed.slice(0, printed.search(event)).matchAll(/(S\d) leads/g)].at(-1)![1];
-      const [crashed, cutOff] = [/crash of/, /partition/].map(leaderBefore);
-      expect(printed).toMatch(
-        new RegExp(`crash of ${crashed}[^]*${crashed} is back[^]*partition ${cutOff} \\| (S\\d ){4}c0`),
-      );
-      expect(printed).toContain(`leadership goes to ${cutOff}`);
-      expect(code).toBe(0);
-    }
-  });
+  test.each(["raft", "paxos"])(
+    "may say the leader wherever it names a server, on %s",
+    { tags: "slow" },
+    async (engine) => {
+      const events = [
+        "c0 puts users/1 a",
+        "3000 the leader crashes",
+        "7000 the leader restarts",
+        "8000 the leader is cut off",
+        "12000 the network heals",
+        "13000 the leader hands over to the old leader",
+        "15000 the leader is removed",
+      ];
+      const script = { ...parse(`servers 5\nengine ${engine}\n${events.join("\n")}`), file: "script.txt" };
+      for (const seed of [1, 2]) {
+        const { printed, code } = await play({ script, seed });
+        const leaderBefore = (event: RegExp) =>
+          [...printed.slice(0, printed.search(event)).matchAll(/(S\d) leads/g)].at(-1)![1];
+        const [crashed, cutOff] = [/crash of/, /partition/].map(leaderBefore);
+        expect(printed).toMatch(
+          new RegExp(`crash of ${crashed}[^]*${crashed} is back[^]*partition ${cutOff} \\| (S\\d ){4}c0`),
+        );
+        expect(printed).toContain(`leadership goes to ${cutOff}`);
+        expect(code).toBe(0);
+      }
+    },
+  );
 
   test("the leader that has handed over is the old leader", async () => {
     const { printed } = await playText("100 S0 times out\n1s the leader hands over to S1\n3s the old leader crashes");
