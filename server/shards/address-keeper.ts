@@ -99,7 +99,7 @@ export class AddressKeeper {
     const summary = summaryOf(connection);
     if (connection.discovery.listed === null || this.#confirmed.get(connection) === summary) return;
     const isLogged = await connection
-      .sendMapAck(state, connection.group.servers, CALL_TIMEOUT_MS)
+      .sendReceipt(state, connection.group.servers, CALL_TIMEOUT_MS)
       .catch(ignoreExpected);
     if (isLogged) this.#confirmed.set(connection, summary);
     else if (isReachable(connection)) await connection.discovery.until(() => false, RETRY_MS);
@@ -140,7 +140,7 @@ export class AddressKeeper {
   /** Tells a group that has left that its changes of members need not wait for the map any more. */
   async #release(connection: GroupConnection, state: ShardMapState): Promise<void> {
     try {
-      if (connection.group.clusterIdentity !== undefined) await connection.sendMapAck(state, null, CALL_TIMEOUT_MS);
+      if (connection.group.clusterIdentity !== undefined) await connection.sendReceipt(state, null, CALL_TIMEOUT_MS);
     } catch (error) {
       ignoreExpected(error);
     } finally {

@@ -80,7 +80,7 @@ export async function admitGroup(context: AdmissionContext, given: ShardGroup, d
       !context.keepsIdentities ||
       clusterIdentity === undefined ||
       groupsOf(state).has(given.name) ||
-      (await connection.sendMapAck(state, group.servers, STEP_MS));
+      (await connection.sendReceipt(state, group.servers, STEP_MS));
     return { group, isComplete: !(await copyUsers(client, users, context.clock)) && isIdentified && isFollowed };
   } catch (error) {
     if (error instanceof RefusedError && !error.message.startsWith("group ")) throw refusalBy(given, error);

@@ -82,7 +82,7 @@ export class GroupConnection {
    * Tells the cluster that the map has these addresses of it, so that it may promote the members among them. Null says that the
    * map no longer follows it. Returns whether the cluster has logged that. @throws TimeoutError
    */
-  async sendMapAck(
+  async sendReceipt(
     { store, revision }: ShardMapState,
     stored: readonly string[] | null,
     timeoutMs: number,

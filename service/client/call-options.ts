@@ -15,6 +15,8 @@ export interface ServiceCallOptions extends CallOptions {
   readonly goesFirst?: boolean;
   /** Marks a call as part of a multi-call operation (see `track`) that began before `close()`, so the client still accepts it. */
   readonly isTracked?: boolean;
+  /** @internal Receives the pending call, to cancel it with `endEarly`. For a caller that polls, this is cheaper than an AbortSignal. */
+  readonly onBegin?: (call: Call) => void;
   /** @deprecated Use `longPoll`. */
   readonly waits?: boolean;
   /** @deprecated Use `isTracked`. */
@@ -32,8 +34,6 @@ export interface InternalCallOptions extends ServiceCallOptions {
   readonly claim?: Claim | undefined;
   /** See `RoutingOptions`. */
   readonly route?: string | number | undefined;
-  /** Receives the pending call, to cancel it with `endEarly`. For a caller that polls, this is cheaper than an AbortSignal. */
-  readonly onBegin?: (call: Call) => void;
 }
 
 type Names = readonly (keyof InternalCallOptions)[];
