@@ -28,7 +28,8 @@ const MODES: Readonly<Record<string, TestUserConfig>> = {
     include: ["test/**/*.browser.ts"],
     isolate: false,
     maxWorkers: 1,
-    expect: { poll: { timeout: 110_000 } },
+    provide: { limitMs: 60_000 },
+    expect: { poll: { timeout: 50_000 } },
   },
   // These need the git history and the npm registry. Each runs a cluster of processes, so more workers would not help.
   releases: {

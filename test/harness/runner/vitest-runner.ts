@@ -12,7 +12,7 @@ import { withinRunLimit } from "./run-limit.js";
 
 declare module "vitest" {
   interface ProvidedContext {
-    /** The timeout of a mode whose tests take longer than the others. */
+    /** The timeout of a mode that has one of its own. */
     limitMs?: number;
   }
 }
