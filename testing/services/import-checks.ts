@@ -50,6 +50,7 @@ function namesOf(file: string): Names {
       const handedOn = reexports.map((specifier) => namesOf(resolveId(specifier, file, "require")));
       return handedOn.includes(null) ? null : [...exports, ...(handedOn.flat() as string[])];
     } catch {
+      // If the names are unknown, no import is refused. A module that is really missing fails when the file runs.
       return null;
     }
   });
