@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import type { Clerk } from "../../kvraft/index.js";
 import { TimeoutError } from "../../runtime/index.js";
 import { simulate, type SimRuntime } from "../../sim/index.js";
-import { runLoad, type LoadPlan } from "../../tools/cli/cluster/load.js";
+import { deleteKeys, fillKeys, runLoad, type LoadPlan } from "../../tools/cli/cluster/load.js";
 
 const plan: LoadPlan = { mix: "mixed", seconds: 10, warmUpSeconds: 2, keys: 100, valueBytes: 5, timeoutMs: 1000 };
 
@@ -55,6 +55,22 @@ describe("the load generator", () => {
       await expect(runLoad(clerks, plan, runtime)).rejects.toThrow(TimeoutError);
       expect(runtime.clock.now()).toBe(13_000);
     }));
+
+  test.each([fillKeys, deleteKeys])("%o reaches all keys of a slow cluster within each call's timeout", (forAllKeys) =>
+    simulate({ seed: 1 }, async ({ clock }) => {
+      const keys = new Set<string>();
+      let idleAtMs = 0;
+      // The cluster takes one call after the other, each in a millisecond.
+      const call = async (key: string): Promise<void> => {
+        idleAtMs = Math.max(idleAtMs, clock.now()) + 1;
+        expect(idleAtMs - clock.now()).toBeLessThan(plan.timeoutMs);
+        await clock.sleep(idleAtMs - clock.now());
+        keys.add(key);
+      };
+      await forAllKeys([{ put: call, delete: call }], { ...plan, keys: 1500 });
+      expect(keys.size).toBe(1500);
+    }),
+  );
 
   test("reports no latencies if no operation completed", () =>
     simulate({ seed: 1 }, async (runtime) => {

@@ -84,12 +84,18 @@ export async function deleteKeys(clerks: readonly Clerk[], plan: LoadPlan): Prom
   await forEachKey(clerks, plan, (clerk, key) => clerk.delete(key, { timeoutMs: plan.timeoutMs }));
 }
 
+/** A call's timeout includes its wait behind other calls, so only this many are in flight. */
+const MAX_IN_FLIGHT = 256;
+
 async function forEachKey(
   clerks: readonly Clerk[],
   { keys }: LoadPlan,
   act: (clerk: Clerk, key: string) => Promise<unknown>,
 ): Promise<void> {
-  await Promise.all(Array.from({ length: keys }, (_, i) => act(clerks[i % clerks.length] as Clerk, keyOf(i))));
+  const callInTurn = async (_: unknown, first: number): Promise<void> => {
+    for (let i = first; i < keys; i += MAX_IN_FLIGHT) await act(clerks[i % clerks.length] as Clerk, keyOf(i));
+  };
+  await Promise.all(Array.from({ length: MAX_IN_FLIGHT }, callInTurn));
 }
 
 const MIN_MS = 0.001;
