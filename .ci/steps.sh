@@ -9,7 +9,7 @@ verdict() { # NAME EXIT_CODE SECONDS
     echo "ok: $1 (${3} s)"
   else
     failed=$((failed + 1))
-    echo "FAILED: $1 (exit code $2, ${3} s)"
+    echo "FAILED: $1 (exit code $2, ${3} s)" | tee -a "$scratch/failures"
   fi
 }
 
@@ -60,6 +60,9 @@ print_times() {
   printf '%-10s %8d\n' "whole run" $SECONDS
 }
 
+# The output has thousands of lines, so its end repeats what failed.
+print_failures() { [ ! -s "$scratch/failures" ] || { printf '\nfailures\n' && cat "$scratch/failures"; }; }
+
 # Counts each test of a vitest run separately. A run also fails if it cannot start, runs no test, or skips one.
 count_tests() { # NAME COMMAND...
   local name=$1 log start=$SECONDS code good bad skipped
@@ -74,6 +77,7 @@ count_tests() { # NAME COMMAND...
   passed=$((passed + good))
   failed=$((failed + bad))
   echo "tests: $good passed, $bad failed ($((SECONDS - start)) s)"
+  grep -A 2 -E '^ FAIL  |^FATAL ERROR|^ *# +(Fatal|Assertion)|hangs with seed' "$log" | cut -c 1-200 >>"$scratch/failures"
   if [ "$bad" -gt 0 ]; then return; fi
   if [ "$code" -ne 0 ]; then
     verdict "$name" "$code" $((SECONDS - start))

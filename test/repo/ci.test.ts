@@ -46,6 +46,14 @@ describe("each kind of step can fail", () => {
     expect(count(`count_tests name ${command}`)).toBe(counts);
   });
 
+  test("the end of the output names a failed step or test", () => {
+    const last = (line: string) => count(`${line}; print_failures; exit`);
+    expect(last("step one false; step other true")).toMatch(/^FAILED: one /);
+    expect(last("count_tests name printf '  Tests  1 failed (1)\\n FAIL  a.test.ts > b\\n'")).toBe(
+      " FAIL  a.test.ts > b",
+    );
+  });
+
   test("a stage, or one that ends its shell", () => {
     const stages = "stage_a() { step one true; }; stage_b() { step other false; }; stage_c() { exit 0; }";
     expect(count(`${stages}; run_stages a b`)).toBe("1/1");
