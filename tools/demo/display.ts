@@ -36,6 +36,8 @@ export interface Outside {
 /** The real time between two frames of the live view. */
 const FRAME_MS = 100;
 const STATUS_EVERY_MS = 5000;
+/** A pause costs as much as 100 events, so a fast run without keys pauses only to print. */
+const FAST_STEP_MS = 1000;
 /** The interval at which a paused simulation polls the keyboard. */
 const KEY_MS = 30;
 /** If the simulation falls further behind real time than this, as after a suspend, it does not try to catch up. */
@@ -55,7 +57,7 @@ const CLEAR_BELOW = "\x1b[J";
  * leaves no trace when it closes. Without a terminal, or with `--fast`, events are printed as lines instead.
  */
 export class Display implements Pace {
-  readonly everyMs = STEP_MS;
+  readonly everyMs: number;
   readonly #options: DemoOptions;
   readonly #outside: Outside;
   readonly #eventLog: EventLog;
@@ -73,6 +75,7 @@ export class Display implements Pace {
   #anchor: { readonly wallMs: number; readonly nowMs: number } | undefined;
 
   constructor(options: DemoOptions, outside: Outside, eventLog: EventLog, controls: KeyControls) {
+    this.everyMs = options.fast && options.keys.length === 0 ? FAST_STEP_MS : STEP_MS;
     this.#options = options;
     this.#outside = outside;
     this.#eventLog = eventLog;
