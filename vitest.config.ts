@@ -8,9 +8,16 @@ import { ResetsLast } from "./test/harness/runner/resets-last.js";
 import { oldFileNames, selectionOf } from "./test/harness/runner/selection.js";
 import { staticExports } from "./test/harness/runner/static-exports.js";
 import { TAGS } from "./test/harness/runner/tags.js";
+import { workerDeaths } from "./test/harness/runner/worker-deaths.js";
 
 const compile = fileURLToPath(new URL("./test/harness/runner/compiled.ts", import.meta.url));
 const selection = selectionOf(process.argv.slice(2));
+
+/** The buffers of simulated disks cause a full garbage collection for each 64 MB. Only Node 26 has the remedy, and threads refuse it. */
+const gcFlags =
+  process.versions.node.startsWith("26.") && !process.argv.some((arg) => /^(--pool=)?threads$/.test(arg))
+    ? ["--external-memory-accounted-in-global-limit", "--initial-old-space-size=1024"]
+    : [];
 
 /** `vitest --mode NAME` selects one of these, and the default mode is "test". */
 const MODES: Readonly<Record<string, TestUserConfig>> = {
@@ -19,6 +26,7 @@ const MODES: Readonly<Record<string, TestUserConfig>> = {
     globalSetup: selection.tagsFilter.includes("quick") ? [] : compile,
     // Each process runs many files, so V8 compiles the simulator once for all of them.
     isolate: false,
+    execArgv: gcFlags,
     // The default leaves one core idle, which is half of a small machine.
     maxWorkers: "100%",
     expect: { poll: { timeout: 20_000 } },
@@ -53,7 +61,7 @@ export default defineConfig(({ mode }) => {
   return {
     // examples/minimal/ imports the labs as a student's project does.
     resolve: { alias: { "kvraft/labs": fileURLToPath(new URL("./tools/labs/index.ts", import.meta.url)) } },
-    plugins: [staticExports(), oldFileNames()],
+    plugins: [staticExports(), oldFileNames(), workerDeaths()],
     test: {
       // A simulation replaces the clock and the randomness of its process, and a stuck process can be killed.
       pool: "forks",

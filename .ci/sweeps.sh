@@ -1,7 +1,8 @@
 # The stage "sweep" of .ci/run: the stored plans, then new seeds in every mode and on both engines.
 # A plan gives the same run on every Node, and the newest one is the fastest.
 
-run_sweep() { on_newest node dist/tools/cli/main.js sweep "$@"; }
+# vitest.config.ts explains the flags.
+run_sweep() { on_newest node --external-memory-accounted-in-global-limit --initial-old-space-size=1024 dist/tools/cli/main.js sweep "$@"; }
 
 # Each commit sweeps new seeds. They derive from its files, so a run can be repeated, also after a rebase.
 commit_seed() { echo $((16#$(git rev-parse 'HEAD^{tree}' | cut -c1-10))); }
