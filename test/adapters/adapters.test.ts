@@ -73,6 +73,7 @@ describe("every adapter", () => {
 
   test(
     "keeps apart any names under nested prefixes, and clears only its own, in a sharded store",
+    { tags: "slow" },
     shardedStory(async (nodes) => {
       useVirtualDate(nodes.machines);
       const { clerk } = await nodes.startStore();

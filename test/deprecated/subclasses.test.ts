@@ -26,7 +26,7 @@ test("an override of KvStore.isTimeless counts", () => {
   expect(["k", "other"].map((key) => new Eager().isHistorical(key))).toEqual([true, false]);
 });
 
-test("an override of KvStore.restore can read a large snapshot from another node synchronously", () =>
+test("an override of KvStore.restore can read a large snapshot from another node synchronously", { tags: "slow" }, () =>
   withNodes(async (net) => {
     class Copying extends KvStore {
       restore(chunks) {
@@ -50,4 +50,5 @@ test("an override of KvStore.restore can read a large snapshot from another node
     await start(3);
     await net.until(() => net.failures.length > 0 || net.node(3).status().groups["own"]!.appliedIndex > 3);
     expect(net.failures).toEqual([]);
-  }));
+  }),
+);

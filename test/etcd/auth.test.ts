@@ -143,6 +143,7 @@ describe("logging in", () => {
 
   test(
     "a flood of logins is paced, and does not delay a secret that is already verified",
+    { tags: "slow" },
     alone(async (start, now) => {
       const { logIn, add } = start();
       const web = add("web");

@@ -62,7 +62,7 @@ describe("the validation of a transaction", () => {
     expect(errorOf(request)).toBe(expected);
   });
 
-  test("finds a put among overlapping deletes exactly if one of them covers it", () => {
+  test("finds a put among overlapping deletes exactly if one of them covers it", { tags: "slow" }, () => {
     const random = new SeededRandom(1);
     const key = (): string => "abcdefgh"[random.int(0, 7)] + "\0".repeat(random.int(0, 1));
     for (let i = 0; i < 4000; i++) {

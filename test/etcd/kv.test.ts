@@ -171,6 +171,7 @@ describe("the KV service", () => {
 
   test(
     "reserves the memory of a large range first, and refers to keys that later writes leave alone",
+    { tags: "slow" },
     etcdStory(async ({ replica }) => {
       const kv = kvService(replica(0));
       const keys = Array.from({ length: 300 }, (_, i) => `k${1000 + i}`);

@@ -18,28 +18,32 @@ function copyOf(store: KvStore): KvStore {
   return copy;
 }
 
-test.each([1, 2])("replicas have the same bytes, however much garbage and history they keep (seed %i)", (seed) => {
-  const random = new SeededRandom(seed);
-  const stores = [new KvStore(), new KvStore(0)];
-  const [lazy, eager] = stores;
-  lazy[Internal.hooks].onWork = () => {};
-  const apply = (op) => {
-    for (const store of stores) store.apply(op, context);
-    eager.collectAll();
-  };
-  const expectEqual = () => expect(new Set([...stores, copyOf(lazy)].map(canonicalOf)).size).toBe(1);
-  let lease = SHARED_LEASE;
-  const putWithTtl = (key: string) => apply([OpKind.putFor, key, "v", ++lease, random.int(1000, 9000)]);
-  apply([OpKind.grant, SHARED_LEASE, 5000]);
-  for (let i = 0; i <= LARGE_LEASE_KEYS; i++) apply([OpKind.put, `shared/${i}`, "v", SHARED_LEASE]);
-  for (let i = 0; i < 1500; i++) putWithTtl(`${["gone", "kept", "shared"][random.int(0, 2)]}/x${i}`);
-  expectEqual();
-  apply([OpKind.deleteRange, "", "gone/", "kept/x5"]);
-  apply([OpKind.revoke, SHARED_LEASE]);
-  for (let i = 0; i < 50; i++) putWithTtl(`gone/x${random.int(0, 1500)}`);
-  expect(lazy.leases.size).toBeGreaterThan(eager.leases.size);
-  expectEqual();
-});
+test.each([1, 2])(
+  "replicas have the same bytes, however much garbage and history they keep (seed %i)",
+  { tags: "slow" },
+  (seed) => {
+    const random = new SeededRandom(seed);
+    const stores = [new KvStore(), new KvStore(0)];
+    const [lazy, eager] = stores;
+    lazy[Internal.hooks].onWork = () => {};
+    const apply = (op) => {
+      for (const store of stores) store.apply(op, context);
+      eager.collectAll();
+    };
+    const expectEqual = () => expect(new Set([...stores, copyOf(lazy)].map(canonicalOf)).size).toBe(1);
+    let lease = SHARED_LEASE;
+    const putWithTtl = (key: string) => apply([OpKind.putFor, key, "v", ++lease, random.int(1000, 9000)]);
+    apply([OpKind.grant, SHARED_LEASE, 5000]);
+    for (let i = 0; i <= LARGE_LEASE_KEYS; i++) apply([OpKind.put, `shared/${i}`, "v", SHARED_LEASE]);
+    for (let i = 0; i < 1500; i++) putWithTtl(`${["gone", "kept", "shared"][random.int(0, 2)]}/x${i}`);
+    expectEqual();
+    apply([OpKind.deleteRange, "", "gone/", "kept/x5"]);
+    apply([OpKind.revoke, SHARED_LEASE]);
+    for (let i = 0; i < 50; i++) putWithTtl(`gone/x${random.int(0, 1500)}`);
+    expect(lazy.leases.size).toBeGreaterThan(eager.leases.size);
+    expectEqual();
+  },
+);
 
 test("the bytes are those of the moment of the call, and show each kind of difference", () => {
   const make = (ops) => {

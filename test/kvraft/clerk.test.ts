@@ -271,7 +271,7 @@ describe("clerk: timeouts and cancellation", () => {
 });
 
 describe("clerk: many calls at once", () => {
-  test("are batched up to 1024 calls and 64 Ki of text; a larger call is sent alone", () =>
+  test("are batched up to 1024 calls and 64 Ki of text; a larger call is sent alone", { tags: "slow" }, () =>
     clerkStory(1, {}, async ({ clerk, tap }) => {
       await Promise.all(Array.from({ length: 2100 }, (_, i) => clerk.put(`k${i}`, "v")));
       expect(tap.requests.map((slots) => slots.length)).toEqual([1024, 1024, 52]);
@@ -279,7 +279,8 @@ describe("clerk: many calls at once", () => {
       const sizes = [10, 40_000, 20_000, 10_000, 200_000, 10, 10];
       await Promise.all(sizes.map((size, i) => clerk.put(`k${i}`, "v".repeat(size))));
       expect(tap.requests.map((slots) => slots.length)).toEqual([3, 1, 1, 2]);
-    }));
+    }),
+  );
 
   test("calls made while a request is in flight go into the next batch", () =>
     clerkStory(1, {}, async ({ clerk, tap }) => {

@@ -19,7 +19,7 @@ const sharedStory = (seeds: number, story: (world: Shared) => Promise<void>): Pr
   });
 
 describe("clients that share their connections", () => {
-  test("concurrent calls of many clerks are batched in few sessions", () =>
+  test("concurrent calls of many clerks are batched in few sessions", { tags: "slow" }, () =>
     sharedStory(3, async ({ cluster, make, tap }) => {
       const clerks = make(200);
       for (let round = 0; round < 5; round++) {
@@ -31,7 +31,8 @@ describe("clients that share their connections", () => {
       // One for the writes, and one for the reads.
       expect(tap.calls).toHaveLength(2);
       expect(cluster.node(await cluster.leader()).status().sessions).toBe(1);
-    }));
+    }),
+  );
 
   test("a call does not wait for the reply to another client's request", () =>
     sharedStory(1, async ({ cluster, make, runtime, tap }) => {

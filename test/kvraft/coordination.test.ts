@@ -32,6 +32,7 @@ describe("list", () => {
 
   test(
     "a compacted revision is an error that names the oldest available one",
+    { tags: "slow" },
     story(async ({ clerk: make }) => {
       const clerk = make();
       for (let i = 0; i < 50; i++) await clerk.put("k", "v".repeat(100));
@@ -43,6 +44,7 @@ describe("list", () => {
 describe("transaction", () => {
   test(
     "concurrent transfers preserve the total balance",
+    { tags: "slow" },
     story(async ({ clerk: make }) => {
       const owner = make();
       const accounts = ["a", "b", "c"];
@@ -281,6 +283,7 @@ test(
 describe("lock", () => {
   test(
     "first come, first served",
+    { tags: "slow" },
     story(async ({ runtime, clerk: make }) => {
       const first = await make().lock("job");
       const order: number[] = [];
@@ -299,6 +302,7 @@ describe("lock", () => {
 
   test(
     "passes on when a dead holder's lease expires; a partitioned holder is notified before that",
+    { tags: "slow" },
     story(async ({ runtime, cluster, clerk: make, mortal }) => {
       const { clerk, die } = mortal();
       const first = await clerk.lock("job", { ttlMs: 2000 });

@@ -109,23 +109,27 @@ describe("etcd's commands in the store", () => {
 describe("large ranges", () => {
   const COUNT = 60_000;
 
-  test("a write that would read too many keys or bytes is refused, and a large delete is not begun for it", () => {
-    const store = filled(COUNT);
-    const refused = { failure: Failure.readsTooMuch };
-    expect(store.txn(remove("k", "l", true))).toEqual(refused);
-    expect(
-      store.run([OpKind.etcdTxn, [["k", "l", CompareTarget.version, CompareResult.equal, 1]], [put("a")], []]),
-    ).toEqual(refused);
-    expect(filled(5, "x".repeat(1 << 20)).txn(put("a"), range("k", "l"))).toEqual(refused);
-    let largeDeletes = 0;
-    store[Internal.hooks].onWork = () => void largeDeletes++;
-    expect(store.txn(remove("k000000", "k001000"), range("k001", "l"))).toEqual(refused);
-    expect(store.txn(remove("k", "\0"), put("k000001", "", 0, PutFlag.ignoreValue))).toEqual({
-      failure: Failure.keyNotFound,
-    });
-    expect([largeDeletes, store.size]).toEqual([0, COUNT]);
-    expect(store.txn(remove("k", "l"), put("a"))[2][0]).toEqual([COUNT + 1, COUNT, []]);
-  });
+  test(
+    "a write that would read too many keys or bytes is refused, and a large delete is not begun for it",
+    { tags: "slow" },
+    () => {
+      const store = filled(COUNT);
+      const refused = { failure: Failure.readsTooMuch };
+      expect(store.txn(remove("k", "l", true))).toEqual(refused);
+      expect(
+        store.run([OpKind.etcdTxn, [["k", "l", CompareTarget.version, CompareResult.equal, 1]], [put("a")], []]),
+      ).toEqual(refused);
+      expect(filled(5, "x".repeat(1 << 20)).txn(put("a"), range("k", "l"))).toEqual(refused);
+      let largeDeletes = 0;
+      store[Internal.hooks].onWork = () => void largeDeletes++;
+      expect(store.txn(remove("k000000", "k001000"), range("k001", "l"))).toEqual(refused);
+      expect(store.txn(remove("k", "\0"), put("k000001", "", 0, PutFlag.ignoreValue))).toEqual({
+        failure: Failure.keyNotFound,
+      });
+      expect([largeDeletes, store.size]).toEqual([0, COUNT]);
+      expect(store.txn(remove("k", "l"), put("a"))[2][0]).toEqual([COUNT + 1, COUNT, []]);
+    },
+  );
 
   test(
     "a read takes many slices and sees one revision, while its keys are rewritten and deleted",
@@ -193,7 +197,7 @@ describe("work that is bounded per step", () => {
     expect(store.txn(...deletes)).toEqual({ failure: Failure.readsTooMuch });
   });
 
-  test("the history records a bulk delete in slices, and reads see all of it meanwhile", () => {
+  test("the history records a bulk delete in slices, and reads see all of it meanwhile", { tags: "slow" }, () => {
     const eager = filled(5000);
     const deferred = filled(5000);
     deferred[Internal.hooks].onWork = () => {};
@@ -254,52 +258,56 @@ describe("the check before the log", () => {
     expect(isValid(Array.from({ length: MAX_TXN_STEPS + 1 }, () => put("k")))).toBe(false);
   });
 
-  test("lets nothing through that throws in apply, or that a restored replica answers differently", () => {
-    const key = fc.constantFrom("", "\0", "a", "b", "c", "\u00ff");
-    const small = fc.nat(4);
-    const lease = fc.constantFrom(0, 0, 1, -1, 2n ** 60n);
-    const value = fc.constantFrom("", "x", "é", new Uint8Array([255]));
-    const junk = fc.constantFrom(null, -1, 1.5, 1n, "€", [], true);
-    const compare = fc.tuple(key, key, small, fc.nat(3), fc.oneof(small, value, lease));
-    const { step } = fc.letrec((tie) => ({
-      step: fc.oneof(
-        { maxDepth: 2 },
-        fc.tuple(fc.constant(1), key, value, lease, fc.constantFrom(0, 0, 1, 2, 4, 7)),
-        fc.tuple(fc.constant(2), key, key, fc.boolean()),
-        fc.tuple(fc.constant(0), key, key, small, small, fc.nat(2), small, fc.nat(3), small, small, small, small),
-        fc.tuple(
-          fc.constant(3),
-          fc.array(compare, { maxLength: 1 }),
-          fc.array(tie("step"), { maxLength: 3 }),
-          fc.array(tie("step"), { maxLength: 2 }),
+  test(
+    "lets nothing through that throws in apply, or that a restored replica answers differently",
+    { tags: "slow" },
+    () => {
+      const key = fc.constantFrom("", "\0", "a", "b", "c", "\u00ff");
+      const small = fc.nat(4);
+      const lease = fc.constantFrom(0, 0, 1, -1, 2n ** 60n);
+      const value = fc.constantFrom("", "x", "é", new Uint8Array([255]));
+      const junk = fc.constantFrom(null, -1, 1.5, 1n, "€", [], true);
+      const compare = fc.tuple(key, key, small, fc.nat(3), fc.oneof(small, value, lease));
+      const { step } = fc.letrec((tie) => ({
+        step: fc.oneof(
+          { maxDepth: 2 },
+          fc.tuple(fc.constant(1), key, value, lease, fc.constantFrom(0, 0, 1, 2, 4, 7)),
+          fc.tuple(fc.constant(2), key, key, fc.boolean()),
+          fc.tuple(fc.constant(0), key, key, small, small, fc.nat(2), small, fc.nat(3), small, small, small, small),
+          fc.tuple(
+            fc.constant(3),
+            fc.array(compare, { maxLength: 1 }),
+            fc.array(tie("step"), { maxLength: 3 }),
+            fc.array(tie("step"), { maxLength: 2 }),
+          ),
         ),
-      ),
-    }));
-    const steps = fc.array(step, { maxLength: 4 });
-    const op = fc.oneof(
-      {
-        weight: 6,
-        arbitrary: fc.tuple(fc.constant(OpKind.etcdTxn), fc.array(compare, { maxLength: 1 }), steps, steps),
-      },
-      fc.tuple(
-        fc.constant(OpKind.etcdTxn),
-        fc.constant([]),
-        fc.tuple(fc.tuple(fc.nat(3), key, junk, junk)),
-        fc.constant([]),
-      ),
-      fc.tuple(fc.constant(OpKind.etcdGrant), lease, fc.constant(1000), fc.constant("")),
-      fc.tuple(fc.constantFrom(OpKind.etcdRevoke, OpKind.compact), fc.oneof(lease, junk)),
-      fc.tuple(fc.constant(OpKind.putFor), key, value, fc.constant(1), fc.constant(1000)),
-    );
-    const property = fc.property(fc.array(op, { minLength: 10, maxLength: 20 }), (ops) => {
-      const store = new Store();
-      store.txn();
-      for (const each of ops.map((sent) => decode(encode(sent))).filter(isWriteOp) as WriteOp[]) {
-        const copy = store.copy();
-        expect(encode(copy.run(each))).toEqual(encode(store.run(each)));
-        expect([copy.read(range("", "\0")), copy.bytes]).toEqual([store.read(range("", "\0")), store.bytes]);
-      }
-    });
-    fc.assert(property, { seed: 1, numRuns: 60 });
-  });
+      }));
+      const steps = fc.array(step, { maxLength: 4 });
+      const op = fc.oneof(
+        {
+          weight: 6,
+          arbitrary: fc.tuple(fc.constant(OpKind.etcdTxn), fc.array(compare, { maxLength: 1 }), steps, steps),
+        },
+        fc.tuple(
+          fc.constant(OpKind.etcdTxn),
+          fc.constant([]),
+          fc.tuple(fc.tuple(fc.nat(3), key, junk, junk)),
+          fc.constant([]),
+        ),
+        fc.tuple(fc.constant(OpKind.etcdGrant), lease, fc.constant(1000), fc.constant("")),
+        fc.tuple(fc.constantFrom(OpKind.etcdRevoke, OpKind.compact), fc.oneof(lease, junk)),
+        fc.tuple(fc.constant(OpKind.putFor), key, value, fc.constant(1), fc.constant(1000)),
+      );
+      const property = fc.property(fc.array(op, { minLength: 10, maxLength: 20 }), (ops) => {
+        const store = new Store();
+        store.txn();
+        for (const each of ops.map((sent) => decode(encode(sent))).filter(isWriteOp) as WriteOp[]) {
+          const copy = store.copy();
+          expect(encode(copy.run(each))).toEqual(encode(store.run(each)));
+          expect([copy.read(range("", "\0")), copy.bytes]).toEqual([store.read(range("", "\0")), store.bytes]);
+        }
+      });
+      fc.assert(property, { seed: 1, numRuns: 60 });
+    },
+  );
 });

@@ -12,6 +12,7 @@ async function nextOf(items) {
 describe("follow", () => {
   test(
     "yields the keys at once, and each revision as a whole, through a failover",
+    { tags: "slow" },
     nodeStory(async (cluster, leader, clerk) => {
       await clerk.put("config/a", "1");
       const items = clerk.follow("config/")[Symbol.asyncIterator]();

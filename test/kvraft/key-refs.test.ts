@@ -44,6 +44,7 @@ function expectLeasesToKnowTheirKeys(store: KvStore): void {
 
 test.each(seedsOf(byDepth(1, 20)))(
   "TTLs find their long keys after any writes, and after a restore (seed %i)",
+  { tags: "slow" },
   (seed) => {
     const random = new SeededRandom(seed);
     const { store, apply } = stampedStore();

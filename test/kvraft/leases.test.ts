@@ -268,7 +268,7 @@ test("entries of an earlier leader that Paxos chooses late neither expire a leas
   expect(store.size).toBe(0);
 });
 
-test("a batch of expiries fits into the largest entry", () =>
+test("a batch of expiries fits into the largest entry", { tags: "slow" }, () =>
   simulate({ seed }, async (runtime) => {
     const config = { maxEntryBytes: 2000 };
     const cluster = new ServiceCluster(runtime, 1, (context) =>
@@ -281,4 +281,5 @@ test("a batch of expiries fits into the largest entry", () =>
     cluster.heal();
     await runtime.clock.sleep(65_000);
     expect((await clerk.list("")).entries).toEqual([]);
-  }));
+  }),
+);

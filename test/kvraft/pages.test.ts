@@ -153,33 +153,37 @@ describe("snapshots", () => {
     expect(kindsOf(store.snapshotWith(0))).toEqual(rows);
   });
 
-  test.each(["itemPage", "ttlPage"] as const)("a fuzzed %s is refused, or gives a store that works", (name) => {
-    const { store, apply } = stampedStore();
-    for (const op of mixedWrites(30)) apply(op);
-    const chunks = chunksOf(store.snapshot());
-    const page = chunks.find((chunk) => (decode(chunk) as number[])[0] === ChunkKind[name])!;
-    expect(() => restored([chunks[0]!, page, page])).toThrow("not above those of the page before");
-    expect(() => restored([page])).toThrow("header is missing");
-    const random = new SeededRandom(SEED);
-    const runs = 1000;
-    let refused = 0;
-    for (let run = 0; run < runs; run++) {
-      const [kind, records] = decode(page) as [number, Uint8Array];
-      const at = random.int(0, records.length - 1);
-      records.fill([0, 0x80, 0xff, random.int(0, 255)][run % 4]!, at, at + (run % 3 === 0 ? random.int(1, 12) : 1));
-      let fuzzed: KvStore;
-      try {
-        fuzzed = restored([chunks[0]!, encode([kind, run % 7 === 0 ? records.subarray(0, at) : records])]);
-      } catch (error) {
-        expect(String(error)).toContain("a page of keys is damaged");
-        refused++;
-        continue;
+  test.each(["itemPage", "ttlPage"] as const)(
+    "a fuzzed %s is refused, or gives a store that works",
+    { tags: "slow" },
+    (name) => {
+      const { store, apply } = stampedStore();
+      for (const op of mixedWrites(30)) apply(op);
+      const chunks = chunksOf(store.snapshot());
+      const page = chunks.find((chunk) => (decode(chunk) as number[])[0] === ChunkKind[name])!;
+      expect(() => restored([chunks[0]!, page, page])).toThrow("not above those of the page before");
+      expect(() => restored([page])).toThrow("header is missing");
+      const random = new SeededRandom(SEED);
+      const runs = 1000;
+      let refused = 0;
+      for (let run = 0; run < runs; run++) {
+        const [kind, records] = decode(page) as [number, Uint8Array];
+        const at = random.int(0, records.length - 1);
+        records.fill([0, 0x80, 0xff, random.int(0, 255)][run % 4]!, at, at + (run % 3 === 0 ? random.int(1, 12) : 1));
+        let fuzzed: KvStore;
+        try {
+          fuzzed = restored([chunks[0]!, encode([kind, run % 7 === 0 ? records.subarray(0, at) : records])]);
+        } catch (error) {
+          expect(String(error)).toContain("a page of keys is damaged");
+          refused++;
+          continue;
+        }
+        const { items, leases } = fuzzed.view;
+        expect([...items.from()].every(({ key, value }) => items.get(key)?.bytes === sizeOf(value))).toBe(true);
+        expect(leases.list().every(({ id }) => leases.get(id)?.id === id)).toBe(true);
+        expect(digestOf(restored(fuzzed.snapshot()))).toBe(digestOf(fuzzed));
       }
-      const { items, leases } = fuzzed.view;
-      expect([...items.from()].every(({ key, value }) => items.get(key)?.bytes === sizeOf(value))).toBe(true);
-      expect(leases.list().every(({ id }) => leases.get(id)?.id === id)).toBe(true);
-      expect(digestOf(restored(fuzzed.snapshot()))).toBe(digestOf(fuzzed));
-    }
-    expect(Math.min(refused, runs - refused)).toBeGreaterThan(runs / 10);
-  });
+      expect(Math.min(refused, runs - refused)).toBeGreaterThan(runs / 10);
+    },
+  );
 });

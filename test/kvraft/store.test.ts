@@ -308,7 +308,7 @@ describe("kv store: snapshots", () => {
     expect(replica.snapshot().length).toBeLessThan(250);
   });
 
-  test("many keys take several chunks, and are restored unchanged", () => {
+  test("many keys take several chunks, and are restored unchanged", { tags: "slow" }, () => {
     const { replica, send } = withSession();
     for (let i = 0; i < 9000; i++) send(put(`k${i}`, "v".repeat(200)));
     const chunks = Array.from(replica.sessions.snapshot(), (chunk) => new Uint8Array(chunk));

@@ -43,7 +43,7 @@ describe.each([RAFT, PAXOS])("$name", ({ make }) => {
       expect(await revisionOf(watch)).toBe(21);
     }));
 
-  test("waiters keep their order through a failover, and cancelled ones are skipped", () =>
+  test("waiters keep their order through a failover, and cancelled ones are skipped", { tags: "slow" }, () =>
     clerkStory(3, engine, async (world) => {
       const { clerk, cluster, runtime } = world;
       const held = await otherClerk(world).lock("door");
@@ -61,7 +61,8 @@ describe.each([RAFT, PAXOS])("$name", ({ make }) => {
       await held.release();
       await outcome;
       expect(order).toEqual([...waiters.keys()].filter((i) => i % 3 !== 0));
-    }));
+    }),
+  );
 
   test("5,000 watches take a few requests, and each gets its changes once through a failover", { tags: "slow" }, () =>
     clerkStory(1, engine, async (world) => {
@@ -91,7 +92,7 @@ test("traffic on other keys does not end a watch whose reader is busy", () =>
     expect(await revisionOf(watch)).toBe(22);
   }));
 
-test("a watch that is not read buffers a few megabytes, then catches up from the history", () =>
+test("a watch that is not read buffers a few megabytes, then catches up from the history", { tags: "slow" }, () =>
   clerkStory(1, { size: 1 }, async (world) => {
     const { clerk, runtime, tap } = world;
     const watch = open(clerk, "k");
@@ -101,7 +102,8 @@ test("a watch that is not read buffers a few megabytes, then catches up from the
     await runtime.clock.sleep(1000);
     expect([receivedBytes < 6 * MIB, watchersIn(world)]).toEqual([true, 0]);
     for (let revision = 1; revision <= 12; revision++) expect(await revisionOf(watch)).toBe(revision);
-  }));
+  }),
+);
 
 test.each([
   ["catches up from the history", 16 * MIB, 12],

@@ -90,6 +90,7 @@ describe("the order of one clerk's calls", () => {
 
   test(
     "runs each of many transactions on one key at most twice",
+    { tags: "slow" },
     story(async ({ clerk: make }) => {
       const clerk = make();
       const letters = "abcdefghijklmnopqrst";

@@ -64,7 +64,7 @@ describe("a proposer", () => {
       expect(await proposerOf(runtime, cluster, 3).runPaxos("c")).toEqual({ value: "a", ours: false });
     }));
 
-  test("duels make progress: many at once finish soon, on every seed, and agree", async () => {
+  test("duels make progress: many at once finish soon, on every seed, and agree", { tags: "slow" }, async () => {
     for (let seed = 1; seed <= 50; seed++) {
       await inWorld(async (runtime, cluster) => {
         cluster.network.reliable(seed % 2 === 0);

@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { expect, test } from "vitest";
 
 import { cases, seedsOf } from "../harness/runner/depth.js";

@@ -150,22 +150,26 @@ describe("two proposers with the same id", () => {
     }
   });
 
-  test("over many interleavings both end with the same value, and only one sees it as its own", async () => {
-    for (let seed = 1; seed <= 100; seed++) {
-      await simulate({ seed, limitMs: 60_000 }, async (runtime) => {
-        const cluster = new AcceptorCluster(runtime);
-        cluster.network.reliable(false);
-        const ballot = { n: 1, proposerId: 7 };
-        const register = { key: "i", version: 0 };
-        const write = (value: unknown) =>
-          new Proposer({ register, acceptors: cluster.ends(), runtime, ballot }).runPaxos(value);
-        // The last two write the same.
-        const outcomes = await Promise.all([write(1), write(2), write(2)]);
-        expect(new Set(outcomes.map(({ value }) => value)).size, `seed ${seed}`).toBe(1);
-        expect(outcomes.filter(({ ours }) => ours).length, `seed ${seed}`).toBe(1);
-      });
-    }
-  });
+  test(
+    "over many interleavings both end with the same value, and only one sees it as its own",
+    { tags: "slow" },
+    async () => {
+      for (let seed = 1; seed <= 100; seed++) {
+        await simulate({ seed, limitMs: 60_000 }, async (runtime) => {
+          const cluster = new AcceptorCluster(runtime);
+          cluster.network.reliable(false);
+          const ballot = { n: 1, proposerId: 7 };
+          const register = { key: "i", version: 0 };
+          const write = (value: unknown) =>
+            new Proposer({ register, acceptors: cluster.ends(), runtime, ballot }).runPaxos(value);
+          // The last two write the same.
+          const outcomes = await Promise.all([write(1), write(2), write(2)]);
+          expect(new Set(outcomes.map(({ value }) => value)).size, `seed ${seed}`).toBe(1);
+          expect(outcomes.filter(({ ours }) => ours).length, `seed ${seed}`).toBe(1);
+        });
+      }
+    },
+  );
 
   test("ids are random by default", () =>
     onStage(async ({ cluster, runtime }) => {

@@ -78,23 +78,27 @@ const made = start.map(({ base, steps }): { log: RaftLog; model: Model } => {
   return { log: new RaftLog(base, baseTerm, entries), model: { base, baseTerm, terms } };
 });
 
-test("a log matches its model under append, truncation, compaction and replacement; a rejected change has no effect", () => {
-  holds(
-    fc.property(made, fc.array(change, { maxLength: 25 }), ({ log, model }, changes) => {
-      compare(log, model);
-      let now = model;
-      for (const by of changes) {
-        const { act, next } = changed(log, now, by);
-        const error = outcome(act);
-        if (next === null) expect(error, JSON.stringify(by)).toBeInstanceOf(InvariantError);
-        else expect(error, JSON.stringify(by)).toBeUndefined();
-        now = next ?? now;
-        compare(log, now);
-      }
-    }),
-    100,
-  );
-});
+test(
+  "a log matches its model under append, truncation, compaction and replacement; a rejected change has no effect",
+  { tags: "slow" },
+  () => {
+    holds(
+      fc.property(made, fc.array(change, { maxLength: 25 }), ({ log, model }, changes) => {
+        compare(log, model);
+        let now = model;
+        for (const by of changes) {
+          const { act, next } = changed(log, now, by);
+          const error = outcome(act);
+          if (next === null) expect(error, JSON.stringify(by)).toBeInstanceOf(InvariantError);
+          else expect(error, JSON.stringify(by)).toBeUndefined();
+          now = next ?? now;
+          compare(log, now);
+        }
+      }),
+      100,
+    );
+  },
+);
 
 test("a slice is as long as its byte limit allows, and never empty if entries exist", () => {
   holds(

@@ -17,6 +17,7 @@ const STARTS = [FIGURE_7, FIGURE_8, BEHIND_SNAPSHOT];
 
 test.each(ENGINES)(
   "%s: random schedules of loss, repetition, reordering, crashes, slow disks, snapshots, reads and transfers",
+  { tags: "slow", timeout: 600_000 },
   (_, makeCluster) => {
     // The seeds are fixed, because others could miss the averages below by chance.
     const { total, seeds } = runSchedules(byDepth(200, 1200), 1, makeCluster, STARTS);
@@ -28,7 +29,6 @@ test.each(ENGINES)(
     expect(total.crashes).toBeGreaterThan(seeds);
     expect(total.outages).toBeGreaterThan(seeds / 2);
   },
-  600_000,
 );
 
 test.each(ENGINES)("%s: random schedules of new seeds", { tags: "slow", timeout: 600_000 }, (_, makeCluster) => {

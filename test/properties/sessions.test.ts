@@ -69,7 +69,7 @@ const entry: fc.Arbitrary<KvEntry> = fc.oneof(
 );
 const entries = fc.array(entry, { minLength: 1, maxLength: 30 });
 
-test("a truncated snapshot is rejected, and the state stays unchanged", () => {
+test("a truncated snapshot is rejected, and the state stays unchanged", { tags: "slow" }, () => {
   holds(
     fc.property(entries, fc.nat(), (list, at) => {
       const replica = new Replica();

@@ -1,3 +1,4 @@
+// @module-tag slow
 // Checks the published API. After a deliberate change to the exports, update exports.txt with
 // `npx vitest run test/repo/api.test.ts --update`, then run `node scripts/api-reference.mjs`.
 
@@ -43,7 +44,7 @@ describe("the examples of Clerk", () => {
     expect(methods.filter((method) => examplesOf(method).length === 0).map(({ name }) => name)).toEqual([]);
   });
 
-  test("they type-check, and a wrong example does not", { tags: "slow" }, () => {
+  test("they type-check, and a wrong example does not", () => {
     const examples = methods.flatMap((method) =>
       examplesOf(method).map((code, i) => [`${method.name}-${i}`, code] as const),
     );

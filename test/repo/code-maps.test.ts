@@ -48,7 +48,7 @@ describe("the tour", () => {
     }
   });
 
-  test("quotes what its command prints, in order", () => {
+  test("quotes what its command prints, in order", { tags: "slow" }, () => {
     const [command] = /^npm run .+$/m.exec(text);
     let rest = execSync(command, { cwd: ROOT, encoding: "utf8", stdio: "pipe" });
     const quoted = [...text.matchAll(/^```text\n([^`]+)\n```/gm)].flatMap(([, block]) => block.split("\n"));

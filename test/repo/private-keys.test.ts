@@ -1,3 +1,4 @@
+// @module-tag slow
 // On a user's object or subclass, kvraft uses only documented names and the symbols of runtime/internal-keys.ts. The first tests check
 // that in the declarations. The last ones watch running servers, and so also find a name that a cast hides.
 

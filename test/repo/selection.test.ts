@@ -12,7 +12,7 @@ test("the table of docs/learn/labs.md has each lab suite once", () => {
   expect(labels.toSorted()).toEqual(Object.keys(SUITES).toSorted());
 });
 
-test("a lab's label selects its files alone, with their slow tests", () => {
+test("a lab's label selects its files alone, with their slow tests", { tags: "slow" }, () => {
   for (const label of Object.keys(SUITES)) {
     const { include, tagsFilter } = selectionOf(["run", "-t", label]);
     expect(include).toContain(`test/${label.toLowerCase()}.test.ts`);

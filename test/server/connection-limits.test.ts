@@ -24,7 +24,7 @@ describe("the limit on connections", () => {
 describe("a node at its limit", () => {
   const settings = { maxConnections: 2 };
 
-  test("names the limit to a client, and keeps room for peers and operators", () =>
+  test("names the limit to a client, and keeps room for peers and operators", { tags: "slow" }, () =>
     withNodes(
       async (cluster) => {
         await cluster.startAll();
@@ -43,7 +43,8 @@ describe("a node at its limit", () => {
         expect(await (await cluster.start(follower)).clerk.get("k")).toBe("v");
       },
       { settings },
-    ));
+    ),
+  );
 
   test("counts the connections on which it forwards", () =>
     withNodes(

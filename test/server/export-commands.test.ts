@@ -19,7 +19,7 @@ async function startStore(settings = {}) {
   return { address, run, clerk: nodes.node(1).clerk };
 }
 
-test("a plain store becomes a sharded one, and a repeated import writes nothing", async () => {
+test("a plain store becomes a sharded one, and a repeated import writes nothing", { tags: "slow" }, async () => {
   const [from, to] = await Promise.all([startStore(), startStore()]);
   await to.run(["shards", "init", "--count", "4"]);
   await to.run(["shards", "join", "home", to.address]);
@@ -151,6 +151,7 @@ test.each([
 
 test(
   "the scan of an export outlasts a compaction",
+  { tags: "slow" },
   shardedStory(async (nodes) => {
     await nodes.start([1], { maxHistoryBytes: 10_000 });
     const client = nodes.connect([1]);

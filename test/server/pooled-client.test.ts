@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { expect, test } from "vitest";
 
 import { OpKind, QueryKind, StepKind, type EtcdOp } from "../../kvraft/internal.js";

@@ -150,6 +150,7 @@ test(
 
 test(
   "after a power loss at any moment, a directory is whole or does not start, and a second restore replaces it",
+  { tags: "slow" },
   inWorld(async ({ runtime }) => {
     const backup = await backupOf();
     const seen = new Set<string>();

@@ -48,6 +48,7 @@ describe("the clerk of a sharded store", () => {
 
   test(
     "scans all shards in key order, across pages",
+    { tags: "slow" },
     shardStory(
       async (scene) => {
         const clerk = scene.clerk();
@@ -94,6 +95,7 @@ describe("the clerk of a sharded store", () => {
 
   test(
     "expires a lease at the new owner, whose terms are lower, and not early",
+    { tags: "slow" },
     shardStory(async (scene) => {
       const { clock } = scene.runtime;
       const clerk = scene.clerk();
@@ -129,6 +131,7 @@ describe("the clerk of a sharded store", () => {
 
   test(
     "asks the old owner about a write in doubt, and fails it only after that group has left",
+    { tags: "slow" },
     shardStory(async (scene) => {
       const { clock } = scene.runtime;
       let isCut = false;

@@ -75,6 +75,7 @@ describe("a live move", () => {
 
   test(
     "throttles a writer that outruns the copy",
+    { tags: "slow" },
     story(async (scene) => {
       const { clock } = scene.runtime;
       const { clerk } = await fill(scene);

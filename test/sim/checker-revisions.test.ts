@@ -303,7 +303,7 @@ describe("checker: histories with revisions", () => {
   });
 });
 
-test("a cluster's store reports the revision of every result", () =>
+test("a cluster's store reports the revision of every result", { tags: "slow" }, () =>
   forSeeds(5, async (runtime) => {
     const cluster = new ServiceCluster<KVServer>(runtime, 3, (context) =>
       startKVServer({ ...context, maxRaftState: 1000, runtime }),
@@ -362,4 +362,5 @@ test("a cluster's store reports the revision of every result", () =>
     const result = checkLinearizable(history.events);
     expect(result, result.explanation).toMatchObject({ verdict: "linearizable", operations: 48 });
     expect(history.events.some(({ revision }) => (revision ?? 0) > 10)).toBe(true);
-  }));
+  }),
+);

@@ -28,7 +28,7 @@ vi.resetModules();
 const { nodeDisk } = await import("../../storage/node-disk.js");
 afterAll(() => void vi.resetModules());
 
-test("preallocation never overwrites data, whatever its size", async () => {
+test("preallocation never overwrites data, whatever its size", { tags: "slow" }, async () => {
   const random = new SeededRandom(1);
   const directory = mkdtempSync(join(tmpdir(), "kvraft-zeros-"));
   const path = join(directory, "file");

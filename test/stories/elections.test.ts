@@ -179,6 +179,7 @@ test("a deposed leader appends nothing in the term that deposed it", () => {
 
 test(
   "a leader whose disk hangs gives up leadership, although its heartbeats continue",
+  { tags: "slow" },
   nodeStory(async (cluster, leader, clerk) => {
     // No sync of the leader's disk ends any more; a write comes, which the two others can store without it.
     const { clock } = cluster.runtime;

@@ -28,22 +28,26 @@ async function failsAtRestart(cluster: SimulatedCluster): Promise<void> {
   await cluster.chaos(4000);
 }
 
-test.each(["raft", "paxos"] as const)("a failure on %s is shrunk, drawn and replayed", async (engine) => {
-  const error = await failureOf({ seeds: 20, engine }, failsAtRestart);
-  expect(error).toMatchObject({ code: "SEED_FAILED", cause: { message: "started twice" } });
-  expect(error.message).toMatch(/failed in greeter.*\n\n.*\(1 of \d+ random ones\):\n.*greeter crashes/);
+test.each(["raft", "paxos"] as const)(
+  "a failure on %s is shrunk, drawn and replayed",
+  { tags: "slow" },
+  async (engine) => {
+    const error = await failureOf({ seeds: 20, engine }, failsAtRestart);
+    expect(error).toMatchObject({ code: "SEED_FAILED", cause: { message: "started twice" } });
+    expect(error.message).toMatch(/failed in greeter.*\n\n.*\(1 of \d+ random ones\):\n.*greeter crashes/);
 
-  expect(error.message).toMatch(/Replay: .* TZ=\S+\n/);
+    expect(error.message).toMatch(/Replay: .* TZ=\S+\n/);
 
-  const { clientNames, events, texts } = recordOf(error);
-  expect(clientNames).toEqual(["greeter"]);
-  expect(events.kind).toEqual(expect.arrayContaining([EventKind.faultBegin, EventKind.invoke, EventKind.apply]));
-  expect(events.data).toContainEqual(expect.objectContaining({ r: ROLES.indexOf("leader") }));
-  expect(texts).toContain('"</script>"');
+    const { clientNames, events, texts } = recordOf(error);
+    expect(clientNames).toEqual(["greeter"]);
+    expect(events.kind).toEqual(expect.arrayContaining([EventKind.faultBegin, EventKind.invoke, EventKind.apply]));
+    expect(events.data).toContainEqual(expect.objectContaining({ r: ROLES.indexOf("leader") }));
+    expect(texts).toContain('"</script>"');
 
-  for (const [, name, value] of error.message.matchAll(/(KVRAFT_\w+)=(\S+)/g)) vi.stubEnv(name!, value);
-  expect(recordOf(await failureOf({ seed: 99, engine }, failsAtRestart)).hash).toBe(recordOf(error).hash);
-});
+    for (const [, name, value] of error.message.matchAll(/(KVRAFT_\w+)=(\S+)/g)) vi.stubEnv(name!, value);
+    expect(recordOf(await failureOf({ seed: 99, engine }, failsAtRestart)).hash).toBe(recordOf(error).hash);
+  },
+);
 
 test("a long error and many faults fit on one screen", async () => {
   const { message } = await failureOf({}, (cluster) => {

@@ -7,20 +7,24 @@ import { FakeOutside } from "../harness/process/fake-outside.js";
 import { ESC, optionsOf, parse, play, playText, STORY } from "./demo-runs.js";
 
 describe("demo: a script", () => {
-  test("the shipped one commits an append, loses its reply, and retries it at the new leader without effect", async () => {
-    const { printed, code } = await play(optionsOf(STORY, "--fast"));
-    const story = [
-      'S0 commits append x "b": x is "ab"',
-      "S0 → c0  reply: revision 2  LOST",
-      "S1 leads term 2",
-      'S1 commits append x "b": a duplicate',
-      'c0 returns append x "b"',
-      'c0 returns read x → "ab"',
-      "linearizable +yes",
-    ];
-    expect(printed).toMatch(new RegExp(story.join("[^]*")));
-    expect(code).toBe(0);
-  });
+  test(
+    "the shipped one commits an append, loses its reply, and retries it at the new leader without effect",
+    { tags: "slow" },
+    async () => {
+      const { printed, code } = await play(optionsOf(STORY, "--fast"));
+      const story = [
+        'S0 commits append x "b": x is "ab"',
+        "S0 → c0  reply: revision 2  LOST",
+        "S1 leads term 2",
+        'S1 commits append x "b": a duplicate',
+        'c0 returns append x "b"',
+        'c0 returns read x → "ab"',
+        "linearizable +yes",
+      ];
+      expect(printed).toMatch(new RegExp(story.join("[^]*")));
+      expect(code).toBe(0);
+    },
+  );
 
   test("may give times in several ways, or be the JSON of a lesson", () => {
     const json = '{ "servers": 3, "happens": [[500, "S0 crashes"], [1500, "S0 restarts"], [2500, "c0 reads x"]] }';
@@ -77,7 +81,7 @@ describe("demo: a script", () => {
     },
   );
 
-  test("the leader that has handed over is the old leader", async () => {
+  test("the leader that has handed over is the old leader", { tags: "slow" }, async () => {
     const { printed } = await playText("100 S0 times out\n1s the leader hands over to S1\n3s the old leader crashes");
     expect(printed).toMatch(/S1 leads[^]*crash of S0/);
   });

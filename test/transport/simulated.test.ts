@@ -91,7 +91,7 @@ function run(seed: number, tell: Tell): Promise<string> {
 const story = async (tell: Tell): Promise<void> => void (await run(1, tell));
 
 describe("the transport over simulated TCP", () => {
-  test("replies to calls of any size, deterministically for a seed", async () => {
+  test("replies to calls of any size, deterministically for a seed", { tags: "slow" }, async () => {
     const tell: Tell = async (_, end) => {
       expect(await end.call("Test.Echo", { a: 1 })).toEqual({ args: { a: 1 } });
       const large = "x".repeat(3_000_000);

@@ -123,6 +123,7 @@ describe("a watch stream", () => {
 
   test(
     "catches up 1,000 whole revisions at a time",
+    { tags: "slow" },
     nodeStory(async (node) => {
       for (let i = 0; i < 2100; i++) node.apply(txn(putStep("a"), putStep("b"), putStep("c")));
       const client = new Client(node.service);

@@ -25,7 +25,7 @@ import { type ClusterObserver, ENGINE_NAMES, generatePlan, runPlan } from "../..
 import { longRecord, smallRecord } from "./records.js";
 
 describe("a record", () => {
-  test("holds equal stores for servers that have applied the same entries", async () => {
+  test("holds equal stores for servers that have applied the same entries", { tags: "slow" }, async () => {
     const { record, outcome } = await recordPlan(generatePlan(3));
     expect(outcome.ok).toBe(true);
     const run = new Run(record);
@@ -58,7 +58,7 @@ describe("a record", () => {
     expect(new States(run).at(0)).toHaveLength(3);
   });
 
-  test("takes at most 60 bytes per event", () => {
+  test("takes at most 60 bytes per event", { tags: "slow" }, () => {
     const record = longRecord(20_000);
     expect(JSON.stringify(record).length / record.events.kind.length).toBeLessThan(60);
   });

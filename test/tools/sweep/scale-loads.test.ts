@@ -38,7 +38,7 @@ describe("scale loads", () => {
     expect(etcdCount).toBeLessThan(25);
   });
 
-  test("the inspector shows the clients of a load", async () => {
+  test("the inspector shows the clients of a load", { tags: "slow" }, async () => {
     const plan = { ...generatePlan(1, "raft", "watched"), faults: [], chaosMs: 100 };
     const { outcome, record } = await recordPlan(plan);
     expect(outcome.violation).toBeNull();
