@@ -40,7 +40,7 @@ export function heapBytesOfProcess(): number {
 /**
  * Returns the check to call between the steps of one load. It throws HeapTooSmallError if the heap is full of live objects.
  * `progress` returns the fraction of the load that is done. With it, a load that is about to end may use most of the margin.
- * `followingBytes` returns the size of the log that is replayed after this load, whose first step must fit too.
+ * `followingBytes` returns the size of the log that is still to be replayed, whose next step must fit too.
  */
 export function guardHeap(progress?: () => number, followingBytes?: () => number): () => void {
   let leastUsed = Infinity;

@@ -30,13 +30,15 @@ export class ApplySlices {
   #checkHeap: (() => void) | undefined;
   readonly #slicer: TimeSlicer;
   readonly #status: ReplicatedLog["status"];
+  readonly #logBytes: () => number;
   readonly #clock: Clock;
   /** The time of the first pause since the loop last had nothing to apply. */
   #busySinceMs = Infinity;
 
-  constructor(runtime: Runtime, status: ReplicatedLog["status"]) {
+  constructor(runtime: Runtime, status: ReplicatedLog["status"], logBytes: () => number) {
     const { clock, [Internal.applySlice]: applySlice = { work: SLICE_WORK, pauseMs: 0 } } = runtime;
     this.#status = status;
+    this.#logBytes = logBytes;
     this.#clock = clock;
     this.#runtime = runtime;
     this.beginLoad(0);
@@ -48,10 +50,13 @@ export class ApplySlices {
 
   /** Checks the heap before each step, while the server catches up from its start or a snapshot at index `first`. */
   beginLoad(first: number): void {
-    this.#checkHeap = this.#runtime[Internal.guardHeap]?.(() => {
+    const progress = (): number => {
       const { appliedIndex, lastIndex } = this.#status();
       return (appliedIndex - first) / (lastIndex - first);
-    });
+    };
+    // The heap grows when a batch is decoded, not while it is applied, so the growth so far does not predict the next batch.
+    const bytesLeft = (): number => this.#logBytes() * (1 - progress()) || 0;
+    this.#checkHeap = this.#runtime[Internal.guardHeap]?.(progress, bytesLeft);
   }
 
   get isLoading(): boolean {

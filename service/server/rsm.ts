@@ -95,7 +95,11 @@ export class Rsm<E, R> {
     }
     this.#machine = machine;
     this.#runtime = options.runtime;
-    this.#slices = new ApplySlices(this.#runtime, () => this.log.status());
+    this.#slices = new ApplySlices(
+      this.#runtime,
+      () => this.log.status(),
+      () => this.log.stateSize(),
+    );
     this.#rejections = new TimeSlicer(REJECT_SLICE, turnsOf(this.#runtime.clock));
     this.#compaction = new Compaction(this, machine, options, () => this.#beginSnapshot());
     const { isFull } = this.#compaction;

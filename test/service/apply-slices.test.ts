@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 
-import { charge, mustPause, SLICE_WORK, type Steps } from "../../runtime/index.js";
+import { Internal, charge, mustPause, SLICE_WORK, type Steps } from "../../runtime/index.js";
 import { ApplySlices } from "../../service/server/apply-slices.js";
 
 const COMMAND_WORK = 32;
@@ -47,4 +47,19 @@ test.each([
   const turns = await commandsPerTurn(entries, commands, 1);
   expect(Math.max(...turns)).toBeLessThan(50);
   expect(turns.reduce((sum, count) => sum + count)).toBe(1000);
+});
+
+test("the heap's guard learns how much of the log is left, whatever the heap has grown by so far", () => {
+  const status = { appliedIndex: 0, lastIndex: 0 };
+  let bytesLeft = (): number => NaN;
+  const runtime = { [Internal.guardHeap]: (_, following) => void (bytesLeft = following) };
+  const slices = new ApplySlices(
+    runtime as never,
+    () => status as never,
+    () => 4000,
+  );
+  expect(bytesLeft()).toBe(0);
+  slices.beginLoad(10);
+  Object.assign(status, { appliedIndex: 20, lastIndex: 50 });
+  expect(bytesLeft()).toBe(3000);
 });
