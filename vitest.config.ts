@@ -13,7 +13,10 @@ import { workerDeaths } from "./test/harness/runner/worker-deaths.js";
 const compile = fileURLToPath(new URL("./test/harness/runner/compiled.ts", import.meta.url));
 const selection = selectionOf(process.argv.slice(2));
 
-/** The buffers of simulated disks cause a full garbage collection for each 64 MB. Only Node 26 has the remedy, and threads refuse it. */
+/**
+ * Simulated disks allocate so many buffers that V8 runs a full garbage collection about once a second. These flags prevent that.
+ * They depend on V8's version, and worker threads refuse them.
+ */
 const gcFlags =
   process.versions.node.startsWith("26.") && !process.argv.some((arg) => /^(--pool=)?threads$/.test(arg))
     ? ["--external-memory-accounted-in-global-limit", "--initial-old-space-size=1024"]

@@ -55,6 +55,7 @@ export class ApplySlices {
       return (appliedIndex - first) / (lastIndex - first);
     };
     // The heap grows when a batch is decoded, not while it is applied, so the growth so far does not predict the next batch.
+    // An empty log has a progress of NaN.
     const bytesLeft = (): number => this.#logBytes() * (1 - progress()) || 0;
     this.#checkHeap = this.#runtime[Internal.guardHeap]?.(progress, bytesLeft);
   }

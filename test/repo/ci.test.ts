@@ -1,7 +1,8 @@
 // @module-tag slow
 
 import { spawnSync } from "node:child_process";
-import { dirname } from "node:path";
+import { writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
 
 import { beforeEach, describe, expect, test } from "vitest";
 
@@ -65,4 +66,16 @@ describe("each kind of step can fail", () => {
     expect(count("beside exit 0; await_beside")).toBe("0/1");
     expect(count("beside step one false; beside step other true; await_beside; await_beside")).toBe("1/1");
   });
+});
+
+test("a worker that dies is reported with its test and its signal", () => {
+  const cwd = scratch();
+  const plugin = JSON.stringify(`${ROOT}test/harness/runner/worker-deaths.ts`);
+  const config = `import { workerDeaths } from ${plugin}; export default { plugins: [workerDeaths()] };`;
+  writeFileSync(join(cwd, "vitest.config.mjs"), config);
+  writeFileSync(join(cwd, "a.test.mjs"), 'test("dies", () => process.kill(process.pid, "SIGKILL"));');
+  const args = [`${ROOT}node_modules/vitest/vitest.mjs`, "run", "--globals"];
+  const { status, stderr } = spawnSync(process.execPath, args, { cwd, encoding: "utf8" });
+  expect(stderr).toContain(" FAIL  a.test.mjs > dies\nits worker has ended with SIGKILL");
+  expect(status).toBe(1);
 });

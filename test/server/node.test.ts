@@ -59,7 +59,7 @@ describe("a node", () => {
     await expect.poll(() => open.size).toBe(0);
   });
 
-  test("a client in another process", { tags: "slow" }, async () => {
+  test("a client in another process", async () => {
     const nodes = await TestNodes.start(3);
     await using client = connect({ nodes: nodes.addresses });
     expect(await client.clerk.putIf("k", "v", 0)).toEqual({ ok: true, version: 1 });
@@ -137,7 +137,7 @@ describe("events and warnings", () => {
   });
 });
 
-test("a cluster with a secret refuses a client that does not know it", { tags: "slow" }, async () => {
+test("a cluster with a secret refuses a client that does not know it", async () => {
   const secret = "sixteen bytes or more";
   const nodes = await TestNodes.start(3, { secret });
   await using client = connect({ nodes: nodes.addresses, secret });

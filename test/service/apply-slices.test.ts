@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 
-import { Internal, charge, mustPause, SLICE_WORK, type Steps } from "../../runtime/index.js";
+import { charge, Internal, mustPause, SLICE_WORK, type Steps } from "../../runtime/index.js";
 import { ApplySlices } from "../../service/server/apply-slices.js";
 
 const COMMAND_WORK = 32;

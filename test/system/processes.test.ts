@@ -1,5 +1,3 @@
-// @module-tag slow
-
 import { spawnSync } from "node:child_process";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -55,7 +53,7 @@ async function leaderOf(client: KvClient): Promise<number> {
   }
 }
 
-describe("kvraft cluster", () => {
+describe("kvraft cluster", { tags: "slow" }, () => {
   test("a killed node comes back, Ctrl-C stops all of them, and the next start has the data", async () => {
     const dataDir = scratch();
     const config = ["--config", join(dataDir, "cluster.json")];
@@ -88,23 +86,27 @@ describe("kvraft cluster", () => {
   });
 });
 
-test("kvraft cluster --engine paxos serves the same store, and a later start keeps the engine", async () => {
-  const dataDir = scratch();
-  const config = ["--config", join(dataDir, "cluster.json")];
-  const first = await startCluster(dataDir, "--engine", "paxos");
-  expect(await kvraft(["put", "k", "v", ...config])).toMatchObject({ code: 0 });
-  const status = await kvraft(["status", ...config, "--json"]);
-  expect(status.out.match(/"engine":"paxos"/g)).toHaveLength(3);
-  first.cluster.signal("SIGINT");
-  expect(await first.cluster.ended).toBe(0);
-  const next = await startCluster(dataDir);
-  expect(await kvraft(["append", "k", "w", ...config])).toMatchObject({ code: 0 });
-  expect(await kvraft(["get", "k", ...config])).toEqual({ code: 0, out: "vw\n", err: "" });
-  next.cluster.signal("SIGINT");
-  expect(await next.cluster.ended).toBe(0);
-});
+test(
+  "kvraft cluster --engine paxos serves the same store, and a later start keeps the engine",
+  { tags: "slow" },
+  async () => {
+    const dataDir = scratch();
+    const config = ["--config", join(dataDir, "cluster.json")];
+    const first = await startCluster(dataDir, "--engine", "paxos");
+    expect(await kvraft(["put", "k", "v", ...config])).toMatchObject({ code: 0 });
+    const status = await kvraft(["status", ...config, "--json"]);
+    expect(status.out.match(/"engine":"paxos"/g)).toHaveLength(3);
+    first.cluster.signal("SIGINT");
+    expect(await first.cluster.ended).toBe(0);
+    const next = await startCluster(dataDir);
+    expect(await kvraft(["append", "k", "w", ...config])).toMatchObject({ code: 0 });
+    expect(await kvraft(["get", "k", ...config])).toEqual({ code: 0, out: "vw\n", err: "" });
+    next.cluster.signal("SIGINT");
+    expect(await next.cluster.ended).toBe(0);
+  },
+);
 
-describe("kvraft serve", () => {
+describe("kvraft serve", { tags: "slow" }, () => {
   async function startThree(): Promise<{ nodes: Program[]; client: KvClient }> {
     const list = await addresses(3);
     const nodes = list

@@ -1,5 +1,3 @@
-// @module-tag slow
-
 import { describe, expect, test } from "vitest";
 
 import { replayCommand } from "../../../tools/cli/sweep/format.js";
@@ -16,7 +14,7 @@ describe("sweep seeds", () => {
 
   test.each(ENGINE_NAMES)(
     "%s: no seed violates an invariant, and all kinds of faults and most rare states occur",
-
+    { tags: "slow" },
     async (engine) => {
       const reached = new Set<string>();
       for (const seed of seedsOf(byDepth(30, 120))) {
