@@ -6,7 +6,7 @@ import { constants } from "node:os";
 
 import { getOrMake } from "../../runtime/index.js";
 import { isUnwinding, type Scope, type Scopes, type WrappedCall } from "./scope.js";
-import { ifSimulated, wrap, type CallingRun } from "./wrap.js";
+import { ifSimulated, wrap, type Answer, type CallingRun } from "./wrap.js";
 
 const ADDING = ["on", "once", "addListener", "prependListener", "prependOnceListener", "removeAllListeners"] as const;
 const REMOVING = ["off", "removeListener"] as const;
@@ -18,8 +18,9 @@ export const HARMLESS_SIGNALS = new Set(["SIGCHLD", "SIGCONT", "SIGPIPE", "SIGUR
 /** A shell reports a death by signal as this plus the signal's number. */
 const SIGNAL_EXIT_BASE = 128;
 
-let hasWrappedExit = false;
-let hasWrappedSignals = false;
+const wrappers = new WeakSet<object>();
+/** Whether a signal that the machines have got is on its way to Node's `emit`. It may pass an earlier wrapper. */
+let isForwarding = false;
 
 const listenersByRun = new WeakMap<Scopes, Map<Scope, EventEmitter>>();
 
@@ -32,13 +33,32 @@ function ownListeners(scopes: Scopes): EventEmitter {
 const isSignal = (event: unknown): event is NodeJS.Signals =>
   typeof event === "string" && Object.hasOwn(constants.signals, event);
 
-/** Wraps the functions of `process`, unless that has been done. A test's mock of `exit` stays, so a later call tries again. */
+/**
+ * Wraps each function of `process` that is not wrapped now. Others replace them too: vitest puts the real `exit` back after each
+ * test file, and signal-exit the real `emit`. A test's mock stays.
+ */
 export function installVirtualProcess(callingRun: CallingRun): void {
-  if (hasWrappedExit) return;
-  hasWrappedExit = wrap(process, "exit", ifSimulated(callingRun, exit));
-  if (!hasWrappedSignals) wrapSignals(callingRun);
-  hasWrappedSignals = true;
-  syncBuiltinESMExports();
+  let hasChanged = false;
+  for (const [name, answer] of answersFor(callingRun)) {
+    if (wrappers.has(Reflect.get(process, name)) || !wrap(process, name, answer)) continue;
+    wrappers.add(Reflect.get(process, name));
+    hasChanged = true;
+  }
+  if (hasChanged) syncBuiltinESMExports();
+}
+
+function* answersFor(callingRun: CallingRun): Generator<[name: string, answer: Answer]> {
+  const forSignals = (answer: (call: WrappedCall, scopes: Scopes) => unknown): Answer => {
+    const simulated = ifSimulated(callingRun, answer);
+    return (call) => (isSignal(call.args[0]) ? simulated(call) : call.proceed());
+  };
+  yield ["exit", ifSimulated(callingRun, exit)];
+  yield ["kill", ifSimulated(callingRun, kill)];
+  for (const name of [...ADDING, ...READING]) yield [name, forSignals((call, scopes) => onOwn(name, call, scopes))];
+  // The listener may have been added before the run.
+  for (const name of REMOVING) yield [name, forSignals((call, scopes) => onOwn(name, call, scopes) && call.proceed())];
+  const emit = forSignals(emitEverywhere);
+  yield ["emit", (call) => reportsUnwinding(call) || emit(call)];
 }
 
 function exit({ args: [passed] }: WrappedCall, scopes: Scopes): never {
@@ -48,36 +68,31 @@ function exit({ args: [passed] }: WrappedCall, scopes: Scopes): never {
   return scopes.exit(Number(passed ?? chosen ?? 0));
 }
 
-function wrapSignals(callingRun: CallingRun): void {
-  const forSignals = (name: string, answer: (call: WrappedCall, scopes: Scopes) => unknown): void => {
-    const simulated = ifSimulated(callingRun, answer);
-    wrap(process, name, (call) => (isSignal(call.args[0]) ? simulated(call) : call.proceed()));
-  };
-  const onOwn = (name: ListenerMethod, { args }: WrappedCall, scopes: Scopes): unknown => {
-    const listeners = ownListeners(scopes);
-    const result: unknown = Reflect.apply(Reflect.get(listeners, name), listeners, args);
-    return result === listeners ? process : result;
-  };
-  for (const name of [...ADDING, ...READING]) forSignals(name, (call, scopes) => onOwn(name, call, scopes));
-  // The listener may have been added before the run.
-  for (const name of REMOVING) forSignals(name, (call, scopes) => onOwn(name, call, scopes) && call.proceed());
-  forSignals("emit", emitEverywhere);
-  wrap(process, "emit", ({ args: [event, error], proceed }) => {
-    const isUnhandled = event === "uncaughtException" || event === "unhandledRejection";
-    return (isUnhandled && isUnwinding(error)) || proceed();
-  });
-  wrap(process, "kill", ifSimulated(callingRun, kill));
+function onOwn(name: ListenerMethod, { args }: WrappedCall, scopes: Scopes): unknown {
+  const listeners = ownListeners(scopes);
+  const result: unknown = Reflect.apply(Reflect.get(listeners, name), listeners, args);
+  return result === listeners ? process : result;
+}
+
+function reportsUnwinding({ args: [event, error] }: WrappedCall): boolean {
+  return (event === "uncaughtException" || event === "unhandledRejection") && isUnwinding(error);
 }
 
 /** A test emits a signal to shut its programs down, so each running one gets it, as code of its own machine. */
 function emitEverywhere({ args: [signal, ...rest], proceed }: WrappedCall, scopes: Scopes): boolean {
+  if (isForwarding) return proceed() === true;
   let wasHeard = false;
   for (const [scope, listeners] of [...(listenersByRun.get(scopes) ?? [])]) {
     if (!scope.isAlive()) continue;
     wasHeard ||= listeners.listenerCount(signal as string) > 0;
     scopes.enter(scope, () => void listeners.emit(signal as string, ...rest));
   }
-  return proceed() === true || wasHeard;
+  isForwarding = true;
+  try {
+    return proceed() === true || wasHeard;
+  } finally {
+    isForwarding = false;
+  }
 }
 
 /** A signal to the own process goes to the caller's machine. A listener from before the run counts as that machine's too. */

@@ -2,7 +2,7 @@
 import { execFile, execFileSync } from "node:child_process";
 import { createSocket } from "node:dgram";
 import dns from "node:dns";
-import { once } from "node:events";
+import { EventEmitter, once } from "node:events";
 import fs from "node:fs";
 import http from "node:http";
 import net from "node:net";
@@ -208,6 +208,39 @@ describe("process.exit", () => {
   test("in the body fails the seed, even with 0 and if the body catches it", async () => {
     const error = await failureOf({}, () => expect(() => process.exit(0)).toThrow());
     expect(error.cause).toMatchObject({ code: "PROCESS_EXITED" });
+  });
+});
+
+/** Puts a function in the place of one of `process` until the test ends, as vitest does between files and signal-exit at any time. */
+function replaceInProcess(name: string, replacement: unknown): void {
+  const before = Reflect.get(process, name);
+  Reflect.set(process, name, replacement);
+  onTestFinished(() => void Reflect.set(process, name, before));
+}
+
+describe("a function of process that was replaced after a run", () => {
+  test.each(["exit", "kill"])("%s still ends only the machine", async (name) => {
+    await virtually(async () => {});
+    const calls: unknown[] = [];
+    replaceInProcess(name, (...args: unknown[]) => calls.push(args));
+    const end = () => (name === "exit" ? process.exit(143) : process.kill(process.pid, "SIGUSR2"));
+    const { message } = await failureOf({}, (cluster) => cluster.spawn(end).result);
+    expect(message).toContain("exited with code 14");
+    expect(calls).toEqual([]);
+  });
+
+  test.each([
+    ["Node's own", () => EventEmitter.prototype.emit],
+    ["one that calls the simulator's", () => process.emit.bind(process)],
+  ])("emit, replaced by %s, reaches each listener once", async (_, replacement) => {
+    await virtually(async () => {});
+    replaceInProcess("emit", replacement());
+    await simulateStore({}, async (cluster) => {
+      let heard = 0;
+      cluster.spawn(() => void process.on("SIGUSR2", () => heard++));
+      process.emit("SIGUSR2");
+      expect(heard).toBe(1);
+    });
   });
 });
 
