@@ -68,14 +68,17 @@ describe("each kind of step can fail", () => {
   });
 });
 
-test("a worker that dies is reported with its test and its signal", () => {
+test.each([
+  ["SIGKILL", 'process.kill(process.pid, "SIGKILL")'],
+  ["exit code 0", "process.reallyExit(0)"],
+])("a worker that ends with %s is reported with its test", (end, code) => {
   const cwd = scratch();
   const plugin = JSON.stringify(`${ROOT}test/harness/runner/worker-deaths.ts`);
   const config = `import { workerDeaths } from ${plugin}; export default { plugins: [workerDeaths()] };`;
   writeFileSync(join(cwd, "vitest.config.mjs"), config);
-  writeFileSync(join(cwd, "a.test.mjs"), 'test("dies", () => process.kill(process.pid, "SIGKILL"));');
+  writeFileSync(join(cwd, "a.test.mjs"), `test("dies", () => ${code});`);
   const args = [`${ROOT}node_modules/vitest/vitest.mjs`, "run", "--globals"];
   const { status, stderr } = spawnSync(process.execPath, args, { cwd, encoding: "utf8" });
-  expect(stderr).toContain(" FAIL  a.test.mjs > dies\nits worker has ended with SIGKILL");
+  expect(stderr).toContain(` FAIL  a.test.mjs > dies\nits worker has ended with ${end}`);
   expect(status).toBe(1);
 });

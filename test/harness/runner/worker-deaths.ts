@@ -9,24 +9,24 @@ export function workerDeaths(): Plugin {
   return {
     name: "worker-deaths",
     configureVitest({ vitest }) {
-      const ends: string[] = [];
+      const ends = new Set<string>();
       subscribe("child_process", (message) => {
         const { process: child } = message as { process: ChildProcess };
         child.once("exit", (code, signal) => {
-          if (!child.killed && code !== 0) ends.push(signal ?? `exit code ${code}`);
+          if (!child.killed) ends.add(signal ?? `exit code ${code}`);
         });
       });
       const reporter: Reporter = {
         onTestRunEnd(modules) {
-          if (ends.length === 0) return;
+          if (ends.size === 0) return;
           for (const { relativeModuleId, children } of modules) {
             const [test] = children.allTests("pending");
             if (test)
               console.error(
-                ` FAIL  ${relativeModuleId} > ${test.fullName}\nits worker has ended with ${ends.join(" or ")}`,
+                ` FAIL  ${relativeModuleId} > ${test.fullName}\nits worker has ended with ${[...ends].join(" or ")}`,
               );
           }
-          ends.length = 0;
+          ends.clear();
         },
       };
       vitest.config.reporters.push(reporter);
