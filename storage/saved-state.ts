@@ -31,7 +31,8 @@ function isSame(value: unknown, copy: unknown): boolean {
       if (key !== pairs[at] || !isSame((value as Record<string, unknown>)[key], pairs[at + 1])) return false;
       at += 2;
     }
-    return at === pairs.length && isPlain(value);
+    // `isPlain` would triple the time of a comparison.
+    return at === pairs.length && value.constructor === Object;
   }
   if (Array.isArray(copy)) {
     return Array.isArray(value) && value.length === copy.length && copy.every((item, i) => isSame(value[i], item));
