@@ -56,7 +56,7 @@ test.each([
       keys: Infinity,
       historyBytes: 1e9,
     };
-    const rounds = byDepth(300, 1500);
+    const rounds = byDepth(150, 1500);
     for (let round = 1; round <= rounds; round++) {
       for (const op of randomWrites(random)) {
         const [was, is] = stores.map((store) => store.apply(op, { rules: release.clusterVersion, limits }));

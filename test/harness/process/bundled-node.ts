@@ -51,9 +51,10 @@ export async function bundleNode(main: string, directory: string): Promise<void>
   const chunks = output.map(({ fileName }) => join(directory, fileName));
   execFileSync(process.execPath, [CODE_CACHE, ...chunks]);
 
-  // The command runs only if process.argv names it as the main script.
+  // The command runs only if process.argv names it as the main script. `kvraft cluster` later takes its nodes' script from there.
   const text = `process.argv[1] = ${JSON.stringify(main)};
 require(${JSON.stringify(CODE_CACHE)}).load(${JSON.stringify(chunks[0])});
+process.argv[1] = __filename;
 `;
   const temporary = join(directory, `${process.pid}.tmp`);
   writeFileSync(temporary, text);

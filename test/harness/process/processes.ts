@@ -34,10 +34,10 @@ export function scriptFor(line: string): string {
   return `kvraft() {\n${KVRAFT_SCRIPT}\n}\n${line.replace(/^npx /, "")}`;
 }
 
-/** A `kvraft --json` process that is killed when the test ends. Its default script is `PROGRAM`. */
+/** A `kvraft --json` process that is killed when the test ends. Its default script is `NODE_PROGRAM`. */
 export class Program extends LaunchedProgram {
   constructor(args: readonly string[], options: Partial<ProgramOptions> = {}) {
-    super(args, { script: PROGRAM, ...options });
+    super(args, { script: NODE_PROGRAM, ...options });
     onTestFinished(() => this.signal("SIGKILL"));
   }
 }
