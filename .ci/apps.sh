@@ -37,7 +37,7 @@ install_lines() { # KIND
 # Runs a line in a new project. Only the path changes, and git takes the clone for the example's URL.
 installs_by() { # PROJECT LINE
   local folder=$scratch/projects/$1
-  mkdir -p "$folder" && cp "$top"/test/package/smoke/* "$scratch"/app/{cluster,commands}.sh "$folder/" || return
+  mkdir -p "$folder" && cp "$top"/test/package/smoke/* "$folder/" || return
   echo '{ "private": true, "type": "module" }' >"$folder/package.json"
   echo "$2"
   GIT_ALLOW_PROTOCOL=file GIT_CONFIG_COUNT=1 \
@@ -80,8 +80,7 @@ explains_missing_build() {
 
 install_next() {
   mkdir -p "$scratch/projects" && cp -R "$scratch/app/node_modules/kvraft/examples/next" "$scratch/projects/" || return
-  # Bun installs these large packages in a few seconds.
-  with_tools in_project next bun add "$scratch"/kvraft-*.tgz
+  add_package projects/next
 }
 
 # "dev" edits the sources, so it goes last.

@@ -1,6 +1,16 @@
 # Installs the package as its users do, for the stages "package", "apps", "deploy" and "newest" of .ci/run.
 
-in_app() { (cd "$scratch/app" && "$@"); }
+# Node 20 parses these certificates at every start, which triples its start time. Only installs need them.
+in_folder() { # NAME COMMAND...
+  (cd "$scratch/$1" && NODE_EXTRA_CA_CERTS= "${@:2}")
+}
+
+in_app() { in_folder app "$@"; }
+
+# Bun installs large packages in a fraction of npm's time. The stage "apps" tests each package manager.
+add_package() { # FOLDER PACKAGE...
+  (cd "$scratch/$1" && with_tools bun add --ignore-scripts "$scratch"/kvraft-*.tgz "${@:2}")
+}
 
 install_packed() {
   npm pack --silent --pack-destination "$scratch" || return
@@ -21,37 +31,31 @@ install_packed() {
   node .ci/readme-block.mjs "A complete example" js docs/use/your-protocol.md >"$scratch/app/protocol.mjs" || return
   node .ci/readme-block.mjs "A complete example" text docs/use/your-protocol.md >"$scratch/app/protocol.txt" || return
   node .ci/readme-block.mjs "The example" text docs/use/paxos-groups.md >"$scratch/app/paxos-groups-example.txt" || return
-  in_app npm install --ignore-scripts --no-audit --no-fund "$scratch"/kvraft-*.tgz
+  (cd "$scratch/app" && npm install --ignore-scripts --no-audit --no-fund "$scratch"/kvraft-*.tgz)
 }
 
 install_examples() {
   cp "$top"/examples/*.mjs "$scratch/app/" || return
-  in_app npm install --no-save --ignore-scripts --no-audit --no-fund express@5.3.0 \
-    @opentelemetry/api@1.9.0 @opentelemetry/sdk-trace-node@2.12.2
+  (cd "$scratch/app" && npm install --no-save --ignore-scripts --no-audit --no-fund express@5.3.0 \
+    @opentelemetry/api@1.9.0 @opentelemetry/sdk-trace-node@2.12.2)
 }
 
-in_adapters() { (cd "$scratch/adapters" && "$@"); }
+in_adapters() { in_folder adapters "$@"; }
 
-install_adapters() {
-  cp -R "$top/test/package/adapters" "$scratch/" || return
-  in_adapters npm install --loglevel=error --ignore-scripts --no-audit --no-fund "$scratch"/kvraft-*.tgz
-}
+install_adapters() { cp -R "$top/test/package/adapters" "$scratch/" && add_package adapters; }
 
-in_libraries() { (cd "$scratch/libraries" && "$@"); }
+in_libraries() { in_folder libraries "$@"; }
 
-install_libraries() {
-  cp -R "$top/test/package/libraries" "$scratch/" || return
-  in_libraries npm install --loglevel=error --ignore-scripts --no-audit --no-fund "$scratch"/kvraft-*.tgz
-}
+install_libraries() { cp -R "$top/test/package/libraries" "$scratch/" && add_package libraries; }
 
 shop() { in_libraries node node_modules/kvraft/examples/shop/check.mjs "$@"; }
 
-in_runners() { (cd "$scratch/runners" && "$@"); }
+in_runners() { in_folder runners "$@"; }
 
 # This project has no "type" and no configuration, as a new CommonJS application has none.
 install_runners() {
   cp -R "$top/test/package/runners" "$scratch/" && echo '{ "private": true }' >"$scratch/runners/package.json" || return
-  in_runners npm install --loglevel=error --ignore-scripts --no-audit --no-fund jest@30.5.2 vitest@4.1.12 "$scratch"/kvraft-*.tgz
+  add_package runners jest@30.5.2 vitest@4.1.12
 }
 
 # An install in this folder must have printed no warning about scripts, and brought no library that the build has inlined.
@@ -112,7 +116,8 @@ unpack_promtool() {
   dpkg -x prom*.deb prometheus && ln -s "$PWD/prometheus/usr/bin/promtool" bin/
 }
 
-deployed() { node test/deploy/check.mjs "$1" "$scratch/deployment"; }
+# The image has the newest Node.
+deployed() { on_newest node test/deploy/check.mjs "$1" "$scratch/deployment"; }
 
 # Each example checks its own result.
 run_examples() {

@@ -34,7 +34,8 @@ const strict = [
   "--types",
   "node",
 ];
-strict.push("--typeRoots", join(dirname(compiler), "..", "@types"));
+// Each further thread would check the declarations again.
+strict.push("--singleThreaded", "--typeRoots", join(dirname(compiler), "..", "@types"));
 const sources = written.flatMap((name) => [`${name}.mts`, `${name}.cts`]);
 run(compiler, ...strict, "--module", "nodenext", ...sources);
 const modules = written.map((name) => `${name}.mts`);
