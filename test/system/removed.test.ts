@@ -26,6 +26,7 @@ test("a removed node exits with the code for removal also if its close fails or 
     const fault = `import { KvNode } from "${NODE_MODULE}"; KvNode.prototype.close = async () => { ${body} };`;
     const flags = ["--myid", String(id), "--nodes", `${all[0]},${own}`, "--data-dir", nodes.dataDir];
     const program = new Program(["serve", "--join", "--close-timeout", "1", ...flags], {
+      script: PROGRAM,
       nodeFlags: ["--import", `data:text/javascript,${encodeURIComponent(fault)}`],
     });
     await program.event(({ type }) => type === "ready");
