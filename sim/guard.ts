@@ -68,6 +68,9 @@ function refuseRealStore(): Error | undefined {
 /** Keeps simulated code from real I/O, and from the real process. This stays for good, and leaves all other code alone. */
 export function fenceOffRealWorld(): void {
   installFence(callingRun);
+  // A spy from an earlier run may have put the guard's `emit` back. A wrapper around that would call it in a loop.
+  const isLeftOver = running === null && keeping !== "yes" && Reflect.get(process, "emit") === emit;
+  if (isLeftOver) Reflect.set(process, "emit", emitPatch.original);
   installVirtualProcess(callingRun);
   simulatorFence.refusal = refuseRealStore;
 }

@@ -19,8 +19,8 @@ export const HARMLESS_SIGNALS = new Set(["SIGCHLD", "SIGCONT", "SIGPIPE", "SIGUR
 const SIGNAL_EXIT_BASE = 128;
 
 const wrappers = new WeakSet<object>();
-/** Whether a signal that the machines have got is on its way to Node's `emit`. It may pass an earlier wrapper. */
-let isForwarding = false;
+/** The call that is on its way to Node's function, such as "emit SIGTERM". An earlier wrapper on that way must not answer it again. */
+let forwarded = "";
 
 const listenersByRun = new WeakMap<Scopes, Map<Scope, EventEmitter>>();
 
@@ -48,17 +48,35 @@ export function installVirtualProcess(callingRun: CallingRun): void {
 }
 
 function* answersFor(callingRun: CallingRun): Generator<[name: string, answer: Answer]> {
-  const forSignals = (answer: (call: WrappedCall, scopes: Scopes) => unknown): Answer => {
+  const forSignals = (name: string, answer: (call: WrappedCall, scopes: Scopes) => unknown): Answer => {
     const simulated = ifSimulated(callingRun, answer);
-    return (call) => (isSignal(call.args[0]) ? simulated(call) : call.proceed());
+    return (call) => {
+      const [signal] = call.args;
+      if (!isSignal(signal) || forwarded === `${name} ${signal}`) return call.proceed();
+      return simulated({ ...call, proceed: () => forward(`${name} ${signal}`, call) });
+    };
   };
   yield ["exit", ifSimulated(callingRun, exit)];
   yield ["kill", ifSimulated(callingRun, kill)];
-  for (const name of [...ADDING, ...READING]) yield [name, forSignals((call, scopes) => onOwn(name, call, scopes))];
-  // The listener may have been added before the run.
-  for (const name of REMOVING) yield [name, forSignals((call, scopes) => onOwn(name, call, scopes) && call.proceed())];
-  const emit = forSignals(emitEverywhere);
+  for (const name of [...ADDING, ...READING]) {
+    yield [name, forSignals(name, (call, scopes) => onOwn(name, call, scopes))];
+  }
+  for (const name of REMOVING) {
+    // The listener may have been added before the run.
+    yield [name, forSignals(name, (call, scopes) => onOwn(name, call, scopes) && call.proceed())];
+  }
+  const emit = forSignals("emit", emitEverywhere);
   yield ["emit", (call) => reportsUnwinding(call) || emit(call)];
+}
+
+function forward(what: string, { proceed }: WrappedCall): unknown {
+  const outer = forwarded;
+  forwarded = what;
+  try {
+    return proceed();
+  } finally {
+    forwarded = outer;
+  }
 }
 
 function exit({ args: [passed] }: WrappedCall, scopes: Scopes): never {
@@ -80,19 +98,13 @@ function reportsUnwinding({ args: [event, error] }: WrappedCall): boolean {
 
 /** A test emits a signal to shut its programs down, so each running one gets it, as code of its own machine. */
 function emitEverywhere({ args: [signal, ...rest], proceed }: WrappedCall, scopes: Scopes): boolean {
-  if (isForwarding) return proceed() === true;
   let wasHeard = false;
   for (const [scope, listeners] of [...(listenersByRun.get(scopes) ?? [])]) {
     if (!scope.isAlive()) continue;
     wasHeard ||= listeners.listenerCount(signal as string) > 0;
     scopes.enter(scope, () => void listeners.emit(signal as string, ...rest));
   }
-  isForwarding = true;
-  try {
-    return proceed() === true || wasHeard;
-  } finally {
-    isForwarding = false;
-  }
+  return proceed() === true || wasHeard;
 }
 
 /** A signal to the own process goes to the caller's machine. A listener from before the run counts as that machine's too. */

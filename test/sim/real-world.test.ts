@@ -242,6 +242,23 @@ describe("a function of process that was replaced after a run", () => {
       expect(heard).toBe(1);
     });
   });
+
+  test("off, replaced by one that calls the simulator's, removes one listener", async () => {
+    await virtually(async () => {});
+    replaceInProcess("off", process.off.bind(process));
+    await virtually(async () => {
+      const listener = (): void => {};
+      process.on("SIGUSR2", listener).on("SIGUSR2", listener).off("SIGUSR2", listener);
+      expect(process.listenerCount("SIGUSR2")).toBe(1);
+    });
+  });
+
+  test("emit works after a spy from inside a run was restored outside", async () => {
+    replaceInProcess("emit", process.emit);
+    const spy = await virtually(async () => ({ made: vi.spyOn(process, "emit") }));
+    spy.made.mockRestore();
+    expect(await virtually(async () => process.emit("SIGUSR2"))).toBe(false);
+  });
 });
 
 describe("signals", () => {
@@ -270,6 +287,17 @@ describe("signals", () => {
       ]);
     });
     expect(process.listenerCount("SIGTERM")).toBe(before);
+  });
+
+  test("a listener from before the run can pass a signal on as another", async () => {
+    const passOn = (): boolean => process.emit("SIGUSR2");
+    process.on("SIGWINCH", passOn);
+    onTestFinished(() => void process.off("SIGWINCH", passOn));
+    await virtually(async () => {
+      let heard = 0;
+      process.on("SIGUSR2", () => heard++).emit("SIGWINCH");
+      expect(heard).toBe(1);
+    });
   });
 
   test("a listener from before the run cannot end the test's process", async () => {
