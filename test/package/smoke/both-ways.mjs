@@ -34,8 +34,7 @@ const strict = [
   "--types",
   "node",
 ];
-// Each further thread would check the declarations again.
-strict.push("--singleThreaded", "--typeRoots", join(dirname(compiler), "..", "@types"));
+strict.push("--typeRoots", join(dirname(compiler), "..", "@types"));
 const sources = written.flatMap((name) => [`${name}.mts`, `${name}.cts`]);
 run(compiler, ...strict, "--module", "nodenext", ...sources);
 const modules = written.map((name) => `${name}.mts`);
