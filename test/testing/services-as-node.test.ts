@@ -73,11 +73,11 @@ const PROGRAMS: Record<string, string | Record<string, string>> = {
   "a signal with a listener, and one without": `setInterval(() => {}, 1000);
     process.once("SIGINT", (name) => { console.log(name); process.kill(process.pid, "SIGINT") }); process.kill(process.pid, "SIGINT");`,
   "listeners for uncaught errors": `import { PassThrough } from "node:stream"; const seen = [];
-    process.on("uncaughtException", (error, origin) => seen.push(error.message + " " + origin));
+    process.on("uncaughtException", (error, origin) => seen.push(error.message + " " + origin) === 6 && setTimeout(last));
     const fail = (text) => () => { throw new Error(text) };
     setTimeout(fail("timer")); setImmediate(fail("immediate")); process.nextTick(fail("tick")); queueMicrotask(fail("microtask"));
     new PassThrough().destroy(new Error("stream")); Promise.reject(new Error("rejection"));
-    setTimeout(() => { process.on("unhandledRejection", (error) => seen.push(error.message)); Promise.reject(new Error("own")) }, 5);
+    function last() { process.on("unhandledRejection", (error) => seen.push(error.message)); Promise.reject(new Error("own")) }
     process.on("exit", () => console.log(seen.sort()));`,
   "reading files": `import fs from "node:fs"; import fsp from "node:fs/promises"; import { text } from "node:stream/consumers";
     import { promisify } from "node:util"; const me = new URL(import.meta.url);
