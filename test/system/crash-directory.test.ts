@@ -6,16 +6,14 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "vitest";
 
 import { crashTest, type Scene } from "../harness/process/crash-story.js";
+import { byDepth } from "../harness/runner/depth.js";
 import { within } from "../harness/waiting.js";
 
 const TIMEOUT_MS = 300;
 const END_MS = 15_000;
-/** A node that waited for a missing peer would take longer than this: until a connection or a call fails. */
-const NO_DELAY_MS = 50;
 
 async function startLate({ cluster, load }: Scene): Promise<void> {
-  await load.progress(200);
-  expect(load.quickestQuarterMs).toBeLessThan(NO_DELAY_MS);
+  await load.progress(byDepth(50, 200));
   expect(await cluster.statusOf(3)).toBeUndefined();
   const { id: leader } = await cluster.leader();
   const { commitIndex } = await cluster.until(leader, "tells its status", () => true);
@@ -67,8 +65,9 @@ async function wipe({ cluster, load }: Scene): Promise<void> {
   await cluster.start(wiped);
 }
 
+// server/simulated/failover.test.ts shows that the two do not wait for the third.
 crashTest(
-  "two nodes work without delay while the third has never started, and it joins when it starts",
+  "two nodes work while the third has never started, and it joins when it starts",
   { settings: { timeout: TIMEOUT_MS }, startsLater: [3] },
   startLate,
 );

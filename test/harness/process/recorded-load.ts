@@ -38,8 +38,6 @@ export class RecordedLoad {
   /** Rejects when an operation fails in a way that it must not. */
   readonly failed: Promise<never>;
   readonly #connect: () => KvClient;
-  /** The latencies of the successful operations. */
-  readonly #durations: number[] = [];
   readonly #random: Random;
   readonly #clients: Promise<void>[] = [];
   #onBegin: () => void = () => {};
@@ -70,11 +68,6 @@ export class RecordedLoad {
   async progress(count = 20, limitMs = TIMEOUT_MS): Promise<void> {
     const goal = (this.#goal = this.acknowledged + count);
     await until(limitMs, `${count} more acknowledged operations`, () => this.acknowledged >= goal);
-  }
-
-  /** The 25th percentile of the successful operations' latencies. Even on a busy machine, some operations are fast. */
-  get quickestQuarterMs(): number {
-    return this.#durations.sort((a, b) => a - b)[this.#durations.length >> 2] ?? Infinity;
   }
 
   /** Resolves when the next operation begins: it is in flight then. */
@@ -145,13 +138,11 @@ export class RecordedLoad {
     act: () => Promise<{ readonly value?: HistoryValue; readonly isNo?: true }>,
   ): Promise<boolean> {
     this.inFlight++;
-    const begun = performance.now();
     this.#onBegin();
     try {
       const { value, isNo } = await act();
       if (isNo) this.history.fail(token);
       else this.history.ok(token, value);
-      this.#durations.push(performance.now() - begun);
       this.acknowledged++;
       return true;
     } catch (error) {

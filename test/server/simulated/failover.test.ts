@@ -4,6 +4,7 @@ import { describe, expect, test } from "vitest";
 
 import { simulate } from "../../../sim/index.js";
 import { NodeCluster, type NodeClusterOptions } from "../../../tools/sweep/nodes/index.js";
+import { withNodes } from "../../harness/sim/node-story.js";
 import { track } from "../../harness/waiting.js";
 
 const story = (seed: number, options: NodeClusterOptions, tell: (cluster: NodeCluster) => Promise<void>) =>
@@ -47,6 +48,23 @@ describe.each(["raft", "paxos"] as const)("after the leader freezes (%s)", (engi
       expect(write).toEqual({ settled: true, value: undefined });
     }));
 });
+
+test.each(["raft", "paxos"] as const)("two nodes work without delay while the third has never started (%s)", (engine) =>
+  withNodes(
+    async (cluster) => {
+      const { clock } = cluster.runtime;
+      await Promise.all([cluster.start(1), cluster.start(2)]);
+      const { clerk } = cluster.connect();
+      await clerk.put("k", "finds the leader");
+      // The operations span several attempts to connect to the third node. One that waited for it would time out.
+      for (const endMs = clock.now() + 5000; clock.now() < endMs; await clock.sleep(50)) {
+        await clerk.put("k", "v", { timeoutMs: 50 });
+        expect(await clerk.get("k", { timeoutMs: 50 })).toBe("v");
+      }
+    },
+    { settings: { engine } },
+  ),
+);
 
 describe("long polls", () => {
   const limits = { maxInFlight: 16, maxLongPolls: 32 };
