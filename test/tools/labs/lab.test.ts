@@ -1,7 +1,7 @@
 // @module-tag slow
 
 import { spawnSync } from "node:child_process";
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
@@ -9,6 +9,7 @@ import { afterEach, beforeEach, expect, test } from "vitest";
 
 import { ROOT } from "../../harness/documents.js";
 import { BUNDLED_PROGRAM } from "../../harness/process/processes.js";
+import { labIn, skeletonOf } from "./project-folder.js";
 
 let folder = "";
 beforeEach(() => {
@@ -16,20 +17,11 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(folder, { recursive: true, force: true }));
 
-function lab(...args: string[]): { readonly status: number | null; readonly output: string } {
-  const { status, stdout, stderr } = spawnSync(process.execPath, [BUNDLED_PROGRAM, "lab", ...args], {
-    cwd: folder,
-    encoding: "utf8",
-  });
-  return { status, output: stdout + stderr };
-}
+const lab = (...args: string[]) => labIn(folder, args);
 
 /** The skeleton with a change, and whether its tests pass. */
 function labOf(part: string, from: string, to: string): ReturnType<typeof lab> {
-  const skeleton = readFileSync(join(ROOT, "tools/labs/project/raft.ts"), "utf8").replace(
-    '"../index.js"',
-    '"kvraft/labs"',
-  );
+  const skeleton = skeletonOf("raft.ts");
   expect(skeleton).toContain(from);
   writeFileSync(join(folder, "raft.ts"), skeleton.replace(from, to));
   return lab(part);
@@ -41,6 +33,9 @@ test("a new project fails, with instructions on how to begin", () => {
   expect(Object.keys(manifest["devDependencies"]!)).toEqual(["@types/node", "kvraft", "typescript"]);
   // Version 7 cannot be called from JavaScript: the first `kvraft lab` would fail.
   expect(manifest["devDependencies"]).toMatchObject({ typescript: expect.stringMatching(/^\^6\./) });
+  for (const file of readdirSync(join(ROOT, "tools/labs/project")).filter((name) => name.endsWith(".ts"))) {
+    expect(readFileSync(join(folder, "my-raft", file), "utf8")).toBe(skeletonOf(file));
+  }
   // CI checks this template with actionlint.
   expect(readFileSync(join(folder, "my-raft/.github/workflows/grade.yml"))).toEqual(
     readFileSync(join(ROOT, "tools/labs/project/grade.yml")),

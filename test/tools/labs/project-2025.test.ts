@@ -1,39 +1,25 @@
 // @module-tag slow
 
-import { spawnSync } from "node:child_process";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, expect, test } from "vitest";
 
 import { readText } from "../../harness/documents.js";
-import { BUNDLED_PROGRAM } from "../../harness/process/processes.js";
+import { labIn, skeletonOf, writeSkeletons } from "./project-folder.js";
 import { type Edit, edited, ON_SHIPPED, type Skeleton, SOLUTIONS } from "./solutions-2025.js";
 
 const folder = mkdtempSync(join(tmpdir(), "kvraft-project-"));
-const skeletons = new Map<string, string>();
+const lab = (...args: string[]) => labIn(folder, args);
 
-function lab(...args: string[]): { readonly status: number | null; readonly output: string } {
-  const { status, stdout, stderr } = spawnSync(process.execPath, [BUNDLED_PROGRAM, "lab", ...args], {
-    cwd: folder,
-    encoding: "utf8",
-  });
-  return { status, output: stdout + stderr };
-}
-
-beforeAll(() => {
-  lab("init", ".");
-  for (const file of ["raft.ts", ...Object.keys(SOLUTIONS)])
-    skeletons.set(file, readFileSync(join(folder, file), "utf8"));
-});
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
 /** Resets the project to its skeletons, and then completes the given files, each with further edits. */
 function complete(files: Partial<Record<Skeleton, readonly Edit[]>>): void {
-  for (const [file, text] of skeletons) {
-    const further = files[file as Skeleton];
-    writeFileSync(join(folder, file), further ? edited(text, [...SOLUTIONS[file as Skeleton], ...further]) : text);
+  writeSkeletons(folder);
+  for (const [file, further] of Object.entries(files)) {
+    writeFileSync(join(folder, file), edited(skeletonOf(file), [...SOLUTIONS[file as Skeleton], ...further]));
   }
 }
 

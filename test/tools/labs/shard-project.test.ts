@@ -1,35 +1,20 @@
 // @module-tag slow
 
-import { spawnSync } from "node:child_process";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
-import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeEach, expect, test } from "vitest";
 
 import { readText } from "../../harness/documents.js";
-import { BUNDLED_PROGRAM } from "../../harness/process/processes.js";
+import { labIn, skeletonOf, writeSkeletons } from "./project-folder.js";
 import { edited, SOLUTIONS } from "./solutions-2025.js";
 
 const folder = mkdtempSync(join(tmpdir(), "kvraft-shard-lab-"));
-const skeletons = new Map<string, string>();
-beforeAll(() => {
-  lab("init", ".");
-  for (const file of ["rsm.ts", "shardgrp.ts", "shardctrler.ts", "shardkv.ts"])
-    skeletons.set(file, readFileSync(join(folder, file), "utf8"));
-});
-afterEach(() => {
-  for (const [file, text] of skeletons) writeFileSync(join(folder, file), text);
-});
+beforeEach(() => writeSkeletons(folder));
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
-function lab(...args: string[]) {
-  const { status, stdout, stderr } = spawnSync(process.execPath, [BUNDLED_PROGRAM, "lab", ...args], {
-    cwd: folder,
-    encoding: "utf8",
-  });
-  return { status, output: stdout + stderr };
-}
+const lab = (...args: string[]) => labIn(folder, args);
 
 /** Replaces the three skeletons with the solution, after `edit` has changed each file. */
 function solve(edit = (text: string) => text): void {
@@ -67,8 +52,7 @@ test("an unfinished Raft under a finished shard lab leads the student to the shi
   solve((text) =>
     text.includes("makeRsm,") ? `import { makeRsm } from "./rsm.js";\n${text.replace("makeRsm,", "")}` : text,
   );
-  const rsm = join(folder, "rsm.ts");
-  writeFileSync(rsm, edited(readFileSync(rsm, "utf8"), SOLUTIONS["rsm.ts"]));
+  writeFileSync(join(folder, "rsm.ts"), edited(skeletonOf("rsm.ts"), SOLUTIONS["rsm.ts"]));
   expect(lab("one shard group").output).toContain('import makeRsm from "kvraft/labs" in shardgrp.ts');
 });
 
