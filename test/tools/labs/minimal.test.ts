@@ -1,13 +1,15 @@
 // @module-tag slow
 // examples/minimal/ solves labs 2 and 3.
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 
 import * as kv from "../../../examples/minimal/kv.js";
 import { makeRaft } from "../../../examples/minimal/raft.js";
 import { behindFacades } from "../../../tools/labs/student/facades.js";
 import { subjectOf } from "../../../tools/labs/student/subject.js";
 import { SUITES } from "../../../tools/labs/suites/index.js";
+import { APPENDS } from "../../../tools/labs/suites/kv-workloads.js";
 import { readText } from "../../harness/documents.js";
+import { byDepth } from "../../harness/runner/depth.js";
 import { firstFailure } from "./explained.js";
 import { studentOf } from "./student-variants.js";
 
@@ -16,6 +18,10 @@ test.each(["2A", "2B", "2C", "2D"] as const)("the minimal Raft passes %s", async
 });
 
 test.each(["3A", "3B"] as const)("the minimal store passes %s", async (part) => {
+  // This Raft saves its whole log for each entry, so a test's cost grows with the square of its length.
+  const roundMs = byDepth(1500, APPENDS.roundMs);
+  const rounds = vi.spyOn(APPENDS, "roundMs", "get").mockReturnValue(roundMs);
+  onTestFinished(() => rounds.mockRestore());
   expect(await firstFailure(SUITES[part].tests, subjectOf(behindFacades(kv), "kv.ts", part))).toBeNull();
 });
 
