@@ -1,10 +1,11 @@
 // Compiles and runs examples, given as files, both ways: as ES modules and as CommonJS, in strict mode and with the package's
-// own declarations checked too. First argument: the TypeScript compiler.
+// own declarations checked too. First argument: the folder node_modules with TypeScript and the types of Node.
 import { spawnSync } from "node:child_process";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { join } from "node:path";
 
-const [compiler, ...files] = process.argv.slice(2);
+const [packages, ...files] = process.argv.slice(2);
+const compiler = join(packages, "typescript/bin/tsc");
 const run = (program, ...args) => {
   const { status } = spawnSync(program, args, { stdio: "inherit" });
   if (status !== 0) process.exitCode = 1;
@@ -34,7 +35,7 @@ const strict = [
   "--types",
   "node",
 ];
-strict.push("--typeRoots", join(dirname(compiler), "..", "@types"));
+strict.push("--typeRoots", join(packages, "@types"));
 const sources = written.flatMap((name) => [`${name}.mts`, `${name}.cts`]);
 run(compiler, ...strict, "--module", "nodenext", ...sources);
 const modules = written.map((name) => `${name}.mts`);
