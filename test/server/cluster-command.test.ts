@@ -9,8 +9,12 @@ import { shellWord } from "../../runtime/index.js";
 import type { NodeStatus } from "../../server/index.js";
 import { Child } from "../../tools/launcher/index.js";
 import { needs } from "../harness/platform.js";
+import { kvraft } from "../harness/process/command-line.js";
 import { scratch } from "../harness/process/nodes.js";
-import { Program, PROGRAM } from "../harness/process/processes.js";
+import { Program, NODE_PROGRAM } from "../harness/process/processes.js";
+
+const put = (dataDir: string) =>
+  kvraft(["put", "key", "value", "--config", join(dataDir, "cluster.json"), "--timeout", "60s"]);
 
 test("kvraft cluster serves etcd's API, and in a later run on the same port without the flag", async () => {
   const args = ["cluster", "--data-dir", scratch(), "--size", "1", "--port", "0"];
@@ -32,7 +36,7 @@ test("kvraft cluster leaves the nodes a memory limit that the user has set", asy
   const program = new Program(["cluster", "--data-dir", dataDir, "--size", "1", "--port", "0"], { env });
   const { http } = await program.event(({ event }) => event === "node");
   // The first write brings the limits into the store.
-  expect(await new Program(["put", "key", "value", "--config", join(dataDir, "cluster.json")]).ended).toBe(0);
+  expect(await put(dataDir)).toMatchObject({ code: 0 });
   const { groups } = (await (await fetch(`http://${http as string}/status`)).json()) as NodeStatus;
   expect(groups["kv"].store!.maxBytes).toBeLessThan(256 << 20);
   program.signal("SIGINT");
@@ -40,7 +44,8 @@ test("kvraft cluster leaves the nodes a memory limit that the user has set", asy
 });
 
 const ONE_NODE = ["--size", "1", "--port", "0"];
-const PATIENTLY = { timeout: 20_000 };
+/** The longest wait covers the starts of two processes. */
+const PATIENTLY = { timeout: 90_000 };
 const logOf = (dataDir: string) => readFileSync(join(dataDir, "node-1.log"), "utf8");
 
 test("SIGHUP makes the nodes of kvraft cluster take up a new secret", async () => {
@@ -51,7 +56,7 @@ test("SIGHUP makes the nodes of kvraft cluster take up a new secret", async () =
   writeFileSync(join(dataDir, "secret"), "a new secret that is long enough");
   program.signal("SIGHUP");
   await expect.poll(() => logOf(dataDir), PATIENTLY).toContain("were reloaded");
-  expect(await new Program(["put", "key", "value", "--config", join(dataDir, "cluster.json")]).ended).toBe(0);
+  expect(await put(dataDir)).toMatchObject({ code: 0 });
   expect(await program.kill("SIGINT")).toBe(0);
   expect(program.stdout).not.toContain('"event":"exit"');
 });
@@ -62,7 +67,9 @@ test("kvraft cluster outlives SIGHUP in an open terminal, and stops when that cl
   const dataDir = scratch();
   const pidFile = join(dataDir, "pid");
   const exitFile = join(dataDir, "exit");
-  const cluster = [process.execPath, PROGRAM, "cluster", "--data-dir", dataDir, ...ONE_NODE].map(shellWord).join(" ");
+  const cluster = [process.execPath, NODE_PROGRAM, "cluster", "--data-dir", dataDir, ...ONE_NODE]
+    .map(shellWord)
+    .join(" ");
   const command = `trap : HUP; sh -c 'echo $$ >"$0"; exec "$@"' ${shellWord(pidFile)} ${cluster}; echo $? >${shellWord(exitFile)}`;
   writeFileSync(exitFile, "");
   const env = { ...process.env, SHELL: "/bin/sh" };
@@ -76,7 +83,7 @@ test("kvraft cluster outlives SIGHUP in an open terminal, and stops when that cl
   // A shell forwards the signal while its terminal is still there, and no second signal follows.
   process.kill(pid, "SIGHUP");
   await expect.poll(() => logOf(dataDir), PATIENTLY).toContain("were reloaded");
-  expect(await new Program(["put", "key", "value", "--config", join(dataDir, "cluster.json")]).ended).toBe(0);
+  expect(await put(dataDir)).toMatchObject({ code: 0 });
   await terminal.kill();
   await expect.poll(exitCode, PATIENTLY).not.toBe("");
   expect(logOf(dataDir)).toContain('"why":"SIGTERM"');

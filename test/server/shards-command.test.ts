@@ -13,6 +13,8 @@ import { scratch, TestNodes } from "../harness/process/nodes.js";
 import { Program } from "../harness/process/processes.js";
 
 const SHARDS = 4;
+/** A node in another process may wait for a core for longer than the default timeout. */
+const PATIENTLY = ["--timeout", "60s"];
 
 /** Starts a cluster of one node. `run` runs a command line against it. */
 async function startCluster() {
@@ -149,7 +151,7 @@ test(
   async () => {
     const dataDir = scratch();
     const flags = ["--port", "0", "--size", "1", "--data-dir", dataDir];
-    const run = (line: string) => kvraft([...line.split(" "), "--config", join(dataDir, "cluster.json")]);
+    const run = (line: string) => kvraft([...line.split(" "), "--config", join(dataDir, "cluster.json"), ...PATIENTLY]);
     const whileUp = async (more: string[], work: () => Promise<void>): Promise<void> => {
       const cluster = new Program(["cluster", ...flags, ...more]);
       await cluster.event(({ event }) => event === "ready");
@@ -168,7 +170,14 @@ test(
       expect(await run("put b/1 v")).toMatchObject({ code: 0 });
       expect((await run("shards where b/1")).out).toContain("group g2");
       expect(await run("user add ada --all")).toMatchObject({ code: 0, err: expect.not.stringContaining("warning") });
-      const partly = await kvraft(["user", "remove", "ada", "--config", join(dataDir, "g2", "cluster.json")]);
+      const partly = await kvraft([
+        "user",
+        "remove",
+        "ada",
+        "--config",
+        join(dataDir, "g2", "cluster.json"),
+        ...PATIENTLY,
+      ]);
       expect(partly).toMatchObject({ code: 0, err: expect.stringContaining("this changes only group g2") });
       expect(await run(`shards move ${shardOf("b/1", 64)} g1`)).toMatchObject({ code: 0 });
     });

@@ -3,7 +3,7 @@
 // `kvraft usage`, `locks` and `leases`, for an operator and for a user, on a plain and a sharded store.
 import { hostname } from "node:os";
 
-import { expect, onTestFinished, test, vi } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 
 import { connect } from "../../server/index.js";
 import { kvraft } from "../harness/process/command-line.js";
@@ -59,9 +59,9 @@ test.each(["plain", "sharded"])("usage, locks and leases of a %s store", async (
   const here = { host: hostname().slice(0, 64), pid: process.pid, ageMs: expect.any(Number) };
   const boss = { name: "app/boss", waiters: 0, holders: [{ ...here, token: leader.token, value: "me" }] };
   const pool = { name: "pool", waiters: 1, holders: [here, here] };
-  await vi.waitFor(async () =>
-    expect((await json("locks pool")).locks).toContainEqual(expect.objectContaining({ waiters: 1 })),
-  );
+  await expect
+    .poll(async () => (await json("locks pool")).locks)
+    .toContainEqual(expect.objectContaining({ waiters: 1 }));
   const { locks } = await json("locks");
   expect(locks.toSorted((a, b) => a.name.localeCompare(b.name))).toMatchObject([boss, pool, { name: "pool/inner" }]);
   expect(await json("locks --limit 1")).toMatchObject({ locks: [boss], more: true });
