@@ -12,6 +12,7 @@ import * as service from "../../service/index.js";
 import { ROOT } from "../harness/documents.js";
 import { scratch } from "../harness/process/nodes.js";
 import { stallFreeRuntime } from "../harness/process/stalls.js";
+import { blockingDisk } from "../server/blocking-disk.js";
 import { Counter } from "./counter.js";
 
 test.each([
@@ -120,9 +121,9 @@ test.each(["raft", "paxos"] as const)(
     const runtime = stallFreeRuntime();
     const network = new Network(runtime);
     const start = async (id: number, me: number) => {
-      const dir = join(dataDir, `node-${id}`, "sum");
+      const place = { dir: join(dataDir, `node-${id}`, "sum"), disk: blockingDisk };
       const persister = await openStorage(
-        name === "raft" ? { dir } : { dir, upgrade: (s) => upgradeVotes(s, [0, 1, 2]) },
+        name === "raft" ? place : { ...place, upgrade: (s) => upgradeVotes(s, [0, 1, 2]) },
       );
       const peers = [0, 1, 2].map((to) => network.makeEnd(`${me} to ${to}`, `server ${to}`));
       const log = (name === "raft" ? makeRaft : makePaxos)({ peers, me, persister, runtime });

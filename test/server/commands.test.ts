@@ -11,6 +11,7 @@ import { UNCREATABLE } from "../harness/platform.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { addresses, freePorts, scratch, TestNodes } from "../harness/process/nodes.js";
 import { Authority } from "../transport/certificates.js";
+import { blockingDisk } from "./blocking-disk.js";
 
 const lists = (nodes: TestNodes): string =>
   nodes.addresses.map(({ id, host, port }) => `${id}=${host}:${port}`).join(",");
@@ -19,7 +20,7 @@ describe("commands against a cluster", () => {
   let nodes: TestNodes;
   let environment: Record<string, string>;
   beforeEach(async () => {
-    nodes = await TestNodes.start(3, { groups: ["kv", "other"], timeout: 100 });
+    nodes = await TestNodes.start(3, { groups: ["kv", "other"], disk: blockingDisk });
     environment = { KVRAFT_NODES: lists(nodes) };
   });
 

@@ -13,6 +13,7 @@ import { kvraft } from "../harness/process/command-line.js";
 import { addresses, scratch, TestNodes } from "../harness/process/nodes.js";
 import { DriverCluster } from "../harness/sim/driver-cluster.js";
 import { until } from "../harness/waiting.js";
+import { blockingDisk } from "./blocking-disk.js";
 
 /** Returns the contents of a node's files by name, without the sockets that lock a directory. */
 function filesIn(directory: string): Record<string, string> {
@@ -119,8 +120,8 @@ function eventsOf(node: KvNode): SnapshotEvent[] {
 
 describe("a Paxos cluster reports on its log", { tags: "slow" }, () => {
   test("status, transfer, snapshots taken and installed, inspect", async () => {
-    // A slow disk must cause no election, which would add an entry and might replace the leader.
-    const nodes = await TestNodes.start(3, { engine: "paxos", httpPort: 0, timeout: 1000 });
+    // An election would add an entry and might replace the leader.
+    const nodes = await TestNodes.start(3, { engine: "paxos", httpPort: 0, timeout: 1000, disk: blockingDisk });
     await using client = connect({ nodes: nodes.addresses });
     for (let i = 0; i < 20; i++) await client.clerk.put(`key ${i % 7}`, `value ${i}`);
     const target = 1 + ((await nodes.leader()).id % 3);

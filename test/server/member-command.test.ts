@@ -2,6 +2,7 @@ import { expect, test } from "vitest";
 
 import { kvraft } from "../harness/process/command-line.js";
 import { TestNodes } from "../harness/process/nodes.js";
+import { blockingDisk } from "./blocking-disk.js";
 
 test.each(["add host:1", "add 2=host", "remove", "remove 1 2", "remove 1 --learner", "replace two", "grow"])(
   "kvraft member %s is refused before it connects",
@@ -17,7 +18,7 @@ test(
   "kvraft member changes a cluster without a secret, whose programs see no system group",
   { tags: "slow", timeout: 120_000 },
   async () => {
-    const nodes = await TestNodes.prepare(2);
+    const nodes = await TestNodes.prepare(2, { disk: blockingDisk });
     const [one, two] = nodes.addresses.map(({ id, host, port }) => `${id}=${host}:${port}`) as [string, string];
     const first = await nodes.start(1, { nodes: nodes.addresses.slice(0, 1) });
     const groups = new Set<string>();

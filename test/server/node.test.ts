@@ -11,6 +11,7 @@ import { addresses, scratch, TestNodes } from "../harness/process/nodes.js";
 import { stallFreeRuntime } from "../harness/process/stalls.js";
 import { Sum } from "../harness/sim/sum.js";
 import { Authority } from "../transport/certificates.js";
+import { blockingDisk } from "./blocking-disk.js";
 
 describe("a node", () => {
   test("a single node keeps its writes across a restart", async () => {
@@ -60,7 +61,7 @@ describe("a node", () => {
   });
 
   test("a client in another process", async () => {
-    const nodes = await TestNodes.start(3);
+    const nodes = await TestNodes.start(3, { disk: blockingDisk });
     await using client = connect({ nodes: nodes.addresses });
     expect(await client.clerk.putIf("k", "v", 0)).toEqual({ ok: true, version: 1 });
     expect(await client.clerk.read("k")).toEqual({ value: "v", version: 1 });
@@ -78,8 +79,8 @@ describe("a node", () => {
   });
 
   test("any of three nodes serves, and closing the leader transfers leadership", { tags: "slow" }, async () => {
-    // A slow disk must not make the successor's first election time out.
-    const nodes = await TestNodes.start(3, { maxRaftState: 20_000, timeout: 1000 });
+    // The successor's first election must not time out.
+    const nodes = await TestNodes.start(3, { maxRaftState: 20_000, timeout: 1000, disk: blockingDisk });
     await nodes.node(1).clerk.put("k", "v");
     for (const node of nodes.all) expect(await node.clerk.get("k")).toBe("v");
     const leader = await nodes.leader();

@@ -10,6 +10,7 @@ import { connect, type NodeAddress, PaxosClient, PaxosNode, startPaxosNode } fro
 import { addresses, scratch } from "../../harness/process/nodes.js";
 import { stallFreeRuntime } from "../../harness/process/stalls.js";
 import { track, until, within } from "../../harness/waiting.js";
+import { blockingDisk } from "../blocking-disk.js";
 import { PaxosNodes } from "./paxos-nodes.js";
 import { ENGINES, Journal } from "./virtual-group.js";
 
@@ -125,8 +126,8 @@ describe("snapshots", () => {
       const running = await Promise.all(
         nodes.map(({ id }, i) => {
           const config = { nodes, myid: id, timeout: 150, dataDir };
-          const runtime = stallFreeRuntime();
-          return startPaxosNode(config, { engine, runtime, maxRaftState: 2000, groups: { 1: groups[i] as Journal } });
+          const options = { engine, runtime: stallFreeRuntime(), disk: blockingDisk, maxRaftState: 2000 };
+          return startPaxosNode(config, { ...options, groups: { 1: groups[i] as Journal } });
         }),
       );
       onTestFinished(() => Promise.all(running.map((node) => node.close({ timeoutMs: 0 }))).then(() => {}));

@@ -6,6 +6,7 @@ import type { NodeAddress, PaxosClientOptions, PaxosConfig, PaxosNodeOptions } f
 import { addresses, scratch } from "../../harness/process/nodes.js";
 import { stallFreeRuntime } from "../../harness/process/stalls.js";
 import { until } from "../../harness/waiting.js";
+import { blockingDisk } from "../blocking-disk.js";
 import { Journal } from "./virtual-group.js";
 
 const TIMEOUT_MS = 150;
@@ -44,7 +45,8 @@ export class PaxosNodes {
   async start(myid: number, options: PaxosNodeOptions = {}): Promise<PaxosNode> {
     const journals = new Map([1, 2].map((group) => [group, new Journal()]));
     const config = { nodes: this.addresses, myid, timeout: TIMEOUT_MS, dataDir: this.#dataDir, ...this.#config };
-    const node = new PaxosNode(config, { engine: this.#engine, runtime: stallFreeRuntime(), ...options });
+    const common = { engine: this.#engine, runtime: stallFreeRuntime(), disk: blockingDisk };
+    const node = new PaxosNode(config, { ...common, ...options });
     for (const [group, journal] of journals) node.setGroupId(group, (bytes) => journal.apply(bytes));
     this.journals.set(myid, journals);
     this.#nodes.set(myid, node);
