@@ -121,9 +121,14 @@ const PROGRAMS: Record<string, string | Record<string, string>> = {
     console.log(await Promise.all([get("/a"), get("/b")])); await new Promise((resolve) => setTimeout(resolve, 1));
     const last = await get("/last"); process.on("exit", () => console.log(last));`,
   "the timeouts of a server": `import http from "node:http"; import net from "node:net"; import { text } from "node:stream/consumers";
-    const server = http.createServer({ requestTimeout: 40, connectionsCheckingInterval: 10 }, (request) => request.resume()); ${SERVE}
+    const server = http.createServer({ connectionsCheckingInterval: 10 }, (request) => request.resume()); ${SERVE}
+    const limit = (ms) => (server.requestTimeout = server.headersTimeout = ms);
     for (const sent of ["GET / HT", "POST / HTTP/1.1\\r\\nHost: a\\r\\nContent-Length: 9\\r\\n\\r\\nx", "nonsense\\r\\n"]) {
-      const socket = net.connect(port, "127.0.0.1"); socket.write(sent); console.log((await text(socket)).split("\\r")[0]);
+      const socket = net.connect(port, "127.0.0.1"); socket.write(sent); const reply = text(socket);
+      // A timeout that expired before the server had read the request would reset the connection.
+      const peer = await new Promise((resolve) => server.once("connection", resolve));
+      while (peer.bytesRead < sent.length && !peer.destroyed) await new Promise((resolve) => setTimeout(resolve, 1));
+      limit(40); console.log((await reply).split("\\r")[0]); limit(60_000);
     }
     http.get(url, { timeout: 5 }).on("timeout", () => server.close().closeAllConnections()).on("error", (error) => console.log(error.code));`,
   "redirects and bodies of fetch": `import http from "node:http"; import zlib from "node:zlib"; import { text } from "node:stream/consumers";
