@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 
 import { connect } from "kvraft/server";
 import { expect, onTestFinished, test } from "vitest";
@@ -30,13 +31,22 @@ async function startCluster() {
     const args = ["serve", "--myid", id, "--data-dir", dataDir, "--log-level", "error"];
     return start("node_modules/kvraft/kvraft.cjs", args, { KVRAFT_NODES, KVRAFT_SECRET: SECRET });
   });
-  const operator = connect(KVRAFT_NODES, { secret: SECRET });
+  const operator = connect(KVRAFT_NODES, { secret: SECRET, connectTimeoutMs: Infinity });
   onTestFinished(() => operator.close({ timeoutMs: 5000 }));
-  const secret = await operator.users.set("shop", { read: ["shop/"], write: ["shop/"] }, { timeoutMs: 30_000 });
+  const secret = await operator.users.set("shop", { read: ["shop/"], write: ["shop/"] }, { timeoutMs: 90_000 });
   return { nodes, operator, env: { KVRAFT_NODES, KVRAFT_SECRET: secret } };
 }
 
-test("three processes lose no visit, count and write in a failover", { timeout: 120_000 }, async () => {
+/** Returns the leader's id. A busy machine may cause an election at any time, so this waits for its end. */
+async function leaderOf(operator) {
+  for (;;) {
+    const found = (await operator.status()).find(({ status }) => status?.groups.kv.role === "leader");
+    if (found !== undefined) return found.status.id;
+    await sleep(100);
+  }
+}
+
+test("three processes lose no visit, count and write in a failover", async () => {
   const { nodes, operator, env } = await startCluster();
   const shops = [0, 1, 2].map(() => start("shop.mjs", [String(LIMIT)], env));
   const ports = await Promise.all(shops.map(async (shop) => (await once(shop, "message"))[0]));
@@ -45,8 +55,7 @@ test("three processes lose no visit, count and write in a failover", { timeout: 
   const json = async (...args) => (await call(...args)).json();
 
   const [cookie] = (await call(0, "/visit")).headers.get("set-cookie").split(";");
-  const statuses = await operator.status();
-  const leader = statuses.find(({ status }) => status?.groups.kv.role === "leader").status.id - 1;
+  const leader = (await leaderOf(operator)) - 1;
   const limited = [];
   for (let round = 0; round < ROUNDS; round++) {
     const calls = Promise.all([

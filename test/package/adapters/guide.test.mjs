@@ -8,6 +8,9 @@ const guide = ["adapters", "node"]
   .map((page) => readFileSync(`node_modules/kvraft/docs/use/${page}.md`, "utf8"))
   .join("\n");
 
+/** The default of one second would count waits for a core. */
+const PATIENTLY = { timeout: 60_000 };
+
 function blockUnder(heading) {
   const section = guide.split(/^#+ /m).find((text) => text.startsWith(`${heading}\n`));
   return /^```js\n([^]*?)^```$/m.exec(section)[1];
@@ -33,10 +36,10 @@ test("the guide's web application works", async () => {
   const statuses = [];
   for (let i = 0; i < 6; i++) statuses.push((await fetch(`http://127.0.0.1:${server.address().port}/login`)).status);
   expect(statuses).toEqual([200, 200, 200, 200, 200, 429]);
-  await expect.poll(async () => (await clerk.list("sessions/")).entries).toHaveLength(5);
+  await expect.poll(async () => (await clerk.list("sessions/")).entries, PATIENTLY).toHaveLength(5);
   expect([await cache.get("rates"), await storage.getItem("users:1")]).toEqual([{ eur: 1.08 }, { name: "Ada" }]);
   await clerk.put("settings/checkout", "on");
-  await expect.poll(() => guided.settings.get("settings/checkout")).toBe("on");
+  await expect.poll(() => guided.settings.get("settings/checkout"), PATIENTLY).toBe("on");
   server.close();
   await clerk.close();
 });
