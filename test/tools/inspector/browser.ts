@@ -62,6 +62,7 @@ export class Chromium {
     html: string,
     hash = "",
     device: BrowserContextOptions = {},
+    beforeLoad?: (page: Page) => Promise<unknown>,
   ): Promise<{ page: Page; errors: string[]; requests: string[] }> {
     const url = this.save(html);
     const page = await this.#browser.newPage({
@@ -76,6 +77,7 @@ export class Chromium {
     page.on("pageerror", (error) => errors.push(String(error)));
     page.on("console", (message) => message.type() === "error" && errors.push(message.text()));
     page.on("request", (request) => request.url().startsWith(url) || requests.push(request.url()));
+    await beforeLoad?.(page);
     await page.goto(url + hash);
     await drawn(page);
     return { page, errors, requests };

@@ -32,7 +32,31 @@ async function stepTo(page: Page, words: RegExp): Promise<void> {
   throw new Error(`the story never says ${words}; at last it was "${await narration(page)}"`);
 }
 
-/** At the slowest speed a busy machine cannot play past what the test waits for. */
+/** Pauses the page once it plays, and steps back before `seconds`. A busy machine may have played past the next things by then. */
+async function rewind(page: Page, seconds: number): Promise<void> {
+  await server(page, /^Pause$/).waitFor();
+  do await press(page, "ArrowLeft");
+  while ((await time(page)) >= seconds);
+}
+
+/**
+ * Runs in the page, and keeps the label of the first element that ever matches `selector` in the root's attribute `data-seen`.
+ * A test that polled for a state of a playing page could miss it.
+ */
+function noteFirst(selector: string): void {
+  const observer = new MutationObserver(() => {
+    const found = document.querySelector(selector);
+    if (found === null) return;
+    observer.disconnect();
+    document.documentElement.dataset["seen"] = found.getAttribute("aria-label") ?? "";
+  });
+  observer.observe(document, { subtree: true, childList: true, attributes: true });
+}
+
+/** Waits for the label that `noteFirst` keeps. */
+const firstSeen = (page: Page): Promise<string | null> => page.locator("html[data-seen]").getAttribute("data-seen");
+
+/** At the slowest speed, little happens while a test waits for a core. */
 async function slowly(page: Page): Promise<void> {
   for (let i = 0; i < 2; i++) await press(page, "-");
 }
@@ -46,8 +70,10 @@ async function choose(page: Page, words: RegExp, line: string): Promise<void> {
 
 describe("the live visualizer", () => {
   test("plays automatically, makes no network requests, and pauses on the space bar", async () => {
-    const { page, errors, requests } = await chromium.open(html);
-    await server(page, /^S0, follower, term 0/).waitFor();
+    const { page, errors, requests } = await chromium.open(html, "", {}, (blank) =>
+      blank.addInitScript(noteFirst, '[aria-label^="S0, "]'),
+    );
+    expect(await firstSeen(page)).toMatch(/^S0, follower, term 0/);
     const began = await time(page);
     await expect.poll(() => time(page)).toBeGreaterThan(began);
     await press(page, "Space");
@@ -70,14 +96,13 @@ describe("the live visualizer", () => {
     await slowly(page);
     await choose(page, /leader, term 1/, "Cut off from the others");
     // The simulation runs again, and goes on.
-    await server(page, /^Pause$/).waitFor();
-    await press(page, "Space");
+    await rewind(page, 2);
     await stepTo(page, /wins term 2/);
     expect(await server(page, /leader, term 1/).count()).toBe(1);
     expect(await server(page, /leader, term 2/).count()).toBe(1);
+    const healedAt = await time(page);
     await press(page, "h");
-    await server(page, /^Pause$/).waitFor();
-    await press(page, "Space");
+    await rewind(page, healedAt);
     await stepTo(page, /no longer leads/);
     expect(await server(page, /^S\d, leader/).count()).toBe(1);
     expect(errors).toEqual([]);
@@ -107,8 +132,7 @@ describe("the live visualizer", () => {
     await slowly(page);
     await page.getByLabel("Value").fill("mine");
     await page.getByRole("button", { name: "Ask", exact: true }).click();
-    await server(page, /^Pause$/).waitFor();
-    await press(page, "ArrowLeft");
+    await rewind(page, 2);
     await stepTo(page, /You have the answer/);
     await expect.poll(() => page.locator("#stage-stores").innerText()).toContain("mine");
     await page.getByRole("button", { name: /all correct/ }).click();
@@ -125,8 +149,7 @@ describe("the live visualizer", () => {
     await server(page, /leader/).waitFor();
     await slowly(page);
     await choose(page, /^S3, no member/, "Add to the cluster");
-    await server(page, /^Pause$/).waitFor();
-    await press(page, "Space");
+    await rewind(page, 3);
     await stepTo(page, /makes S3 a voter. A majority is 3 of 4/);
     await choose(page, /^S3, follower/, "Remove from the cluster");
     await server(page, /^Pause$/).waitFor();
@@ -141,8 +164,9 @@ describe("the live visualizer", () => {
       .first()
       .waitFor();
     await stepTo(page, /asks to set/);
+    await page.evaluate(noteFirst, "#picture .dot.lost");
     await choose(page, /^Message from c\d to/, "Lose it");
-    await page.locator(".dot.lost").waitFor({ state: "attached" });
+    expect(await firstSeen(page)).toMatch(/^Message from c\d to/);
   });
 
   test("a lesson pauses at its steps, asks a question, and shows the answer", async () => {
