@@ -1,4 +1,4 @@
-// Fills a store with the writes on standard input, and prints what it counts and what freeing it gives back to the heap.
+// Fills a store with each list of writes on standard input, and prints what it counts and what freeing it gives back to the heap.
 // memory.test.ts runs this in a process of its own, and says why.
 import { buffer } from "node:stream/consumers";
 
@@ -7,10 +7,12 @@ import { rebasedSnapshot } from "../../dist/kvraft/store/rebase.js";
 import { decode } from "../../dist/runtime/index.js";
 import { NO_LIMITS } from "../../dist/service/index.js";
 
-const [floor, historyBytes, writes] = decode(await buffer(process.stdin));
+const WARM_UP_WRITES = 200;
+
+const [floor, loads] = decode(await buffer(process.stdin));
 let store;
 
-function fill() {
+function fill(writes, historyBytes) {
   store = new KvStore();
   void store.restore([...rebasedSnapshot(new KvStore(), floor, new Set())]);
   const context = { rules: 4, limits: { ...NO_LIMITS, historyBytes } };
@@ -25,10 +27,14 @@ function usedHeap() {
   return process.memoryUsage().heapUsed;
 }
 
-// The first store and the first reading also allocate what later ones share, such as hidden classes.
-fill();
-usedHeap();
-const figures = fill();
-const before = usedHeap();
-store = undefined;
-console.log(JSON.stringify({ ...figures, freed: before - usedHeap() }));
+function measure([historyBytes, writes]) {
+  // The first store and the first reading also allocate what later ones share, such as hidden classes.
+  fill(writes.slice(0, WARM_UP_WRITES), historyBytes);
+  usedHeap();
+  const figures = fill(writes, historyBytes);
+  const before = usedHeap();
+  store = undefined;
+  return { ...figures, freed: before - usedHeap() };
+}
+
+console.log(JSON.stringify(loads.map((load) => measure(decode(load)))));

@@ -31,9 +31,17 @@ const EXACT_BUFFERS = ["--expose-gc", "--single-threaded", "--no-flush-bytecode"
 
 const CLASS_METER = fileURLToPath(new URL("class-meter.mjs", import.meta.url));
 
-function measure(writes: readonly WriteOp[], historyBytes: number) {
-  const input = encode([FLOOR, historyBytes, writes.map((write) => new Uint8Array(encode(stamped(write, 1))))]);
-  return JSON.parse(execFileSync(process.execPath, [...EXACT_HEAP, METER], { input, encoding: "utf8" }));
+type Kind = [kind: string, writes: (i: number) => WriteOp[], historyBytes?: number];
+
+/** Measures all kinds in one process, because its start costs more than most of them. Returns the figures by kind. */
+function measure(kinds: readonly Kind[]): Map<string, { counted: number; freed: number }> {
+  const loads = kinds.map(([, writes, historyBytes = 0]) => {
+    const all = Array.from({ length: COUNT }, (_, i) => writes(i + 1)).flat();
+    return new Uint8Array(encode([historyBytes, all.map((write) => new Uint8Array(encode(stamped(write, 1))))]));
+  });
+  const input = encode([FLOOR, loads]);
+  const figures = JSON.parse(execFileSync(process.execPath, [...EXACT_HEAP, METER], { input, encoding: "utf8" }));
+  return new Map(kinds.map(([kind], i) => [kind, figures[i]]));
 }
 
 const keyOf = (i: number): string => `key/${(Math.imul(i, 2654435761) >>> 0).toString(16)}`;
@@ -47,7 +55,7 @@ const put = (i: number, value: string | Uint8Array, ...lease: [] | [number]): Wr
 ];
 const grant = (i: number): WriteOp => [OpKind.grant, idOf(i), 1e10, "a-user-with-a-long-name"];
 
-test.each<[kind: string, writes: (i: number) => WriteOp[], historyBytes?: number]>([
+const KINDS: Kind[] = [
   ["small keys", (i) => [put(i, "value")]],
   ["TTL keys", (i) => [[OpKind.putFor, keyOf(i), "value", idOf(i), 1e10]]],
   ["byte values", (i) => [put(i, new Uint8Array(64))]],
@@ -68,9 +76,13 @@ test.each<[kind: string, writes: (i: number) => WriteOp[], historyBytes?: number
   ["long keys among the jobs", (i) => [[OpKind.put, `every/${keyOf(i).padEnd(500)}`, "value"]]],
   ["the history of deleted keys", (i) => [put(i, "value"), [OpKind.delete, keyOf(i)]], Infinity],
   ["the history of byte values", (i) => [put(i % 10, new Uint8Array(64))], Infinity],
-])("the store counts the heap of %s", (kind, writes, historyBytes = 0) => {
-  const all = Array.from({ length: COUNT }, (_, i) => writes(i + 1)).flat();
-  const { counted, freed } = measure(all, historyBytes);
+];
+
+let measured: ReturnType<typeof measure> | undefined;
+
+test.each(KINDS)("the store counts the heap of %s", (kind, _, historyBytes = 0) => {
+  measured ??= measure(KINDS);
+  const { counted, freed } = measured.get(kind)!;
   // The history counts as the objects that a reader may decode from it, but it holds none, and neither does its index.
   if (historyBytes > 0) return expect(freed / counted).toBeLessThan(0.2);
   // The limits leave room for twice the count.
