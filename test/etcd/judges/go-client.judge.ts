@@ -1,14 +1,16 @@
 // Runs the integration tests of etcd's Go client against kvraft. They are copied from Debian's package into a temporary
 // GOPATH, in which go/integration takes the place of the package that starts etcd's servers. Each test runs
-// in a process of its own, and starts its own nodes.
+// in a process of its own, and starts its own nodes unless it shares some.
 import { cpSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
 
 import { beforeAll, expect, test } from "vitest";
 
-import { freePorts } from "../../harness/process/nodes.js";
+import { freePorts } from "../../../tools/launcher/index.js";
 import { NODE_PROGRAM } from "../../harness/process/processes.js";
+import { byDepth } from "../../harness/runner/depth.js";
 import { Child, run, scratchDirectory } from "./children.js";
+import { CAN_SHARE, sharedPorts } from "./go-client-sharing.js";
 import { etcdSources, goVariables, program } from "./programs.js";
 
 const FILES = ["kv", "txn", "lease/lease", "watch", "watch_fragment", "namespace", "mirror", "lease/leasing"];
@@ -73,6 +75,8 @@ const names = found.filter((name) => !(name in LEFT_OUT));
  * server, and each timeout whose only effect is to fail the test is extended. Two tests end with a check of etcd's count of requests
  * by client version. kvraft has no such metric, so they return before it. The two tests that contend with a delete cancel their last put,
  * and assume that it cannot take effect afterwards. No server promises that, so here they wait for it.
+ * TestLeaseRenewLostQuorum leaves two seconds for two restarts and an election, so it gets a longer lease, and an outage that still
+ * spans a keep-alive. A shallow run has fewer clients in TestLeasingPutGetDeleteConcurrent.
  */
 function adapt(source: string): string {
   return source
@@ -83,6 +87,9 @@ function adapt(source: string): string {
     )
     .replace(/^.*Metric\(\s*"etcd_server_client_requests_total"/gm, "return; $&")
     .replace("putkv.Put(ctx, key,", "putkv.Put(context.TODO(), key,")
+    .replace("r, err := cli.Grant(context.TODO(), 4)", "r, err := cli.Grant(context.TODO(), 30)")
+    .replace("time.Duration(r.TTL-2)", "time.Duration(r.TTL/3+2)")
+    .replace("lkvs := make([]clientv3.KV, 16)", `lkvs := make([]clientv3.KV, ${byDepth(4, 16)})`)
     .replace(
       /(?<=case <-time\.After\()(.*)(?=\):\n(?:\s*(?:cancel\(\)|<-\w+)\n)*\s*t\.(?:Fatal|Error))/g,
       "integration.Generous($1)",
@@ -104,24 +111,30 @@ beforeAll(async () => {
 
 test("etcd's sources have the expected tests", () => {
   expect(names.length).toBeGreaterThanOrEqual(EXPECTED_TESTS);
-  expect(found).toEqual(expect.arrayContaining([...Object.keys(LEFT_OUT), ...RACING, ...MAY_SKIP]));
+  expect(found).toEqual(expect.arrayContaining([...Object.keys(LEFT_OUT), ...RACING, ...MAY_SKIP, ...CAN_SHARE]));
 });
 
-for (const name of names.toSorted((a, b) => Number(b === SLOWEST) - Number(a === SLOWEST))) {
+async function runTest(name: string, env: Readonly<Record<string, string>>): Promise<void> {
+  const child = new Child(binary, [`-test.run=^${name}$`, "-test.v", "-test.timeout=8m"], { name, env });
+  const how = await child.ended;
+  const verdict = new RegExp(`^--- (\\w+): ${name} `, "m").exec(child.stdout)?.[1];
+  if (how === 0 && (verdict === "PASS" || (verdict === "SKIP" && MAY_SKIP.has(name)))) return;
+  throw new Error(`${verdict ?? "no verdict"}, exit ${how}\n${child.stdout}\n${child.stderr.slice(0, 4000)}`);
+}
+
+const sharing = byDepth([...CAN_SHARE], []);
+const apart = names.filter((name) => !sharing.includes(name));
+
+for (const name of apart.toSorted((a, b) => Number(b === SLOWEST) - Number(a === SLOWEST))) {
   test.concurrent(name, async () => {
     const electionTimeout = RACING.has(name) ? "400ms" : "1s";
-    const env = {
+    await runTest(name, {
       JUDGE_COMMAND: JSON.stringify([process.execPath, NODE_PROGRAM, "serve", `--election-timeout=${electionTimeout}`]),
       JUDGE_PORTS: (await freePorts(9)).join(" "),
       JUDGE_DIRECTORY: directory,
-    };
-    const child = new Child(binary, [`-test.run=^${name}$`, "-test.v", "-test.timeout=8m"], {
-      name,
-      env,
     });
-    const how = await child.ended;
-    const verdict = new RegExp(`^--- (\\w+): ${name} `, "m").exec(child.stdout)?.[1];
-    if (how === 0 && (verdict === "PASS" || (verdict === "SKIP" && MAY_SKIP.has(name)))) return;
-    throw new Error(`${verdict ?? "no verdict"}, exit ${how}\n${child.stdout}\n${child.stderr.slice(0, 4000)}`);
   });
 }
+
+for (const name of sharing)
+  test(name, async () => runTest(name, { JUDGE_SHARED: JSON.stringify(await sharedPorts()) }));

@@ -17,6 +17,8 @@ export type Engine = "raft" | "paxos";
 export interface ClusterOptions {
   /** Default: raft. */
   readonly engine?: Engine;
+  /** The number of nodes. Default: 3. */
+  readonly size?: number;
 }
 
 /** The election timeout is long, so that a busy machine causes no elections that a test has not asked for. */
@@ -34,7 +36,7 @@ async function serves(server: Server, url: string, identify?: () => Promise<Iden
   );
 }
 
-/** Three nodes with the ids 1, 2 and 3, which any caller may use. */
+/** Nodes with the ids from 1 upwards, which any caller may use. */
 export class Cluster extends LocalCluster {
   protected readonly scheme: string = "http";
   readonly #etcdPorts: readonly number[];
@@ -46,11 +48,11 @@ export class Cluster extends LocalCluster {
 
   /** Starts the nodes, and resolves once each of them serves reads. */
   static async start(options: ClusterOptions = {}): Promise<Cluster> {
-    return new Cluster(await Cluster.place()).begin(options);
+    return new Cluster(await Cluster.place(options.size)).begin(options);
   }
 
-  protected static async place(): Promise<Place> {
-    return { nodes: await addresses(3), etcdPorts: await freePorts(3) };
+  protected static async place(size = 3): Promise<Place> {
+    return { nodes: await addresses(size), etcdPorts: await freePorts(size) };
   }
 
   protected async begin({ engine = "raft" }: ClusterOptions): Promise<this> {

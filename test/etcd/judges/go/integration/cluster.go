@@ -1,9 +1,10 @@
 // Package integration stands in for etcd's package of that name, so that etcd's client tests start kvraft nodes.
-// go-client.judge.ts passes the node's command, free ports and a directory in JUDGE_* variables.
+// go-client.judge.ts passes the node's command, free ports and a directory in JUDGE_* variables, or else the ports of shared nodes.
 package integration
 
 import (
 	"context"
+	"encoding/json"
 	"math/rand"
 	"os"
 	"strings"
@@ -21,6 +22,7 @@ const (
 	ThroughProxy       = false
 	// DefaultMaxTxnOps is the limit that the tests take from etcd's embed package.
 	DefaultMaxTxnOps = 128
+	unwatchedKey     = "~unwatched"
 )
 
 // Generous replaces a deadline after which a test fails. etcd's own deadlines are too short for a busy machine.
@@ -76,14 +78,11 @@ func NewClusterV3(t testing.TB, config *ClusterConfig) *ClusterV3 {
 		t.Fatalf("kvraft's request limit is 1.5 MiB, and cannot be set to %d", limit)
 	}
 	cluster := &ClusterV3{t: t, config: config}
-	directory, err := os.MkdirTemp(os.Getenv("JUDGE_DIRECTORY"), "cluster-")
-	must(t, err)
-	t.Cleanup(func() { os.RemoveAll(directory) })
-	for i := 0; i < config.Size; i++ {
-		cluster.Members = append(cluster.Members, newMember(t, cluster, i, directory))
-	}
-	for _, member := range cluster.Members {
-		member.launch(t)
+	if shared := os.Getenv("JUDGE_SHARED"); shared != "" {
+		cluster.attach(t, shared)
+		defer cluster.empty(t)
+	} else {
+		cluster.launch(t)
 	}
 	for _, member := range cluster.Members {
 		member.WaitOK(t)
@@ -99,6 +98,59 @@ func NewClusterV3(t testing.TB, config *ClusterConfig) *ClusterV3 {
 		WaitClientV3(t, client)
 	}
 	return cluster
+}
+
+func (c *ClusterV3) launch(t testing.TB) {
+	directory, err := os.MkdirTemp(os.Getenv("JUDGE_DIRECTORY"), "cluster-")
+	must(t, err)
+	t.Cleanup(func() { os.RemoveAll(directory) })
+	for i := 0; i < c.config.Size; i++ {
+		c.Members = append(c.Members, newMember(t, c, i, directory))
+	}
+	for _, member := range c.Members {
+		member.launch(t)
+	}
+}
+
+// attach uses nodes that are running already. shared is a JSON object of their ports, by the size of the cluster.
+func (c *ClusterV3) attach(t testing.TB, shared string) {
+	var ports map[int][]string
+	must(t, json.Unmarshal([]byte(shared), &ports))
+	if ports[c.config.Size] == nil {
+		t.Fatalf("no shared cluster has %d nodes; remove this test from CAN_SHARE", c.config.Size)
+	}
+	for _, port := range ports[c.config.Size] {
+		proxy, err := newProxy("127.0.0.1:" + port)
+		must(t, err)
+		c.Members = append(c.Members, &Member{cluster: c, etcdPort: port, proxy: proxy})
+	}
+}
+
+// empty removes the keys and leases of earlier tests.
+func (c *ClusterV3) empty(t testing.TB) {
+	eventually(t, "the store is empty", func() bool {
+		ctx, cancel := context.WithTimeout(context.Background(), RequestWaitTimeout)
+		defer cancel()
+		live, err := c.clients[0].Leases(ctx)
+		if err != nil {
+			return false
+		}
+		for _, lease := range live.Leases {
+			c.clients[0].Revoke(ctx, lease.ID)
+		}
+		_, err = c.clients[0].Delete(ctx, "", clientv3.WithPrefix())
+		// etcd's client resumes a new watch at the revision of its creation, so that revision must not change a key that a test watches.
+		if err == nil {
+			_, err = c.clients[0].Put(ctx, unwatchedKey, "")
+		}
+		// A new watch on any member begins after the writes that this member has answered.
+		for _, client := range c.clients {
+			if err == nil {
+				_, err = client.Delete(ctx, unwatchedKey)
+			}
+		}
+		return err == nil && len(live.Leases) == 0
+	})
 }
 
 func (c *ClusterV3) Client(i int) *clientv3.Client { return c.clients[i] }

@@ -90,6 +90,9 @@ func (m *Member) kill(t testing.TB) {
 
 // Stop kills the node with SIGKILL.
 func (m *Member) Stop(t testing.TB) {
+	if m.args == nil {
+		t.Fatal("a shared node cannot be stopped; remove this test from CAN_SHARE")
+	}
 	m.kill(t)
 	m.cluster.awaitLeaderLoss(t)
 }
