@@ -99,7 +99,14 @@ function skipTypeCheck(directory: string): void {
 async function withPackages(root: string, cwd: string, build: () => Promise<unknown>): Promise<void> {
   const inClone = lockedPackages(root);
   const needed = [...lockedPackages(cwd)];
-  if (needed.some(([path, { version }]) => inClone.get(path)?.version !== version)) {
+  const { devDependencies = {} } = JSON.parse(readFileSync(join(cwd, "package.json"), "utf8")) as Manifest;
+  const isInClone = ([path, { version, dev }]: [string, LockedPackage]): boolean => {
+    if (inClone.get(path)?.version === version) return true;
+    // If another version takes the place of a tool's dependency, npm moves that dependency into the tool's own folder.
+    const isIndirect = dev === true && !(path.replace("node_modules/", "") in devDependencies);
+    return isIndirect && [...inClone].some(([nested, its]) => nested.endsWith(`/${path}`) && its.version === version);
+  };
+  if (!needed.every(isInClone)) {
     await run("npm", ["ci", "--include=dev", "--ignore-scripts", "--no-audit", "--no-fund"], { cwd });
     await build();
     return;
@@ -112,6 +119,10 @@ async function withPackages(root: string, cwd: string, build: () => Promise<unkn
   for (const [path, { dev }] of needed) {
     if (!dev && existsSync(join(root, path))) cpSync(join(root, path), join(cwd, path), { recursive: true });
   }
+}
+
+interface Manifest {
+  readonly devDependencies?: Readonly<Record<string, string>>;
 }
 
 interface LockedPackage {
