@@ -45,6 +45,7 @@ const HELP = `npm run bench -- etcd [options]
   --warm-up 10           seconds of load for each side before all that, in which V8 compiles
   --busy 0               other programs that run meanwhile, each of which keeps a core busy
   --delay 0              milliseconds from node to node; only beside another version
+  --keys 10000           in the store, which the calls use; only beside another version
   --dir build/bench      where the data are, on a disk; removed afterwards
 `;
 
@@ -61,6 +62,7 @@ const { values: options } = parseArgs({
     "warm-up": { type: "string", default: "10" },
     busy: { type: "string", default: "0" },
     delay: { type: "string", default: "0" },
+    keys: { type: "string" },
     dir: { type: "string", default: "build/bench" },
     help: { type: "boolean", default: false },
   },
@@ -181,6 +183,9 @@ async function main(): Promise<void> {
   if (rival === "etcd" && !(await hasEtcd())) throw new Error(`install ${PACKAGES}, or name another --rival`);
   const delayMs = Number(options.delay);
   if (rival === "etcd" && delayMs > 0) throw new Error("--delay needs another version as --rival");
+  const keys = options.keys === undefined ? undefined : Number(options.keys);
+  if (keys !== undefined && (rival === "etcd" || options.parts === "port"))
+    throw new Error("--keys needs another version as --rival, and a part other than port");
   const ownMix = mixes.find((mix) => mix === "watch" || mix === "touch");
   if (rival === "etcd" && ownMix !== undefined) throw new Error(`the mix ${ownMix} needs another version as --rival`);
   const isPort = options.parts === "port";
@@ -189,11 +194,11 @@ async function main(): Promise<void> {
   mkdirSync(dir, { recursive: true });
   const kvraft = await loadPackage("kvraft", ROOT);
   const version = rival === "etcd" ? undefined : await loadRival(rival);
-  await using own = isPort ? await etcdSide(dir, kvraft, options.tls) : await kvraftSide(kvraft, dir, delayMs);
+  await using own = isPort ? await etcdSide(dir, kvraft, options.tls) : await kvraftSide(kvraft, dir, delayMs, keys);
   await using other =
     version === undefined || isPort
       ? await etcdSide(dir, version, options.tls)
-      : await kvraftSide(version, dir, delayMs);
+      : await kvraftSide(version, dir, delayMs, keys);
   for (const side of [own, other]) await warmUp(side, Number(options["warm-up"]));
   const programs = startPrograms(Number(options.busy));
   const describeHost = watchHost();

@@ -49,34 +49,40 @@ const WARM_UP = 1 / 4;
 
 const VALUE = "v".repeat(PLAN.valueBytes);
 const LIST_KEYS = 100;
-const anyKey = (): string => keyOf(Math.floor(Math.random() * PLAN.keys));
+const anyKey = (keys: number): string => keyOf(Math.floor(Math.random() * keys));
 
 const SESSION_TTL_MS = 3_600_000;
 let touches = 0;
 
-/** The operations that client i repeats. etcd/load.go has the same ones, apart from `touch`. */
+/** The operations that client i repeats, on a store of `keys` keys. etcd/load.go has the same ones, apart from `touch`. */
 const RECIPES = {
-  async list(clerk: Clerk): Promise<void> {
-    await clerk.list("bench", { after: anyKey(), limit: LIST_KEYS });
+  async list(clerk: Clerk, _i: number, keys: number): Promise<void> {
+    await clerk.list("bench", { after: anyKey(keys), limit: LIST_KEYS });
   },
   async lock(clerk: Clerk, i: number): Promise<void> {
     await (await clerk.lock(`lock${i}`)).release();
   },
   /** The keys take turns, so each call replaces the TTL that would end first, as with sliding sessions. */
-  async touch(clerk: Clerk): Promise<void> {
-    await clerk.touch(keyOf(touches++ % PLAN.keys), SESSION_TTL_MS);
+  async touch(clerk: Clerk, _i: number, keys: number): Promise<void> {
+    await clerk.touch(keyOf(touches++ % keys), SESSION_TTL_MS);
   },
-  transaction(clerk: Clerk): Promise<void> {
-    const keys = [anyKey(), anyKey(), anyKey()];
+  transaction(clerk: Clerk, _i: number, keys: number): Promise<void> {
+    const chosen = [anyKey(keys), anyKey(keys), anyKey(keys)];
     return clerk.transaction(async (tx) => {
-      for (const key of keys) await tx.get(key);
-      for (const key of keys) tx.put(key, VALUE);
+      for (const key of chosen) await tx.get(key);
+      for (const key of chosen) tx.put(key, VALUE);
     });
   },
 };
 
-async function runRecipe(clerks: readonly Clerk[], name: keyof typeof RECIPES, seconds: number): Promise<Rate> {
-  const run = (ms: number): Promise<Rate> => rateOf(clerks.length, ms, (i) => RECIPES[name](clerks[i] as Clerk, i));
+async function runRecipe(
+  clerks: readonly Clerk[],
+  name: keyof typeof RECIPES,
+  seconds: number,
+  keys: number,
+): Promise<Rate> {
+  const run = (ms: number): Promise<Rate> =>
+    rateOf(clerks.length, ms, (i) => RECIPES[name](clerks[i] as Clerk, i, keys));
   await run(seconds * WARM_UP * 1000);
   return run(seconds * 1000);
 }
@@ -108,13 +114,18 @@ export async function warmUp(side: Side, seconds: number): Promise<void> {
 export const ratioOf = ([own, other]: Turn): number => own.perSecond / other.perSecond;
 
 /** Runs the nodes and the client of one package, under this version's load generator. `delayMs` is added between the nodes. */
-export async function kvraftSide({ name, script, connect }: Package, folder: string, delayMs = 0): Promise<Side> {
+export async function kvraftSide(
+  { name, script, connect }: Package,
+  folder: string,
+  delayMs = 0,
+  storedKeys = PLAN.keys,
+): Promise<Side> {
   const nodes = await Nodes.prepare(script, folder, NODES, serving());
   if (delayMs > 0) (await nodes.link(realRuntime().random)).changeAll({ delayMs });
   await nodes.startAll();
   const first = connect({ nodes: nodes.nodes });
   await nodes.until(first, isLeader);
-  const plan = { ...PLAN, mix: "put" as const, seconds: 1, warmUpSeconds: 0 };
+  const plan = { ...PLAN, keys: storedKeys, mix: "put" as const, seconds: 1, warmUpSeconds: 0 };
   const firstClerks = Array.from({ length: 64 }, () => first.makeClerk());
   await fillKeys(firstClerks, plan);
   /** The sets of connections, by their size. They stay open, so that each load finds them warm. */
@@ -157,7 +168,7 @@ export async function kvraftSide({ name, script, connect }: Package, folder: str
       const { perSecond, p99Ms } =
         mix === "put" || mix === "get"
           ? await runLoad(clerks, { ...plan, mix, seconds, warmUpSeconds }, realRuntime())
-          : await runRecipe(clerks, mix, seconds);
+          : await runRecipe(clerks, mix, seconds, plan.keys);
       const cpuMicros = (cpuMicrosSoFar() - before) / (perSecond * (seconds + warmUpSeconds));
       await Promise.all(clerks.map((clerk) => clerk.close()));
       return { perSecond, p99Ms, cpuMicros };
