@@ -121,7 +121,8 @@ test("a client of 0.2.0 follows its upgraded cluster through a real restore, but
   const { clerk } = old;
   const file = join(scratch(), "kv.backup");
   await clerk.put(key, "saved", LIMIT);
-  expect(await current.run("backup", file, "--config", cluster.configOf(1))).toMatchObject({ exit: 0 });
+  const source = ["--config", cluster.configOf(1), "--timeout", String(LIMIT.timeoutMs)];
+  expect(await current.run("backup", file, ...source)).toMatchObject({ exit: 0 });
   await clerk.put(key, "later", LIMIT);
 
   /** Replaces the cluster with one node at the address of node 1. */
@@ -137,9 +138,11 @@ test("a client of 0.2.0 follows its upgraded cluster through a real restore, but
   const tester = cluster.clientOf(current);
   expect(await tester.clerk.get(key, LIMIT)).toBe("saved");
   // A call that waits for the connection is sent as soon as the handshake ends, so the trial itself must refuse the old client.
-  const calls = [clerk.get(key, { timeoutMs: 2000 }), clerk.put(key, "astray", { timeoutMs: 2000 })];
-  expect(await Promise.all(calls.map(codeOf))).toEqual(["TIMEOUT", "TIMEOUT"]);
-  expect(old.whyNot()).toContain("belongs to a trial restore");
+  await until(WAIT_MS, "the old client reports the trial", async () => {
+    const calls = [clerk.get(key, { timeoutMs: 2000 }), clerk.put(key, "astray", { timeoutMs: 2000 })];
+    expect(await Promise.all(calls.map(codeOf))).toEqual(["TIMEOUT", "TIMEOUT"]);
+    return old.whyNot().includes("belongs to a trial restore");
+  });
   expect(await tester.clerk.get(key, LIMIT)).toBe("saved");
   await tester.close();
 

@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 
 import { until } from "../harness/waiting.js";
 import type { Build } from "./build.js";
-import { LIMIT, makeLeader, MixedCluster, takeSnapshots, WAIT_MS } from "./cluster.js";
+import { LIMIT, makeLeader, MixedCluster, statuses, takeSnapshots, WAIT_MS } from "./cluster.js";
 
 export async function surfaceOf(build: Build): Promise<Set<string>> {
   const manual = textOf(build.files("docs", /\.md$/));
@@ -67,14 +67,30 @@ async function nodeSurfaceOf(build: Build, manual: string): Promise<string[]> {
   const cluster = await MixedCluster.create({});
   await cluster.startWith(build);
   const client = cluster.clientOf(build);
-  await makeLeader(client, 1);
-  await client.clerk.put("key", "value", LIMIT);
-  await takeSnapshots(client, [1]);
-  await client.clerk.append("key", "more", LIMIT);
-  await client.clerk.get("key", LIMIT);
-  await cluster.allTheSame();
-  await until(WAIT_MS, "node 1 is ready", async () => (await cluster.get(1, "/readyz")).status !== 503);
+  const claim = async (): Promise<string> => {
+    const { leader, term } = (await statuses(client))[0]!.groups["kv"]!;
+    return `node ${leader} leads term ${term}`;
+  };
+  // A follower lacks some of a leader's fields, so a reading counts only if no election has interrupted it.
+  const lines = await until(3 * WAIT_MS, "node 1 leads throughout a reading", async () => {
+    await makeLeader(client, 1);
+    const before = await claim();
+    await client.clerk.put("key", "value", LIMIT);
+    await takeSnapshots(client, [1]);
+    await client.clerk.append("key", "more", LIMIT);
+    await client.clerk.get("key", LIMIT);
+    await cluster.allTheSame();
+    await until(WAIT_MS, "node 1 is ready", async () => (await cluster.get(1, "/readyz")).status !== 503);
+    const reading = await readNode(cluster, build, manual);
+    return before.startsWith("node 1 ") && (await claim()) === before && reading;
+  });
+  await cluster.crash();
+  // Any node may lead the system group. Its followers have the same fields as those of the other groups.
+  return lines.filter((line) => !line.includes("system.followers[]"));
+}
 
+/** Reads the documented routes of node 1, and what the commands report about it. */
+async function readNode(cluster: MixedCluster, build: Build, manual: string): Promise<string[]> {
   const lines: string[] = [];
   for (const route of new Set(captures(manual, /^\| `(\/[\w/]*)` /gm))) {
     const { status, type, body } = await cluster.get(1, route);
@@ -90,9 +106,7 @@ async function nodeSurfaceOf(build: Build, manual: string): Promise<string[]> {
     const { stdout } = await build.run(...args, "--json");
     lines.push(...fieldsOf(JSON.parse(stdout), `kvraft ${args[0]} --json `));
   }
-  await cluster.crash();
-  // Any node may lead the system group. Its followers have the same fields as those of the other groups.
-  return lines.filter((line) => !line.includes("system.followers[]"));
+  return lines;
 }
 
 /** Lists the JSON fields and metrics of a node that holds a shard map and all shards. */
