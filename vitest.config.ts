@@ -47,6 +47,8 @@ const MODES: Readonly<Record<string, TestUserConfig>> = {
     include: ["test/**/*.release.ts"],
     globalSetup: fileURLToPath(new URL("./test/releases/setup.ts", import.meta.url)),
     isolate: false,
+    // TypeScript's checker and the modules of six builds fill the heap quickly, so a large one saves many garbage collections.
+    execArgv: [...gcFlags, "--min-semi-space-size=32"],
     maxWorkers: 2,
     provide: { limitMs: 180_000 },
   },

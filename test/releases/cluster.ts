@@ -15,6 +15,9 @@ export const SECRET = "the secret of the release tests";
 /** The size of a cluster that needs a leader and a follower, but no majority while a node is down. */
 export const FEW_NODES = byDepth(2, 3);
 
+/** The election timeout and the heartbeat interval, by the names that every release knows. Heartbeats are most of an idle node's work. */
+const TIMING = { timeout: 750, learningInterval: 250 };
+
 /** A cluster of processes, each of which may run another build. */
 export class MixedCluster extends ProcessCluster {
   #secret: NodeConfig["secret"];
@@ -25,7 +28,7 @@ export class MixedCluster extends ProcessCluster {
   static async create(settings: Partial<NodeConfig>, size = 3): Promise<MixedCluster> {
     const nodes = await addresses(size);
     const links = { nodes, addressesFor: () => nodes };
-    const cluster = new MixedCluster({ links, settings: { timeout: 500, ...settings } });
+    const cluster = new MixedCluster({ links, settings: { ...TIMING, ...settings } });
     cluster.#secret = settings.secret;
     cluster.#httpPorts = await freePorts(nodes.length);
     onTestFinished(async ({ task }) => {

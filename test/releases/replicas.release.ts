@@ -1,6 +1,6 @@
 // In a mixed cluster both releases apply the same log. This feeds random commands to both stores and compares every result.
 import { join } from "node:path";
-import { pathToFileURL } from "node:url";
+import { isDeepStrictEqual } from "node:util";
 
 import { expect, test } from "vitest";
 
@@ -16,9 +16,15 @@ import { Build, FORMAT_2, RELEASE_0_2, RELEASE_0_3, RELEASE_0_4 } from "./build.
 
 const copyOf = (store: KvStore): Uint8Array[] => Array.from(store.snapshot(), (part) => new Uint8Array(part));
 
-async function releasedStore(release: Release): Promise<KvStore> {
-  const url = pathToFileURL(join(Build.of(release).directory, "dist/kvraft/index.js")).href;
-  return new ((await import(url)) as { KvStore: typeof KvStore }).KvStore();
+function releasedStore(release: Release): KvStore {
+  const build = Build.of(release);
+  const exported = build.load(join(build.directory, "dist/kvraft/index.js")) as { KvStore: typeof KvStore };
+  return new exported.KvStore();
+}
+
+/** Equal results pass, and Node finds that out much faster than vitest. */
+function expectEqual(is: unknown, was: unknown, call: unknown): void {
+  if (!isDeepStrictEqual(is, was)) expect(is, JSON.stringify(call)).toEqual(was);
 }
 
 /** Answers a query as a client sees it. A page of a list may end early, and the client then reads on up to its limit. */
@@ -46,7 +52,7 @@ test.each([
   "the store of %s and the current one stay equal at that release's cluster version (seed %i)",
   async (_, seed, release) => {
     const random = randomOf(seed);
-    const stores = [await releasedStore(release), new KvStore()] as const;
+    const stores = [releasedStore(release), new KvStore()] as const;
     // From 0.2.0 on, a server lets its store defer work.
     // Releases have their hooks on the store itself.
     for (const store of stores) (store[Internal.hooks] ?? store).onWork = () => {};
@@ -60,10 +66,10 @@ test.each([
     for (let round = 1; round <= rounds; round++) {
       for (const op of randomWrites(random)) {
         const [was, is] = stores.map((store) => store.apply(op, { rules: release.clusterVersion, limits }));
-        expect(is, JSON.stringify(op)).toEqual(was);
+        expectEqual(is, was, op);
       }
       const query = randomQuery(random, stores[0].revision, false);
-      expect(answerOf(stores[1], query), JSON.stringify(query)).toEqual(stores[0].query(query));
+      expectEqual(answerOf(stores[1], query), stores[0].query(query), query);
       if (random.next() < 0.05) for (const store of stores) store.work?.();
       if (round % (rounds / 3) !== 0) continue;
       // Each restores the other's snapshot.
@@ -81,16 +87,16 @@ test.each([
   ...withSeeds(RELEASE_0_4, 1, 2),
 ])("keys of all planes have the order and size that %s gives them (seed %i)", async (_, seed, release) => {
   const random = randomOf(seed);
-  const stores = [await releasedStore(release), new KvStore()] as const;
+  const stores = [releasedStore(release), new KvStore()] as const;
   const limits = { valueBytes: 200, stateBytes: seed === 1 ? Infinity : 100_000, keys: Infinity, historyBytes: 1e9 };
   const rounds = byDepth(120, 600);
   for (let round = 1; round <= rounds; round++) {
     for (const op of randomKeyWrites(random)) {
       const [was, is] = stores.map((store) => store.apply(op, { rules: release.clusterVersion, limits }));
-      expect(is, JSON.stringify(op)).toEqual(was);
+      expectEqual(is, was, op);
     }
     const query = randomKeyQuery(random, stores[0].revision);
-    expect(stores[1].query(query), JSON.stringify(query)).toEqual(stores[0].query(query));
+    expectEqual(stores[1].query(query), stores[0].query(query), query);
     if (round % (rounds / 3) !== 0) continue;
     const snapshots = stores.map(copyOf).reverse();
     // Each replica collects deleted keys at its own pace, and they count until then.
@@ -105,7 +111,7 @@ test.each([...withSeeds(RELEASE_0_3, 1, 2, 3), ...withSeeds(RELEASE_0_4, 1, 2, 3
   "%s and the current store agree on TTLs, digests and a full heap (seed %i)",
   async (_, seed, release) => {
     const random = randomOf(seed);
-    const stores = [await releasedStore(release), new KvStore()] as const;
+    const stores = [releasedStore(release), new KvStore()] as const;
     for (const store of stores) (store[Internal.hooks] ?? store).onWork = () => {};
     const limits = { valueBytes: 200, stateBytes: 1e9, heapBytes: seed * 110_000, keys: Infinity, historyBytes: 1e6 };
     const digestOf = (store: KvStore): string =>
@@ -118,7 +124,7 @@ test.each([...withSeeds(RELEASE_0_3, 1, 2, 3), ...withSeeds(RELEASE_0_4, 1, 2, 3
         const [was, is] = stores.map((store) =>
           store.apply(stamped(op, round), { rules: release.clusterVersion, limits }),
         );
-        expect(is, JSON.stringify(op)).toEqual(was);
+        expectEqual(is, was, op);
       }
       if (round % 20 === 0) expect(digestOf(stores[1]) === digestOf(stores[0]), `round ${round}`).toBe(true);
       if (random.next() < 0.05) stores[random.int(0, 1)]!.work();
