@@ -13,6 +13,7 @@ import { Child, freePorts } from "../../tools/launcher/index.js";
 import { needs } from "../harness/platform.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { scratch } from "../harness/process/nodes.js";
+import { onceReachable } from "../harness/process/operator.js";
 import { scriptFor } from "../harness/process/processes.js";
 import { until } from "../harness/waiting.js";
 
@@ -47,12 +48,16 @@ test("the commands in messages work as they are printed", async () => {
     return child;
   };
   const succeeds = async (line: string): Promise<void> => {
-    const child = type(line);
-    expect(await child.ended, child.tail).toBe(Exit.ok);
+    const { code, out, err } = await onceReachable(async () => {
+      const child = type(line);
+      return { code: Number(await child.ended), out: child.stdout, err: child.stderr };
+    });
+    expect(code, out + err).toBe(Exit.ok);
   };
   const [one, two, three] = (await freePorts(3)).map((port) => `127.0.0.1:${port}`) as [string, string, string];
   const access = ["--secret-file", secretFile, "--cluster-id", "shop"];
   const run = (...args: string[]) => kvraft([...args, "--nodes", one, ...access, "--timeout", "30s"]);
+  const change = (...args: string[]) => onceReachable(() => run("member", ...args));
   const founding = shell`kvraft serve --myid 1 --nodes ${`1=${one}`} ${access}`;
   const founder = type(founding);
   expect(await run("put", "k", "v")).toMatchObject({ code: Exit.ok });
@@ -68,9 +73,9 @@ test("the commands in messages work as they are printed", async () => {
   };
   const [second, third] = await Promise.all([prepare(`2=${two}`), prepare(`3=${three}`)]);
   await succeeds(second.add);
-  const { out } = await run("member", "add", `3=${three}`, "--no-wait");
+  const { out } = await change("add", `3=${three}`, "--no-wait");
   await succeeds(/"(kvraft member list.*)" shows/.exec(out)![1]!);
-  expect(await run("member", "add", `3=${three}`)).toMatchObject({ code: Exit.ok });
+  expect(await change("add", `3=${three}`)).toMatchObject({ code: Exit.ok });
 
   // The founder loses its disk, and begins a new cluster, because its command names no other node.
   await founder.kill();
@@ -82,7 +87,7 @@ test("the commands in messages work as they are printed", async () => {
   await logged(type(`${founding} ${repair}`), /(this node was added)/);
   await until(WAIT_MS, "all nodes are well", async () => (await run("status")).out.includes("1 more voter may fail"));
 
-  expect(await run("member", "remove", "3")).toMatchObject({ code: Exit.ok });
+  expect(await change("remove", "3")).toMatchObject({ code: Exit.ok });
   const [directory = "", flags] = await logged(third.child, /to add it again, remove (.*) and start it with (.*)/);
   expect(await third.child.ended).toBe(Exit.removed);
   rmSync(directory, { recursive: true });

@@ -10,6 +10,7 @@ import type { NodeStatus } from "../../server/index.js";
 import { CLUSTER_VERSION } from "../../service/internal.js";
 import { until } from "../../tools/launcher/index.js";
 import { crashTest, type Scene } from "../harness/process/crash-story.js";
+import { FEW_HEARTBEATS, SNAPSHOT_LIMIT } from "../harness/process/process-cluster.js";
 
 const REPAIR_MS = 30_000;
 
@@ -47,7 +48,7 @@ async function untilStatus({ cluster }: Scene, id: number, what: string, isSo: (
 async function prepare(scene: Scene, id: number): Promise<void> {
   await using client = scene.cluster.connect();
   await scene.load.progress();
-  await client.snapshot(id);
+  await client.snapshot(id, SNAPSHOT_LIMIT);
   await scene.cluster.until(id, "has saved its snapshot", ({ disk }) => disk?.isSavingSnapshot === false);
   await scene.load.progress();
 }
@@ -90,7 +91,7 @@ async function whileStopped(scene: Scene, id: number, file: File): Promise<void>
 // Each node is damaged in turn, so in the end all copies stem from repairs. The simulator does the same with Paxos.
 crashTest(
   "a flipped bit in each kind of file, of a running node and of a stopped one",
-  { engines: [DEFAULT_ENGINE], limitMs: 200_000, settings: { replaceLostData: true } },
+  { engines: [DEFAULT_ENGINE], limitMs: 200_000, settings: { ...FEW_HEARTBEATS, replaceLostData: true } },
   async (scene) => {
     await whileRunning(scene, (await scene.cluster.leader()).id);
     for (const [i, file] of FILES.entries()) await whileStopped(scene, i + 1, file);

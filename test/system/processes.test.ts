@@ -56,7 +56,7 @@ async function leaderOf(client: KvClient): Promise<number> {
 describe("kvraft cluster", { tags: "slow" }, () => {
   test("a killed node comes back, Ctrl-C stops all of them, and the next start has the data", async () => {
     const dataDir = scratch();
-    const config = ["--config", join(dataDir, "cluster.json")];
+    const config = ["--config", join(dataDir, "cluster.json"), "--timeout", "30s"];
     const { cluster, pids } = await startCluster(dataDir);
     expect([...pids.keys()].sort()).toEqual([1, 2, 3]);
     expect(await kvraft(["put", "k", "v", ...config])).toMatchObject({ code: 0 });
@@ -91,7 +91,7 @@ test(
   { tags: "slow" },
   async () => {
     const dataDir = scratch();
-    const config = ["--config", join(dataDir, "cluster.json")];
+    const config = ["--config", join(dataDir, "cluster.json"), "--timeout", "30s"];
     const first = await startCluster(dataDir, "--engine", "paxos");
     expect(await kvraft(["put", "k", "v", ...config])).toMatchObject({ code: 0 });
     const status = await kvraft(["status", ...config, "--json"]);

@@ -15,6 +15,7 @@ import { readText } from "../harness/documents.js";
 import { needs } from "../harness/platform.js";
 import { scratch } from "../harness/process/nodes.js";
 import { scriptFor } from "../harness/process/processes.js";
+import { stallFreeRuntime } from "../harness/process/stalls.js";
 import { until } from "../harness/waiting.js";
 
 const SECRET = "the secret of the recovery page";
@@ -53,7 +54,13 @@ function terminal(nodes: string) {
     type(`npx kvraft serve --myid ${myid} --data-dir ${dataDir}`, { KVRAFT_NODES: own });
   const client = connect(nodes, { secret: SECRET, connectTimeoutMs: WAIT_MS });
   onTestFinished(() => client.close());
-  return { cwd, type, run, serve, client };
+  const untilWell = () =>
+    until(WAIT_MS, "all nodes are well", async () => {
+      // The call fails if no node answers within a second.
+      const overview = await client.members.list().catch(() => undefined);
+      return overview?.failuresTolerated === 1;
+    });
+  return { cwd, type, run, serve, client, untilWell };
 }
 
 /** Changes the stored text `from` in a node's first log file. */
@@ -73,10 +80,8 @@ test("each section with commands is run below", () => {
 test("three nodes: a damaged file, a node that does not start, and a lost majority", async () => {
   const [[status], [verify], [remove], [inspect, replace], majority] = PLAIN.map((name) => SECTIONS.get(name)!);
   const nodes = (await freePorts(3)).map((port, i) => `${i + 1}=127.0.0.1:${port}`).join(",");
-  const { cwd, type, run, serve, client } = terminal(nodes);
+  const { cwd, type, run, serve, client, untilWell } = terminal(nodes);
   const children = [1, 2, 3].map((id) => serve(id));
-  const untilWell = () =>
-    until(WAIT_MS, "all nodes are well", async () => (await client.members.list()).failuresTolerated === 1);
   await client.clerk.put("old/key", "first value", LIMIT);
   await untilWell();
   expect(await run(status)).toContain("1 more voter may fail");
@@ -110,13 +115,14 @@ test("a conflict: the operator sees the key that differs, and keeps one replica"
   const commands = SECTIONS.get(CONFLICT)!;
   const [diff, transfer, moveAside, replace, verify] = commands.slice(-5);
   const nodes = (await freePorts(3)).map((port, i) => `${i + 1}=127.0.0.1:${port}`).join(",");
-  const { cwd, type, run, client } = terminal(nodes);
+  const { cwd, type, run, client, untilWell } = terminal(nodes);
   // These nodes run in this process, so that the test can change their memory.
   const dataDir = join(cwd, "kvraft-data");
-  const running = await Promise.all([1, 2, 3].map((myid) => startNode({ myid, nodes, dataDir, secret: SECRET })));
+  // Each listing must come from the node that was just made the leader, so a stall must cause no election.
+  const running = await Promise.all(
+    [1, 2, 3].map((myid) => startNode({ myid, nodes, dataDir, secret: SECRET, runtime: stallFreeRuntime() })),
+  );
   for (const node of running) onTestFinished(() => node.close());
-  const untilWell = () =>
-    until(WAIT_MS, "all nodes are well", async () => (await client.members.list()).failuresTolerated === 1);
   await client.clerk.put("account", "right", LIMIT);
   await client.clerk.put("other", "the same");
   await until(WAIT_MS, "all nodes have the keys", async () => (await client.verify()).isIntact);
@@ -129,7 +135,7 @@ test("a conflict: the operator sees the key that differs, and keeps one replica"
   expect((await run(diff, 1)).match(/^[<>].*/gm)).toEqual(["< account\tbad 1", "> account\tright"]);
   for (const node of running.slice(0, 2)) {
     await node.close();
-    await run(transfer);
+    await run(`${transfer} --timeout 30s`);
     await run(moveAside.replaceAll("node-1", `node-${node.id}`));
     writeFileSync(join(cwd, "config.json"), JSON.stringify({ myid: node.id }));
     type(replace);

@@ -11,6 +11,8 @@ import { connect, type RestoreReport } from "../../server/index.js";
 import { Exit } from "../../tools/cli/outside.js";
 import { addresses, LocalCluster } from "../../tools/launcher/index.js";
 import { kvraft } from "../harness/process/command-line.js";
+import { onceReachable } from "../harness/process/operator.js";
+import { FEW_HEARTBEATS } from "../harness/process/process-cluster.js";
 import { NODE_PROGRAM, type Json } from "../harness/process/processes.js";
 import { LOCK, PREFIX, SteadyClient } from "../harness/process/steady-client.js";
 
@@ -19,11 +21,11 @@ test("a client notices nothing while machines move, are replaced and run a trial
   onTestFinished(() => machines.close());
   const secretFile = join(machines.directory, "secret");
   writeFileSync(secretFile, "the secret of the whole store", { mode: 0o600 });
-  for (const id of machines.ids) machines.configure(id, { secretFile });
+  for (const id of machines.ids) machines.configure(id, { ...FEW_HEARTBEATS, secretFile });
   const at = (...ids: number[]): string => ids.map((id) => machines.addressOf(id)).join(",");
 
   const run = async (...args: string[]): Promise<Json> => {
-    const { code, out, err } = await kvraft([...args, "--json"]);
+    const { code, out, err } = await onceReachable(() => kvraft([...args, "--json"]));
     expect(code, `${args.join(" ")}\n${out}${err}`).toBe(Exit.ok);
     return JSON.parse(out) as Json;
   };

@@ -9,7 +9,7 @@ import type { Clerk } from "../../kvraft/index.js";
 import { shardOf } from "../../shards/index.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { addresses } from "../harness/process/nodes.js";
-import { ProcessCluster } from "../harness/process/process-cluster.js";
+import { FEW_HEARTBEATS, ProcessCluster } from "../harness/process/process-cluster.js";
 import { byDepth } from "../harness/runner/depth.js";
 import { until, within } from "../harness/waiting.js";
 
@@ -116,7 +116,7 @@ class FolderLoad {
 
 async function makeCluster(): Promise<ProcessCluster> {
   const nodes = await addresses(3);
-  return new ProcessCluster({ links: { nodes, addressesFor: () => nodes } });
+  return new ProcessCluster({ links: { nodes, addressesFor: () => nodes }, settings: FEW_HEARTBEATS });
 }
 
 const serversOf = (cluster: ProcessCluster): string => cluster.ids.map((id) => cluster.addressOf(id)).join(",");

@@ -10,6 +10,20 @@ import type { SteadyClient } from "./steady-client.js";
 
 export const STEP_MS = 60_000;
 
+/** The leader refuses a change of members with these codes if a node is slow to answer its probe, as on a busy machine. */
+export const LOOKS_DEAD = /NO_MAJORITY|NODE_UNREACHABLE/;
+
+/** Runs a command as soon as the leader reaches the nodes that it needs, which must all be running. A refusal changes nothing. */
+export function onceReachable(command: () => Promise<Outcome>): Promise<Outcome> {
+  const deadline = performance.now() + STEP_MS;
+  return until(Infinity, "the leader reaches the nodes", async () => {
+    const outcome = await command();
+    const looksDead = outcome.code === Exit.refused && LOOKS_DEAD.test(outcome.out + outcome.err);
+    // In the end the caller gets the refusal, whose text says which node is missing.
+    return (!looksDead || performance.now() > deadline) && outcome;
+  });
+}
+
 const eventsIn = (out: string): Json[] =>
   out
     .trim()
@@ -104,7 +118,7 @@ export class Operator {
     const end = track(ended);
     await until(STEP_MS, `member ${args.join(" ")} is answered`, () => cluster.generation > generation || end.settled);
     if (end.value?.code !== Exit.refused) return { ended };
-    assert.match(JSON.stringify(eventsIn(end.value.out)[0]), /NO_MAJORITY|NODE_UNREACHABLE/);
+    assert.match(JSON.stringify(eventsIn(end.value.out)[0]), LOOKS_DEAD);
     return undefined;
   }
 }

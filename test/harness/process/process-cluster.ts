@@ -11,6 +11,7 @@ import { parseNames } from "../../../storage/format.js";
 import { nodeDisk } from "../../../storage/index.js";
 import { openSnapshot } from "../../../storage/snapshots.js";
 import { LocalCluster, until as poll, type Json, type ProgramOptions } from "../../../tools/launcher/index.js";
+import { byDepth } from "../runner/depth.js";
 import { until } from "../waiting.js";
 import { NODE_PROGRAM } from "./processes.js";
 
@@ -19,6 +20,12 @@ const SAME_MS = 30_000;
 const STATUS_MS = 1000;
 const CHANGE_MS = 15_000;
 const GROUP = "kv";
+
+/** The options of a snapshot call. After a slow operator command, a node delays the next one by as much as the default timeout. */
+export const SNAPSHOT_LIMIT = { timeoutMs: 30_000 };
+
+/** Settings for a story with many nodes or long waits, in which heartbeats would take much of the CPU time. */
+export const FEW_HEARTBEATS: Partial<NodeConfig> = byDepth({ timeout: 600, heartbeatInterval: 200 }, {});
 
 export interface ProcessClusterOptions {
   readonly settings?: Partial<NodeConfig>;
@@ -183,7 +190,7 @@ export class ProcessCluster extends LocalCluster {
   snapshots(): Promise<Uint8Array[]> {
     return until(2 * SAME_MS, "all nodes have snapshots of the same entry", async () => {
       await this.allTheSame();
-      for (const id of this.ids) await this.#client.snapshot(id);
+      for (const id of this.ids) await this.#client.snapshot(id, SNAPSHOT_LIMIT);
       const groups = await this.#groups();
       // The engine has the snapshot before the disk does. Compare the last command's index, not a new leader's no-op.
       const index = groups[0]?.snapshotIndex ?? 0;

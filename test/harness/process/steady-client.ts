@@ -12,7 +12,9 @@ export const PREFIX = "journal/";
 export const LOCK = "steady";
 /** Each watch event carries the whole value, so the appends move on to a new key after this many. */
 const APPENDS_PER_KEY = 20;
-const APPEND_PAUSE_MS = byDepth(80, 25);
+const APPEND_PAUSE_MS = 25;
+/** The client slows down while the test waits for something else, such as an election or the start of a node. */
+const BACKGROUND_PAUSE_MS = byDepth(200, APPEND_PAUSE_MS);
 /** The lock outlasts a restart of all nodes on a machine that stalls for seconds. */
 const TTL_MS = 60_000;
 const PROGRESS_MS = 60_000;
@@ -31,6 +33,8 @@ export class SteadyClient {
   readonly failed: Promise<never>;
   appended = 0;
   #watched = 0;
+  /** The number of appends that `progress` waits for. */
+  #goal = 0;
   #isStopping = false;
   #fail: (error: unknown) => void = () => {};
   #appending: Promise<void> = Promise.resolve();
@@ -60,7 +64,7 @@ export class SteadyClient {
 
   /** Resolves once an append that began after this call has been acknowledged and watched. */
   async progress(): Promise<void> {
-    const count = this.appended + 2;
+    const count = (this.#goal = this.appended + 2);
     await until(PROGRESS_MS, `append ${count}`, () => this.appended >= count && this.#watched >= count);
   }
 
@@ -85,7 +89,7 @@ export class SteadyClient {
     while (!this.#isStopping) {
       await this.#client.clerk.append(keyOf(this.appended), `${this.appended};`);
       this.appended++;
-      await sleep(APPEND_PAUSE_MS);
+      await sleep(this.appended < this.#goal ? APPEND_PAUSE_MS : BACKGROUND_PAUSE_MS);
     }
   }
 
