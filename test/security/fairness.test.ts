@@ -20,7 +20,7 @@ interface Heavy {
 
 /** Returns how long to simulate a load. Large values take much real time for each simulated millisecond. */
 const durationFor = ({ valueBytes }: Heavy, fullMs: number): number =>
-  valueBytes < 1000 ? fullMs : byDepth(fullMs / 4, fullMs);
+  byDepth(fullMs / (valueBytes < 1000 ? 2 : 4), fullMs);
 
 /** Keeps all clerks busy. Returns a function that counts their completed operations. */
 async function burden(cluster: NodeCluster, heavy: Heavy): Promise<() => number> {

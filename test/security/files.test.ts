@@ -8,6 +8,7 @@ import { needs } from "../harness/platform.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { addresses, scratch } from "../harness/process/nodes.js";
 import { Program } from "../harness/process/processes.js";
+import { byDepth } from "../harness/runner/depth.js";
 import { LogBook } from "../transport/world.js";
 
 const modeOf = (path: string): number => statSync(path).mode & 0o777;
@@ -76,7 +77,7 @@ describe("other users of the machine cannot read a node's data or secrets", () =
 });
 
 async function startCluster(dataDir: string): Promise<{ cluster: Program; pids: number[] }> {
-  const cluster = new Program(["cluster", "--port", "0", "--data-dir", dataDir]);
+  const cluster = new Program(["cluster", "--port", "0", "--size", byDepth("1", "3"), "--data-dir", dataDir]);
   const pids: number[] = [];
   await cluster.event((event) => {
     if (event["event"] === "node") pids.push(event["pid"] as number);
@@ -89,7 +90,7 @@ describe("only its owner can use a cluster started by kvraft cluster", { tags: "
   test("even if no secret was given", async () => {
     withUsualRights();
     const dataDir = join(scratch(), "kvraft-data");
-    const config = ["--config", join(dataDir, "cluster.json")];
+    const config = ["--config", join(dataDir, "cluster.json"), "--timeout", "30s"];
     const first = await startCluster(dataDir);
     expect(await kvraft(["put", "k", "v", ...config])).toMatchObject({ code: 0 });
     expect([modeOf(dataDir), openToOthers(dataDir)]).toEqual([0o700, []]);

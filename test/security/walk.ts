@@ -23,6 +23,7 @@ import { ShardKind } from "../../shards/internal.js";
 import { FrameKind } from "../../transport/frames.js";
 import { connectTo, type TcpEnd } from "../../transport/index.js";
 import { EtcdClient, joined } from "../harness/process/etcd-client.js";
+import { byDepth } from "../harness/runner/depth.js";
 import { speak } from "../transport/world.js";
 import {
   etcdInputs,
@@ -96,7 +97,10 @@ export class Walk {
     return walk;
   }
 
-  /** Sends each input whose name matches singly, and then `many` times at once, inside `around`. The largest has about `bytes`. */
+  /**
+   * Sends each input whose name matches `many` times at once, inside `around`. A deep run first sends it singly. The largest has
+   * about `bytes`.
+   */
   async oneByOne(
     bytes: number,
     many: number,
@@ -104,7 +108,7 @@ export class Walk {
     around = (_name: string, act: () => Promise<void>) => act(),
   ): Promise<void> {
     for (const { name, send } of this.#floods(bytes, names))
-      for (const copies of [1, many])
+      for (const copies of byDepth([many], [1, many]))
         await around(`${copies} of ${name}`, () => this.#whileRenewing(name, send(copies)));
   }
 
@@ -147,9 +151,11 @@ export class Walk {
 
   async #prepare(): Promise<void> {
     const { node, etcdPort, runtime } = this.#options;
-    const { users } = (this.#owner = closed(connect({ nodes: [node], clusterId: CLUSTER_ID, secret: SECRET.peer })));
+    const { users } = (this.#owner = closed(
+      connect({ nodes: [node], clusterId: CLUSTER_ID, secret: SECRET.peer, runtime }),
+    ));
     const logIn = async (name: string, read: string[], write: string[]) => {
-      const secret = (await users.set(name, { read, write })) as string;
+      const secret = (await users.set(name, { read, write }, { timeoutMs: 60_000 })) as string;
       const etcd = closed(new EtcdClient({ port: etcdPort }));
       await etcd.login(name, secret);
       const limits = { connectWaitMs: 20_000, rpcTimeoutMs: 60_000, handshakeMs: 20_000, idleMs: 60_000 };

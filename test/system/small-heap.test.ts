@@ -25,6 +25,9 @@ const KEY_BYTES = byDepth(4000, 800);
 const keysIn = (megabytes: number): number => (megabytes * 1_000_000) / KEY_BYTES;
 const WRITES = keysIn(32);
 const BATCH = 200;
+/** The range in which the tests look for the smallest heap that holds a snapshot. */
+const MIN_HEAP_MIB = 27;
+const MAX_HEAP_MIB = 48;
 const keyOf = (i: number): string => String(i).padEnd(KEY_BYTES, "x");
 
 function newPaths(): { dataDir: string; backup: string } {
@@ -87,28 +90,31 @@ test("a log that cannot fit fails the calls of openStore, and loses nothing", as
 });
 
 test.each([
-  ["no log", 0],
-  ["a log", keysIn(3.2)],
-])("a snapshot with %s after it is refused in every heap up to the first that holds it", async (_, logged) => {
-  const { dataDir } = newPaths();
-  const nodes = [{ id: 1, host: "127.0.0.1", port: 0 }];
-  const node = await startNode({ nodes, myid: 1, dataDir, maxRaftState: 1 << 28, maxHistoryBytes: 0 });
-  await fill(node.clerk, keysIn(11.2), keyOf);
-  await node.snapshot("kv");
-  await fill(node.clerk, logged, (i) => keyOf(-1 - i));
-  await node.close();
+  ["no log", 0, 31],
+  ["a log", keysIn(3.2), 35],
+])(
+  "a snapshot with %s after it is refused in every heap up to the first that holds it",
+  async (_, logged, likelyMiB) => {
+    const { dataDir } = newPaths();
+    const nodes = [{ id: 1, host: "127.0.0.1", port: 0 }];
+    const node = await startNode({ nodes, myid: 1, dataDir, maxRaftState: 1 << 28, maxHistoryBytes: 0 });
+    await fill(node.clerk, keysIn(11.2), keyOf);
+    await node.snapshot("kv");
+    await fill(node.clerk, logged, (i) => keyOf(-1 - i));
+    await node.close();
 
-  // A heap in which the process would abort lies between those that refuse and those that suffice, so a bisection finds it too.
-  const outcomes = new Map<number, string>();
-  for (let tooSmall = 26, enough = 49; enough - tooSmall > 1;) {
-    const heapMiB = byDepth((tooSmall + enough) >> 1, tooSmall + 1);
-    outcomes.set(heapMiB, readInSmallHeap(dataDir, heapMiB));
-    if (outcomes.get(heapMiB) === "value") enough = heapMiB;
-    else tooSmall = heapMiB;
-  }
-  const byHeap = [...outcomes].sort(([a], [b]) => a - b).map(([, outcome]) => outcome);
-  expect([...new Set(byHeap)]).toEqual(["HEAP_TOO_SMALL", "value"]);
-});
+    // A heap in which the process would abort lies between those that refuse and those that suffice, so a walk to that boundary finds it
+    // from either side. A shallow run starts at the heap that is likely the first to suffice; a wrong guess costs only time.
+    const outcomes = new Map<number, string>();
+    for (let heapMiB = byDepth(likelyMiB, MIN_HEAP_MIB); !outcomes.has(heapMiB);) {
+      outcomes.set(heapMiB, readInSmallHeap(dataDir, heapMiB));
+      if (outcomes.get(heapMiB) === "value") heapMiB = Math.max(heapMiB - 1, MIN_HEAP_MIB);
+      else heapMiB = Math.min(heapMiB + 1, MAX_HEAP_MIB);
+    }
+    const byHeap = [...outcomes].sort(([a], [b]) => a - b).map(([, outcome]) => outcome);
+    expect([...new Set(byHeap)]).toEqual(["HEAP_TOO_SMALL", "value"]);
+  },
+);
 
 test("garbage does not count", async () => {
   const { dataDir } = await written(keysIn(3.2), -1);
