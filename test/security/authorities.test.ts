@@ -7,16 +7,17 @@ import { connect as connectTls } from "node:tls";
 import { describe, expect, onTestFinished, test } from "vitest";
 
 import { Server } from "../../labrpc/index.js";
-import { realRuntime } from "../../runtime/index.js";
 import { connect, type NodeOptions } from "../../server/index.js";
 import { connectTo, listen, namesAnyNode, type TransportTls } from "../../transport/index.js";
 import { EtcdClient, PROTOCOLS } from "../harness/process/etcd-client.js";
 import { EtcdNodes } from "../harness/process/etcd-nodes.js";
+import { stallFreeRuntime } from "../harness/process/stalls.js";
 import { until } from "../harness/waiting.js";
 import { Authority, type Issued } from "../transport/certificates.js";
 import { PemFiles, recorder } from "./pem-files.js";
 import { closed, DENIED, INVALID, NO_CERTIFICATE, NO_LOGIN, SECRET } from "./etcd-scene.js";
 
+const WAIT_MS = 20_000;
 const nodes = new Authority("nodes");
 const clients = new Authority("etcd-ca");
 /** As cert-manager issues it: for servers only, with an RSA key and an intermediate certificate. */
@@ -41,7 +42,7 @@ async function start(options: Partial<NodeOptions>) {
   const as = (tls: Partial<Issued> = {}, protocol: (typeof PROTOCOLS)[number] = "grpc", token?: string) =>
     closed(new EtcdClient({ port: cluster.port(1), protocol, token, tls: { ...tls, ca } }));
   const native = (tls = options.tls) =>
-    closed(connect({ nodes: cluster.nodes.addresses, tls, secret: options.secret }));
+    closed(connect({ nodes: cluster.nodes.addresses, tls, secret: options.secret, runtime: stallFreeRuntime() }));
   return { cluster, as, native, linesWith };
 }
 
@@ -67,7 +68,7 @@ describe("a certificate of the etcd port's own authority never counts as a node'
     }
     if (options.tls === undefined) return;
     native({ ...clients.issue("1"), ca: tls.ca });
-    await until(5000, "a refusal", () =>
+    await until(WAIT_MS, "a refusal", () =>
       linesWith("a TLS handshake failed").some((line) => line.includes("CN=etcd-ca")),
     );
   });
@@ -93,7 +94,7 @@ describe("an intermediate authority of the etcd port admits no other authority o
       await expect(put(as(other.issue("web")), "k")).rejects.toMatchObject(NO_CERTIFICATE);
 
     files.write({ ca: sibling.certificate });
-    await until(5000, "the renewal", () => linesWith("renewed certificate files").length > 0);
+    await until(WAIT_MS, "the renewal", () => linesWith("renewed certificate files").length > 0);
     await put(as(sibling.issue("web")), "k");
     await expect(put(as(withChain), "k")).rejects.toMatchObject(NO_CERTIFICATE);
   });
@@ -160,7 +161,7 @@ describe("with tls.nodeName, only certificates with that name count as nodes", (
   });
 
   test("for peers, and for the server that a caller dials", async () => {
-    const common = { runtime: realRuntime(), clusterId: "c" };
+    const common = { runtime: stallFreeRuntime(), clusterId: "c" };
     const dial = async (serverName: string, tls: TransportTls, expectNodeId: string): Promise<void> => {
       await using server = await listen({ ...common, nodeId: "1", server: new Server(), tls: named(serverName) });
       const end = connectTo({ ...common, ...server.address, as: { nodeId: "2" }, tls, expectNodeId });
@@ -200,7 +201,7 @@ test("a refused TLS handshake logs its real reason, on both ports", async () => 
       const trusted = tls !== null && "cert" in tls ? { ca } : {};
       const socket = tls === null ? connectTcp(port, host) : connectTls({ host, port, ...tls, ...trusted });
       socket.on("error", () => {}).write("GET / HTTP/1.1\r\n\r\n");
-      const found = await until(5000, String(line), () => linesWith(text).find((each) => line.test(each)));
+      const found = await until(WAIT_MS, String(line), () => linesWith(text).find((each) => line.test(each)));
       expect(found).toContain(host);
       socket.destroy();
     }

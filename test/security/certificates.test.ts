@@ -9,6 +9,7 @@ import { connect, type KvNode } from "../../server/index.js";
 import { EtcdClient } from "../harness/process/etcd-client.js";
 import { EtcdNodes } from "../harness/process/etcd-nodes.js";
 import { TestNodes } from "../harness/process/nodes.js";
+import { stallFreeRuntime } from "../harness/process/stalls.js";
 import { SteadyClient } from "../harness/process/steady-client.js";
 import { until } from "../harness/waiting.js";
 import { Authority } from "../transport/certificates.js";
@@ -91,7 +92,7 @@ describe("an authority is replaced without a failed call, and its certificates a
         sent.on("error", reject).end('{"key":"YQ=="}');
       });
     await Promise.all([grpc.call("put", { key: "b" }), putJson()]);
-    const watcher = closed(connect(addressOf(nodes[0]!), { tls: own.setting }));
+    const watcher = closed(connect(addressOf(nodes[0]!), { tls: own.setting, runtime: stallFreeRuntime() }));
     await watcher.status();
     const status = async () => expect((await watcher.status()).map(({ error }) => error)).toEqual([null, null, null]);
     const loads = [putJson, status, ...ids.map(() => () => grpc.call("put", { key: "b" }))].map(repeat);
@@ -133,7 +134,7 @@ describe("an authority is replaced without a failed call, and its certificates a
     const files = new PemFiles(old.issue("1"));
     const start = async (clusterId: string) => (await TestNodes.start(1, { tls: files.setting, clusterId })).node(1);
     const [home, east] = await Promise.all([start("kvraft"), start("east")]);
-    const owner = closed(connect(addressOf(home), { tls: files.setting }));
+    const owner = closed(connect(addressOf(home), { tls: files.setting, runtime: stallFreeRuntime() }));
     await owner.shards.init({ count: 2 });
     await owner.shards.join("east", addressOf(east), { clusterId: "east" });
     await home.clerk.put("k", "0");

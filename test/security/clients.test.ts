@@ -10,6 +10,7 @@ import { FrameKind } from "../../transport/frames.js";
 import { encodeHello } from "../../transport/handshake.js";
 import { listen } from "../../transport/index.js";
 import { TestNodes } from "../harness/process/nodes.js";
+import { stallFreeRuntime } from "../harness/process/stalls.js";
 import { withNodes } from "../harness/sim/node-story.js";
 import { CLUSTER, LogBook, serverOf, until, World } from "../transport/world.js";
 
@@ -147,7 +148,7 @@ describe("a client cannot crash the cluster with what it writes", { tags: "slow"
   test.each(ENGINE_NAMES)("%s", async (engine) => {
     const limits = { maxValueBytes: 100_000, maxStateBytes: 500_000 };
     const nodes = await TestNodes.start(3, { engine, ...limits });
-    await using client = connect({ nodes: nodes.addresses });
+    await using client = connect({ nodes: nodes.addresses, runtime: stallFreeRuntime() });
     const { clerk } = client;
     const growing = async (): Promise<void> => {
       for (;;) await clerk.append("log", "x".repeat(20_000), LIMIT);

@@ -3,6 +3,7 @@ import { expect, onTestFinished } from "vitest";
 import { connect, type KvClient, type NodeOptions } from "../../server/index.js";
 import { EtcdClient, type EtcdClientOptions } from "../harness/process/etcd-client.js";
 import { EtcdNodes } from "../harness/process/etcd-nodes.js";
+import { stallFreeRuntime } from "../harness/process/stalls.js";
 
 export const SECRET = { peer: "the secret of the nodes", client: "the secret of the clients" };
 export const LIMIT = { timeoutMs: 5000 };
@@ -32,7 +33,7 @@ export async function scene(
   const log = (details: object, text: string): void => void lines.push(`${text} ${JSON.stringify(details)}`);
   const logger = { debug: log, info: log, warn: log, error: log };
   const cluster = await EtcdNodes.start(size, { secret: SECRET, logger, ...options });
-  const owner = closed(connect({ nodes: cluster.nodes.addresses, secret: SECRET.peer }));
+  const owner = closed(connect({ nodes: cluster.nodes.addresses, secret: SECRET.peer, runtime: stallFreeRuntime() }));
   const secret = (await owner.users.set("web", { read: ["a/", "news/"], write: ["a/", "drop/"] })) as string;
   const client = (id = 1, token?: string) => closed(new EtcdClient({ port: cluster.port(id), protocol, token }));
   const root = client();

@@ -115,7 +115,9 @@ describe("by default, the etcd port accepts the same certificates as the native 
 
   async function start(secret?: typeof SECRET) {
     const cluster = await EtcdNodes.start(1, { tls: authority.issue("1", "kv1"), secret });
-    const owner = closed(connect({ nodes: cluster.nodes.addresses, tls: tlsOf("1"), secret: secret?.peer }));
+    const owner = closed(
+      connect({ nodes: cluster.nodes.addresses, tls: tlsOf("1"), secret: secret?.peer, runtime: stallFreeRuntime() }),
+    );
     await owner.users.set("web", { read: ["a/"] });
     const as = (tls: object, protocol: (typeof PROTOCOLS)[number] = "grpc") =>
       closed(new EtcdClient({ port: cluster.port(1), protocol, tls: { ...tls, servername: "kv1" } }));

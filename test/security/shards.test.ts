@@ -8,6 +8,7 @@ import { ShardKind } from "../../shards/internal.js";
 import { Groups } from "../../shards/mover/groups.js";
 import { socketsOf } from "../../sim/internal.js";
 import { TestNodes } from "../harness/process/nodes.js";
+import { stallFreeRuntime } from "../harness/process/stalls.js";
 import { folderAt, shardedStory } from "../harness/sim/sharded-nodes.js";
 import { Authority } from "../transport/certificates.js";
 
@@ -140,7 +141,7 @@ test("certificates of one authority work in all clusters of a store", async () =
   const east = await start({ tls: tlsOf("1"), clusterId: "east" });
   const foreign = await start({ tls: tlsOf("1", new Authority("another")) });
   const as = (name: string): KvClient => {
-    const client = connect(addressOf(home), { tls: tlsOf(name) });
+    const client = connect(addressOf(home), { tls: tlsOf(name), runtime: stallFreeRuntime() });
     onTestFinished(() => client.close());
     return client;
   };

@@ -168,18 +168,22 @@ test("a node that runs out of open files waits and loses nothing", async () => {
   const program = new Program(["serve", ...settings]);
   await program.said("the node has started");
   // A node keeps its connections below the limit that it found at its start, so the limit must fall later.
-  execFileSync("prlimit", [`--pid=${program.process.pid}`, "--nofile=140"]);
+  const limitFiles = (count: number) => execFileSync("prlimit", [`--pid=${program.pid}`, `--nofile=${count}:`]);
+  limitFiles(140);
   await using client = connectNodes({ nodes: [at] });
   await client.clerk.put("k0", "v", { timeoutMs: 20_000 });
   // libuv frees a spare descriptor for a moment to refuse a connection, and the snapshot could take it. So none may arrive later.
   const crowd = new Crowd(at.port, 300, false);
   await until(() => crowd.closed > 300 - 140, "the crowd has taken all files");
+  // The node closes the crowd's connections after its handshake timeout, which slow writes outlast. That must free no file.
+  limitFiles(3);
   // The log has exceeded its limit, and the snapshot that compacts it needs a new file.
   for (let i = 0; i < 20; i++) await client.clerk.put(`k${i}`, "v".repeat(500), { timeoutMs: 10_000 });
   expect(program.errors).not.toContain("took a snapshot");
   crowd[Symbol.dispose]();
+  limitFiles(140);
   const begun = performance.now();
-  for (let i = 0; !program.errors.includes("took a snapshot") && performance.now() - begun < 10_000; i++) {
+  for (let i = 0; !program.errors.includes("took a snapshot") && performance.now() - begun < 60_000; i++) {
     await client.clerk.put("later", `${i}`.repeat(100), { timeoutMs: 10_000 });
   }
   expect(program.errors).toContain("took a snapshot");

@@ -6,11 +6,13 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { encode } from "../../runtime/index.js";
 import { ENGINE_NAMES } from "../../server/config/settings.js";
 import { connect, connectTo, type KvClient } from "../../server/index.js";
+import { socketsOf } from "../../sim/index.js";
 import { parseUserSecret, userCredential } from "../../transport/credentials.js";
 import { FrameDecoder, FrameKind } from "../../transport/frames.js";
 import { PROTOCOL_VERSION, transcript } from "../../transport/handshake.js";
 import { TestNodes } from "../harness/process/nodes.js";
-import { stallFreeClock, stallFreeRuntime } from "../harness/process/stalls.js";
+import { stallFreeRuntime } from "../harness/process/stalls.js";
+import { kvOf, nodeStory } from "../harness/sim/node-story.js";
 import { Authority } from "../transport/certificates.js";
 import { say, until, World } from "../transport/world.js";
 import { client, DENIED, LIMIT, SECRET, start } from "./secured-cluster.js";
@@ -90,26 +92,31 @@ describe("a user reads and writes only the keys it was given", { tags: "slow" },
   });
 });
 
-test("no number of operators' commands keeps a cluster busy", { tags: "slow" }, async () => {
-  const [nodes, owner] = await start();
-  const { term } = (await nodes.leader()).status().groups["kv"]!;
-  const begun = stallFreeClock.now();
-  let puts = 0;
-  const isOver = (): boolean => puts > 10 && stallFreeClock.now() - begun >= 1000;
-  const common = { runtime: stallFreeRuntime(), clusterId: "kvraft", as: "client", secret: SECRET } as const;
-  const ends = nodes.addresses.map(({ host, port }) => connectTo({ ...common, host, port }));
-  onTestFinished(async () => void (await Promise.all(ends.map((each) => each.close()))));
-  const moving = [...ends, ...ends, ...ends].map(async (each) => {
-    while (!isOver()) await each.call("node/Node.Transfer", ["kv", null]);
-  });
-  for (; !isOver(); puts++) await owner.clerk.put("k", String(puts));
-  await Promise.all(moving);
-  const seconds = (stallFreeClock.now() - begun) / 1000;
-  expect(seconds, "the time for eleven writes").toBeLessThan(5);
-  // Each node carries out ten a second at most, and many of them while it does not lead.
-  const now = Math.max(...nodes.all.map((node) => node.status().groups["kv"]!.term));
-  expect(now - term).toBeLessThan(40 * seconds);
-});
+test(
+  "no number of operators' commands keeps a cluster busy",
+  { tags: "slow" },
+  nodeStory(async (cluster, leader, clerk) => {
+    const { runtime, secret } = cluster;
+    const { term } = kvOf(cluster, leader);
+    const begun = runtime.clock.now();
+    let puts = 0;
+    const isOver = (): boolean => puts > 10 && runtime.clock.now() - begun >= 1000;
+    const sockets = socketsOf(cluster.cluster.client(99));
+    const common = { runtime, sockets, clusterId: "kvraft", as: "client", secret } as const;
+    const ends = cluster.addresses.map(({ host, port }) => connectTo({ ...common, host, port }));
+    const moving = [...ends, ...ends, ...ends].map(async (each) => {
+      while (!isOver()) await each.call("node/Node.Transfer", ["kv", null]);
+    });
+    for (; !isOver(); puts++) await clerk.put("k", String(puts));
+    await Promise.all(moving);
+    const seconds = (runtime.clock.now() - begun) / 1000;
+    expect(seconds, "the time for eleven writes").toBeLessThan(5);
+    // Each node carries out ten a second at most, and many of them while it does not lead.
+    const now = Math.max(...cluster.ids.map((id) => kvOf(cluster, id).term));
+    expect(now).toBeGreaterThan(term);
+    expect(now - term).toBeLessThan(40 * seconds);
+  }),
+);
 
 describe("a certificate authenticates only the user or node it names", { tags: "slow" }, () => {
   const authority = new Authority("the cluster's");
@@ -119,7 +126,7 @@ describe("a certificate authenticates only the user or node it names", { tags: "
     const nodes = await TestNodes.prepare(3);
     await Promise.all([1, 2, 3].map((id) => nodes.start(id, { tls: tlsOf(String(id)) })));
     const as = (...names: [string, ...string[]]): KvClient => {
-      const made = connect({ nodes: nodes.addresses, tls: tlsOf(...names) });
+      const made = connect({ nodes: nodes.addresses, tls: tlsOf(...names), runtime: stallFreeRuntime() });
       onTestFinished(() => made.close());
       return made;
     };
