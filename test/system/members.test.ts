@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 
-import { DEFAULT_ENGINE, ENGINE_NAMES, type EngineName } from "../../server/config/settings.js";
+import { DEFAULT_ENGINE, ENGINE_NAMES } from "../../server/config/settings.js";
 import { Exit } from "../../tools/cli/outside.js";
 import type { Program } from "../../tools/launcher/index.js";
 import { addresses } from "../harness/process/nodes.js";
@@ -22,18 +22,7 @@ async function expectRemoved(node: Program): Promise<void> {
   expect(node.errors).toContain("removed from the cluster");
 }
 
-/** Removes a member that leads a group, and returns its id. */
-async function removeLeader(cluster: ProcessCluster, operator: Operator): Promise<number> {
-  const { id } = await until(STEP_MS, "a member leads", async () =>
-    (await operator.settled()).members.find(({ leads }) => leads.length > 0),
-  );
-  const node = cluster.retire(id);
-  await operator.remove(id);
-  await expectRemoved(node);
-  return id;
-}
-
-async function changeFiveMachines(cluster: ProcessCluster, client: SteadyClient): Promise<void> {
+async function changeEveryMachine(cluster: ProcessCluster, client: SteadyClient): Promise<void> {
   const operator = new Operator(cluster, client);
   await client.start();
 
@@ -72,8 +61,12 @@ async function changeFiveMachines(cluster: ProcessCluster, client: SteadyClient)
 
   const third = cluster.retire(3);
   await operator.remove(3, () => operator.crashLeader(3));
-  const leader = await removeLeader(cluster, operator);
-  await Promise.all([third, fourth, fifth].map(expectRemoved));
+  const { id: leader } = await until(STEP_MS, "a member leads", async () =>
+    (await operator.settled()).members.find(({ leads }) => leads.length > 0),
+  );
+  const last = cluster.retire(leader);
+  await operator.remove(leader);
+  await Promise.all([third, fourth, fifth, last].map(expectRemoved));
 
   const { members, failuresTolerated } = await operator.settled();
   expect(members.map(({ id }) => id)).toEqual([6, 7, 8, 9].filter((id) => id !== leader));
@@ -82,40 +75,7 @@ async function changeFiveMachines(cluster: ProcessCluster, client: SteadyClient)
   await client.finish(other);
 }
 
-/** Three voters take less than half the CPU time of five, but survive only one failure at a time. */
-async function changeThreeMachines(cluster: ProcessCluster, client: SteadyClient): Promise<void> {
-  const operator = new Operator(cluster, client);
-  await Promise.all([client.start(), operator.prepare(2, 3)]);
-  await operator.add(2);
-  await operator.add(3, () => operator.crash(3));
-
-  const first = cluster.retire(1);
-  await operator.prepare(4);
-  await operator.replace(1, 4, () => operator.crashLeader(1));
-
-  // A node gets a new disk, and keeps its id.
-  await cluster.kill(2);
-  cluster.wipe(2);
-  await operator.prepare(2, 5);
-  await operator.replace(2, 2);
-
-  // All nodes that stay are killed at once, in the middle of a change.
-  const third = cluster.retire(3);
-  await operator.replace(3, 5, async () => {
-    await cluster.kill(2, 4, 5);
-    await operator.start(2, 4, 5);
-  });
-  await Promise.all([first, third].map(expectRemoved));
-
-  const { members, failuresTolerated } = await operator.settled();
-  expect(members.map(({ id }) => id)).toEqual([2, 4, 5]);
-  expect(failuresTolerated).toBe(1);
-  await removeLeader(cluster, operator);
-  await using other = cluster.connect(operator.voters);
-  await client.finish(other);
-}
-
-/** The story with five voters starts over twenty nodes. This one starts two. */
+/** The full story starts over twenty nodes for each engine. This one starts two. */
 async function changeOneMachine(cluster: ProcessCluster, client: SteadyClient): Promise<void> {
   const operator = new Operator(cluster, client);
   await Promise.all([client.start(), operator.prepare(2)]);
@@ -127,11 +87,8 @@ async function changeOneMachine(cluster: ProcessCluster, client: SteadyClient): 
   await client.finish(other);
 }
 
-const storyOf = (engine: EngineName) =>
-  engine === DEFAULT_ENGINE ? changeFiveMachines : byDepth(changeThreeMachines, changeFiveMachines);
-
 const STORIES = [
-  ...ENGINE_NAMES.map((engine) => ["every", engine, storyOf(engine)] as const),
+  ...ENGINE_NAMES.map((engine) => ["every", engine, changeEveryMachine] as const),
   ["one", DEFAULT_ENGINE, changeOneMachine] as const,
 ];
 
