@@ -18,6 +18,16 @@ async function expectTable(name: string, title: string, rows: string[][]): Promi
   await expect(withTable(reference(name), title, rows)).toMatchFileSnapshot(`${ROOT}docs/reference/${name}.md`);
 }
 
+test("each name of a command loads that command alone", async () => {
+  const all = new Command();
+  await addCommands(all, processOutside);
+  for (const name of all.commands.flatMap((command) => [command.name(), ...command.aliases()])) {
+    const program = new Command();
+    await addCommands(program, processOutside, name);
+    expect(program.commands.length, name).toBe(1);
+  }
+});
+
 describe("docs/reference", () => {
   test("lists the settings with their doc comments", async () => {
     const tls = "server/config/tls-settings.ts";

@@ -15,7 +15,7 @@ const FILES: readonly (readonly [commands: string, load: () => Promise<Add>])[] 
     "get put set append del delete rm cas increment incr touch ttl",
     async () => (await import("./keys/store.js")).storeCommands,
   ],
-  ["list watch txn", async () => (await import("./keys/keys.js")).keyCommands],
+  ["list ls watch txn", async () => (await import("./keys/keys.js")).keyCommands],
   ["lock elect", async () => (await import("./keys/lock.js")).lockCommands],
   ["status transfer snapshot", async () => (await import("./cluster/operate.js")).operateCommands],
   ["usage", async () => (await import("./survey/usage.js")).usageCommand],
