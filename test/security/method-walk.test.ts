@@ -40,8 +40,7 @@ test("no method of either port lets one caller use up a node process with a heap
     await walk.fill(2000, 40_000);
     await walk.oneByOne(20_000, 2, NOT_GATEWAY);
     // Each further step would take more than the heap if it were held at once.
-    // The reader sends the same inputs as the writer, so a shallow run does without it here.
-    await walk.allAtOnce(byDepth(600_000, 1_400_000), 1, byDepth(/from the (stranger|writer)$/, /./));
+    await walk.allAtOnce(byDepth(600_000, 1_400_000), 1);
     await walk.fill(100_000, 1 << 20);
     await walk.allAtOnce(8_000_000, 3, /^the (command (put|delete)|query watch) /);
     await walk.allAtOnce(

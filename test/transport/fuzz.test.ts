@@ -23,23 +23,14 @@ import { CLUSTER, runtime, serverOf, World } from "./world.js";
 setFlagsFromString("--expose-gc");
 const collectGarbage = runInNewContext("gc") as () => void;
 
-const MAX_GROWTH_BYTES = 4 << 20;
-
-/** The memory of buffers that were collected is given back a little later, so this collects twice. */
+/** The memory of buffers that were collected is given back a little later. */
 async function heapBytes(): Promise<number> {
-  for (let i = 0; i < 2; i++) {
+  for (let i = 0; i < 5; i++) {
     collectGarbage();
     await turn();
   }
   const { heapUsed, arrayBuffers } = process.memoryUsage();
   return heapUsed + arrayBuffers;
-}
-
-/** Some garbage takes several collections. They are costly in a large heap, so more follow only if the growth is above its limit. */
-async function growthSince(before: number): Promise<number> {
-  let growth = Infinity;
-  for (let i = 0; i < 3 && growth >= MAX_GROWTH_BYTES; i++) growth = (await heapBytes()) - before;
-  return growth;
 }
 
 const turn = (): Promise<void> => new Promise((resolve) => void setImmediate(resolve));
@@ -233,7 +224,7 @@ describe("a flood of bad frames", () => {
       }
       await turn();
       expect(feeder.closed).toBe(opened);
-      expect(await growthSince(before)).toBeLessThan(MAX_GROWTH_BYTES);
+      expect((await heapBytes()) - before).toBeLessThan(4 << 20);
     },
   );
 
@@ -264,7 +255,7 @@ describe("a flood of bad frames", () => {
       await turn();
       expect(opened).toBeGreaterThan(cases(10_000));
       expect(Mute.written).toBeGreaterThan(cases(500_000));
-      expect(await growthSince(before)).toBeLessThan(MAX_GROWTH_BYTES);
+      expect((await heapBytes()) - before).toBeLessThan(4 << 20);
     },
   );
 

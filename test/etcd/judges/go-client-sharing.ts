@@ -75,8 +75,12 @@ export const CAN_SHARE: ReadonlySet<string> = new Set([
 
 let started: Promise<Cluster[]> | undefined;
 
-/** Starts a cluster of each size on first use. Resolves to the ports of etcd's API, by the size of the cluster. */
-export async function sharedPorts(): Promise<Record<number, string[]>> {
+/**
+ * Starts a cluster of each size on first use, and passes `run` the ports of etcd's API, by the size of the cluster.
+ * Rejects if a node ends by itself.
+ */
+export async function onSharedNodes(run: (ports: Record<number, string[]>) => Promise<void>): Promise<void> {
   const clusters = await (started ??= Promise.all([1, 3].map((size) => Cluster.start({ size }))));
-  return Object.fromEntries(clusters.map(({ urls }) => [urls.length, urls.map((url) => new URL(url).port)]));
+  const ports = Object.fromEntries(clusters.map(({ urls }) => [urls.length, urls.map((url) => new URL(url).port)]));
+  await Promise.race([run(ports), ...clusters.map(({ broken }) => broken)]);
 }

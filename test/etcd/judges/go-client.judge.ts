@@ -10,7 +10,7 @@ import { freePorts } from "../../../tools/launcher/index.js";
 import { NODE_PROGRAM } from "../../harness/process/processes.js";
 import { byDepth } from "../../harness/runner/depth.js";
 import { Child, run, scratchDirectory } from "./children.js";
-import { CAN_SHARE, sharedPorts } from "./go-client-sharing.js";
+import { CAN_SHARE, onSharedNodes } from "./go-client-sharing.js";
 import { etcdSources, goVariables, program } from "./programs.js";
 
 const FILES = ["kv", "txn", "lease/lease", "watch", "watch_fragment", "namespace", "mirror", "lease/leasing"];
@@ -137,4 +137,4 @@ for (const name of apart.toSorted((a, b) => Number(b === SLOWEST) - Number(a ===
 }
 
 for (const name of sharing)
-  test(name, async () => runTest(name, { JUDGE_SHARED: JSON.stringify(await sharedPorts()) }));
+  test(name, () => onSharedNodes((ports) => runTest(name, { JUDGE_SHARED: JSON.stringify(ports) })));

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { setTimeout as sleep } from "node:timers/promises";
 
 import type { MemberOverview } from "../../../server/index.js";
 import { Exit } from "../../../tools/cli/outside.js";
@@ -13,15 +14,17 @@ export const STEP_MS = 60_000;
 /** The leader refuses a change of members with these codes if a node is slow to answer its probe, as on a busy machine. */
 export const LOOKS_DEAD = /NO_MAJORITY|NODE_UNREACHABLE/;
 
+/** More refusals than this are not caused by a busy machine. */
+const MAX_REFUSALS = 3;
+
 /** Runs a command as soon as the leader reaches the nodes that it needs, which must all be running. A refusal changes nothing. */
-export function onceReachable(command: () => Promise<Outcome>): Promise<Outcome> {
-  const deadline = performance.now() + STEP_MS;
-  return until(Infinity, "the leader reaches the nodes", async () => {
+export async function onceReachable(command: () => Promise<Outcome>): Promise<Outcome> {
+  for (let refusals = 0; ; refusals++) {
     const outcome = await command();
     const looksDead = outcome.code === Exit.refused && LOOKS_DEAD.test(outcome.out + outcome.err);
-    // In the end the caller gets the refusal, whose text says which node is missing.
-    return (!looksDead || performance.now() > deadline) && outcome;
-  });
+    if (!looksDead || refusals === MAX_REFUSALS) return outcome;
+    await sleep(1000);
+  }
 }
 
 const eventsIn = (out: string): Json[] =>
