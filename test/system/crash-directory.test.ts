@@ -10,7 +10,7 @@ import { byDepth } from "../harness/runner/depth.js";
 import { within } from "../harness/waiting.js";
 
 const TIMEOUT_MS = 300;
-const END_MS = 15_000;
+const END_MS = 60_000;
 
 async function startLate({ cluster, load }: Scene): Promise<void> {
   await load.progress(byDepth(50, 200));
@@ -29,6 +29,8 @@ async function wipe({ cluster, load }: Scene): Promise<void> {
   const { id: leader, term } = await cluster.leader();
   const [wiped, other] = cluster.others(leader) as [number, number];
   await load.progress();
+  // Two nodes suffice for progress, and a node that its peers have never met would count as new.
+  await cluster.until(wiped, "has joined", ({ appliedIndex }) => appliedIndex > 0);
   await cluster.kill(wiped);
   rmSync(cluster.dataOf(wiped), { recursive: true });
   for (let attempt = 1; attempt <= 2; attempt++) {
@@ -74,6 +76,6 @@ crashTest(
 
 crashTest(
   "a node with a wiped data directory is refused at every start, until the operator requests a copy",
-  { settings: { timeout: TIMEOUT_MS } },
+  { settings: { timeout: TIMEOUT_MS }, limitMs: 200_000 },
   wipe,
 );

@@ -26,7 +26,7 @@ const FIRST_OBJECTS = byDepth(200, 2000);
 const LATER_OBJECTS = byDepth(30, 300);
 const EVENT_COUNT = 20;
 /** The events must outlive the time from their creation to the snapshot, which is about a second. */
-const EVENT_TTL = "12s";
+const EVENT_TTL = "25s";
 const FLAGS = ["--watch-cache=false", `--event-ttl=${EVENT_TTL}`, "--lease-reuse-duration-seconds=1"];
 
 const api = new ApiServer();

@@ -6,8 +6,10 @@ import { readFileSync } from "node:fs";
 const [startFile, commandsFile] = process.argv.slice(2);
 const [npx, , ...args] = readFileSync(startFile, "utf8").trim().split(" ");
 if (npx !== "npx") throw new Error(`the page does not start the cluster with npx: ${npx}`);
+// On a busy machine, the default timeout could cause an election that `status` or `transfer` would report.
+const env = { ...process.env, KVRAFT_ELECTION_TIMEOUT: "3s" };
 // Runs the program without npx, so that signals reach it.
-const cluster = spawn("node_modules/.bin/kvraft", args, { stdio: ["ignore", "pipe", "inherit"] });
+const cluster = spawn("node_modules/.bin/kvraft", args, { env, stdio: ["ignore", "pipe", "inherit"] });
 const ended = new Promise((resolve) => cluster.once("close", resolve));
 let output = "";
 const isUp = new Promise((resolve, reject) => {
