@@ -105,81 +105,85 @@ test("a target older than the group's members is ignored", () => {
   expect(hasReached(listOf(2, [1, learner(2)]), listOf(2, [1, 2]))).toBe(false);
 });
 
-test("from any members to any target, the steps end, change one voter each, and keep a living majority", () => {
-  let finished = 0;
-  for (let seed = 1; seed <= 1500; seed++) {
-    const random = new SeededRandom(seed);
-    const chance = (probability: number): boolean => random.next() < probability;
-    const ids = [1, 2, 3, 4, 5, 6, 7];
-    const isBootstrapped = chance(0.3);
-    const first = ids.filter((id) => id === 1 || chance(0.5));
-    let members = isBootstrapped
-      ? listOf(0, first.map(founder))
-      : listOf(
-          1,
-          first.map((id) => voter(id, { isVoter: id === 1 || chance(0.8) })),
+test(
+  "from any members to any target, the steps end, change one voter each, and keep a living majority",
+  { tags: "slow" },
+  () => {
+    let finished = 0;
+    for (let seed = 1; seed <= 1500; seed++) {
+      const random = new SeededRandom(seed);
+      const chance = (probability: number): boolean => random.next() < probability;
+      const ids = [1, 2, 3, 4, 5, 6, 7];
+      const isBootstrapped = chance(0.3);
+      const first = ids.filter((id) => id === 1 || chance(0.5));
+      let members = isBootstrapped
+        ? listOf(0, first.map(founder))
+        : listOf(
+            1,
+            first.map((id) => voter(id, { isVoter: id === 1 || chance(0.8) })),
+          );
+      // A group needs one voter that stays while the others are replaced under their ids.
+      const anchor = 1 + Math.floor(random.next() * ids.length);
+      const wanted = ids
+        .filter((id) => id === anchor || chance(0.5))
+        .map((id) =>
+          voter(id, {
+            isVoter: id === anchor || chance(0.8),
+            ...(chance(0.2) && { address: "elsewhere:7001" }),
+            ...(id !== anchor && chance(0.25) && { incarnation: "second", hasJoined: true }),
+          }),
         );
-    // A group needs one voter that stays while the others are replaced under their ids.
-    const anchor = 1 + Math.floor(random.next() * ids.length);
-    const wanted = ids
-      .filter((id) => id === anchor || chance(0.5))
-      .map((id) =>
-        voter(id, {
-          isVoter: id === anchor || chance(0.8),
-          ...(chance(0.2) && { address: "elsewhere:7001" }),
-          ...(id !== anchor && chance(0.25) && { incarnation: "second", hasJoined: true }),
-        }),
-      );
-    const desired = listOf(2, wanted);
-    const nameOf = ({ id, incarnation }: Member): string => (incarnation === "second" ? `${id}'` : `${id}`);
-    const dead = new Set(ids.filter((id) => id !== 1 && chance(0.15)).map(String));
-    const votersOf = (list: MemberList): string[] => list.members.filter((each) => each.isVoter).map(nameOf);
-    const isLiving = (names: readonly string[]): boolean =>
-      names.filter((name) => !dead.has(name)).length * 2 > names.length;
-    const canFinish = isLiving(votersOf(members)) && votersOf(desired).every((name) => !dead.has(name));
-    const check = (holds: boolean, what: string): void => {
-      if (!holds) expect.fail(`seed ${seed}: ${what}`);
-    };
+      const desired = listOf(2, wanted);
+      const nameOf = ({ id, incarnation }: Member): string => (incarnation === "second" ? `${id}'` : `${id}`);
+      const dead = new Set(ids.filter((id) => id !== 1 && chance(0.15)).map(String));
+      const votersOf = (list: MemberList): string[] => list.members.filter((each) => each.isVoter).map(nameOf);
+      const isLiving = (names: readonly string[]): boolean =>
+        names.filter((name) => !dead.has(name)).length * 2 > names.length;
+      const canFinish = isLiving(votersOf(members)) && votersOf(desired).every((name) => !dead.has(name));
+      const check = (holds: boolean, what: string): void => {
+        if (!holds) expect.fail(`seed ${seed}: ${what}`);
+      };
 
-    let leader = 1;
-    for (let steps = 0; ; steps++) {
-      check(steps <= 3 * ids.length, "the steps do not end");
-      const followers = members.members.map((each) => ({
-        id: each.id,
-        active: !dead.has(nameOf(each)),
-        matchIndex: 5,
-      }));
-      const view: LeaderView = { leader, followers, lastChangeIndex: 5, caughtUpIndex: 5 };
-      const next = nextStep(members, desired, view);
-      if (next.type === "wait") {
-        check(!canFinish, `waits for a ${next.reason} although all wanted voters live`);
-        break;
+      let leader = 1;
+      for (let steps = 0; ; steps++) {
+        check(steps <= 3 * ids.length, "the steps do not end");
+        const followers = members.members.map((each) => ({
+          id: each.id,
+          active: !dead.has(nameOf(each)),
+          matchIndex: 5,
+        }));
+        const view: LeaderView = { leader, followers, lastChangeIndex: 5, caughtUpIndex: 5 };
+        const next = nextStep(members, desired, view);
+        if (next.type === "wait") {
+          check(!canFinish, `waits for a ${next.reason} although all wanted voters live`);
+          break;
+        }
+        if (next.type === "done") {
+          const sorted = members.members.toSorted((a, b) => a.id - b.id);
+          expect(sorted).toEqual(wanted.map((member) => ({ ...member, hasJoined: undefined })));
+          finished++;
+          break;
+        }
+        if (next.type === "transfer") {
+          leader = next.to;
+          continue;
+        }
+        const before = votersOf(members);
+        const after = votersOf(next.members);
+        const added = after.filter((name) => !before.includes(name));
+        const removed = before.filter((name) => !after.includes(name));
+        check(added.length + removed.length <= 1, "changes several voters");
+        check(isLiving(after), "leaves no living majority");
+        check(!removed.some((name) => Number.parseInt(name) === leader), "the leader removes itself");
+        check(
+          added.every((name) => members.members.map(nameOf).includes(name)),
+          "a voter was never a learner",
+        );
+        check(!removed.some((name) => next.members.members.map(nameOf).includes(name)), "demotes a voter");
+        check(!removed.some((name) => votersOf(desired).includes(name)), "removes a wanted voter");
+        members = next.members;
       }
-      if (next.type === "done") {
-        const sorted = members.members.toSorted((a, b) => a.id - b.id);
-        expect(sorted).toEqual(wanted.map((member) => ({ ...member, hasJoined: undefined })));
-        finished++;
-        break;
-      }
-      if (next.type === "transfer") {
-        leader = next.to;
-        continue;
-      }
-      const before = votersOf(members);
-      const after = votersOf(next.members);
-      const added = after.filter((name) => !before.includes(name));
-      const removed = before.filter((name) => !after.includes(name));
-      check(added.length + removed.length <= 1, "changes several voters");
-      check(isLiving(after), "leaves no living majority");
-      check(!removed.some((name) => Number.parseInt(name) === leader), "the leader removes itself");
-      check(
-        added.every((name) => members.members.map(nameOf).includes(name)),
-        "a voter was never a learner",
-      );
-      check(!removed.some((name) => next.members.members.map(nameOf).includes(name)), "demotes a voter");
-      check(!removed.some((name) => votersOf(desired).includes(name)), "removes a wanted voter");
-      members = next.members;
     }
-  }
-  expect(finished).toBeGreaterThan(800);
-});
+    expect(finished).toBeGreaterThan(800);
+  },
+);

@@ -41,6 +41,7 @@ function tracked<T>(promise: Promise<T>): { outcome?: T | string } {
 describe("the Lock service", () => {
   test(
     "and the Clerk exclude each other, with rising fencing tokens",
+    { tags: "slow" },
     etcdStory(async ({ clerk, replica, runtime }) => {
       const node = nodeOf(replica(1));
       const native = clerk();
@@ -82,6 +83,7 @@ describe("the Lock service", () => {
 
   test(
     "removes a cancelled waiter, fails one without a lease, and admits the next only after the holder",
+    { tags: "slow" },
     etcdStory(async ({ replica, runtime }) => {
       const node = nodeOf(replica(2));
       const stop = new AbortController();

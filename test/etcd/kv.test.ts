@@ -57,6 +57,7 @@ describe("the KV service", () => {
 
   test(
     "serves a transaction without a leader only if it writes nothing and all its ranges are serializable",
+    { tags: "slow" },
     etcdStory(async ({ cluster, replica }) => {
       const kv = kvService(replica(0));
       const stale = range("a", { serializable: true });

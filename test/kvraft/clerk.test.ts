@@ -350,7 +350,7 @@ describe("clerk: many calls at once", () => {
 });
 
 describe("clerk: finding the leader", () => {
-  test("learns which end leads where, and follows hints through shuffled ends", () =>
+  test("learns which end leads where, and follows hints through shuffled ends", { tags: "slow" }, () =>
     clerkStory(10, { size: 5, order: [3, 0, 4, 2, 1] }, async ({ cluster, clerk, tap }) => {
       const leader = await cluster.leader();
       await clerk.put("x", "a");
@@ -365,7 +365,8 @@ describe("clerk: finding the leader", () => {
         expect(tap.calls).toHaveLength(1);
         expect([3, 0, 4, 2, 1][tap.calls[0]!.end]).toBe(next);
       }
-    }));
+    }),
+  );
 
   test("hints that lead in a circle neither hold it up nor hide the leader", () =>
     forSeeds(3, async (runtime) => {

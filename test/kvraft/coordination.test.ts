@@ -161,6 +161,7 @@ describe("transaction: the body", () => {
 
   test(
     "of compare reads at most 1 MiB, because every server caches the result",
+    { tags: "slow" },
     story(async ({ clerk: make }) => {
       const clerk = make();
       await clerk.put("large", "x".repeat(400_000));
@@ -220,6 +221,7 @@ describe("watch", () => {
 
   test(
     "delivers every change once and in order, grouped by revision, through a failover",
+    { tags: "slow" },
     story(async ({ runtime, cluster, clerk: make }) => {
       const writer = make();
       const reader = make();
@@ -251,6 +253,7 @@ describe("watch", () => {
 
   test(
     "resumes from its position unless that has been compacted",
+    { tags: "slow" },
     story(async ({ clerk: make }) => {
       const clerk = make();
       for (let i = 1; i <= 60; i++) await clerk.put("k", `${i}`);
@@ -268,6 +271,7 @@ describe("watch", () => {
 
 test(
   "a key with a TTL expires, but never early, and not if it is put again",
+  { tags: "slow" },
   story(async ({ runtime, clerk: make }) => {
     const clerk = make();
     await clerk.put("a", "1", { ttlMs: 1000 });

@@ -191,7 +191,7 @@ describe("work that is bounded per step", () => {
     expect(store.txn(remove("k", "m"), ...fiveTimes(range("k", "m")))[2][5][3]).toBe(0);
   });
 
-  test("many deletes that are each too small to be lazy share the transaction's budget", () => {
+  test("many deletes that are each too small to be lazy share the transaction's budget", { tags: "slow" }, () => {
     const store = filled(6500);
     const deletes = Array.from({ length: 13 }, (_, i) => remove(keyOf(500 * i), keyOf(500 * i + 500)));
     expect(store.txn(...deletes)).toEqual({ failure: Failure.readsTooMuch });
@@ -226,7 +226,7 @@ describe("work that is bounded per step", () => {
     expect(workOf(0) - workOf(RangeFlag.countOnly)).toBeGreaterThan(1000);
   });
 
-  test("a read counts the tombstones of a revoked lease as work", () => {
+  test("a read counts the tombstones of a revoked lease as work", { tags: "slow" }, () => {
     const store = new Store();
     store[Internal.hooks].onWork = () => {};
     store.run([OpKind.etcdGrant, 1, 1000, ""]);

@@ -95,6 +95,7 @@ test(
 describe.each([1, 2])("increment in cluster version %i", (maxClusterVersion) => {
   test(
     "returns each number once on a hot key, although messages are lost",
+    { tags: "slow" },
     story(
       async (world) => {
         world.cluster.network.reliable(false);

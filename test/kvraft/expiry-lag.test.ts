@@ -91,33 +91,37 @@ test(
   ),
 );
 
-test("batches grow until expiry ends more leases in a trip than writers add, also those that are never throttled", () =>
-  simulate({ seed: SEED }, async ({ clock }) => {
-    const store = new KvStore();
-    const context = { rules: 4, limits: NO_LIMITS };
-    const sizes: number[] = [];
-    const propose = async (op) => {
-      if (op[0] === OpKind.expire) sizes.push(op[2].length);
-      await clock.sleep(TRIP_MS);
-      return store.apply(op, context);
-    };
-    const state = { leadingTerm: () => 1, clusterVersion: () => 4, readBarrier: async () => {} };
-    const expiry = new LeaseExpiry({
-      clock,
-      leases: () => store.leases,
-      ...state,
-      propose,
-      replica: { isReadable: true },
-    });
-    store.leases.listener = expiry;
-    for (let id = 1; id <= 18_000; id++) {
-      store.apply([OpKind.grant, id, TTL_MS], context);
-      if (id % 6000 === 0) await clock.sleep(TRIP_MS);
-      if (id === 1) await clock.sleep(1);
-    }
-    await clock.sleep(TTL_MS + 2 * TRIP_MS);
-    expect([Math.max(...sizes), store.leases.size, expiry.lagMs]).toEqual([3000, 0, 0]);
-  }));
+test(
+  "batches grow until expiry ends more leases in a trip than writers add, also those that are never throttled",
+  { tags: "slow" },
+  () =>
+    simulate({ seed: SEED }, async ({ clock }) => {
+      const store = new KvStore();
+      const context = { rules: 4, limits: NO_LIMITS };
+      const sizes: number[] = [];
+      const propose = async (op) => {
+        if (op[0] === OpKind.expire) sizes.push(op[2].length);
+        await clock.sleep(TRIP_MS);
+        return store.apply(op, context);
+      };
+      const state = { leadingTerm: () => 1, clusterVersion: () => 4, readBarrier: async () => {} };
+      const expiry = new LeaseExpiry({
+        clock,
+        leases: () => store.leases,
+        ...state,
+        propose,
+        replica: { isReadable: true },
+      });
+      store.leases.listener = expiry;
+      for (let id = 1; id <= 18_000; id++) {
+        store.apply([OpKind.grant, id, TTL_MS], context);
+        if (id % 6000 === 0) await clock.sleep(TRIP_MS);
+        if (id === 1) await clock.sleep(1);
+      }
+      await clock.sleep(TTL_MS + 2 * TRIP_MS);
+      expect([Math.max(...sizes), store.leases.size, expiry.lagMs]).toEqual([3000, 0, 0]);
+    }),
+);
 
 describe("the throttle", () => {
   const ttl: WriteOp = [OpKind.put, "key", "", 1, TTL_MS];

@@ -93,6 +93,7 @@ describe("follow", () => {
 
   test(
     "ends with its signal, and needs a folder in a sharded store",
+    { tags: "slow" },
     shardedStory(async (nodes) => {
       const { clerk } = await nodes.startStore();
       const stop = new AbortController();

@@ -55,55 +55,59 @@ function mindOf({ log, term, commitIndex }: PaxosState) {
   return { term, votes, commitIndex, included: log.lastIncludedIndex };
 }
 
-test("from every crash state, an acceptor recovers a promise, votes and commit index that it really had", () => {
-  const step = fc.oneof(
-    fc.record({
-      type: fc.constant("accept"),
-      first: fc.integer({ min: 1, max: 6 }),
-      count: fc.integer({ min: 1, max: 3 }),
-    }),
-    fc.record({ type: fc.constantFrom("learn", "compact", "higher"), first: fc.constant(0), count: fc.constant(0) }),
-  );
-  const startFrom = (disk: Persister): PaxosCore => {
-    const config = resolveReplicaConfig();
-    const random = new SeededRandom(1);
-    return new PaxosCore({ me: 0, members: [0, 1, 2], config, random, stored: disk.load(), now: 0 });
-  };
-  holds(
-    fc.property(fc.array(step, { maxLength: 25, size: "max" }), (steps) => {
-      const disk = new Persister();
-      const core = startFrom(disk);
-      let ballot = 100_001;
-      let seq = 0;
-      for (const { count, first, type } of steps) {
-        if (type === "higher") ballot += 100_000;
-        const { log, commitIndex } = core.state;
-        if (type === "compact") core.compact(0, commitIndex, new SnapshotBlob([new Uint8Array(2)]));
-        else {
-          const at = log.lastIncludedIndex + first;
-          // All leaders propose the same in an instance, so that anything may be chosen.
-          const entries = Array.from({ length: count }, (_, i) => value(1, `${at + i}`));
-          const known = type === "learn" ? Math.min(log.lastIndex, commitIndex + 2) : 0;
-          const message = acceptOf({ ballot, seq: ++seq, first: Math.max(1, at), entries, commitIndex: known });
-          core.step(0, { type: "request", request: seq, message });
-        }
-        for (const effect of core.takeEffects()) {
-          if (effect.type !== "persist") continue;
-          // A crash may leave the first rows of a write.
-          for (let rows = 0; rows < effect.rows.length; rows++) {
-            const torn = disk.copy();
-            torn.write({ ...effect, rows: effect.rows.slice(0, rows) }, () => {});
-            expect(startFrom(torn).state.term).toBe(core.state.term);
+test(
+  "from every crash state, an acceptor recovers a promise, votes and commit index that it really had",
+  { tags: "slow" },
+  () => {
+    const step = fc.oneof(
+      fc.record({
+        type: fc.constant("accept"),
+        first: fc.integer({ min: 1, max: 6 }),
+        count: fc.integer({ min: 1, max: 3 }),
+      }),
+      fc.record({ type: fc.constantFrom("learn", "compact", "higher"), first: fc.constant(0), count: fc.constant(0) }),
+    );
+    const startFrom = (disk: Persister): PaxosCore => {
+      const config = resolveReplicaConfig();
+      const random = new SeededRandom(1);
+      return new PaxosCore({ me: 0, members: [0, 1, 2], config, random, stored: disk.load(), now: 0 });
+    };
+    holds(
+      fc.property(fc.array(step, { maxLength: 25, size: "max" }), (steps) => {
+        const disk = new Persister();
+        const core = startFrom(disk);
+        let ballot = 100_001;
+        let seq = 0;
+        for (const { count, first, type } of steps) {
+          if (type === "higher") ballot += 100_000;
+          const { log, commitIndex } = core.state;
+          if (type === "compact") core.compact(0, commitIndex, new SnapshotBlob([new Uint8Array(2)]));
+          else {
+            const at = log.lastIncludedIndex + first;
+            // All leaders propose the same in an instance, so that anything may be chosen.
+            const entries = Array.from({ length: count }, (_, i) => value(1, `${at + i}`));
+            const known = type === "learn" ? Math.min(log.lastIndex, commitIndex + 2) : 0;
+            const message = acceptOf({ ballot, seq: ++seq, first: Math.max(1, at), entries, commitIndex: known });
+            core.step(0, { type: "request", request: seq, message });
           }
-          disk.write(effect, () => {});
-          const found = mindOf(startFrom(disk).state);
-          const known = mindOf(core.state);
-          expect(found).toEqual({ ...known, commitIndex: found.commitIndex });
-          expect(found.commitIndex).toBeLessThanOrEqual(known.commitIndex);
-          core.step(0, { type: "persisted", write: effect.write });
+          for (const effect of core.takeEffects()) {
+            if (effect.type !== "persist") continue;
+            // A crash may leave the first rows of a write.
+            for (let rows = 0; rows < effect.rows.length; rows++) {
+              const torn = disk.copy();
+              torn.write({ ...effect, rows: effect.rows.slice(0, rows) }, () => {});
+              expect(startFrom(torn).state.term).toBe(core.state.term);
+            }
+            disk.write(effect, () => {});
+            const found = mindOf(startFrom(disk).state);
+            const known = mindOf(core.state);
+            expect(found).toEqual({ ...known, commitIndex: found.commitIndex });
+            expect(found.commitIndex).toBeLessThanOrEqual(known.commitIndex);
+            core.step(0, { type: "persisted", write: effect.write });
+          }
         }
-      }
-    }),
-    200,
-  );
-});
+      }),
+      200,
+    );
+  },
+);

@@ -7,7 +7,7 @@ import { plainData } from "./plain-data.js";
 import { holds } from "./property.js";
 import { strangeBytes } from "./strange-bytes.js";
 
-test("any plain data survives a round trip", () => {
+test("any plain data survives a round trip", { tags: "slow" }, () => {
   holds(
     fc.property(plainData, (value) => {
       expect(decode(encode(value))).toStrictEqual(value);

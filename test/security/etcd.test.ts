@@ -24,7 +24,7 @@ import {
 
 const FAILED = { status: 3, message: "etcdserver: authentication failed, invalid user ID or password" };
 
-test("an etcd port without authentication listens on loopback only", async () => {
+test("an etcd port without authentication listens on loopback only", { tags: "slow" }, async () => {
   const cluster = await EtcdNodes.prepare(1);
   await expect(cluster.start(1, { etcdHost: "0.0.0.0" })).rejects.toMatchObject({ code: "UNSAFE_BIND" });
   await cluster.start(1);

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 
 import { withNodes } from "../harness/sim/node-story.js";
 
-test("only operators can change the members, and the log records each attempt", () => {
+test("only operators can change the members, and the log records each attempt", { tags: "slow" }, () => {
   const lines: string[] = [];
   const note = (details: object, message: string): void => {
     if ("audit" in details && "user" in details && details.user !== "" && !message.startsWith("log in"))

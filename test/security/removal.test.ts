@@ -22,7 +22,7 @@ const authority = new Authority("the cluster's");
 const APP = { read: ["app/"], write: ["app/"] };
 
 describe("a removed user's certificate gets nothing on either port, until the user is added again", () => {
-  test.each([undefined, SECRET])("with the secret %j", async (secret) => {
+  test.each([undefined, SECRET])("with the secret %j", { tags: "slow" }, async (secret) => {
     const cluster = await EtcdNodes.start(1, { tls: authority.issue("1", "kv1"), secret });
     const nodes = cluster.nodes.addresses;
     const owner = closed(connect({ nodes, tls: authority.issue("1"), secret: secret?.peer }));

@@ -61,7 +61,7 @@ test("no secret appears in the list of processes, because the command line takes
   expect((await kvraft(["serve", "--help"])).out).not.toMatch(/--secret /);
 });
 
-test("no secret appears in a log, on a page or in a status", async () => {
+test("no secret appears in a log, on a page or in a status", { tags: "slow" }, async () => {
   const seen: string[] = [];
   const logger = jsonLogger("debug", {}, (line) => seen.push(line));
   const running = await TestNodes.start(3, { secret: SECRET, httpPort: 0, logger });

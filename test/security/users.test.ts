@@ -17,7 +17,7 @@ import { Authority } from "../transport/certificates.js";
 import { say, until, World } from "../transport/world.js";
 import { client, DENIED, LIMIT, SECRET, start } from "./secured-cluster.js";
 
-test("a client cannot move leadership, take snapshots or change users", async () => {
+test("a client cannot move leadership, take snapshots or change users", { tags: "slow" }, async () => {
   const [nodes, owner] = await start();
   const web = client(nodes, (await owner.users.set("web", { read: [""], write: [""] })) as string);
   const leader = await nodes.leader();

@@ -47,28 +47,32 @@ describe("commands against a cluster", () => {
     }
   });
 
-  test("set, rm and delete are put and del", async () => {
+  test("set, rm and delete are put and del", { tags: "slow" }, async () => {
     expect(await kvraft(["set", "k", "v"], environment)).toEqual({ code: 0, out: "ok\n", err: "" });
     expect(await kvraft(["rm", "k"], environment)).toEqual({ code: 0, out: "deleted\n", err: "" });
     expect(await kvraft(["delete", "k"], environment)).toMatchObject({ code: 1, err: 'no key "k"\n' });
   });
 
-  test("values come from standard input and files, and leave through a pipe, byte for byte", async () => {
-    const bytes = Buffer.from("\uFEFFa\r\n\0 é \u{1F600} \uFFFD\n\n");
-    const file = join(scratch(), "value");
-    writeFileSync(file, bytes);
-    const value = bytes.toString();
-    const pipe = { isTerminal: false };
-    expect(await kvraft(["put", "k", "-"], environment, { input: bytes })).toMatchObject({ code: 0 });
-    expect(await kvraft(["get", "k"], environment, pipe)).toEqual({ code: 0, out: value, err: "" });
-    expect(await kvraft(["append", "k", "--file", file], environment)).toMatchObject({ code: 0 });
-    expect(await kvraft(["get", "k"], environment, pipe)).toEqual({ code: 0, out: value + value, err: "" });
-    const cas = ["cas", "k", "2", "--by-version", "--file", file];
-    expect(await kvraft(cas, environment)).toMatchObject({ code: 0, out: "ok, version 3\n" });
-    expect(await kvraft(["get", "k"], environment, pipe)).toEqual({ code: 0, out: value, err: "" });
-  });
+  test(
+    "values come from standard input and files, and leave through a pipe, byte for byte",
+    { tags: "slow" },
+    async () => {
+      const bytes = Buffer.from("\uFEFFa\r\n\0 é \u{1F600} \uFFFD\n\n");
+      const file = join(scratch(), "value");
+      writeFileSync(file, bytes);
+      const value = bytes.toString();
+      const pipe = { isTerminal: false };
+      expect(await kvraft(["put", "k", "-"], environment, { input: bytes })).toMatchObject({ code: 0 });
+      expect(await kvraft(["get", "k"], environment, pipe)).toEqual({ code: 0, out: value, err: "" });
+      expect(await kvraft(["append", "k", "--file", file], environment)).toMatchObject({ code: 0 });
+      expect(await kvraft(["get", "k"], environment, pipe)).toEqual({ code: 0, out: value + value, err: "" });
+      const cas = ["cas", "k", "2", "--by-version", "--file", file];
+      expect(await kvraft(cas, environment)).toMatchObject({ code: 0, out: "ok, version 3\n" });
+      expect(await kvraft(["get", "k"], environment, pipe)).toEqual({ code: 0, out: value, err: "" });
+    },
+  );
 
-  test("refusals", async () => {
+  test("refusals", { tags: "slow" }, async () => {
     expect(await kvraft(["get", "k", "--cluster-id", "other"], environment)).toMatchObject({
       code: 4,
       err: expect.stringMatching(/refuses: this node belongs to cluster "kvraft".*\[REFUSED\]/) as string,

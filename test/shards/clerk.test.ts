@@ -203,6 +203,7 @@ describe("the clerk of a sharded store", () => {
 
   test(
     "opens a new session at another group that has taken the name of one that has left",
+    { tags: "slow" },
     shardStory(async (scene) => {
       const clerk = scene.clerk();
       const controller = scene.controller();

@@ -198,6 +198,7 @@ describe("a server of a group with shards", () => {
 
   test(
     "stops the lease expiry and the watches of a frozen shard",
+    { tags: "slow" },
     shardStory(async (scene) => {
       const { clock } = scene.runtime;
       const clerk = scene.clerk();

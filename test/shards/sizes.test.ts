@@ -22,6 +22,7 @@ test("a mover of release 0.3.0 reads the sizes that its own groups count", () =>
 
 test(
   "a move checks the size that the target's cluster version counts",
+  { tags: "slow" },
   shardStory(
     async (scene) => {
       const clerk = scene.clerk();

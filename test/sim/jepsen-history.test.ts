@@ -166,7 +166,7 @@ describe("kvraft check: the meaning of Jepsen's events", () => {
 describe("kvraft check: limits", () => {
   const long = Array.from({ length: 2000 }, (_, i) => op("write", String(i)) + op("read", String(i))).join("");
 
-  test("--timeout takes units and covers parsing", async () => {
+  test("--timeout takes units and covers parsing", { tags: "slow" }, async () => {
     expect((await check(long, "--timeout", "10m")).out).toMatch(/^linearizable: 4000 operations/);
     expect(await check(long, "--timeout", "1e-9")).toMatchObject({
       code: 2,

@@ -22,26 +22,30 @@ const CHANGES: ((log: ReturnType<typeof logOf>, at: number, item: unknown) => un
   (log) => log.shift(),
 ];
 
-test("a saved state has the content and the size of its plain encoding, also after changes in place", () => {
-  const change = fc.tuple(fc.constantFrom(...CHANGES), fc.nat(2), value);
-  fc.assert(
-    fc.property(fc.array(change, { maxLength: 12 }), fc.boolean(), (changes, isTuple) => {
-      const persister = new Persister();
-      const log = logOf(18);
-      const state = isTuple ? [3, log] : { term: 3, log };
-      persister.save(state);
-      for (const [apply, at, item] of changes) {
-        const before = decode(encode(state));
-        apply(log, at, structuredClone(item));
-        expect(persister.readState()).toEqual(before);
+test(
+  "a saved state has the content and the size of its plain encoding, also after changes in place",
+  { tags: "slow" },
+  () => {
+    const change = fc.tuple(fc.constantFrom(...CHANGES), fc.nat(2), value);
+    fc.assert(
+      fc.property(fc.array(change, { maxLength: 12 }), fc.boolean(), (changes, isTuple) => {
+        const persister = new Persister();
+        const log = logOf(18);
+        const state = isTuple ? [3, log] : { term: 3, log };
         persister.save(state);
-        expect([...(persister.load().head![0] as Uint8Array)]).toEqual([...encode(state)]);
-        expect(persister.raftStateSize()).toBe(persister.copy().raftStateSize());
-      }
-    }),
-    { seed: 1, numRuns: 60 },
-  );
-});
+        for (const [apply, at, item] of changes) {
+          const before = decode(encode(state));
+          apply(log, at, structuredClone(item));
+          expect(persister.readState()).toEqual(before);
+          persister.save(state);
+          expect([...(persister.load().head![0] as Uint8Array)]).toEqual([...encode(state)]);
+          expect(persister.raftStateSize()).toBe(persister.copy().raftStateSize());
+        }
+      }),
+      { seed: 1, numRuns: 60 },
+    );
+  },
+);
 
 test("a state that cannot be encoded is refused with its path, and the last one stays", () => {
   const persister = new Persister();

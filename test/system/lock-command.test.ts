@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { text } from "node:stream/consumers";
@@ -61,42 +63,38 @@ test("one command at a time, with its token; the exit code is passed on", async 
 const holder = async (name: string): Promise<unknown> =>
   JSON.parse((await kvraft(["lock", name, "--json"], current.environment)).out);
 
-test(
-  "elect: others see the leader, --wait 0 exits with 1, and signals reach the command",
-  { tags: "slow" },
-  async () => {
-    needs("signals");
-    const first = start(
-      "elect",
-      "boss",
-      "--value",
-      "ada",
-      "--",
-      "sh",
-      "-c",
-      "trap 'exit 5' TERM; while :; do sleep 0.1; done",
-    );
-    await expect.poll(() => holder("boss"), { timeout: 20_000 }).toMatchObject({ value: "ada" });
-    for (const wait of ["0", "200"]) {
-      expect(await kvraft(["lock", "boss", "--wait", wait, "--", "true"], current.environment)).toMatchObject({
-        code: 1,
-      });
-    }
-    const waiting = start("elect", "boss", "--", "true");
-    const second = start("elect", "boss", "--value", "grace", "--", "sh", "-c", "exit 0");
-    const places = async (): Promise<number> =>
-      (await kvraft(["list", "locks/boss/"], current.environment)).out.split("\n").length - 1;
-    await expect.poll(places, { timeout: 20_000 }).toBe(3);
-    waiting.child.kill("SIGINT");
-    expect(await waiting.ended).toEqual([130, null]);
-    expect(await places()).toBe(2);
-    first.child.kill("SIGTERM");
-    expect(await first.ended).toEqual([5, null]);
-    expect(await second.ended).toEqual([0, null]);
-  },
-);
+test("elect: others see the leader, --wait 0 exits with 1, and signals reach the command", async () => {
+  needs("signals");
+  const first = start(
+    "elect",
+    "boss",
+    "--value",
+    "ada",
+    "--",
+    "sh",
+    "-c",
+    "trap 'exit 5' TERM; while :; do sleep 0.1; done",
+  );
+  await expect.poll(() => holder("boss"), { timeout: 20_000 }).toMatchObject({ value: "ada" });
+  for (const wait of ["0", "200"]) {
+    expect(await kvraft(["lock", "boss", "--wait", wait, "--", "true"], current.environment)).toMatchObject({
+      code: 1,
+    });
+  }
+  const waiting = start("elect", "boss", "--", "true");
+  const second = start("elect", "boss", "--value", "grace", "--", "sh", "-c", "exit 0");
+  const places = async (): Promise<number> =>
+    (await kvraft(["list", "locks/boss/"], current.environment)).out.split("\n").length - 1;
+  await expect.poll(places, { timeout: 20_000 }).toBe(3);
+  waiting.child.kill("SIGINT");
+  expect(await waiting.ended).toEqual([130, null]);
+  expect(await places()).toBe(2);
+  first.child.kill("SIGTERM");
+  expect(await first.ended).toEqual([5, null]);
+  expect(await second.ended).toEqual([0, null]);
+});
 
-test("without a majority it exits with 3 and says why, not as if the lock were held", { tags: "slow" }, async () => {
+test("without a majority it exits with 3 and says why, not as if the lock were held", async () => {
   const lock = await current.nodes.node(1).clerk.lock("x", { ttlMs: 60_000 });
   const waiting = kvraft(["lock", "x", "--wait", "1s", "--timeout", "300ms", "--", "true"], current.environment);
   const joins = current.nodes.node(1).clerk.watch("locks/x/", { from: lock.token + 1 });
@@ -109,7 +107,7 @@ test("without a majority it exits with 3 and says why, not as if the lock were h
     expect([code, err]).toEqual([3, expect.stringMatching(/\. \w.*\[(TIMEOUT|UNAVAILABLE)\]/)]);
 });
 
-test("a lost lock kills a command that ignores SIGTERM", { tags: "slow" }, async () => {
+test("a lost lock kills a command that ignores SIGTERM", async () => {
   needs("signals");
   const stubborn = ["sh", "-c", "trap '' TERM; echo in; while :; do sleep 0.1; done"];
   const { child, ended, err } = start("lock", "x", "--ttl", "2500", "--", ...stubborn);
@@ -121,7 +119,7 @@ test("a lost lock kills a command that ignores SIGTERM", { tags: "slow" }, async
   expect(await err).toMatch(/the lock "x" may have passed to another holder; .* \[LOCK_LOST\]\n$/);
 });
 
-test("the command's child processes are stopped with it", { tags: "slow" }, async () => {
+test("the command's child processes are stopped with it", async () => {
   needs("signals");
   const script = "sh -c 'trap \"\" TERM; while :; do echo; sleep 0.1; done' & wait";
   const { child, ended } = start("lock", "x", "--ttl", "5000", "--", "sh", "-c", script);
@@ -131,7 +129,7 @@ test("the command's child processes are stopped with it", { tags: "slow" }, asyn
   expect(await ended).toEqual([143, null]);
 });
 
-test("the command ends when kvraft itself is killed", { tags: "slow" }, async () => {
+test("the command ends when kvraft itself is killed", async () => {
   needs("signals");
   // The script eventually exits on its own, so that a failed test leaves no process behind.
   // The list is made before "in", because the SIGTERM would also end `seq`.
@@ -144,7 +142,7 @@ test("the command ends when kvraft itself is killed", { tags: "slow" }, async ()
   expect([await ended, await out]).toEqual([[null, "SIGKILL"], "in\ntold\n"]);
 });
 
-test("watch prints each change until it is told to stop", { tags: "slow" }, async () => {
+test("watch prints each change until it is told to stop", async () => {
   needs("signals");
   await kvraft(["txn", "put a/1 x", "put b y"], current.environment);
   await kvraft(["del", "a/1"], current.environment);

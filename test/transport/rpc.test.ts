@@ -178,25 +178,29 @@ describe("a peer that does not answer", () => {
     expect(await end.call("Test.Echo", 2)).toEqual({ args: 2 });
   });
 
-  test("a pulled cable: both sides notice within the idle timeout, and the client reconnects", async () => {
-    await using world = new World();
-    const limits = { pingMs: 20, idleMs: 100 };
-    const server = await world.listen({ limits });
-    const proxy = await world.proxy(server.address.port);
-    const end = world.connect(proxy.port, { limits });
-    await end.ready();
-    // Wait longer than the idle timeout: pings keep an unused connection open.
-    await runtime.clock.sleep(150);
-    expect(end.state().status).toBe("ready");
-    proxy.block();
-    const { value, ms } = await timed(() => end.call("Test.Echo", 1));
-    expect(value).toBeNull();
-    expect(ms).toBeLessThan(1000);
-    await until(() => server.connections().length === 0, "the server noticed");
-    proxy.heal();
-    await end.ready({ timeoutMs: 2000 });
-    expect(await end.call("Test.Echo", 1)).toEqual({ args: 1 });
-  });
+  test(
+    "a pulled cable: both sides notice within the idle timeout, and the client reconnects",
+    { tags: "slow" },
+    async () => {
+      await using world = new World();
+      const limits = { pingMs: 20, idleMs: 100 };
+      const server = await world.listen({ limits });
+      const proxy = await world.proxy(server.address.port);
+      const end = world.connect(proxy.port, { limits });
+      await end.ready();
+      // Wait longer than the idle timeout: pings keep an unused connection open.
+      await runtime.clock.sleep(150);
+      expect(end.state().status).toBe("ready");
+      proxy.block();
+      const { value, ms } = await timed(() => end.call("Test.Echo", 1));
+      expect(value).toBeNull();
+      expect(ms).toBeLessThan(1000);
+      await until(() => server.connections().length === 0, "the server noticed");
+      proxy.heal();
+      await end.ready({ timeoutMs: 2000 });
+      expect(await end.call("Test.Echo", 1)).toEqual({ args: 1 });
+    },
+  );
 });
 
 describe("limits", () => {

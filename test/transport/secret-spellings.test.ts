@@ -28,19 +28,23 @@ function roleOf(own: Credential, role: Role, secret: Secret, users?: AuthPolicy[
   return (found.caller as { role: string }).role;
 }
 
-test("neither a line end nor the encoding of the secret's file matters to a node, client or user", () => {
-  for (const ofNode of [...SPELLINGS, ...FROM_UTF16_FILES]) {
-    for (const ofCaller of [...SPELLINGS, ...FROM_UTF16_FILES]) {
-      expect(roleOf(sharedSecret(ofCaller), "peer", ofNode)).toBe("node");
-      expect(roleOf(sharedSecret(ofCaller), "client", ofNode)).toBe("operator");
-      expect(roleOf(sharedSecret(ofCaller), "client", { peer: `${SECRET}x`, client: ofNode })).toBe("client");
-      const { secret, verifier } = randomUserSecret(realRuntime(), "web", ofCaller);
-      const users = { find: () => ({ role: "client", verifier }) } as const;
-      expect(roleOf(userCredential(parseUserSecret(secret)!), "client", ofNode, users)).toBe("client");
+test(
+  "neither a line end nor the encoding of the secret's file matters to a node, client or user",
+  { tags: "slow" },
+  () => {
+    for (const ofNode of [...SPELLINGS, ...FROM_UTF16_FILES]) {
+      for (const ofCaller of [...SPELLINGS, ...FROM_UTF16_FILES]) {
+        expect(roleOf(sharedSecret(ofCaller), "peer", ofNode)).toBe("node");
+        expect(roleOf(sharedSecret(ofCaller), "client", ofNode)).toBe("operator");
+        expect(roleOf(sharedSecret(ofCaller), "client", { peer: `${SECRET}x`, client: ofNode })).toBe("client");
+        const { secret, verifier } = randomUserSecret(realRuntime(), "web", ofCaller);
+        const users = { find: () => ({ role: "client", verifier }) } as const;
+        expect(roleOf(userCredential(parseUserSecret(secret)!), "client", ofNode, users)).toBe("client");
+      }
+      expect(roleOf(sharedSecret(`${SECRET}x`), "peer", ofNode)).toBeNull();
     }
-    expect(roleOf(sharedSecret(`${SECRET}x`), "peer", ofNode)).toBeNull();
-  }
-});
+  },
+);
 
 test("a client secret that differs from the node secret only in its line end grants no more than a client's rights", () => {
   const secret = { peer: SECRET, client: `${SECRET}\n` };

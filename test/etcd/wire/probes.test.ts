@@ -8,7 +8,7 @@ import { callOf, etcdStory } from "../../harness/sim/etcd-story.js";
 import { closed, SECRET } from "../../security/etcd-scene.js";
 
 describe("the probes of the etcd port", () => {
-  test("need no login, and tell a live node from a ready one", async () => {
+  test("need no login, and tell a live node from a ready one", { tags: "slow" }, async () => {
     const cluster = await EtcdNodes.prepare(2, { secret: SECRET });
     await cluster.start(1);
     const etcd = closed(new EtcdClient({ port: cluster.port(1) }));

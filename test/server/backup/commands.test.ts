@@ -120,7 +120,7 @@ test("a Paxos log is taken up to its first hole", async () => {
   expect(entries.map(([term, type, data]) => [term, type, ...data].join())).toEqual(["5,0,1", "5,0,2"]);
 });
 
-test("a directory whose snapshot and log are read back from their files is taken whole", async () => {
+test("a directory whose snapshot and log are read back from their files is taken whole", { tags: "slow" }, async () => {
   const dataDir = scratch();
   const store = await openStore({ dataDir, maxRaftState: 2_000_000 });
   const contents = Object.fromEntries(Array.from("abcdefgh").map((key) => [key, key.repeat(500_000)]));

@@ -5,7 +5,7 @@ import { ENGINE_NAMES, ENGINES, FAULT_KINDS, generatePlan, runPlan } from "../..
 import { byDepth, seedsOf } from "../../harness/runner/depth.js";
 
 describe("sweep seeds", () => {
-  test.each(ENGINE_NAMES)("%s: the first few violate no invariant", async (engine) => {
+  test.each(ENGINE_NAMES)("%s: the first few violate no invariant", { tags: "slow" }, async (engine) => {
     for (const seed of seedsOf(3)) {
       const plan = generatePlan(seed, engine);
       expect((await runPlan(plan)).violation, `replay: ${replayCommand(plan)}`).toBeNull();
