@@ -102,7 +102,10 @@ export const FAULTS = {
       clients.push(...times(8, () => newClient()));
       return clients.some((client) => client.whyNot().includes(`${OPEN_FILES} open files`));
     });
-    assert.match((await kvraft("status")).output, /node 1 has \d+ of the \d+ client connections/);
+    // The sockets crowd out the clients' handshakes with node 1, so another node may be full first.
+    await until("the status says that node 1 is full", async () =>
+      /node 1 has \d+ of the \d+ client connections/.test((await kvraft("status")).output),
+    );
     await write(cluster);
     await cluster.operator.snapshot(1);
     for (const { log } of cluster.nodes) assert.doesNotMatch(log, /EMFILE/);
