@@ -1,8 +1,10 @@
+// @module-tag slow
+
 import { expect, test } from "vitest";
 
 import { withNodes } from "../harness/sim/node-story.js";
 
-test("only operators can change the members, and the log records each attempt", { tags: "slow" }, () => {
+test("only operators can change the members, and the log records each attempt", () => {
   const lines: string[] = [];
   const note = (details: object, message: string): void => {
     if ("audit" in details && "user" in details && details.user !== "" && !message.startsWith("log in"))

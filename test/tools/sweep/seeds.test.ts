@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { describe, expect, test } from "vitest";
 
 import { replayCommand } from "../../../tools/cli/sweep/format.js";
@@ -5,7 +7,7 @@ import { ENGINE_NAMES, ENGINES, FAULT_KINDS, generatePlan, runPlan } from "../..
 import { byDepth, seedsOf } from "../../harness/runner/depth.js";
 
 describe("sweep seeds", () => {
-  test.each(ENGINE_NAMES)("%s: the first few violate no invariant", { tags: "slow" }, async (engine) => {
+  test.each(ENGINE_NAMES)("%s: the first few violate no invariant", async (engine) => {
     for (const seed of seedsOf(3)) {
       const plan = generatePlan(seed, engine);
       expect((await runPlan(plan)).violation, `replay: ${replayCommand(plan)}`).toBeNull();
@@ -14,7 +16,6 @@ describe("sweep seeds", () => {
 
   test.each(ENGINE_NAMES)(
     "%s: no seed violates an invariant, and all kinds of faults and most rare states occur",
-    { tags: "slow" },
     async (engine) => {
       const reached = new Set<string>();
       for (const seed of seedsOf(byDepth(30, 120))) {
