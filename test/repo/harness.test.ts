@@ -5,7 +5,7 @@ import { CommitRecord, encodeSnapshot, FILLED } from "../../tools/labs/commit-re
 import { checkAppends, marker } from "../../tools/labs/kv-checks.js";
 import { assertLinearizable } from "../../tools/labs/linearizable.js";
 import { passedLine } from "../../tools/labs/run.js";
-import { replayCommand } from "../harness/runner/runner.js";
+import { replayCommand } from "../harness/runner/replay-command.js";
 import { parseLabSettings } from "../harness/runner/settings.js";
 
 // The lab suites can only be trusted if their checks can fail, so these tests make each check fail.

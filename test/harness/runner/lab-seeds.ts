@@ -1,0 +1,66 @@
+import { LabError, LIMIT_MS } from "../../../tools/labs/lab.js";
+import { type Outcome, runTest, summary } from "../../../tools/labs/run.js";
+import { titleFor, type Subject } from "../../../tools/labs/subjects.js";
+import type { LabTest } from "../../../tools/labs/test.js";
+import { replayCommand } from "./replay-command.js";
+import { withinRunLimit } from "./run-limit.js";
+import { parseLabSettings } from "./settings.js";
+import { unwatch, watch } from "./watchdog.js";
+
+export const settings = parseLabSettings(process.env);
+
+/** The real time for one run, not counting waits for a core. A simulated run takes a few seconds, unless it is a runaway. */
+const REAL_LIMIT_MS = settings.time === "virtual" ? 60_000 : LIMIT_MS + 30_000;
+/** The extra time after which the watchdog thread kills a process whose own timers cannot fire. */
+const WATCHDOG_GRACE_MS = 10_000;
+
+/** Prints a test's lines in one write that bypasses vitest, so that concurrent files do not interleave them. */
+export function print(lines: readonly string[]): void {
+  process.stdout.write(`${lines.join("\n")}\n`);
+}
+
+/** Runs a test with each seed, and returns the lines that report its success. */
+export async function runSeeds(labTest: LabTest, subject: Subject, file: string): Promise<readonly string[]> {
+  const name = titleFor(subject, labTest.title);
+  const { seeds, time } = settings;
+  const outcomes: Outcome[] = [];
+  const failures: { seed: number; error: unknown }[] = [];
+  const started = performance.now();
+  for (const seed of seeds) {
+    const replay = replayCommand(file, name, seed, time);
+    watch(REAL_LIMIT_MS + WATCHDOG_GRACE_MS, `"${name}" hangs with seed ${seed}; the process ends. Again: ${replay}`);
+    try {
+      const outcome = await withinRunLimit(REAL_LIMIT_MS + WATCHDOG_GRACE_MS, () =>
+        runTest(labTest, subject, { seed, time, realLimitMs: REAL_LIMIT_MS }),
+      );
+      if (outcome.skipped !== undefined) throw new LabError(`the test was skipped: ${outcome.skipped}`);
+      outcomes.push(outcome);
+    } catch (error) {
+      failures.push({ seed, error });
+      const details = error instanceof LabError ? error.details.map((line) => `  ${line}`) : [];
+      print([
+        `Test: ${name} ...`,
+        `  ... FAILED with seed ${seed}: ${messageOf(error)}`,
+        ...details,
+        `  again: ${replay}`,
+      ]);
+    } finally {
+      unwatch();
+    }
+  }
+  const [first] = failures;
+  if (first) {
+    const list = failures.map(({ seed }) => seed).join(", ");
+    const which = seeds.length === 1 ? `seed ${first.seed}` : `seeds ${list} of ${seeds.length}`;
+    throw new LabError(
+      `${messageOf(first.error)}\nfailed with ${which}; again: ${replayCommand(file, name, first.seed, time)}`,
+      undefined,
+      { cause: first.error },
+    );
+  }
+  return seeds.length === 1 ? outcomes[0]!.lines : summary(name, outcomes, performance.now() - started);
+}
+
+function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
+}
