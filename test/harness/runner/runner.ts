@@ -2,16 +2,11 @@ import { relative } from "node:path";
 
 import { test } from "vitest";
 
-import { RULE_TESTS } from "../../../tools/labs/rules/index.js";
 import { columnHeading } from "../../../tools/labs/run.js";
-import { ENGINES, LAB_SIZES, RAFT, titleFor, type Subject } from "../../../tools/labs/subjects.js";
-import { concerns, type LabTest, type Suite } from "../../../tools/labs/test.js";
-import { makeRaft } from "../../../examples/minimal/raft.js";
+import { ENGINES, titleFor, type Subject } from "../../../tools/labs/subjects.js";
+import { concerns, type Suite } from "../../../tools/labs/test.js";
+import { adaptedFor } from "../labs/paper-messages.js";
 import { print, runSeeds, settings } from "./lab-seeds.js";
-
-/** The shipped Raft's messages have no field names, so Raft's rule tests run on the reference solution of the labs. */
-const REFERENCE: Subject = { ...RAFT, sizes: LAB_SIZES, make: makeRaft };
-const RAFT_RULES: ReadonlySet<LabTest> = new Set(Object.values(RULE_TESTS).flat());
 
 /**
  * Declares the tests of a suite engine by engine; Raft's have the labs' own names. A test runs in a simulation, once
@@ -25,15 +20,14 @@ export function runSuite(
 ): void {
   // Each seed has its own limit, and vitest's would count waits for a core.
   const timeout = Infinity;
-  for (const engine of [REFERENCE, ...engines]) {
-    const tests = suite.tests.filter((each) =>
-      engine === REFERENCE ? RAFT_RULES.has(each) : !RAFT_RULES.has(each) && concerns(each, engine),
-    );
+  for (const engine of engines) {
+    const tests = suite.tests.filter((each) => concerns(each, engine));
     let hasHeading = false;
     for (const labTest of tests) {
       // eslint-disable-next-line vitest/expect-expect, vitest/valid-title -- what is tested, and its name, come from the suite
       test(titleFor(engine, labTest.title), { timeout, tags }, async ({ task }) => {
-        const lines = await runSeeds(labTest, engine, relative(process.cwd(), task.file.filepath));
+        const file = relative(process.cwd(), task.file.filepath);
+        const lines = await runSeeds(labTest, adaptedFor(labTest, engine), file);
         // One seed of a rule test prints no figures.
         const hasFigures = labTest.isRule !== true || settings.seeds.length > 1;
         print(hasFigures && !hasHeading ? ["", columnHeading(engine.name), ...lines] : lines);

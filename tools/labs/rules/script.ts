@@ -35,7 +35,7 @@ export class RuleViolation extends LabError {
 /** The fate of a call. With "hold", the peer handles the request, and its reply waits for `release`. */
 export type Fate = "answer" | "hold" | "lose";
 
-/** A call that the server under test has made. Pre-votes are granted, and are not listed. */
+/** A call that the server under test has made. Pre-votes are not listed. */
 export interface Call<R extends Request = Request> {
   readonly to: number;
   readonly atMs: number;
@@ -68,6 +68,8 @@ export class Script {
   readonly calls: Call[] = [];
   /** Decides about each request for a vote. An answer grants the vote, unless it is "refuse". */
   voters: (peer: number) => Fate | "refuse" = () => "lose";
+  /** The fate of each request for a pre-vote. An answer grants it. */
+  preVotes: "answer" | "lose" = "answer";
   /** Decides about each call that the server makes as a leader. The request is null for an RPC that the solution has added. */
   followers: (peer: number, request: Request | null) => Fate = () => "lose";
   server: Replica;
@@ -195,7 +197,7 @@ export class Script {
     const request = this.#dialect.read(outgoing);
     const isVote = request?.rpc === "RequestVote";
     if (request === null ? !state.isLeader : isVote && this.#dialect.isPreVote(outgoing, request)) {
-      return outgoing.answer(await this.#askPeer(outgoing, true));
+      return this.preVotes === "answer" ? outgoing.answer(await this.#askPeer(outgoing, true)) : outgoing.lose();
     }
     const fate = isVote ? this.voters(to) : this.followers(to, request);
     if (request === null)

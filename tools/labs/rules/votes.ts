@@ -161,6 +161,18 @@ async function expectRefusal(script: Script, rival: number, term: number, chosen
   script.check(!isAccepted, `${script.name} voted for ${chosen} and then for S${rival} in term ${term}`);
 }
 
+/**
+ * Checks that a vote outlasts a heartbeat. A sticky server refuses any rival at first, whatever its votedFor is, so the
+ * rival asks again once the server has timed out. Its pre-votes are lost, so that it stays in the term if it can.
+ */
+async function expectLastingRefusal(script: Script, rival: number, term: number, chosen: string): Promise<void> {
+  await expectRefusal(script, rival, term, chosen);
+  const { callCount } = script.server;
+  script.preVotes = "lose";
+  await script.until(ELECTION_LIMIT_MS, () => script.server.callCount > callCount);
+  if (script.term === term) await expectRefusal(script, rival, term, chosen);
+}
+
 const votesOnce: Rule = {
   title: "a server votes for one candidate in a term",
   place: "Figure 2, RequestVote RPC, step 2; §5.2",
@@ -179,7 +191,7 @@ const votesOnce: Rule = {
       );
       await expectRefusal(script, rival, term, `S${first}`);
       await script.send({ ...appendRequest(script, term), leaderId: first });
-      await expectRefusal(script, rival, term, `S${first}`);
+      await expectLastingRefusal(script, rival, term, `S${first}`);
     }
   },
 };
@@ -194,7 +206,7 @@ const votesForItself: Rule = {
       const { term } = (await campaign(script)).request;
       await expectRefusal(script, 2, term, "itself");
       await append(script, term);
-      await expectRefusal(script, 2, term, "itself");
+      await expectLastingRefusal(script, 2, term, "itself");
     }
   },
 };

@@ -13,7 +13,7 @@ import { MORE_MISTAKES, RULE_OF, type RuleMistake } from "./mistakes.js";
 import { ONLY_2A, ONLY_2B, PASSING, SKIPPED, withEdits } from "./variants.js";
 import { ALL_RULES, firstNotPassed, verdictOf } from "./verdicts.js";
 
-// test/2a.test.ts and its siblings run the rule tests on the reference solution.
+// test/2a.test.ts and its siblings run the rule tests on the shipped Raft, and reference.test.ts on examples/minimal.
 
 const titled = (words: string) => ALL_RULES.find(({ title }) => title.includes(words))!;
 
