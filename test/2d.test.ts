@@ -1,6 +1,7 @@
 // @module-tag quick
 
 import { suite2D } from "../tools/labs/suites/2d.js";
+import { withShippedRules } from "./harness/labs/shipped-tests.js";
 import { runSuite } from "./harness/runner/runner.js";
 
-runSuite(suite2D);
+runSuite(withShippedRules(suite2D));

@@ -2,6 +2,7 @@
 
 import { PAXOS } from "../tools/labs/subjects.js";
 import { suite3A } from "../tools/labs/suites/3a.js";
+import { withShippedRules } from "./harness/labs/shipped-tests.js";
 import { runSuite } from "./harness/runner/runner.js";
 
-runSuite(suite3A, [PAXOS]);
+runSuite(withShippedRules(suite3A), [PAXOS]);

@@ -12,6 +12,8 @@ const MISSING_NAME = /\b(ReferenceError|SyntaxError)\b| is not defined\b/;
 
 export interface Finding extends Answer {
   readonly check: CheckName;
+  /** The text that the failure must contain, if the check is a lab. */
+  readonly rule?: string;
   /** The maximum number of runs that the check was allowed. */
   readonly budget: number;
   /** If the check caught the mutant: the result of the same seed or test without the bug. */
@@ -55,7 +57,8 @@ export async function examine(mutant: Mutant, tools: Tools): Promise<Report> {
       const caught = answer.caught && !MISSING_NAME.test(answer.detail);
       const control = caught ? { control: await inChild(tools.compiled, controlOf(job, answer)) } : {};
       const budget = job.kind === "script" ? job.files.length : job.runs;
-      findings.push({ ...answer, caught, ...control, check: job.kind, budget, ms: performance.now() - start });
+      const rule = job.kind === "lab" ? { rule: job.rule } : {};
+      findings.push({ ...answer, caught, ...control, ...rule, check: job.kind, budget, ms: performance.now() - start });
     }
   } finally {
     rmSync(copy, { recursive: true, force: true });
@@ -66,8 +69,9 @@ export async function examine(mutant: Mutant, tools: Tools): Promise<Report> {
 /** Returns a job for each check that the mutant names, the cheapest first. */
 function jobsOf(mutant: Mutant, sources: ReadonlyMap<string, string>, tools: Tools): Job[] {
   const { root, firstSeed } = tools;
-  const { engine = "raft", scripts, plan, power, registers, scenario, steps } = mutant;
+  const { engine = "raft", lab, scripts, plan, power, registers, scenario, steps } = mutant;
   const jobs: Job[] = [];
+  if (lab !== undefined) jobs.push({ kind: "lab", firstSeed, runs: 1, ...lab });
   if (scripts !== undefined) {
     const cache = join(tools.scratch, "module cache");
     const changed = [...sources].map(([file, text]) => [join(root, file), text] as const);
@@ -128,11 +132,13 @@ const FOLDERS = [
   "sim",
   "storage",
   "server",
+  "tools/labs",
   "tools/sweep",
   "tools/timeout",
   "tools/inspector",
   "test/storage",
   "test/paxos/registers-sweep",
+  "test/harness/labs",
   "test/harness/runner",
   "test/mutants",
 ];

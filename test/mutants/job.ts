@@ -1,6 +1,6 @@
 import type { StepKind } from "../../tools/sweep/fleet/features.js";
 import type { EngineName, ScenarioName } from "../../tools/sweep/index.js";
-import type { Power } from "./mutant.js";
+import type { LabCheck, Power } from "./mutant.js";
 
 /** Runs test files on the sources as a mutant changes them. */
 export interface ScriptJob {
@@ -14,6 +14,9 @@ export interface ScriptJob {
   /** Sources that the mutant changes: absolute path and text. */
   readonly changed: readonly (readonly [path: string, text: string])[];
 }
+
+/** Runs one test of a lab. */
+export type LabJob = { readonly kind: "lab"; readonly firstSeed: number; readonly runs: 1 } & LabCheck;
 
 /** Boots the storage repeatedly on a disk that loses power. */
 export type PowerJob = { readonly kind: "power"; readonly firstSeed: number } & Required<Power>;
@@ -51,7 +54,7 @@ export interface Page {
   readonly title: string;
 }
 
-export type Job = ScriptJob | PowerJob | SweepJob | RegistersJob | PlanJob;
+export type Job = ScriptJob | LabJob | PowerJob | SweepJob | RegistersJob | PlanJob;
 
 /** The worker's messages to the runner: the number of each run (from 1) before it starts, and finally the result. */
 export type Told = { readonly run: number; readonly seed: number } | Verdict;

@@ -11,10 +11,11 @@ import { commitSeed, partOf, PARTS } from "./rotation.js";
 import { mutants } from "./table.js";
 import { findBroken } from "./type-check.js";
 
-const USAGE = `npm run mutants -- [NAME...] [--rotate] [--part N] [--list] [--seeds N] [--from SEED] [--json FILE] [--pages DIR]
+const USAGE = `npm run mutants -- [NAME...] [--labs] [--rotate] [--part N] [--list] [--seeds N] [--from SEED] [--json FILE] [--pages DIR]
 
 Injects each known bug into a copy of the code, and verifies that the checks catch it.
   NAME...      run only these mutants
+  --labs       run only the labs, on the mutants that a lab must catch
   --rotate     run one part, chosen by the hash of the commit's files, as CI does
   --part N     run part N (1 to ${PARTS})
   --list       print each mutant's name and bug
@@ -33,7 +34,7 @@ if (values.help) {
 }
 const root = findRoot();
 const part = choosePart();
-const chosen = choose();
+const chosen = values.labs ? withLabsOnly(choose()) : choose();
 if (values.list) list();
 else process.exitCode = (await run()) ? 0 : 1;
 
@@ -49,6 +50,7 @@ function parse() {
   return parseArgs({
     allowPositionals: true,
     options: {
+      labs: { type: "boolean", default: false },
       rotate: { type: "boolean", default: false },
       part: { type: "string" },
       list: { type: "boolean", default: false },
@@ -85,6 +87,11 @@ function choose(): readonly Mutant[] {
   }
   if (positionals.length > 0) return mutants.filter(({ name }) => positionals.includes(name));
   return part === undefined ? mutants : partOf(mutants, part);
+}
+
+function withLabsOnly(all: readonly Mutant[]): readonly Mutant[] {
+  const found = all.flatMap(({ name, bug, edits, lab }) => (lab === undefined ? [] : { name, bug, edits, lab }));
+  return found.length > 0 ? found : quit("no lab checks these mutants; --labs --list shows those that a lab checks");
 }
 
 /** The project root, which contains the compiled tree. */

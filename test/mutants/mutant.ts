@@ -1,3 +1,4 @@
+import type { Part } from "../../tools/labs/test.js";
 import type { StepKind } from "../../tools/sweep/fleet/features.js";
 import type { EngineName, ScenarioName } from "../../tools/sweep/index.js";
 
@@ -19,6 +20,8 @@ export interface Mutant {
   readonly scenario?: ScenarioName | "nodes" | "shards" | "fleet";
   /** The sweep of fleets skips the seeds whose plans lack these steps in this order, because a fleet takes long to run. */
   readonly steps?: readonly StepKind[];
+  /** A test of the labs must fail, and name the rule. The list in table.ts takes this from lab-checks.ts. */
+  readonly lab?: LabCheck | undefined;
   /** Test files of which at least one must fail. */
   readonly scripts?: readonly string[];
   /** The sweep, with its oracles, must catch it within this many seeds. */
@@ -33,6 +36,15 @@ export interface Mutant {
   readonly plan?: string;
   /** Explains why a check is omitted: that check cannot see the bug, or sees it too rarely. */
   readonly note?: string;
+}
+
+export interface LabCheck {
+  /** The lab that teaches the rule. */
+  readonly part: Part;
+  /** Words from the title of the test that must fail. */
+  readonly test: string;
+  /** The text by which the test's report must name the rule. */
+  readonly rule: string;
 }
 
 export interface Power {

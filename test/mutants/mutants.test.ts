@@ -6,6 +6,8 @@ import { describe, expect, test } from "vitest";
 
 import { changedSources, transpile } from "./apply.js";
 import { planFile } from "./examine.js";
+import { LAB_CHECKS } from "./lab-checks.js";
+import { labTestOf } from "./lab.js";
 import type { Mutant } from "./mutant.js";
 import { isSurvivor, problemOf } from "./report.js";
 import { partOf, PARTS } from "./rotation.js";
@@ -21,12 +23,19 @@ describe("the list of mutants", () => {
 
   test("has a name and a check for each", () => {
     expect(new Set(mutants.map(({ name }) => name)).size).toBe(mutants.length);
-    for (const { name, scripts, sweep, blackBox, power, registers, plan } of mutants) {
+    for (const { name, lab, scripts, sweep, blackBox, power, registers, plan } of mutants) {
       expect(name).toMatch(/^[a-z0-9]+(-[a-z0-9]+)*$/);
       expect(
-        [scripts, sweep, blackBox, power, registers, plan].some((check) => check !== undefined),
+        [lab, scripts, sweep, blackBox, power, registers, plan].some((check) => check !== undefined),
         name,
       ).toBe(true);
+    }
+  });
+
+  test("has each mutant that a lab must catch, and the lab has its test", () => {
+    for (const [name, check] of LAB_CHECKS) {
+      expect(mutants.find((mutant) => mutant.name === name)?.lab, name).toBe(check);
+      expect(labTestOf(check).title).toContain(`(${check.part})`);
     }
   });
 
@@ -63,6 +72,7 @@ describe("a mutant is not caught", () => {
   test.each([
     ["no check ran", []],
     ["passed sweep, 10 runs", [finding, { ...finding, caught: false, runs: 10 }]],
+    ['lab fails without naming "Figure 2": it differs', [{ ...finding, check: "lab", rule: "Figure 2" }]],
     ["script ran nothing", [{ ...finding, check: "script", caught: false, runs: 0 }]],
     ["sweep ran nothing on the code without the bug", [{ ...finding, control: { ...passed, runs: 0 } }]],
     ['sweep finds "Log Matching" in the code without the bug (seed 7): it differs', [{ ...finding, control: failed }]],

@@ -1,6 +1,7 @@
 import type { CheckName, Finding, Report } from "./examine.js";
 
 const CHECKS: Readonly<Record<CheckName, string>> = {
+  lab: "lab",
   script: "script",
   power: "power loss",
   sweep: "sweep",
@@ -10,10 +11,11 @@ const CHECKS: Readonly<Record<CheckName, string>> = {
 };
 
 /** Returns why a check does not count as a catch, or null if it does. */
-function flawOf({ check, caught, runs, seed, control }: Finding): string | null {
+function flawOf({ check, caught, runs, seed, control, rule, detail }: Finding): string | null {
   const name = CHECKS[check];
   const unit = check === "script" ? "tests" : "runs";
   if (!caught) return runs === 0 ? `${name} ran nothing` : `passed ${name}, ${runs} ${unit}`;
+  if (rule !== undefined && !detail.includes(rule)) return `${name} fails without naming "${rule}": ${detail}`;
   if (control === undefined || control.runs === 0) return `${name} ran nothing on the code without the bug`;
   if (!control.caught) return null;
   const place = check === "script" ? "" : ` (seed ${seed})`;
@@ -32,7 +34,7 @@ export function isSurvivor(report: Report): boolean {
 
 const COLUMNS = [
   "mutation",
-  "script that fails",
+  "script or lab that fails",
   "power loss",
   "sweep, or stored plan",
   "sweep, black box",
@@ -53,7 +55,7 @@ export function lineOf(report: Report): string {
   };
   return rowOf([
     mutant.name,
-    cell("script"),
+    [cell("lab"), cell("script")].filter(Boolean).join("; "),
     cell("power"),
     cell("sweep") || cell("plan"),
     cell("blackBox"),
@@ -65,7 +67,7 @@ export function lineOf(report: Report): string {
 function outcomeOf(finding: Finding): string {
   const { check, by, runs } = finding;
   if (flawOf(finding) !== null) return "NOT CAUGHT";
-  return check === "script" ? by.replaceAll("|", "/") : `${runs}: ${by}`;
+  return check === "script" || check === "lab" ? by.replaceAll("|", "/") : `${runs}: ${by}`;
 }
 
 function rowOf(cells: readonly string[]): string {

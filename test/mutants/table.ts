@@ -6,6 +6,8 @@ import { diskMutants } from "./bugs/disk.js";
 import { electionMutants } from "./bugs/elections.js";
 import { etcdAccessMutants } from "./bugs/etcd-access.js";
 import { etcdSweepMutants } from "./bugs/etcd-sweep.js";
+import { figure13Mutants } from "./bugs/figure-13.js";
+import { figure2Mutants } from "./bugs/figure-2.js";
 import { fleetMutants } from "./bugs/fleet.js";
 import { memoryMutants } from "./bugs/memory.js";
 import { memberChangeMutants } from "./bugs/member-changes.js";
@@ -24,9 +26,10 @@ import { shardMutants } from "./bugs/shards.js";
 import { snapshotMutants } from "./bugs/snapshots.js";
 import { stopSignMutants, reconcilerMutants } from "./bugs/stop-sign.js";
 import { storageFaultMutants } from "./bugs/storage-faults.js";
+import { LAB_CHECKS } from "./lab-checks.js";
 import type { Mutant } from "./mutant.js";
 
-export const mutants: readonly Mutant[] = [
+const bugs: readonly Mutant[] = [
   ...accessLimitMutants,
   ...accessMutants,
   ...admissionMutants,
@@ -55,4 +58,8 @@ export const mutants: readonly Mutant[] = [
   ...nameMutants,
   ...memoryMutants,
   ...regressionMutants,
+  ...figure2Mutants,
+  ...figure13Mutants,
 ];
+
+export const mutants: readonly Mutant[] = bugs.map((mutant) => ({ ...mutant, lab: LAB_CHECKS.get(mutant.name) }));

@@ -6,6 +6,7 @@ const tell: Tell = (told) => void process.send?.(told);
 
 async function search(job: Job): Promise<Told> {
   if (job.kind === "script") return (await import("./scripts.js")).findFailingTest(job, tell);
+  if (job.kind === "lab") return (await import("./lab.js")).runLabTest(job, tell);
   const { findPowerLoss, findRegisters, findSeed, replayPlan } = await import("./seeded.js");
   if (job.kind === "plan") return replayPlan(job, tell);
   if (job.kind === "power") return findPowerLoss(job, tell);

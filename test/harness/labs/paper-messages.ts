@@ -7,13 +7,10 @@
 import { type ClientEnd, makeService, type Service } from "../../../labrpc/internal.js";
 import { EntryType, makeEntry, type Reply, type Request, WIRE } from "../../../raft/core/messages.js";
 import { decode, encode } from "../../../runtime/index.js";
-import { RULE_TESTS } from "../../../tools/labs/rules/index.js";
 import type { Entry, Fields, Rpc } from "../../../tools/labs/rules/messages.js";
 import { RPCS } from "../../../tools/labs/rules/names.js";
 import { RAFT, type Subject } from "../../../tools/labs/subjects.js";
 import type { LabTest } from "../../../tools/labs/test.js";
-
-const RAFT_RULES: ReadonlySet<LabTest> = new Set(Object.values(RULE_TESTS).flat());
 
 /** The shipped Raft, with named fields in its messages. */
 const RAFT_WITH_NAMED_FIELDS: Subject = {
@@ -34,7 +31,7 @@ const RAFT_WITH_NAMED_FIELDS: Subject = {
 
 /** Returns `subject`, behind the adapter if the test needs that. Other tests see and count the real bytes. */
 export function adaptedFor(test: LabTest, subject: Subject): Subject {
-  return subject === RAFT && RAFT_RULES.has(test) ? RAFT_WITH_NAMED_FIELDS : subject;
+  return subject === RAFT && test.isRule === true ? RAFT_WITH_NAMED_FIELDS : subject;
 }
 
 /** Translates the server's calls. Its Heartbeat method becomes the paper's empty AppendEntries. */

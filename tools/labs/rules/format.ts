@@ -35,8 +35,11 @@ export function formatOf(run: CalmRun): Format {
   );
   checkLeaderId(run, "AppendEntries", appends);
   checkLeaderId(run, "InstallSnapshot", snapshots);
-  // A server that has not raised its term yet can only ask for a pre-vote.
-  const vote = votes.find(({ call }) => call.state.term > run.firstTerm) ?? votes[0];
+  // A server that has not raised its term yet can only ask for a pre-vote, unless it never raises the term.
+  const vote =
+    votes.find(({ call }) => call.state.term > run.firstTerm) ??
+    votes.find(({ request }) => request.term === run.firstTerm) ??
+    votes[0];
   const entries = entriesIn(run, appends);
   const lastIndex = run.isCommitted ? entries.at(-1)?.index : undefined;
   const prevLogIndex = prevLogFormat(appends, entries);
