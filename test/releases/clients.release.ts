@@ -6,7 +6,17 @@ import type { EngineName } from "../../server/config/settings.js";
 import { connect, type KvClient } from "../../server/index.js";
 import { scratch } from "../harness/process/nodes.js";
 import { until } from "../harness/waiting.js";
-import { Build, current, FORMAT_2, latest, OTHER_PROTOCOL, RELEASE_0_2, RELEASE_0_3, RELEASE_0_4 } from "./build.js";
+import {
+  Build,
+  current,
+  FORMAT_2,
+  latest,
+  OTHER_PROTOCOL,
+  RELEASE_0_2,
+  RELEASE_0_3,
+  RELEASE_0_4,
+  RELEASE_0_5,
+} from "./build.js";
 import {
   awaitClusterVersion,
   codeOf,
@@ -70,6 +80,7 @@ test.each([
   [RELEASE_0_2.name, "paxos", RELEASE_0_2],
   [RELEASE_0_3.name, "raft", RELEASE_0_3],
   [RELEASE_0_4.name, "paxos", RELEASE_0_4],
+  [RELEASE_0_5.name, "raft", RELEASE_0_5],
 ] as const)("a client of %s works with current nodes (%s)", (_, engine, release) =>
   checkClient(Build.of(release), current, engine),
 );
@@ -79,6 +90,7 @@ test.each([
   [RELEASE_0_2.name, "raft", RELEASE_0_2],
   [RELEASE_0_3.name, "paxos", RELEASE_0_3],
   [RELEASE_0_4.name, "raft", RELEASE_0_4],
+  [RELEASE_0_5.name, "paxos", RELEASE_0_5],
 ] as const)("the current client works with nodes of %s (%s)", (_, engine, release) =>
   checkClient(current, Build.of(release), engine),
 );

@@ -12,7 +12,7 @@ import { randomKeyQuery, randomKeyWrites } from "../harness/random-keys.js";
 import { randomQuery, randomWrites } from "../harness/random-writes.js";
 import { byDepth, SEED } from "../harness/runner/depth.js";
 import { stamped } from "../harness/stamped-store.js";
-import { Build, FORMAT_2, RELEASE_0_2, RELEASE_0_3, RELEASE_0_4 } from "./build.js";
+import { Build, FORMAT_2, RELEASE_0_2, RELEASE_0_3, RELEASE_0_4, RELEASE_0_5 } from "./build.js";
 
 const copyOf = (store: KvStore): Uint8Array[] => Array.from(store.snapshot(), (part) => new Uint8Array(part));
 
@@ -48,6 +48,7 @@ test.each([
   ...withSeeds(RELEASE_0_2, 2, 3),
   ...withSeeds(RELEASE_0_3, 2, 3),
   ...withSeeds(RELEASE_0_4, 2, 3),
+  ...withSeeds(RELEASE_0_5, 2, 3),
 ])(
   "the store of %s and the current one stay equal at that release's cluster version (seed %i)",
   async (_, seed, release) => {
@@ -85,6 +86,7 @@ test.each([
   ...withSeeds(RELEASE_0_2, 1, 2),
   ...withSeeds(RELEASE_0_3, 1, 2),
   ...withSeeds(RELEASE_0_4, 1, 2),
+  ...withSeeds(RELEASE_0_5, 1, 2),
 ])("keys of all planes have the order and size that %s gives them (seed %i)", async (_, seed, release) => {
   const random = randomOf(seed);
   const stores = [releasedStore(release), new KvStore()] as const;
@@ -107,7 +109,7 @@ test.each([
   }
 });
 
-test.each([...withSeeds(RELEASE_0_3, 1, 2, 3), ...withSeeds(RELEASE_0_4, 1, 2, 3)])(
+test.each([...withSeeds(RELEASE_0_3, 1, 2, 3), ...withSeeds(RELEASE_0_4, 1, 2, 3), ...withSeeds(RELEASE_0_5, 1, 2, 3)])(
   "%s and the current store agree on TTLs, digests and a full heap (seed %i)",
   async (_, seed, release) => {
     const random = randomOf(seed);

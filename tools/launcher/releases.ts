@@ -55,6 +55,13 @@ export const RELEASES: readonly Release[] = [
     dataFormat: 2,
     clusterVersion: 4,
   },
+  {
+    name: "0.5.0",
+    version: "0.5.0",
+    commit: "33f65ce9117580859fb071a5b90f27a369038a8a",
+    dataFormat: 2,
+    clusterVersion: 4,
+  },
 ];
 
 /** The releases that share a protocol with the current code. Their versions are distinct. */
