@@ -17,12 +17,15 @@ test("zsh and fish get every command too", async () => {
   });
 });
 
+/** Takes away the builtins that came with bash 4. */
+const AS_BASH_3 = "BASH_COMPAT=3.2; enable -n mapfile readarray compopt 2>/dev/null";
+
 /** Returns the completions that bash offers for the last of these words. */
 async function offered(...words: string[]): Promise<string[]> {
   const { out } = await kvraft(["completion", "bash"]);
   const quoted = ["kvraft", ...words].map((word) => `'${word}'`).join(" ");
   const ask = `COMP_WORDS=(${quoted}); COMP_CWORD=${words.length}; _kvraft; printf '%s\\n' "\${COMPREPLY[@]}"`;
-  const { stdout, stderr } = spawnSync("bash", ["-c", `${out}\n${ask}`], { encoding: "utf8" });
+  const { stdout, stderr } = spawnSync("bash", ["-c", `${AS_BASH_3}\n${out}\n${ask}`], { encoding: "utf8" });
   expect(stderr).toBe("");
   return stdout.split("\n").filter((line) => line !== "");
 }
@@ -38,4 +41,15 @@ test("bash completes commands, flags and the words that a flag takes", { tags: "
   expect(await offered("--json", "--timeout", "5s", "ge")).toEqual(["get"]);
   expect(await offered("--json", "put", "--he")).toEqual(["--hex"]);
   expect(await offered("put", "")).toEqual([]);
+});
+
+test("the script for bash has no syntax that bash 3.2 refuses, and falls back to file names there", async () => {
+  const { out } = await kvraft(["completion", "bash"]);
+  const extendedPattern = /[@+*?!]\(/;
+  const associativeArray = /(declare|local) -A/;
+  const caseConversion = /\$\{\w+[,^]/;
+  const newOperator = /;&|\|&|&>>/;
+  for (const syntax of [extendedPattern, associativeArray, caseConversion, newOperator])
+    expect(out).not.toMatch(syntax);
+  expect(out).toContain("complete -o default -F _kvraft kvraft");
 });

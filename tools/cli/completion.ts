@@ -23,7 +23,7 @@ interface CommandInfo {
 
 const FOOTER = `
 Add one of these lines to your shell's startup file:
-  ~/.bashrc (bash 4 or newer) source <(kvraft completion bash)
+  ~/.bashrc                   eval "$(kvraft completion bash)"
   ~/.zshrc, after compinit    source <(kvraft completion zsh)
   ~/.config/fish/config.fish  kvraft completion fish | source`;
 
@@ -75,10 +75,14 @@ const SCRIPTS = { bash, zsh, fish };
 
 // ---- bash ---------------------------------------------------------------------------------------------------------------
 
+/**
+ * The script runs on bash 3.2, which macOS ships. That version cannot switch the completion of file names for one
+ * word, so it offers them whenever nothing else matches.
+ */
 function bash(commands: readonly CommandInfo[]): string {
   const offer = (values: Values): string => {
     if (values === "text") return ":";
-    return values === "file" ? "compopt -o default" : `_kvraft_offer "${values.join(" ")}"`;
+    return values === "file" ? "_kvraft_files -o" : `_kvraft_offer "${values.join(" ")}"`;
   };
   const cases = commands.map(({ names, flags, values }) => {
     const own = flags.flatMap((flag) => (flag.values === null ? [] : `      ${flag.name}) ${offer(flag.values)} ;;`));
@@ -86,22 +90,27 @@ function bash(commands: readonly CommandInfo[]): string {
     const rest = `      *) if [[ $word == -* ]]; then _kvraft_offer "${all}"; else ${offer(values)}; fi ;;`;
     return [`    ${names.join("|")}) case $before in`, ...own, rest, "    esac ;;"].join("\n");
   });
-  return `_kvraft_offer() { mapfile -t COMPREPLY < <(compgen -W "$1" -- "$word"); }
+  const commandNames = commands.flatMap(({ names }) => names);
+  return `_kvraft_offer() { local IFS=$' \\n'; COMPREPLY=($(compgen -W "$1" -- "$word")); }
+_kvraft_files() { builtin compopt "$1" default 2>/dev/null || :; }
 _kvraft() {
   local word=\${COMP_WORDS[COMP_CWORD]} before=\${COMP_WORDS[COMP_CWORD - 1]}
   COMPREPLY=()
-  local at=1
-  while ((at < COMP_CWORD)) && [[ \${COMP_WORDS[at]} != @(${commands.flatMap(({ names }) => names).join("|")}) ]]; do at=$((at + 1)); done
+  _kvraft_files +o
+  local at
+  for ((at = 1; at < COMP_CWORD; at++)); do
+    case \${COMP_WORDS[at]} in ${commandNames.join("|")}) break ;; esac
+  done
   if ((at == COMP_CWORD)); then
-    if [[ $before == --config || $before == --*-file ]]; then compopt -o default
-    elif [[ $before != --* || $before == --json ]]; then _kvraft_offer "${commands.flatMap(({ names }) => names).join(" ")}"; fi
+    if [[ $before == --config || $before == --*-file ]]; then _kvraft_files -o
+    elif [[ $before != --* || $before == --json ]]; then _kvraft_offer "${commandNames.join(" ")}"; fi
     return
   fi
   case \${COMP_WORDS[at]} in
 ${cases.join("\n")}
   esac
 }
-complete -F _kvraft kvraft
+complete -o default -F _kvraft kvraft
 `;
 }
 
