@@ -64,6 +64,12 @@ install_by_each_line() { # KIND
   done <<<"$lines"
 }
 
+pnpm_works_in_a_clone() {
+  git clone --quiet "$scratch/kvraft" "$scratch/projects/pnpm-clone" &&
+    with_tools in_project pnpm-clone timeout 900 bash -euc \
+      'pnpm install && pnpm start --fast --seconds 2 && pnpm exec vitest run -t 2A && test -z "$(git status --porcelain)"'
+}
+
 readme_has_the_manuals_line() {
   local line
   line=$(node .ci/readme-block.mjs "Use it in Node" bash) && [ -n "$line" ] && install_lines git | grep -xF -- "$line"
