@@ -175,3 +175,18 @@ with_node() { # FOLDER VERSION COMMAND...
   [ "$(node --version)" = "v$version" ] || { echo "Node $version is not installed"; return 1; }
   "$@"
 }
+
+# Runs tests in a clone that has what the README's commands leave behind. The files are invalid, so a test that reads one fails.
+with_leftovers() { # COMMAND...
+  local file planted=() code
+  for file in kvraft-data/cluster.json example-data/cluster.json kvraft-sweep/seed.json kvraft-failures/seed.html; do
+    # A developer's own folder stays as it is.
+    mkdir "${file%/*}" 2>/dev/null || continue
+    planted+=("${file%/*}")
+    echo "no test may read this" >"$file"
+  done
+  "$@"
+  code=$?
+  rm -rf "${planted[@]}"
+  return $code
+}

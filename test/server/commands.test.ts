@@ -1,7 +1,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 
-import { beforeEach, describe, expect, test } from "vitest";
+import { beforeEach, describe, expect, onTestFinished, test } from "vitest";
 
 import { RELEASE } from "../../server/config/release.js";
 import { type NodeAnswer, startNode } from "../../server/index.js";
@@ -193,6 +193,10 @@ describe("commands against a cluster", () => {
 
 describe("errors", () => {
   test("no cluster is given", async () => {
+    // The clone may have the files of a `kvraft cluster`, which the command would find.
+    const clone = process.cwd();
+    process.chdir(scratch());
+    onTestFinished(() => process.chdir(clone));
     expect(await kvraft(["get", "k"])).toEqual({
       code: 2,
       out: "",

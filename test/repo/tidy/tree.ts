@@ -1,4 +1,4 @@
-import { readdirSync, readFileSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join, posix } from "node:path";
 
 import ts from "@typescript/typescript6";
@@ -30,13 +30,14 @@ const SKIPPED_FOLDERS = new Set(["node_modules", "build", "dist"]);
 /** These programs import the installed package, and are compiled against that. */
 const OUTSIDE_PROGRAMS = "test/package";
 
-/** Reads every TypeScript file under `root`, except in generated folders. */
+/** Reads every TypeScript file under `root`, except in generated folders and in projects such as a student's. */
 export function readFiles(root: string): Files {
   const files: Record<string, string> = {};
   const visit = (folder: string): void => {
     for (const entry of readdirSync(join(root, folder), { withFileTypes: true })) {
       const path = posix.join(folder, entry.name);
       if (entry.isDirectory()) {
+        if (folder === "" && existsSync(join(root, path, "package.json"))) continue;
         if (!entry.name.startsWith(".") && !SKIPPED_FOLDERS.has(entry.name) && path !== OUTSIDE_PROGRAMS) visit(path);
       } else if (entry.name.endsWith(".ts")) {
         files[path] = readFileSync(join(root, path), "utf8");
