@@ -6,6 +6,7 @@ import { isEtcdOp } from "../../kvraft/etcd-checks.js";
 import { MAX_TXN_DEPTH, OpKind } from "../../kvraft/internal.js";
 import { SeededRandom } from "../../runtime/index.js";
 import { compare, put, range, remove, txn, type Step } from "../harness/sim/etcd-requests.js";
+import { SEED } from "../harness/runner/depth.js";
 
 const times = <T>(length: number, make: (i: number) => T): T[] => Array.from({ length }, (_, i) => make(i));
 const gets = (length: number): Step[] => times(length, () => range("a"));
@@ -63,7 +64,7 @@ describe("the validation of a transaction", () => {
   });
 
   test("finds a put among overlapping deletes exactly if one of them covers it", { tags: "slow" }, () => {
-    const random = new SeededRandom(1);
+    const random = new SeededRandom(SEED);
     const key = (): string => "abcdefgh"[random.int(0, 7)] + "\0".repeat(random.int(0, 1));
     for (let i = 0; i < 4000; i++) {
       const deletes = times(random.int(1, 5), () => remove(key(), random.int(0, 3) ? key() : ""));

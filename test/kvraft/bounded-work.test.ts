@@ -10,6 +10,7 @@ import { Internal, runSlice, SeededRandom, WorkBudget, workDone, type Steps } fr
 import { NO_LIMITS, type StateLimits } from "../../service/index.js";
 import { Usage } from "../../shards/server/usage.js";
 import { randomWrites } from "../harness/random-writes.js";
+import { SEED } from "../harness/runner/depth.js";
 
 const KEYS = 2500;
 const SLICE = 128;
@@ -185,7 +186,7 @@ test("a write to a full group pauses while it collects the garbage of other shar
 });
 
 test.each([1, 3])("random writes have the same results and history at every pause, in cluster version %i", (rules) => {
-  const random = new SeededRandom(rules);
+  const random = new SeededRandom(SEED + rules - 1);
   const paused = storeAfter([], rules);
   const whole = storeAfter([], rules);
   const context = contextOf(rules, { valueBytes: 200, stateBytes: 150_000 });

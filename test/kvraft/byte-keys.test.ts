@@ -10,7 +10,7 @@ import { rebasedSnapshot } from "../../kvraft/internal.js";
 import { changesFrom } from "../../kvraft/store/reads.js";
 import { decode, Internal, SeededRandom } from "../../runtime/index.js";
 import { randomKey, randomKeyQuery, randomKeyWrites } from "../harness/random-keys.js";
-import { cases, seedsOf } from "../harness/runner/depth.js";
+import { cases, SEED, seedsOf } from "../harness/runner/depth.js";
 import { chunksOf, contextOf, etcdPut, restored } from "./snapshots.js";
 
 const V1 = contextOf(1);
@@ -76,7 +76,7 @@ test("the public views of a store show lease ids as numbers", () => {
 });
 
 test("text and bytes convert one to one, and ordinary text is its UTF-8", () => {
-  const random = new SeededRandom(1);
+  const random = new SeededRandom(SEED);
   const escaped = (bytes: Iterable<number>): string =>
     Array.from(bytes, (byte) => String.fromCodePoint(0x10fe00 + byte)).join("");
   const nested = escaped(Buffer.from(escaped([0xff])));

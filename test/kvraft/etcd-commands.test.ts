@@ -19,6 +19,7 @@ import {
   type WriteOp,
 } from "../../kvraft/internal.js";
 import { decode, encode, Internal, WorkBudget } from "../../runtime/index.js";
+import { SEED } from "../harness/runner/depth.js";
 import { filled, put, range, remove, Store } from "./etcd-store.js";
 
 describe("etcd's commands in the store", () => {
@@ -307,7 +308,7 @@ describe("the check before the log", () => {
           expect([copy.read(range("", "\0")), copy.bytes]).toEqual([store.read(range("", "\0")), store.bytes]);
         }
       });
-      fc.assert(property, { seed: 1, numRuns: 60 });
+      fc.assert(property, { seed: SEED, numRuns: 60 });
     },
   );
 });

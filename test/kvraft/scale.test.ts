@@ -9,7 +9,7 @@ import { encode, Internal, SeededRandom } from "../../runtime/index.js";
 import { NO_LIMITS } from "../../service/index.js";
 import { changesOf, ModelStore } from "../../tools/sweep/invariants/model-store.js";
 import { randomQuery, randomWrites } from "../harness/random-writes.js";
-import { byDepth } from "../harness/runner/depth.js";
+import { byDepth, seedsOf } from "../harness/runner/depth.js";
 
 const BY = { rules: 2, limits: { ...NO_LIMITS, historyBytes: 1e9 } };
 
@@ -155,7 +155,7 @@ test("a key that one transaction creates and deletes leaves nothing in the histo
   expect([store.revision, store.historyBytes]).toEqual([1, 0]);
 });
 
-test.each([1, 2, 3])(
+test.each(seedsOf(3))(
   "writes, old reads and watches agree with the reference model, however garbage is collected (seed %i)",
   async (seed) => {
     const random = new SeededRandom(seed);

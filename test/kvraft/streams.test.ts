@@ -193,7 +193,8 @@ test("after a failover a waiter resumes although newcomers have filled maxWatche
     const held = await other.lock("door");
     const waiting = clerk.lock("door");
     await eventually(runtime, () => watchersIn(world) === 1);
-    tap.onCall = (call) => (kindOf(call) === StreamKind.awaitPermit ? Promise.resolve(null) : undefined);
+    // The waiter's clerk reaches no server until the newcomer has subscribed.
+    tap.onCall = () => Promise.resolve(null);
     const leader = await cluster.leader();
     cluster.shutdown(leader);
     cluster.start(leader);

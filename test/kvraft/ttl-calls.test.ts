@@ -8,11 +8,13 @@ import { NO_LIMITS } from "../../service/index.js";
 import { randomWrites } from "../harness/random-writes.js";
 import { clerkStory } from "../harness/sim/clerk-story.js";
 import { shardStory } from "../harness/sim/shard-story.js";
+import { SEED } from "../harness/runner/depth.js";
 
 type Tell = (clerk: Clerk, clock: Clock) => Promise<void>;
 
 const keysOf = (entries: readonly Entry[]): string[] => entries.map(({ key }) => key);
-const about = (ms: number) => expect.toSatisfy((found: number) => found <= ms && found > ms - 300);
+/** The server rounds up, so the rounding error of a fractional time can add a millisecond. */
+const about = (ms: number) => expect.toSatisfy((found: number) => found <= ms + 1 && found > ms - 300);
 const fails = (call: Promise<unknown>, code: string): Promise<void> => expect(call).rejects.toMatchObject({ code });
 
 async function scanned(entries: AsyncIterable<Entry>): Promise<Entry[]> {
@@ -152,7 +154,7 @@ describe.each([
 });
 
 test("after random writes, a reverse list has the rows of the forward list", () => {
-  const random = new SeededRandom(1);
+  const random = new SeededRandom(SEED);
   const store = new KvStore();
   store[Internal.hooks].onWork = () => {};
   const context = { rules: 3, limits: { ...NO_LIMITS, historyBytes: 1e7 } };

@@ -6,6 +6,7 @@ import { KeyOrder } from "../../service/client/key-order.js";
 import { type Sequenced, SequenceQueue } from "../../service/client/sequence-queue.js";
 import type { Call, Span } from "../../service/internal.js";
 import { story } from "../harness/sim/store-story.js";
+import { SEED } from "../harness/runner/depth.js";
 
 type Write = (clerk: Clerk, key: string, value: string) => Promise<unknown>;
 
@@ -160,7 +161,7 @@ describe("the order of one clerk's calls", () => {
 
 describe("KeyOrder", () => {
   test("has a queue that returns the lowest number after any additions and removals", () => {
-    const random = new SeededRandom(1);
+    const random = new SeededRandom(SEED);
     const queue = new SequenceQueue<Sequenced>();
     const all: Sequenced[] = [];
     for (let step = 0; step < 3000; step++) {

@@ -2,13 +2,13 @@
 
 import { expect, test } from "vitest";
 
-import { cases, seedsOf } from "../harness/runner/depth.js";
+import { cases, FIXED_SEED, seedsOf } from "../harness/runner/depth.js";
 import { type Counts, noCounts, runRegisters } from "./registers-sweep/run.js";
 
-test("single-decree Paxos, seed after seed: one value is chosen for a register, forever", async () => {
+/** Runs the seeds, and returns how often each rare event happened. */
+async function sweep(seeds: readonly number[]): Promise<Counts> {
   const counts = noCounts();
   const begin = performance.now();
-  const seeds = seedsOf(Number(process.env["PAXOS_SEEDS"] ?? cases(400)));
   for (const seed of seeds) {
     try {
       await runRegisters(seed, counts);
@@ -23,6 +23,11 @@ test("single-decree Paxos, seed after seed: one value is chosen for a register, 
   console.log(
     `${seeds.length} seeds in ${seconds.toFixed(1)} s, ${(seeds.length / seconds).toFixed(0)} a second: ${figures.join(", ")}`,
   );
-  if (seeds.length < 100) return;
+  return counts;
+}
+
+test("single-decree Paxos, seed after seed: one value is chosen for a register, forever", async () => {
+  await sweep(seedsOf(Number(process.env["PAXOS_SEEDS"] ?? cases(400))));
+  const counts = await sweep(seedsOf(cases(400), FIXED_SEED));
   for (const name of Object.keys(counts) as (keyof Counts)[]) expect(counts[name], name).toBeGreaterThan(cases(20));
 }, 3_600_000);

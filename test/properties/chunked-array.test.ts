@@ -3,13 +3,14 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { ChunkedArray } from "../../runtime/index.js";
+import { holds } from "./property.js";
 
 // A chunk has 1,024 slots, so steps of about that size cross chunk boundaries in both directions.
 const step = fc.oneof(fc.integer({ min: 0, max: 4 }), fc.integer({ min: 1020, max: 1030 }), fc.nat(3000));
 const change = fc.tuple(fc.constantFrom("fill", "set", "drop", "cut", "clear"), step);
 
 test("a ChunkedArray behaves like a Map from index to value", () => {
-  fc.assert(
+  holds(
     fc.property(fc.nat(5000), fc.array(change, { maxLength: 12 }), (base, changes) => {
       const array = new ChunkedArray<number>(base);
       const model = new Map<number, number>();
@@ -35,5 +36,6 @@ test("a ChunkedArray behaves like a Map from index to value", () => {
           expect(array.at(index)).toBeUndefined();
       }
     }),
+    100,
   );
 });

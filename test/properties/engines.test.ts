@@ -11,7 +11,7 @@ import { cases } from "../harness/runner/depth.js";
 import { outcome } from "./bits.js";
 import { StrictStorage, type Subject, SUBJECTS } from "./engines.js";
 import { plainData } from "./plain-data.js";
-import { holds, holdsAsync, isWholeRun } from "./property.js";
+import { holds, holdsAsync } from "./property.js";
 import { nonsense } from "./raft-messages.js";
 
 const SILENT: ClientEnd = { call: () => Promise.resolve(null) };
@@ -102,11 +102,12 @@ describe.each(SUBJECTS)("$name", (subject) => {
         }),
       ),
       cases(600),
+      () => {
+        expect(reached.leading).toBeGreaterThan(reached.runs / 4);
+        expect(reached.committing).toBeGreaterThan(reached.runs / 8);
+        expect(reached.refusing).toBeGreaterThan(cases(10));
+      },
     );
-    if (!isWholeRun) return;
-    expect(reached.leading).toBeGreaterThan(reached.runs / 4);
-    expect(reached.committing).toBeGreaterThan(reached.runs / 8);
-    expect(reached.refusing).toBeGreaterThan(cases(10));
   });
 });
 

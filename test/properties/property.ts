@@ -3,12 +3,10 @@ import { relative } from "node:path";
 import * as fc from "fast-check";
 import { expect } from "vitest";
 
-import { SEED } from "../harness/runner/depth.js";
+import { FIXED_SEED, SEED } from "../harness/runner/depth.js";
 
 /** PROPERTY_PATH selects one case of one test, and failures print it. */
 const PATH = process.env["PROPERTY_PATH"];
-/** False when a single case is replayed. Only a full run can assert what its cases cover together. */
-export const isWholeRun = PATH === undefined;
 
 function parameters<T>(runs: number): fc.Parameters<T> {
   return { seed: SEED, numRuns: runs, ...(PATH !== undefined && { path: PATH, endOnFailure: true }) };
@@ -28,13 +26,35 @@ function failure<T>(details: fc.RunDetails<T>): Error {
   return new Error(`${fc.defaultReportMessage(details)}\n\nreplay: ${replay}`, { cause });
 }
 
-/** Throws if the property fails for any of `runs` cases. */
-export function holds<T>(property: fc.IProperty<T>, runs: number): void {
-  const details: fc.RunDetails<T> = fc.check(property, parameters<T>(runs));
+/** Whether the search would only repeat the cases of the fixed seed. */
+const IS_SEARCH_FIXED = SEED === FIXED_SEED && PATH === undefined;
+
+function throwIfFailed<T>(details: fc.RunDetails<T>): void {
   if (details.failed) throw failure(details);
 }
 
-export async function holdsAsync<T>(property: fc.IAsyncProperty<T>, runs: number): Promise<void> {
-  const details = await fc.check(property, parameters<T>(runs));
-  if (details.failed) throw failure(details);
+/**
+ * Throws if the property fails for any of `runs` cases. With `expectCoverage`, as many cases of the fixed seed run
+ * first, and that function asserts what they have reached.
+ */
+export function holds<T>(property: fc.IProperty<T>, runs: number, expectCoverage?: () => void): void {
+  if (expectCoverage) {
+    throwIfFailed(fc.check(property, { seed: FIXED_SEED, numRuns: runs }));
+    expectCoverage();
+    if (IS_SEARCH_FIXED) return;
+  }
+  throwIfFailed(fc.check(property, parameters<T>(runs)));
+}
+
+export async function holdsAsync<T>(
+  property: fc.IAsyncProperty<T>,
+  runs: number,
+  expectCoverage?: () => void,
+): Promise<void> {
+  if (expectCoverage) {
+    throwIfFailed(await fc.check(property, { seed: FIXED_SEED, numRuns: runs }));
+    expectCoverage();
+    if (IS_SEARCH_FIXED) return;
+  }
+  throwIfFailed(await fc.check(property, parameters<T>(runs)));
 }

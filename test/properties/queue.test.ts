@@ -1,11 +1,12 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { Queue } from "../../runtime/index.js";
+import { holds } from "./property.js";
 
 const change = fc.tuple(fc.constantFrom("push", "push", "shift", "remove", "clear"), fc.nat(20));
 
 test("a Queue behaves like an array, at any offset in its ring buffer", () => {
-  fc.assert(
+  holds(
     fc.property(fc.array(change, { maxLength: 60 }), (changes) => {
       const queue = new Queue<number>();
       const model: number[] = [];
@@ -31,5 +32,6 @@ test("a Queue behaves like an array, at any offset in its ring buffer", () => {
         for (const place of [0, by, model.length]) expect(queue.at(place)).toBe(model[place]);
       }
     }),
+    100,
   );
 });

@@ -7,7 +7,7 @@ import { isWriteOp, ITEM_BYTES, KvStore, type WriteOp } from "../../kvraft/index
 import { decode, encode, EncodeError } from "../../runtime/index.js";
 import type { StateLimits } from "../../service/index.js";
 import { byDepth } from "../harness/runner/depth.js";
-import { holds, isWholeRun } from "./property.js";
+import { holds } from "./property.js";
 
 const LARGE = 150_000;
 const text = fc.oneof(
@@ -95,8 +95,8 @@ test("a snapshot is a point-in-time view, whatever is written between its chunks
       }
     }),
     byDepth(100, 300),
+    () => expect(mostParts).toBeGreaterThan(2),
   );
-  if (isWholeRun) expect(mostParts).toBeGreaterThan(2);
 });
 
 const small = (max: number): fc.Arbitrary<number> => fc.oneof(fc.nat(max), fc.constant(Infinity));
@@ -136,6 +136,6 @@ test("no command that a client may send makes the store throw, or exceed its lim
       }
     }),
     byDepth(150, 500),
+    () => expect(refused).toBeGreaterThan(byDepth(30, 100)),
   );
-  if (isWholeRun) expect(refused).toBeGreaterThan(byDepth(30, 100));
 });

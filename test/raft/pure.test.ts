@@ -17,6 +17,7 @@ import { RaftLog } from "../../raft/core/log.js";
 import { FollowerProgress } from "../../raft/core/progress.js";
 import { SnapshotBlob } from "../../runtime/index.js";
 import { entriesFrom, entryOf } from "../harness/core/core-messages.js";
+import { holds } from "../properties/property.js";
 
 describe("quorum functions", () => {
   test("handle the documented edge cases", () => {
@@ -133,10 +134,11 @@ describe("Progress", () => {
 });
 
 test("concatBytes joins any number of arrays", () => {
-  fc.assert(
+  holds(
     fc.property(fc.array(fc.uint8Array()), (pieces) => {
       expect([...concatBytes(pieces)]).toEqual(pieces.flatMap((piece) => [...piece]));
     }),
+    100,
   );
 });
 
@@ -156,7 +158,7 @@ test("out-of-order chunks are buffered up to the limit, and duplicates are ignor
 });
 
 test("a snapshot of several buffers is chunked as one stream", () => {
-  fc.assert(
+  holds(
     fc.property(
       fc.array(fc.uint8Array({ maxLength: 9 }), { maxLength: 6 }),
       fc.integer({ min: 1, max: 7 }),
@@ -172,5 +174,6 @@ test("a snapshot of several buffers is chunked as one stream", () => {
         expect(concatBytes(incoming.parts)).toEqual(concatBytes(parts));
       },
     ),
+    100,
   );
 });

@@ -3,11 +3,12 @@ import { expect, test, vi } from "vitest";
 import { KvStore, OpKind, QueryKind, type TransactionOp } from "../../kvraft/index.js";
 import { KeyMap, MAX_HASHED_LENGTH, SeededRandom } from "../../runtime/index.js";
 import { NO_LIMITS } from "../../service/index.js";
+import { SEED } from "../harness/runner/depth.js";
 
 const long = (name: string | number): string => String(name).padStart(MAX_HASHED_LENGTH + 1, "x");
 
 test("a KeyMap behaves as a Map, with short and long keys", () => {
-  const random = new SeededRandom(1);
+  const random = new SeededRandom(SEED);
   const map = new KeyMap<number>();
   const model = new Map<string, number>();
   for (let i = 0; i < 1000; i++) {
@@ -20,7 +21,7 @@ test("a KeyMap behaves as a Map, with short and long keys", () => {
 });
 
 test("a KeyMap behaves as a Map while it grows to thousands of keys and shrinks again", () => {
-  const random = new SeededRandom(2);
+  const random = new SeededRandom(SEED + 1);
   const map = new KeyMap<number>();
   const model = new Map<string, number>();
   for (const setFraction of [0.2, 0.9, 0.3, 0, 0, 0.9]) {

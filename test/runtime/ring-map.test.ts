@@ -6,6 +6,7 @@ import { expect, test } from "vitest";
 
 import { RingMap, SeededRandom } from "../../runtime/index.js";
 import { Linked, LruMap } from "../../service/server/lru-map.js";
+import { SEED, seedsOf } from "../harness/runner/depth.js";
 
 test("RingMap allows deletion during iteration", () => {
   const own = new RingMap<number>();
@@ -29,7 +30,7 @@ class Value extends Linked {
 }
 
 test("LruMap has the order of a Map whose values are deleted and reinserted on use", { tags: "slow" }, () => {
-  const random = new SeededRandom(1);
+  const random = new SeededRandom(SEED);
   const own = new LruMap<Value>();
   const map = new Map<number, Value>();
   for (let step = 0; step < 20_000; step++) {
@@ -53,7 +54,7 @@ test("LruMap has the order of a Map whose values are deleted and reinserted on u
 });
 
 test("RingMap behaves like a Map, and iterates increasing keys in order", { tags: "slow" }, () => {
-  for (let seed = 1; seed <= 20; seed++) {
+  for (const seed of seedsOf(20)) {
     const random = new SeededRandom(seed);
     const own = new RingMap<string>();
     const map = new Map<number, string>();

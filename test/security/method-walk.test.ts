@@ -5,7 +5,6 @@ import { expect, test } from "vitest";
 import { realRuntime } from "../../runtime/index.js";
 import { addresses, freePorts, scratch } from "../harness/process/nodes.js";
 import { PROGRAM, Program } from "../harness/process/processes.js";
-import { byDepth } from "../harness/runner/depth.js";
 import { countedWalk } from "./counted-walk.js";
 import { SECRET } from "./etcd-scene.js";
 import { CLUSTER_ID, NOT_GATEWAY, Walk } from "./walk.js";
@@ -40,14 +39,10 @@ test("no method of either port lets one caller use up a node process with a heap
     await walk.fill(2000, 40_000);
     await walk.oneByOne(20_000, 2, NOT_GATEWAY);
     // Each further step would take more than the heap if it were held at once.
-    await walk.allAtOnce(byDepth(600_000, 1_400_000), 1);
+    await walk.allAtOnce(1_400_000, 1);
     await walk.fill(100_000, 1 << 20);
     await walk.allAtOnce(8_000_000, 3, /^the (command (put|delete)|query watch) /);
-    await walk.allAtOnce(
-      40_000,
-      byDepth(8, 12),
-      /^((etcd|the gateway)'s range, input 1|the query (list|entry)).*reader/,
-    );
+    await walk.allAtOnce(40_000, 12, /^((etcd|the gateway)'s range, input 1|the query (list|entry)).*reader/);
   } finally {
     expect(program.errors).not.toContain("heap out of memory");
   }

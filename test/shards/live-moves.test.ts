@@ -253,12 +253,13 @@ describe("a damaged copy", () => {
       async (scene) => {
         const { read } = Export.prototype;
         let isDone = false;
-        vi.spyOn(Export.prototype, "read").mockImplementation(function (this: Export, ...args) {
+        const damage = vi.spyOn(Export.prototype, "read").mockImplementation(function (this: Export, ...args) {
           const part = read.apply(this, args);
           isDone ||= flip(part[1] as Uint8Array);
           return part;
         });
         await expectSecondCopy(scene, "on its way from the owner");
+        damage.mockRestore();
       },
       (name) => (name === "b" ? { maxClusterVersion: 2 } : {}),
     ),

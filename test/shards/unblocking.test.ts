@@ -42,6 +42,8 @@ test("a blocked move continues once its target has restarted with a higher limit
       scene.groups["b"]!.startAll();
       await scene.controller().resume();
       expect(await scene.shardIn("b", "acme")).toMatchObject({ state: "serving", keys: 2 });
+      // The next seed starts with the low limit again.
+      keys = 1;
     },
     (group) => (group === "b" ? { limits: { keys, valueBytes: Infinity, stateBytes: Infinity } } : {}),
     1,

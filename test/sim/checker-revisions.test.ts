@@ -13,7 +13,7 @@ import {
   toJsonLines,
 } from "../../sim/index.js";
 import { ServiceCluster } from "../../tools/labs/service-cluster.js";
-import { byDepth } from "../harness/runner/depth.js";
+import { byDepth, FIRST_SEEDS, FIXED_SEED, seedsOf } from "../harness/runner/depth.js";
 import { forSeeds } from "../harness/sim/seeds.js";
 import { explainsRevisions, revisedHistory, spoilRevisions } from "./revision-data.js";
 
@@ -286,7 +286,7 @@ describe("checker: histories with revisions", () => {
   test("agrees with the real store on small histories, of which some are wrong", { tags: "slow" }, () => {
     const histories = byDepth(300, 1500);
     const count = { good: 0, bad: 0 };
-    for (let seed = 0; seed < histories; seed++) {
+    for (const seed of FIRST_SEEDS.flatMap((first) => seedsOf(histories, first))) {
       const random = new SeededRandom(seed);
       const size = { operations: random.int(3, 7), clients: random.int(1, 4), keys: 2 };
       const shape = { ...size, unknown: seed % 2 === 0 ? 0.3 : 0, expiry: 0.1, values: ["a", "b"] };
@@ -296,7 +296,7 @@ describe("checker: histories with revisions", () => {
       const details = `seed ${seed}\n${toJsonLines(history)}\n${result.explanation}`;
       const isGood = explainsRevisions(history);
       expect(result.verdict, details).toBe(isGood ? "linearizable" : "not-linearizable");
-      count[isGood ? "good" : "bad"]++;
+      if (seed < FIXED_SEED + histories) count[isGood ? "good" : "bad"]++;
     }
     expect(count.good).toBeGreaterThan(histories / 3);
     expect(count.bad).toBeGreaterThan(histories / 3);

@@ -10,7 +10,7 @@ import {
   simulate,
 } from "../../sim/index.js";
 import { makeHistory, spoil } from "../harness/histories.js";
-import { byDepth } from "../harness/runner/depth.js";
+import { byDepth, FIRST_SEEDS, FIXED_SEED, seedsOf } from "../harness/runner/depth.js";
 import { bruteForce, randomHistory } from "./checker-data.js";
 
 /** An operation: what, when it was called and when it returned, and its outcome. Without `to` it never returned. */
@@ -231,13 +231,13 @@ describe("checker", () => {
     () => {
       const histories = byDepth(1500, 6000);
       const count = { good: 0, bad: 0 };
-      for (let seed = 0; seed < histories; seed++) {
+      for (const seed of FIRST_SEEDS.flatMap((first) => seedsOf(histories, first))) {
         const history = randomHistory(new SeededRandom(seed));
         const result = checkLinearizable(history);
         const isGood = bruteForce(history);
         const details = `seed ${seed}\n${history.map((event) => JSON.stringify(event)).join("\n")}\n${result.explanation}`;
         expect(result.verdict, details).toBe(isGood ? "linearizable" : "not-linearizable");
-        count[isGood ? "good" : "bad"]++;
+        if (seed < FIXED_SEED + histories) count[isGood ? "good" : "bad"]++;
         if (!isGood) expect(bruteForce(eventsOf(history, result)), details).toBe(false);
       }
       expect(count.good).toBeGreaterThan(histories / 2);

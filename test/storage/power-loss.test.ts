@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 
-import { cases, SEED } from "../harness/runner/depth.js";
+import { cases, FIXED_SEED, SEED } from "../harness/runner/depth.js";
 import { type BootsOptions, type Marks, noMarks, runBoots } from "./boots.js";
 import {
   ackBeforeSync,
@@ -18,9 +18,9 @@ import {
 } from "./bugs.js";
 
 /** Runs seeds until `boots` boots have completed. A failure names its seed. */
-async function survive(boots: number, options: BootsOptions): Promise<Marks> {
+async function survive(boots: number, options: BootsOptions, firstSeed = SEED): Promise<Marks> {
   const marks = noMarks();
-  for (let seed = SEED; marks.boots < boots; seed++) {
+  for (let seed = firstSeed; marks.boots < boots; seed++) {
     try {
       await runBoots(seed, options, marks);
     } catch (error) {
@@ -52,7 +52,11 @@ async function catchBug(budget: number, options: BootsOptions): Promise<{ run: n
 
 describe("power loss", () => {
   test("thousands of boots lose nothing that was acknowledged and recover nothing that was not written", async () => {
-    const marks = await survive(cases(8000), { shape: "mixed" });
+    await survive(cases(8000), { shape: "mixed" });
+  });
+
+  test("the boots of the fixed seeds reach each kind of damage", async () => {
+    const marks = await survive(cases(8000), { shape: "mixed" }, FIXED_SEED);
     for (const name of ["cutTails", "lostSnapshots", "removedFiles", "severalSegments", "droppedSegments"] as const) {
       expect(marks[name], name).toBeGreaterThan(cases(100));
     }

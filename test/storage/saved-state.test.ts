@@ -3,6 +3,7 @@ import { expect, test } from "vitest";
 
 import { decode, encode } from "../../runtime/index.js";
 import { Persister } from "../../storage/index.js";
+import { SEED } from "../harness/runner/depth.js";
 
 const logOf = (length: number) => Array.from({ length }, (_, term) => ({ term, command: { list: [term] } }));
 
@@ -42,7 +43,7 @@ test(
           expect(persister.raftStateSize()).toBe(persister.copy().raftStateSize());
         }
       }),
-      { seed: 1, numRuns: 60 },
+      { seed: SEED, numRuns: 60 },
     );
   },
 );

@@ -16,7 +16,7 @@ import { decodeChallenge, PROTOCOL_VERSION } from "../../transport/handshake.js"
 import { Keyring } from "../../transport/keyring.js";
 import { Session, type SessionHost } from "../../transport/session.js";
 import { resolveEndpoint } from "../../transport/settings.js";
-import { cases, SEED } from "../harness/runner/depth.js";
+import { cases, FIRST_SEEDS, FIXED_SEED, SEED } from "../harness/runner/depth.js";
 import { strangeBytes } from "../properties/strange-bytes.js";
 import { CLUSTER, runtime, serverOf, World } from "./world.js";
 
@@ -197,48 +197,44 @@ function expectQuiet(isWrong: boolean, what: string): void {
   if (isWrong) throw new Error(what);
 }
 
+// The floods have one size at both depths. In a smaller one, the heap's noise would hide a leak for each connection.
 describe("a flood of bad frames", () => {
   // Each connection ends in an error that nobody reads; vitest asks for stacks of a hundred frames.
   const { stackTraceLimit } = Error;
   beforeAll(() => void (Error.stackTraceLimit = 0));
   afterAll(() => void (Error.stackTraceLimit = stackTraceLimit));
 
-  test(
-    "from unauthenticated peers: thousands of connections close, with no other effect",
-    { timeout: 120_000 },
-    async () => {
-      const bad = new BadFrames(SEED);
-      const feeder = makeFeeder("a secret of the cluster");
-      let opened = 0;
-      let before = 0;
-      for (let i = 0; i < cases(80_000); i++) {
-        if (i === cases(30_000)) before = await heapBytes();
-        const socket = new Mute();
-        const session = new Session(feeder.host, socket, "fuzz");
-        opened++;
-        socket.emit("data", bad.first());
-        expectQuiet(session.isReady, "an unauthenticated peer was accepted");
-        // The stream ends in the middle of whatever it was.
-        socket.emit("end");
-        if (i % 500 === 0) await turn();
-      }
-      await turn();
-      expect(feeder.closed).toBe(opened);
-      expect((await heapBytes()) - before).toBeLessThan(4 << 20);
-    },
-  );
+  test("from unauthenticated peers: thousands of connections close, with no other effect", async () => {
+    const bad = new BadFrames(SEED);
+    const feeder = makeFeeder("a secret of the cluster");
+    let opened = 0;
+    let before = 0;
+    for (let i = 0; i < 80_000; i++) {
+      if (i === 30_000) before = await heapBytes();
+      const socket = new Mute();
+      const session = new Session(feeder.host, socket, "fuzz");
+      opened++;
+      socket.emit("data", bad.first());
+      expectQuiet(session.isReady, "an unauthenticated peer was accepted");
+      // The stream ends in the middle of whatever it was.
+      socket.emit("end");
+      if (i % 500 === 0) await turn();
+    }
+    await turn();
+    expect(feeder.closed).toBe(opened);
+    expect((await heapBytes()) - before).toBeLessThan(4 << 20);
+  });
 
-  test(
-    "from authenticated peers: any frame gets an error reply or closes the connection",
-    { timeout: 120_000 },
-    async () => {
-      const bad = new BadFrames(SEED + 1);
+  test.each(FIRST_SEEDS)(
+    "from authenticated peers: any frame gets an error reply or closes the connection (seed %i)",
+    async (seed) => {
+      const bad = new BadFrames(seed + 1);
       const feeder = makeFeeder();
       let opened = 0;
       let before = 0;
       let socket: Mute | null = null;
-      for (let i = 0; i < cases(400_000); i++) {
-        if (i === cases(30_000)) before = await heapBytes();
+      for (let i = 0; i < 400_000; i++) {
+        if (i === 30_000) before = await heapBytes();
         if (socket === null || feeder.closed === opened) {
           socket = new Mute();
           const session = new Session(feeder.host, socket, "fuzz");
@@ -253,54 +249,58 @@ describe("a flood of bad frames", () => {
         if (i % 500 === 0) await turn();
       }
       await turn();
-      expect(opened).toBeGreaterThan(cases(10_000));
-      expect(Mute.written).toBeGreaterThan(cases(500_000));
       expect((await heapBytes()) - before).toBeLessThan(4 << 20);
+      if (seed !== FIXED_SEED) return;
+      expect(opened).toBeGreaterThan(10_000);
+      expect(Mute.written).toBeGreaterThan(500_000);
     },
   );
 
-  test("leaks no data of other callers: a reply depends only on its own request", async () => {
-    const strange = fc.sample(strangeBytes, { numRuns: cases(6000), seed: SEED + 4 });
-    const fillers = ["A", "B"].map((letter) => request("g/Test.Echo", encode(letter.repeat(4000))));
-    // Two replies to the same hello must not differ by their random nonce.
-    const world = { ...runtime, randomBytes: (count: number) => new Uint8Array(count) };
-    const open = makeFeeder(undefined, world);
-    const closed = makeFeeder("a secret of the cluster", world);
-    const client = new Mute();
-    const other = new Session(open.host, client, "client");
-    client.emit("data", HANDSHAKE);
-    const answerTo = async (feeder: Feeder, ...frames: Buffer[]): Promise<string> => {
-      const socket = new Mute();
-      socket.isRecorded = true;
-      const session = new Session(feeder.host, socket, "fuzz");
-      for (const bytes of frames) socket.emit("data", bytes);
-      await turn();
-      session.finish(new Error("enough"));
-      return Buffer.concat(socket.said).toString("latin1");
-    };
-    const answers = new Set<string>();
-    for (const [i, bytes] of strange.entries()) {
-      const told: string[] = [];
-      const place = i % SECRET_HELLO.length;
-      const hello = Buffer.concat([
-        SECRET_HELLO.subarray(0, place),
-        bytes,
-        SECRET_HELLO.subarray(place + bytes.length),
-      ]);
-      for (const filler of fillers) {
-        client.emit("data", frame(FrameKind.request, 1, filler));
-        const asked = frame(FrameKind.request, 1, request("g/Test.Echo", bytes));
-        told.push(
-          (await answerTo(open, HANDSHAKE, asked)) + (await answerTo(closed, frame(FrameKind.hello, 0, hello))),
-        );
+  test.each(FIRST_SEEDS)(
+    "leaks no data of other callers: a reply depends only on its own request (seed %i)",
+    async (seed) => {
+      const strange = fc.sample(strangeBytes, { numRuns: cases(6000), seed: seed + 4 });
+      const fillers = ["A", "B"].map((letter) => request("g/Test.Echo", encode(letter.repeat(4000))));
+      // Two replies to the same hello must not differ by their random nonce.
+      const world = { ...runtime, randomBytes: (count: number) => new Uint8Array(count) };
+      const open = makeFeeder(undefined, world);
+      const closed = makeFeeder("a secret of the cluster", world);
+      const client = new Mute();
+      const other = new Session(open.host, client, "client");
+      client.emit("data", HANDSHAKE);
+      const answerTo = async (feeder: Feeder, ...frames: Buffer[]): Promise<string> => {
+        const socket = new Mute();
+        socket.isRecorded = true;
+        const session = new Session(feeder.host, socket, "fuzz");
+        for (const bytes of frames) socket.emit("data", bytes);
+        await turn();
+        session.finish(new Error("enough"));
+        return Buffer.concat(socket.said).toString("latin1");
+      };
+      const answers = new Set<string>();
+      for (const [i, bytes] of strange.entries()) {
+        const told: string[] = [];
+        const place = i % SECRET_HELLO.length;
+        const hello = Buffer.concat([
+          SECRET_HELLO.subarray(0, place),
+          bytes,
+          SECRET_HELLO.subarray(place + bytes.length),
+        ]);
+        for (const filler of fillers) {
+          client.emit("data", frame(FrameKind.request, 1, filler));
+          const asked = frame(FrameKind.request, 1, request("g/Test.Echo", bytes));
+          told.push(
+            (await answerTo(open, HANDSHAKE, asked)) + (await answerTo(closed, frame(FrameKind.hello, 0, hello))),
+          );
+        }
+        expectQuiet(told[0] !== told[1], `the answers to ${Buffer.from(bytes).toString("hex")} differ`);
+        answers.add(told[0] as string);
       }
-      expectQuiet(told[0] !== told[1], `the answers to ${Buffer.from(bytes).toString("hex")} differ`);
-      answers.add(told[0] as string);
-    }
-    // Some of them are well-formed.
-    expect(answers.size).toBeGreaterThan(cases(300));
-    other.finish(new Error("enough"));
-  });
+      // Some of them are well-formed.
+      if (seed === FIXED_SEED) expect(answers.size).toBeGreaterThan(cases(300));
+      other.finish(new Error("enough"));
+    },
+  );
 });
 
 describe("a flood of bad frames", () => {

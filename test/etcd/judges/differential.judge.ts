@@ -6,7 +6,7 @@ import { createInterface } from "node:readline";
 
 import { describe, expect, onTestFinished, test } from "vitest";
 
-import { byDepth, SEED } from "../../harness/runner/depth.js";
+import { byDepth, FIRST_SEEDS, FIXED_SEED } from "../../harness/runner/depth.js";
 import { RandomCalls, ZERO, type Body, type Request } from "./differential-calls.js";
 import { Cluster, startEtcd } from "./harness.js";
 
@@ -155,19 +155,24 @@ async function compareLocks(pair: Pair): Promise<void> {
 }
 
 describe("kvraft and a real etcd", () => {
-  test.for([
-    ["raft", SEED],
-    ["paxos", SEED + 1],
-  ] as const)("give the same answers to random calls, on %s", async ([engine, seed]) => {
+  test.for(
+    FIRST_SEEDS.flatMap(
+      (seed) =>
+        [
+          ["raft", seed],
+          ["paxos", seed],
+        ] as const,
+    ),
+  )("give the same answers to random calls, on %s (seed %i)", async ([engine, seed]) => {
     const [etcd, cluster] = await Promise.all([startEtcd(), Cluster.start({ engine })]);
     const pair = new Pair(etcd.url);
-    const calls = new RandomCalls(seed);
+    const calls = new RandomCalls(engine === "raft" ? seed : seed + 1);
     pair.kvraftUrl = cluster.urlOf(1);
     await compareEmptyStore(pair);
     let compacted = 2;
     let refused = 0;
     for (let i = 0; i < CALLS; i++) {
-      const where = `call ${i} of TEST_SEED=${SEED}:`;
+      const where = `call ${i} of TEST_SEED=${seed}:`;
       if (i % CALLS_PER_NODE === 0) {
         pair.kvraftUrl = cluster.urls[(i / CALLS_PER_NODE) % cluster.urls.length] as string;
         // A linearizable read brings this node up to date for the serializable ones that follow.
@@ -184,10 +189,12 @@ describe("kvraft and a real etcd", () => {
     await compareLimits(pair);
     await compareLocks(pair);
     await pair.call(["kv/put", { key: LAST_KEY }]);
-    expect(await pair.watch(compacted + 1)).toBeGreaterThan(CALLS / 10);
+    const events = await pair.watch(compacted + 1);
+    await Promise.all([etcd.stop(), cluster.stop()]);
+    if (seed !== FIXED_SEED) return;
+    expect(events).toBeGreaterThan(CALLS / 10);
     // Equal answers would prove little if nearly all of them were errors, or none.
     expect(refused).toBeGreaterThan(CALLS / 10);
     expect(refused).toBeLessThan(CALLS / 2);
-    await Promise.all([etcd.stop(), cluster.stop()]);
   });
 });

@@ -7,9 +7,9 @@ import { EtcdDatabase, type Rebase } from "../../../etcd/snapshot/read-database.
 import { FrozenKeys } from "../../../etcd/snapshot/write-revisions.js";
 import { KvStore, undecoded, type Item } from "../../../kvraft/internal.js";
 import { runToEnd } from "../../../runtime/index.js";
+import { SEED } from "../../harness/runner/depth.js";
 import { fileOf, message, Model, revisionKey, type Stored, type Write } from "./files.js";
 
-const SEED = 44;
 const UNLIMITED = { memory: { bytes: Infinity, heapBytes: Infinity }, minBytes: 0 };
 const LEASES = [7n, -3n, 0x694d_7a3b_2c1e_0f05n];
 

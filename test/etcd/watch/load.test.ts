@@ -41,7 +41,7 @@ describe("the range tree", () => {
       tree.steps = 0;
       tree.containing(key);
       tree.firstCovered(key);
-      expect(tree.steps).toBeLessThan(60);
+      expect(tree.steps).toBeLessThan(3.6 * Math.log2(many));
     }
   });
 });

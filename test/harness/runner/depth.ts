@@ -7,8 +7,14 @@ if (TEST_DEPTH !== "shallow" && TEST_DEPTH !== "deep") {
   throw new Error(`TEST_DEPTH must be "shallow" or "deep", not "${TEST_DEPTH}"`);
 }
 
-/** The seed of a randomized test, or the first of its seeds. */
+/** The seed of a randomized test, or the first of its seeds. CI derives it from the commit's files. */
 export const SEED = wholeNumber("TEST_SEED", TEST_SEED, 0);
+
+/** The first seed of the runs whose coverage a test asserts. Other seeds could miss a rare state by chance. */
+export const FIXED_SEED = 1;
+
+/** The first seeds of a test that both asserts its coverage and searches. */
+export const FIRST_SEEDS: readonly number[] = [...new Set([FIXED_SEED, SEED])];
 
 /** Returns the size for the depth that TEST_DEPTH chooses. */
 export function byDepth<T>(shallow: T, deep: T): T {
@@ -20,7 +26,7 @@ export function cases(deep: number): number {
   return byDepth(Math.ceil(deep / 20), deep);
 }
 
-/** Returns `count` seeds, from SEED upwards. */
-export function seedsOf(count: number): number[] {
-  return Array.from({ length: count }, (_, i) => SEED + i);
+/** Returns `count` seeds, from `first` upwards. */
+export function seedsOf(count: number, first = SEED): number[] {
+  return Array.from({ length: count }, (_, i) => first + i);
 }

@@ -4,7 +4,6 @@ import { describe, expect, test } from "vitest";
 
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import type { StateMachine } from "../../../service/index.js";
-import { byDepth } from "../../harness/runner/depth.js";
 import { kvOf, withNodes } from "../../harness/sim/node-story.js";
 import { Sum } from "../../harness/sim/sum.js";
 
@@ -99,7 +98,7 @@ describe.each(ENGINE_NAMES)("load (%s)", (engine) => {
       async (cluster) => {
         await cluster.startAll();
         const { term } = kvOf(cluster, (await cluster.leader()).id);
-        const clerks = Array.from({ length: byDepth(8, 16) }, () => cluster.connect().clerk);
+        const clerks = Array.from({ length: 16 }, () => cluster.connect().clerk);
         await Promise.all(clerks.map((clerk, i) => clerk.put(`k${i}`, "".padEnd(MB))));
         expect(cluster.ids.map((id) => kvOf(cluster, id).term)).toEqual([term, term, term]);
       },

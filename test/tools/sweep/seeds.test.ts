@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 
 import { replayCommand } from "../../../tools/cli/sweep/format.js";
 import { ENGINE_NAMES, ENGINES, FAULT_KINDS, generatePlan, runPlan } from "../../../tools/sweep/index.js";
-import { byDepth, seedsOf } from "../../harness/runner/depth.js";
+import { FIXED_SEED, seedsOf } from "../../harness/runner/depth.js";
 
 describe("sweep seeds", () => {
   test.each(ENGINE_NAMES)("%s: the first few violate no invariant", async (engine) => {
@@ -18,7 +18,7 @@ describe("sweep seeds", () => {
     "%s: no seed violates an invariant, and all kinds of faults and most rare states occur",
     async (engine) => {
       const reached = new Set<string>();
-      for (const seed of seedsOf(byDepth(30, 120))) {
+      for (const seed of seedsOf(120, FIXED_SEED)) {
         const plan = generatePlan(seed, engine);
         const { violation, coverage } = await runPlan(plan);
         expect(violation, `replay: ${replayCommand(plan)}`).toBeNull();
@@ -28,7 +28,7 @@ describe("sweep seeds", () => {
         if (kind !== "hook") expect(reached).toContain(`fault.${kind}`);
       }
       const missing = Object.keys(ENGINES[engine].marks).filter((mark) => !reached.has(mark));
-      expect(missing.length, `never reached: ${missing.join(", ")}`).toBeLessThanOrEqual(byDepth(15, 5));
+      expect(missing.length, `never reached: ${missing.join(", ")}`).toBeLessThanOrEqual(5);
     },
   );
 });
