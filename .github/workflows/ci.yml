@@ -4,6 +4,13 @@ on:
   push:
     branches: [main]
   pull_request:
+  # These two are deep runs.
+  schedule:
+    - cron: "17 2 * * 6"
+  workflow_dispatch:
+
+env:
+  TEST_DEPTH: ${{ (github.event_name == 'push' || github.event_name == 'pull_request') && 'shallow' || 'deep' }}
 
 permissions:
   contents: read
@@ -28,7 +35,7 @@ jobs:
     runs-on: ubuntu-latest
     # The judges are Debian's packages.
     container: ${{ matrix.stage == 'etcd' && 'node:20-bookworm' || '' }}
-    timeout-minutes: 30
+    timeout-minutes: ${{ (github.event_name == 'push' || github.event_name == 'pull_request') && 45 || 360 }}
     steps:
       - uses: actions/checkout@v7
         with:
@@ -42,7 +49,7 @@ jobs:
       - run: .ci/run ${{ matrix.stage }}
         if: matrix.stage != 'host'
       # On Ubuntu, only root may create namespaces.
-      - run: sudo env "PATH=$PATH" .ci/run host
+      - run: sudo env "PATH=$PATH" "TEST_DEPTH=$TEST_DEPTH" .ci/run host
         if: matrix.stage == 'host'
 
   quick:
@@ -52,6 +59,8 @@ jobs:
         os: [macos-latest, windows-latest]
     runs-on: ${{ matrix.os }}
     timeout-minutes: 15
+    env:
+      TEST_DEPTH: shallow
     steps:
       - uses: actions/checkout@v7
       - uses: actions/setup-node@v7
