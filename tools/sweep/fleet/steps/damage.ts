@@ -32,6 +32,7 @@ export const corrupt: Step = {
       const left = struck.flat().find((corruption) => corruption.remains());
       return left === undefined ? membersProblem(fleet, site) : `${left.path} still has its ${left.kind}`;
     });
+    for (const member of members) member.mayBeOutdated = false;
   },
 };
 
@@ -50,6 +51,8 @@ async function strike(fleet: Fleet, member: Service, random: Random): Promise<Co
     if (corruption !== null) {
       fleet.note(`${nameOf(member)} gets a ${corruption.kind} in ${corruption.path} at byte ${corruption.position}`);
       struck.push(corruption);
+      // The block may hold a whole earlier identity. The node cannot tell that from the return of an earlier volume.
+      if (corruption.kind === "stale block" && corruption.path.endsWith("/node.json")) member.mayBeOutdated = true;
     }
     if (restart === "after") machine.crash(chance(random, 0.5));
     if (restart !== "no") machine.start();
