@@ -97,9 +97,10 @@ export function makeClerk(servers: readonly ClientEnd[], { runtime }: ClerkOptio
   const clientId = runtime.random.int(1, 2 ** 48);
   let requestId = 0;
   let leader = 0;
+  let lastCall: Promise<unknown> = Promise.resolve();
 
   /** A null reply may mean a lost request or a lost reply. The Clerk cannot tell, so it sends the same op again. */
-  async function call(op: Op["op"], key: string, value: string): Promise<string> {
+  async function send(op: Op["op"], key: string, value: string): Promise<string> {
     const args: Op = { op, key, value, clientId, requestId: ++requestId };
     for (;;) {
       const reply = await servers[leader]!.call<Reply>("KVServer.Submit", args);
@@ -107,6 +108,13 @@ export function makeClerk(servers: readonly ClientEnd[], { runtime }: ClerkOptio
       leader = (leader + 1) % servers.length;
       await runtime.clock.sleep(RETRY_MS);
     }
+  }
+
+  /** Overlapping calls wait their turn. If a later one overtook, the servers would drop the earlier as a duplicate. */
+  function call(op: Op["op"], key: string, value: string): Promise<string> {
+    const result = lastCall.then(() => send(op, key, value));
+    lastCall = result.catch(() => {});
+    return result;
   }
 
   return {

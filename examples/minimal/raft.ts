@@ -106,6 +106,11 @@ class RaftServer implements Raft {
     return { term: this.currentTerm, isLeader: this.role === "leader" };
   }
 
+  kill(): void {
+    this.isKilled = true;
+    this.applyCh.close();
+  }
+
   lastIndex(): number {
     return this.base + this.log.length - 1;
   }
@@ -152,6 +157,8 @@ class RaftServer implements Raft {
     this.resetTimer();
     const args = this.voteRequest();
     let votes = 1;
+    // A lone server is its own majority.
+    if (this.others.length === 0) this.becomeLeader();
     const ask = async (peer: number): Promise<void> => {
       const reply = await this.peers[peer]!.call<RequestVoteReply>("Raft.RequestVote", args);
       if (reply === null || this.isKilled) return;
@@ -194,11 +201,31 @@ class RaftServer implements Raft {
 
   // ---- Log replication (§5.3, lab 2B) ----
 
+  /** Returns at once. The command is committed if it later appears on applyCh at this index. */
+  start(command: unknown): { index: number; term: number; isLeader: boolean } {
+    if (this.role !== "leader") return { index: -1, term: this.currentTerm, isLeader: false };
+    this.log.push({ term: this.currentTerm, command });
+    this.persist();
+    void this.sendSoon();
+    return { index: this.lastIndex(), term: this.currentTerm, isLeader: true };
+  }
+
+  /** Commands that arrive together share one request to each follower. */
+  async sendSoon(): Promise<void> {
+    if (this.isSendQueued) return;
+    this.isSendQueued = true;
+    await this.runtime.clock.sleep(1);
+    this.isSendQueued = false;
+    if (this.role === "leader") this.broadcast();
+  }
+
   /** It resets the election timer too, so that a leader that is deposed has a fresh timeout. */
   broadcast(): void {
     this.heartbeatAt = this.runtime.clock.now() + HEARTBEAT_MS;
     this.resetTimer();
     for (const peer of this.others) void this.replicate(peer);
+    // A lone server gets no reply that could commit its entries.
+    if (this.others.length === 0) this.commit(this.lastIndex());
   }
 
   /** Sends a follower the entries that it lacks. Without any, the request is a heartbeat. */
@@ -223,17 +250,6 @@ class RaftServer implements Raft {
     }
   }
 
-  async sendSnapshot(peer: number): Promise<void> {
-    const args: InstallSnapshotArgs = {
-      term: this.currentTerm,
-      lastIncludedIndex: this.base,
-      lastIncludedTerm: this.termAt(this.base),
-      data: this.persister.readSnapshot()!,
-    };
-    const reply = await this.peers[peer]!.call<{ term: number }>("Raft.InstallSnapshot", args);
-    if (reply !== null && this.stillLeads(args.term, reply.term)) this.matched(peer, args.lastIncludedIndex);
-  }
-
   /** A reply may arrive many terms late, and then says nothing about the present log. */
   stillLeads(requestTerm: number, replyTerm: number): boolean {
     if (this.isKilled) return false;
@@ -241,7 +257,11 @@ class RaftServer implements Raft {
     return this.role === "leader" && this.currentTerm === requestTerm;
   }
 
-  /** Only an entry of the current term is committed by counting copies. Figure 8 shows why (§5.4.2). */
+  /**
+   * Only an entry of the current term is committed by counting copies. Figure 8 shows why (§5.4.2).
+   * Testing `index` alone is enough: each request carries the log up to its end, so the replies to the next heartbeat
+   * all name one index, and committing that commits all before it.
+   */
   matched(peer: number, index: number): void {
     this.matchIndex[peer] = Math.max(this.matchIndex[peer]!, index);
     this.nextIndex[peer] = this.matchIndex[peer] + 1;
@@ -291,41 +311,14 @@ class RaftServer implements Raft {
     return first;
   }
 
-  /** Figure 13. A late snapshot must not take the service back. */
-  installSnapshot(args: InstallSnapshotArgs): { term: number } {
-    const { lastIncludedIndex: index, lastIncludedTerm: term, data } = args;
-    if (this.followLeader(args.term) && index > this.commitIndex) {
-      this.compact(index, term, data);
-      this.commitIndex = this.lastApplied = index;
-      this.applyCh.send({ type: "snapshot", index, term, snapshot: data });
-    }
-    return { term: this.currentTerm };
-  }
-
-  // ---- What the service calls, and persistence (§7, labs 2C and 2D) ----
-
-  /** Returns at once. The command is committed if it later appears on applyCh at this index. */
-  start(command: unknown): { index: number; term: number; isLeader: boolean } {
-    if (this.role !== "leader") return { index: -1, term: this.currentTerm, isLeader: false };
-    this.log.push({ term: this.currentTerm, command });
-    this.persist();
-    void this.sendSoon();
-    return { index: this.lastIndex(), term: this.currentTerm, isLeader: true };
-  }
-
-  /** Commands that arrive together share one request to each follower. */
-  async sendSoon(): Promise<void> {
-    if (this.isSendQueued) return;
-    this.isSendQueued = true;
-    await this.runtime.clock.sleep(1);
-    this.isSendQueued = false;
-    if (this.role === "leader") this.broadcast();
-  }
+  // ---- Persistence (Figure 2, lab 2C) ----
 
   persist(snapshot?: Uint8Array): void {
     const { currentTerm, votedFor, log, base } = this;
     this.persister.save({ currentTerm, votedFor, log, base } satisfies Saved, snapshot);
   }
+
+  // ---- Snapshots (§7, lab 2D) ----
 
   /** The service has saved its state up to `index`, so the log may forget those entries. */
   snapshot(index: number, snapshot: Uint8Array): void {
@@ -339,9 +332,26 @@ class RaftServer implements Raft {
     this.persist(snapshot);
   }
 
-  kill(): void {
-    this.isKilled = true;
-    this.applyCh.close();
+  async sendSnapshot(peer: number): Promise<void> {
+    const args: InstallSnapshotArgs = {
+      term: this.currentTerm,
+      lastIncludedIndex: this.base,
+      lastIncludedTerm: this.termAt(this.base),
+      data: this.persister.readSnapshot()!,
+    };
+    const reply = await this.peers[peer]!.call<{ term: number }>("Raft.InstallSnapshot", args);
+    if (reply !== null && this.stillLeads(args.term, reply.term)) this.matched(peer, args.lastIncludedIndex);
+  }
+
+  /** Figure 13. A late snapshot must not take the service back. */
+  installSnapshot(args: InstallSnapshotArgs): { term: number } {
+    const { lastIncludedIndex: index, lastIncludedTerm: term, data } = args;
+    if (this.followLeader(args.term) && index > this.commitIndex) {
+      this.compact(index, term, data);
+      this.commitIndex = this.lastApplied = index;
+      this.applyCh.send({ type: "snapshot", index, term, snapshot: data });
+    }
+    return { term: this.currentTerm };
   }
 }
 

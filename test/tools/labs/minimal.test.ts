@@ -4,12 +4,14 @@ import { expect, onTestFinished, test, vi } from "vitest";
 
 import * as kv from "../../../examples/minimal/kv.js";
 import { makeRaft } from "../../../examples/minimal/raft.js";
+import { Network, Persister, Server } from "../../../index.js";
 import { behindFacades } from "../../../tools/labs/student/facades.js";
 import { subjectOf } from "../../../tools/labs/student/subject.js";
 import { SUITES } from "../../../tools/labs/suites/index.js";
 import { APPENDS } from "../../../tools/labs/suites/kv-workloads.js";
 import { readText } from "../../harness/documents.js";
 import { byDepth } from "../../harness/runner/depth.js";
+import { forSeeds } from "../../harness/sim/seeds.js";
 import { firstFailure } from "./explained.js";
 import { studentOf } from "./student-variants.js";
 
@@ -24,6 +26,29 @@ test.each(["3A", "3B"] as const)("the minimal store passes %s", async (part) => 
   onTestFinished(() => rounds.mockRestore());
   expect(await firstFailure(SUITES[part].tests, subjectOf(behindFacades(kv), "kv.ts", part))).toBeNull();
 });
+
+test.each([1, 2, 3])("a minimal store of %i applies overlapping calls in order, on a lossy network", (size) =>
+  forSeeds(10, async (runtime) => {
+    const network = new Network(runtime);
+    const ids = [...Array(size).keys()];
+    const endsOf = (from) => ids.map((to) => network.makeEnd(`${from} to ${to}`, `S${to}`));
+    for (const me of ids) {
+      const server = kv.startKVServer({
+        servers: endsOf(me),
+        me,
+        persister: new Persister(),
+        maxRaftState: 200,
+        runtime,
+      });
+      network.addServer(`S${me}`, new Server(server.service, server.raft.service));
+    }
+    network.reliable(false);
+    const clerk = kv.makeClerk(endsOf("clerk"), { runtime });
+    const appends = ["a", "b", "c", "d", "e"].map((letter) => clerk.append("k", letter));
+    expect(await clerk.get("k")).toBe("abcde");
+    await Promise.all(appends);
+  }),
+);
 
 test("both files together have at most 500 lines", () => {
   const text = readText("examples/minimal/raft.ts") + readText("examples/minimal/kv.ts");

@@ -24,6 +24,14 @@ export const SURVIVORS: Readonly<Record<string, readonly string[]>> = {
   ],
   "Allowed: a server starts an election as soon as it starts": ["constructor: without resetTimer();"],
   "Allowed: a snapshot at the same index is saved again": ["snapshot: index > base → index >= base"],
+  "Size: the labs have no cluster of one or two servers; minimal.test.ts runs those": [
+    "startElection: others.length === 0 → false",
+    "startElection: 0 → 1 in others.length === 0",
+    "startElection: without becomeLeader();",
+    "broadcast: others.length === 0 → false",
+    "broadcast: 0 → 1 in others.length === 0",
+    "broadcast: without commit(lastIndex());",
+  ],
   "Timing: a timer fires one tick later, or a deposed leader's timer fires sooner": [
     "ticker: clock.now() >= heartbeatAt → clock.now() > heartbeatAt",
     "ticker: clock.now() >= electionAt → clock.now() > electionAt",
