@@ -5,7 +5,7 @@ import { fileURLToPath } from "node:url";
 import { defineConfig, type TestUserConfig } from "vitest/config";
 
 import { ResetsLast } from "./test/harness/runner/resets-last.js";
-import { oldFileNames, selectionOf } from "./test/harness/runner/selection.js";
+import { oldFileNames, patternChanges, selectionOf } from "./test/harness/runner/selection.js";
 import { staticExports } from "./test/harness/runner/static-exports.js";
 import { TAGS } from "./test/harness/runner/tags.js";
 import { workerDeaths } from "./test/harness/runner/worker-deaths.js";
@@ -66,7 +66,12 @@ export default defineConfig(({ mode }) => {
   return {
     // examples/minimal/ imports the labs as a student's project does.
     resolve: { alias: { "kvraft/labs": fileURLToPath(new URL("./tools/labs/index.ts", import.meta.url)) } },
-    plugins: [staticExports(), oldFileNames(), workerDeaths()],
+    plugins: [
+      staticExports(),
+      oldFileNames(),
+      workerDeaths(),
+      mode === "test" && patternChanges(process.argv.slice(2)),
+    ],
     test: {
       // A simulation replaces the clock and the randomness of its process, and a stuck process can be killed.
       pool: "forks",

@@ -43,3 +43,18 @@ test("a file name of an earlier release still selects its tests", { tags: "slow"
   const listed = execFileSync(process.execPath, args, { cwd: ROOT, encoding: "utf8" });
   expect(listed).toContain("registers-sweep.test.ts");
 });
+
+test("a new pattern in watch mode runs that lab, with its slow tests", { tags: "slow" }, () => {
+  // The key t calls `changeNamePattern`. vitest.config.ts reads the arguments after the first.
+  const script = `
+    import { startVitest } from "vitest/node";
+    const vitest = await startVitest("test", [], { watch: true, testNamePattern: "2A", reporters: [{}] });
+    await vitest.changeNamePattern("2B");
+    const tests = vitest.state.getTestModules().flatMap((module) => [...module.children.allTests("passed")]);
+    console.log(JSON.stringify(tests.map(({ name }) => name)));
+    await vitest.close();`;
+  const args = ["--input-type=module", "--eval", script, "vitest", "-t", "2A"];
+  const output = execFileSync(process.execPath, args, { cwd: ROOT, encoding: "utf8" });
+  const passed = JSON.parse(output.trim().split("\n").at(-1));
+  expect(passed).toEqual(expect.arrayContaining(SUITES["2B"].tests.map(({ title }) => title)));
+});

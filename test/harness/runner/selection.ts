@@ -47,3 +47,25 @@ export function oldFileNames(): Plugin {
     },
   };
 }
+
+/**
+ * Lets a new pattern in watch mode select what `-t PATTERN` would. vitest itself searches only the files that it has
+ * run, which are those of the first lab. Files and tags on the command line keep their limits.
+ */
+export function patternChanges(args: readonly string[]): Plugin {
+  const { filter, options } = parseCLI(["vitest", ...args], { allowUnknownOptions: true });
+  return {
+    name: "pattern-changes",
+    configureVitest({ vitest, project }) {
+      if (filter.length > 0 || options.tagsFilter !== undefined) return;
+      const change = vitest.changeNamePattern.bind(vitest);
+      vitest.changeNamePattern = async (pattern, _files, trigger) => {
+        const selection = selectionOf(pattern === "" ? [] : [`--testNamePattern=${pattern}`]);
+        for (const { config } of [vitest, project]) Object.assign(config, selection);
+        vitest.clearSpecificationsCache();
+        const { testFiles } = await project.globTestFiles();
+        await change(pattern, testFiles, trigger);
+      };
+    },
+  };
+}
