@@ -13,7 +13,12 @@ const compiler = join(__dirname, "scripts/build.mjs");
 const isInstalled = basename(dirname(__dirname)) === "node_modules";
 if (!isInstalled && fs.existsSync(compiler)) {
   const { spawnSync } = require("node:child_process");
-  const { status } = spawnSync(process.execPath, [compiler], { stdio: ["ignore", "ignore", "inherit"] });
+  // This process holds the inspector's port.
+  const env = {
+    ...process.env,
+    NODE_OPTIONS: process.env.NODE_OPTIONS?.replace(/--inspect(-brk|-wait)?(=\S*)?(?!\S)/g, ""),
+  };
+  const { status } = spawnSync(process.execPath, [compiler], { env, stdio: ["ignore", "ignore", "inherit"] });
   if (status !== 0) process.exit(status ?? 1);
 }
 // Nodes run from separate modules, which take less memory than the bundle. Other commands start faster from the bundle.

@@ -2,10 +2,12 @@
 //
 //   node scripts/build.mjs                    compiles and bundles what the package ships, into dist/
 //   node scripts/build.mjs --package          the same from scratch, with type declarations and the notices file
+//   node scripts/build.mjs --package --bare   the same without source maps, because the package has no sources
 //   node scripts/build.mjs build PATH ...     compiles these files or folders, and what they import, into build/
 import { execFileSync } from "node:child_process";
 import {
   chmodSync,
+  existsSync,
   mkdirSync,
   readdirSync,
   readFileSync,
@@ -15,7 +17,7 @@ import {
   utimesSync,
   writeFileSync,
 } from "node:fs";
-import { dirname, join, posix, sep } from "node:path";
+import { basename, dirname, join, posix, relative, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 
 import { NOTICES_FILE, noticesOf } from "./notices.mjs";
@@ -48,11 +50,14 @@ let configs;
 const bundledModules = [];
 const isPackage = process.argv[2] === "--package";
 const [target = "dist", ...folders] = isPackage ? [] : process.argv.slice(2);
-if (isPackage) rmSync("dist", { recursive: true, force: true });
+const hasMaps = !process.argv.includes("--bare");
+if (isPackage) {
+  requireTools();
+  rmSync("dist", { recursive: true, force: true });
+}
 const sources = withImports(folders.length > 0 ? folders.flatMap(filesIn) : shipped());
-const stale = sources
-  .filter((path) => target !== "dist" || path !== REPLACED)
-  .filter((path) => timeOf(path) !== timeOf(compiled(path)));
+const modules = sources.filter((path) => target !== "dist" || path !== REPLACED);
+const stale = modules.filter((path) => timeOf(path) !== timeOf(compiled(path)));
 const library = { name: "library", from: [...published(), "tools/dashboard"], to: "dist/bundle/cjs/index.cjs" };
 const staleBundles = (target === "dist" ? [...BUNDLES, library] : []).filter(({ from, to }) => {
   const parts = [...RECIPE, ...withImports(from.flatMap(filesIn))];
@@ -60,22 +65,43 @@ const staleBundles = (target === "dist" ? [...BUNDLES, library] : []).filter(({ 
 });
 
 if (stale.length > 0 || staleBundles.length > 0) {
+  requireTools();
   // Logs to standard error, because standard output belongs to the command that follows.
   process.stderr.write("compiling ...\n");
   await Promise.all([compile(stale), ...staleBundles.filter((each) => each !== library).map(bundle)]);
   // The library's bundles are made from the other outputs.
   if (staleBundles.includes(library)) await bundle(library);
 }
+// Packing leaves a build without maps behind.
+const unmapped = hasMaps ? modules.filter((path) => !existsSync(`${compiled(path)}.map`)) : [];
+if (unmapped.length > 0 && hasTools()) await compile(unmapped);
 if (isPackage) {
   writeFileSync(NOTICES_FILE, noticesOf(bundledModules));
   const tsc = ["node_modules/typescript/bin/tsc", "-p", "scripts/tsconfig.build.json"];
   execFileSync(process.execPath, tsc, { stdio: "inherit" });
 }
 
+function hasTools() {
+  try {
+    import.meta.resolve("rolldown");
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/** Under NODE_ENV=production, a plain `npm ci` leaves the tools out too. */
+function requireTools() {
+  if (hasTools()) return;
+  console.error(`kvraft: the development packages are not installed; run "npm ci --include=dev" in ${process.cwd()}`);
+  process.exit(1);
+}
+
 async function compile(paths) {
   const { transformSync } = await import("rolldown/utils");
   for (const path of paths) {
-    const { code, errors, helpersUsed } = transformSync(path, readFileSync(path, "utf8"), OPTIONS);
+    const options = { ...OPTIONS, sourcemap: hasMaps };
+    const { code, map, errors, helpersUsed } = transformSync(path, readFileSync(path, "utf8"), options);
     if (errors.length > 0) throw new Error(`${path}: ${errors[0].message}\n${errors[0].codeframe ?? ""}`);
     // A runtime helper would be imported from a package that only this repository has.
     const [helper] = target === "dist" ? Object.keys(helpersUsed) : [];
@@ -84,13 +110,22 @@ async function compile(paths) {
     mkdirSync(dirname(compiled(path)), { recursive: true });
     // A process that starts meanwhile must not import a module that is still empty.
     const temporary = `${compiled(path)}.${process.pid}.tmp`;
-    writeFileSync(temporary, target === "dist" ? withVendorImports(path, code) : code);
+    const linked = target === "dist" ? withVendorImports(path, code) : code;
+    writeFileSync(temporary, hasMaps ? linked + writeMap(path, map) : linked);
     if (code.startsWith("#!")) chmodSync(temporary, 0o755);
     // The output gets its source's modification time. Testing for equality also detects an older version that git restores.
     const seconds = timeOf(path) / 1000;
     utimesSync(temporary, seconds, seconds);
     renameSync(temporary, compiled(path));
   }
+}
+
+/** Writes the source map of a module, and returns the comment by which a debugger finds it. */
+function writeMap(path, { version, names, mappings }) {
+  const file = `${compiled(path)}.map`;
+  const source = slashed(relative(dirname(file), path));
+  writeFileSync(file, JSON.stringify({ version, sources: [source], names, mappings }));
+  return `//# sourceMappingURL=${basename(file)}\n`;
 }
 
 async function bundle({ name }) {

@@ -8,4 +8,5 @@ import { existsSync } from "node:fs";
 
 // `npm install --omit=dev` leaves the compiler out.
 const hasCompiler = existsSync("node_modules/typescript");
-if (process.env.npm_command === "install" && hasCompiler) execSync("npm run --silent build", { stdio: "inherit" });
+if (process.env.npm_command === "install" && hasCompiler)
+  execSync("npm run --silent build -- --bare", { stdio: "inherit" });

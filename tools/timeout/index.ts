@@ -4,6 +4,7 @@
 // would miss a run that hangs while idle. Only Linux reports the delay; on other systems this is a wall-clock timeout.
 
 import { readdirSync, readFileSync } from "node:fs";
+import inspector from "node:inspector";
 
 // A simulation or a test may replace the globals.
 const { setInterval, clearInterval } = globalThis;
@@ -12,9 +13,14 @@ const now = performance.now.bind(performance);
 const SAMPLES_PER_LIMIT = 20;
 const NS_PER_MS = 1e6;
 
+/** Whether a debugger can attach to this process, and so pause it for any time. */
+export function isDebugged(): boolean {
+  return inspector.url() !== undefined;
+}
+
 /**
  * Calls `onExpired` once the process `pid` and its descendants have been running or idle for a little more than `limitMs`.
- * Returns a function that cancels the timeout.
+ * Returns a function that cancels the timeout. Time under a debugger does not count.
  */
 export function setRunTimeout(onExpired: () => void, limitMs: number, pid: number = process.pid): () => void {
   let spentMs = 0;
@@ -22,7 +28,7 @@ export function setRunTimeout(onExpired: () => void, limitMs: number, pid: numbe
   let last: Sample | undefined;
   const timer = setInterval(() => {
     const sample: Sample = { atMs: now(), delays: new Map(delaysOf(String(pid))) };
-    if (last !== undefined) spentMs += spentBetween(last, sample);
+    if (last !== undefined && !isDebugged()) spentMs += spentBetween(last, sample);
     last = sample;
     if (spentMs < limitMs) return;
     clearInterval(timer);

@@ -1,13 +1,21 @@
-import { LabError, LIMIT_MS } from "../../../tools/labs/lab.js";
+import { resolve } from "node:path";
+
+import type { Journal } from "../../../tools/labs/journal.js";
+import { type Lab, LabError, LIMIT_MS } from "../../../tools/labs/lab.js";
 import { type Outcome, runTest, summary } from "../../../tools/labs/run.js";
+import { reportOf } from "../../../tools/labs/student/failure.js";
 import { titleFor, type Subject } from "../../../tools/labs/subjects.js";
 import type { LabTest } from "../../../tools/labs/test.js";
+import { isDebugged } from "../../../tools/timeout/index.js";
 import { replayCommand } from "./replay-command.js";
 import { withinRunLimit } from "./run-limit.js";
 import { parseLabSettings } from "./settings.js";
 import { unwatch, watch } from "./watchdog.js";
 
 export const settings = parseLabSettings(process.env);
+
+/** `kvraft lab` writes its pages there too. */
+const PAGE_FOLDER = resolve("kvraft-lab");
 
 /** The real time for one run, not counting waits for a core. A simulated run takes a few seconds, unless it is a runaway. */
 const REAL_LIMIT_MS = settings.time === "virtual" ? 60_000 : LIMIT_MS + 30_000;
@@ -23,27 +31,34 @@ export function print(lines: readonly string[]): void {
 export async function runSeeds(labTest: LabTest, subject: Subject, file: string): Promise<readonly string[]> {
   const name = titleFor(subject, labTest.title);
   const { seeds, time } = settings;
+  // Recording adds a fifth to a run's time, so a failed run is repeated for its report, if it can be.
+  const recordsAtOnce = time === "real" || isDebugged();
   const outcomes: Outcome[] = [];
   const failures: { seed: number; error: unknown }[] = [];
   const started = performance.now();
   for (const seed of seeds) {
     const replay = replayCommand(file, name, seed, time);
-    watch(REAL_LIMIT_MS + WATCHDOG_GRACE_MS, `"${name}" hangs with seed ${seed}; the process ends. Again: ${replay}`);
-    try {
-      const outcome = await withinRunLimit(REAL_LIMIT_MS + WATCHDOG_GRACE_MS, () =>
-        runTest(labTest, subject, { seed, time, realLimitMs: REAL_LIMIT_MS }),
+    let journal: Journal | null = null;
+    const run = (isRecorded: boolean): Promise<Outcome> => {
+      watch(REAL_LIMIT_MS + WATCHDOG_GRACE_MS, `"${name}" hangs with seed ${seed}; the process ends. Again: ${replay}`);
+      const onLab = isRecorded ? (lab: Lab): void => void (journal = lab.journal) : undefined;
+      return withinRunLimit(REAL_LIMIT_MS + WATCHDOG_GRACE_MS, () =>
+        runTest(labTest, subject, { seed, time, realLimitMs: REAL_LIMIT_MS, onLab }),
       );
+    };
+    try {
+      const outcome = await run(recordsAtOnce);
       if (outcome.skipped !== undefined) throw new LabError(`the test was skipped: ${outcome.skipped}`);
       outcomes.push(outcome);
     } catch (error) {
       failures.push({ seed, error });
-      const details = error instanceof LabError ? error.details.map((line) => `  ${line}`) : [];
-      print([
-        `Test: ${name} ...`,
-        `  ... FAILED with seed ${seed}: ${messageOf(error)}`,
-        ...details,
-        `  again: ${replay}`,
-      ]);
+      print([`Test: ${name} ...`, `  ... FAILED with seed ${seed}: ${messageOf(error)}`]);
+      // Further seeds often fail for the same reason.
+      if (failures.length > 1) print([`  again: ${replay}`]);
+      else {
+        if (!recordsAtOnce) await Promise.allSettled([run(true)]);
+        print(reportOf({ title: name, seed, error, journal }, replay, PAGE_FOLDER));
+      }
     } finally {
       unwatch();
     }

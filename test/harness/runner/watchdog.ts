@@ -1,5 +1,7 @@
 import { Worker } from "node:worker_threads";
 
+import { isDebugged } from "../../../tools/timeout/index.js";
+
 /* eslint-disable unicorn/require-post-message-target-origin -- a thread of Node has no origin */
 
 // A loop that never lets go of the thread (promises that feed promises, for instance) cannot be ended from inside, and
@@ -30,6 +32,7 @@ let worker: Worker | undefined;
  * real time and CPU time have passed.
  */
 export function watch(limitMs: number, complaint: string): void {
+  if (isDebugged()) return;
   if (!worker) {
     worker = new Worker(WATCH, { eval: true });
     worker.unref();

@@ -153,7 +153,8 @@ class Tester {
     this.#print([...(isRule ? [`Test: ${title} ...`] : []), `  ... FAILED: ${message}`]);
     if (this.#isExplained) return this.#print([`  Explain it: ${replayOf(failure, this.#order)}`]);
     this.#isExplained = true;
-    this.#send({ type: "report", text: `${reportOf(failure, this.#order).join("\n")}\n` });
+    const report = reportOf(failure, replayOf(failure, this.#order), this.#order.folder);
+    this.#send({ type: "report", text: `${report.join("\n")}\n` });
   }
 
   #tellSkip({ title, isRule }: LabTest, reason: string): void {

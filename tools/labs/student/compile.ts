@@ -1,6 +1,6 @@
 import { readFileSync, statSync } from "node:fs";
 import { createRequire } from "node:module";
-import { dirname, join, relative, resolve } from "node:path";
+import { basename, dirname, join, relative, resolve } from "node:path";
 
 import { errorOf, InvalidArgumentError } from "../../../runtime/index.js";
 import { countingWork, type Rewriter } from "./count-work.js";
@@ -112,7 +112,15 @@ function compileFile(ts: Compiler, path: string, text: string): CompiledFile {
   if (problems.length > 0) throw new CompileError(problems.join("\n"));
   const specifiers = [...outputText.matchAll(/\brequire\("([^"]+)"\)/g)].map(([, name]) => name as string);
   const imports = Object.fromEntries(specifiers.map((name) => [name, findImport(path, name)]));
-  return { code: outputText, map: sourceMapText ?? "", imports };
+  const map = sourceMapText ?? "{}";
+  return { code: withInlineMap(outputText, map, path, text), map, imports };
+}
+
+/** The compiler's last line names a map file that is never written. A debugger gets the map and the source inline. */
+function withInlineMap(code: string, map: string, path: string, text: string): string {
+  const whole = { ...(JSON.parse(map) as object), sources: [basename(path)], sourcesContent: [text] };
+  const url = `data:application/json;base64,${Buffer.from(JSON.stringify(whole)).toString("base64")}`;
+  return code.replace(/(?<=sourceMappingURL=).*$/, url);
 }
 
 /** "./raft.js" is raft.ts, as for the compiler; null for a package. */

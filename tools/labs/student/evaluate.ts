@@ -80,8 +80,9 @@ function confinedScopes(shared: readonly unknown[]): () => Scope {
 
 /** The code stands in an inner function, so that it may declare the names of the scope itself. */
 function bodyOf(path: string, code: string, { names, extensions }: Scope): Body {
-  const source = `"use strict"; return function (exports, require, module) {\n${code}\n};`;
-  const options = { filename: path, lineOffset: -1, contextExtensions: extensions };
+  // The wrapper adds no line, so that the source map fits. The compiler's first line is only a directive.
+  const source = `"use strict"; return function (exports, require, module) {${code}\n};`;
+  const options = { filename: path, contextExtensions: extensions };
   return compileFunction(source, [SPEND, ...Object.keys(names)], options)(spend, ...Object.values(names)) as Body;
 }
 

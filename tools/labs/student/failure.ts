@@ -21,14 +21,17 @@ export function replayOf({ title, seed }: Failure, { file }: Job): string {
   return `npx kvraft lab "${title}"${file && ` ${shellWord(file)}`} --seed ${seed}`;
 }
 
-/** Explains a failure in full, and writes its page. It never throws, because the verdict is already given. */
-export function reportOf(failure: Failure, job: Job): string[] {
+/**
+ * Explains a failure in full, and writes its page into `folder`. `replay` is the command that repeats the run.
+ * It never throws, because the verdict is already given.
+ */
+export function reportOf(failure: Failure, replay: string, folder: string | null): string[] {
   const { error, journal } = failure;
   return [
     ...attempt("explanation", () => explain(error, placesOf(error), journal)),
     "",
-    ...attempt("page", () => writePage(failure, job)),
-    `  Run this test alone: ${replayOf(failure, job)}`,
+    ...attempt("page", () => writePage(failure, replay, folder)),
+    `  Run this test alone: ${replay}`,
     "",
   ];
 }
@@ -41,13 +44,10 @@ function attempt(what: string, linesOf: () => string[]): string[] {
   }
 }
 
-function writePage(failure: Failure, job: Job): string[] {
+function writePage(failure: Failure, replay: string, folder: string | null): string[] {
   const { title, seed, error, journal } = failure;
-  if (journal === null || job.folder === null) return [];
-  const page = join(job.folder, `${title.replaceAll(/[^\w]+/g, "-").replace(/-$/, "")}.html`);
-  writeInspector(
-    page,
-    recordOf(journal, { title, seed, replay: replayOf(failure, job), text: messageOf(error), error }),
-  );
+  if (journal === null || folder === null) return [];
+  const page = join(folder, `${title.replaceAll(/[^\w]+/g, "-").replace(/-$/, "")}.html`);
+  writeInspector(page, recordOf(journal, { title, seed, replay, text: messageOf(error), error }));
   return [`  See the whole run in a browser: ${page}`];
 }

@@ -1,6 +1,7 @@
 import { spawn, type ChildProcess } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { readFileSync } from "node:fs";
+import inspector from "node:inspector";
 import { createInterface } from "node:readline";
 import type { Readable } from "node:stream";
 import { fileURLToPath } from "node:url";
@@ -34,7 +35,7 @@ export class TestProcess {
     const path = fileURLToPath(new URL("./child.js", import.meta.url));
     const flags = [`--max-old-space-size=${HEAP_MB}`, `--stack-size=${STACK_KB}`, ...(isGraded ? confinement() : [])];
     const env = isGraded ? Object.fromEntries(NEEDED_VARIABLES.map((name) => [name, process.env[name]])) : process.env;
-    const child = spawn(process.execPath, [...process.execArgv, ...flags, path], {
+    const child = spawn(process.execPath, [...inheritedFlags(isGraded), ...flags, path], {
       stdio: ["pipe", "pipe", "pipe", "pipe"],
       env,
     });
@@ -79,6 +80,18 @@ export class TestProcess {
     this.#ending ??= ending;
     this.#child.kill("SIGKILL");
   }
+}
+
+/**
+ * Returns this process's flags for a test process. With `--inspect`, this process gives up the inspector's port,
+ * because the code to debug runs in the test process. Hand-ins run side by side, and get no inspector.
+ */
+function inheritedFlags(isGraded: boolean): string[] {
+  const isInspect = (flag: string): boolean => /^--inspect(-brk|-wait)?(=|$)/.test(flag);
+  if (isGraded) return process.execArgv.filter((flag) => !isInspect(flag));
+  const fromEnvironment = process.env["NODE_OPTIONS"]?.split(" ") ?? [];
+  if ([...process.execArgv, ...fromEnvironment].some(isInspect)) inspector.close();
+  return process.execArgv;
 }
 
 /** Node's permission model is a second barrier behind the lockdown: it forbids writing files and starting processes. */

@@ -1,0 +1,92 @@
+// @module-tag slow
+// What a student sees in a debugger, and after a failure under vitest.
+import { execFileSync, spawnSync } from "node:child_process";
+import { cpSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import inspector from "node:inspector";
+import { SourceMap } from "node:module";
+import { dirname, join } from "node:path";
+
+import { expect, onTestFinished, test, vi } from "vitest";
+
+import { RAFT } from "../../../tools/labs/subjects.js";
+import { SUITES } from "../../../tools/labs/suites/index.js";
+import { readText, ROOT } from "../../harness/documents.js";
+import { freePorts, scratch } from "../../harness/process/nodes.js";
+import { BUNDLED_PROGRAM } from "../../harness/process/processes.js";
+import { runSeeds } from "../../harness/runner/lab-seeds.js";
+import { withinRunLimit } from "../../harness/runner/run-limit.js";
+
+/** Prints the inspector's address at each pause, and the source line that the script's inline map gives. */
+const DEBUGGER = `
+  const inspector = require("node:inspector");
+  const { SourceMap } = require("node:module");
+  const session = new inspector.Session();
+  const mapUrls = {};
+  session.connect();
+  session.on("Debugger.scriptParsed", ({ params }) => (mapUrls[params.scriptId] = params.sourceMapURL));
+  session.on("Debugger.paused", ({ params: { callFrames: [{ location }] } }) => {
+    const map = JSON.parse(Buffer.from(mapUrls[location.scriptId].split(",")[1], "base64"));
+    const { originalLine } = new SourceMap(map).findEntry(location.lineNumber, location.columnNumber);
+    console.log(map.sources[0], map.sourcesContent[0].split("\\n")[originalLine].trim(), inspector.url());
+  });
+  session.post("Debugger.enable");`;
+
+test("under node --inspect, the student's code gets the port and stops at the right line", async () => {
+  const cwd = scratch();
+  const [port] = await freePorts(1);
+  const raft = readText("examples/minimal/raft.ts").replace("this.currentTerm++;", "debugger; $&");
+  writeFileSync(join(cwd, "raft.ts"), raft);
+  writeFileSync(join(cwd, "debugger.cjs"), DEBUGGER);
+  const args = [`--inspect=${port}`, "--require=./debugger.cjs", BUNDLED_PROGRAM, "lab", "initial election"];
+  const { status, stdout } = spawnSync(process.execPath, args, { cwd, encoding: "utf8" });
+  expect(stdout).toContain(`raft.ts debugger; this.currentTerm++; ws://127.0.0.1:${port}/`);
+  expect(status).toBe(0);
+});
+
+test.each([
+  ["the tour", "build/examples/minimal/raft.js", "this.currentTerm++;"],
+  ["the demo", "dist/raft/core/follower.js", "log.termAt(prevLogIndex) !== prevLogTerm"],
+])("the code of %s maps to the lines of its source", (_, file, statement) => {
+  execFileSync(process.execPath, ["scripts/build.mjs", "build", "examples/minimal"], { cwd: ROOT, stdio: "pipe" });
+  const code = readText(file);
+  const [, name] = /sourceMappingURL=(.*)/.exec(code);
+  const map = new SourceMap(JSON.parse(readText(join(dirname(file), name))));
+  const before = code.slice(0, code.indexOf(statement)).split("\n");
+  const { originalSource, originalLine } = map.findEntry(before.length - 1, before.at(-1).length);
+  expect(readText(join(dirname(file), originalSource)).split("\n")[originalLine]).toContain(statement);
+});
+
+test("a pause under a debugger is no timeout", async () => {
+  const url = vi.spyOn(inspector, "url").mockReturnValue("ws://127.0.0.1:9229/");
+  onTestFinished(() => url.mockRestore());
+  const pause = () => new Promise((resolve) => setTimeout(resolve, 300, "done"));
+  expect(await withinRunLimit(20, pause)).toBe("done");
+});
+
+test("a failure under vitest shows the servers, the last messages and a page", async () => {
+  const election = SUITES["2A"].tests.find(({ title }) => title.startsWith("initial election"));
+  const make = (options) => {
+    const raft = RAFT.make(options);
+    raft.getState = () => ({ term: 1, isLeader: false });
+    return raft;
+  };
+  const write = vi.spyOn(process.stdout, "write").mockReturnValue(true);
+  onTestFinished(() => write.mockRestore());
+  const failing = runSeeds({ ...election, title: "a hidden leader" }, { ...RAFT, make }, "test/2a.test.ts");
+  await expect(failing).rejects.toThrow("expected one leader");
+  const output = write.mock.calls.join("");
+  expect(output).toMatch(/The servers after[^]*The last messages[^]*S\d → S\d/);
+  const [, page] = /in a browser: (.*)/.exec(output);
+  expect(readFileSync(page, "utf8")).toContain("</script>");
+  rmSync(page);
+});
+
+test("without the development packages, the build says what to run", () => {
+  const cwd = scratch();
+  for (const path of ["scripts", "package.json"]) cpSync(join(ROOT, path), join(cwd, path), { recursive: true });
+  writeFileSync(join(cwd, "main.ts"), "");
+  for (const args of [["--package"], ["build", "main.ts"]]) {
+    const { status, stderr } = spawnSync(process.execPath, ["scripts/build.mjs", ...args], { cwd, encoding: "utf8" });
+    expect([status, stderr]).toEqual([1, expect.stringMatching(/^kvraft: .* run "npm ci --include=dev" in .*\n$/)]);
+  }
+});
