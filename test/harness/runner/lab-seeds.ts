@@ -1,6 +1,5 @@
 import { resolve } from "node:path";
 
-import type { Journal } from "../../../tools/labs/journal.js";
 import { type Lab, LabError, LIMIT_MS } from "../../../tools/labs/lab.js";
 import { type Outcome, runTest, summary } from "../../../tools/labs/run.js";
 import { reportOf } from "../../../tools/labs/student/failure.js";
@@ -38,10 +37,10 @@ export async function runSeeds(labTest: LabTest, subject: Subject, file: string)
   const started = performance.now();
   for (const seed of seeds) {
     const replay = replayCommand(file, name, seed, time);
-    let journal: Journal | null = null;
+    let recorded: Lab | undefined;
     const run = (isRecorded: boolean): Promise<Outcome> => {
       watch(REAL_LIMIT_MS + WATCHDOG_GRACE_MS, `"${name}" hangs with seed ${seed}; the process ends. Again: ${replay}`);
-      const onLab = isRecorded ? (lab: Lab): void => void (journal = lab.journal) : undefined;
+      const onLab = isRecorded ? (lab: Lab): void => void (recorded = lab) : undefined;
       return withinRunLimit(REAL_LIMIT_MS + WATCHDOG_GRACE_MS, () =>
         runTest(labTest, subject, { seed, time, realLimitMs: REAL_LIMIT_MS, onLab }),
       );
@@ -57,7 +56,7 @@ export async function runSeeds(labTest: LabTest, subject: Subject, file: string)
       if (failures.length > 1) print([`  again: ${replay}`]);
       else {
         if (!recordsAtOnce) await Promise.allSettled([run(true)]);
-        print(reportOf({ title: name, seed, error, journal }, replay, PAGE_FOLDER));
+        print(reportOf({ title: name, seed, error, journal: recorded?.journal ?? null }, replay, PAGE_FOLDER));
       }
     } finally {
       unwatch();
