@@ -33,8 +33,10 @@ jobs:
       matrix:
         stage: ${{ fromJSON(needs.stages.outputs.names) }}
     runs-on: ubuntu-latest
-    # The judges are Debian's packages.
-    container: ${{ matrix.stage == 'etcd' && 'node:20-bookworm' || '' }}
+    # The judges and Wine are Debian's packages. Wine runs in a network namespace, which needs the privilege.
+    container:
+      image: ${{ (matrix.stage == 'etcd' || matrix.stage == 'windows') && 'node:20-bookworm' || '' }}
+      options: --privileged
     timeout-minutes: ${{ (github.event_name == 'push' || github.event_name == 'pull_request') && 45 || 360 }}
     steps:
       - uses: actions/checkout@v7
