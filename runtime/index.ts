@@ -91,6 +91,6 @@ export {
   type SettingSource,
   type Resolved,
 } from "./settings.js";
-export { shell, shellWord } from "./shell.js";
+export { shell, shellVariables, shellWord } from "./shell.js";
 export { isFakeDate, isFakeTimer, MAX_TIMEOUT_MS, REAL_FUNCTION, realFunction } from "./fake-timers.js";
 export * as Internal from "./internal-keys.js";

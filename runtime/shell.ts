@@ -22,3 +22,11 @@ export function shell(texts: TemplateStringsArray, ...values: (string | number |
     return `${head}${words.map((word) => shellWord(word)).join(" ")}${texts[i + 1]}`;
   }, texts[0] as string);
 }
+
+/** Returns what sets these environment variables for a command that follows it: in sh, or on Windows in PowerShell. */
+export function shellVariables(variables: Readonly<Record<string, string>>, platform: string = PLATFORM): string {
+  const assignments = Object.entries(variables).map(([name, value]) =>
+    platform === "win32" ? `$env:${name}='${value.replaceAll("'", "''")}';` : `${name}=${shellWord(value, platform)}`,
+  );
+  return assignments.join(" ");
+}

@@ -25,3 +25,4 @@ export {
 } from "./record/index.js";
 export { PROGRAM_EVENTS } from "./record/format.js";
 export { HistoryStepAt } from "./history.js";
+export { SIGNALS } from "./globals/signals.js";

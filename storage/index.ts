@@ -28,3 +28,4 @@ export type { DurableStorage, RecoveryReport, StorageHealth, StorageStats } from
 export * from "./types.js";
 export { openStored, readStored, type OpenedState } from "./read.js";
 export { hideFromGit, hideNodeFromGit, IGNORE_FILE } from "./git-ignore.js";
+export { absolutePath, joinPath } from "./paths.js";

@@ -3,7 +3,7 @@
 import { resolve } from "node:path";
 import { inspect, stripVTControlCharacters } from "node:util";
 
-import { KvraftError } from "../runtime/index.js";
+import { KvraftError, shellVariables } from "../runtime/index.js";
 import { inspectorHtml, type RunRecorder } from "../sim/internal.js";
 import { writeText } from "../sim/output/index.js";
 import type { LoggedFault } from "./fault-log.js";
@@ -70,7 +70,7 @@ export function failureError(original: Run, shrunk: Shrunk, recorded: Run, pageD
     faultsHeading(original, shrunk),
     ...truncated(run.faults.map(describeFault), MAX_FAULT_LINES).map((line) => `  ${line}`),
     "",
-    `Replay: run this test with ${replayVariables(seed, onlyFaults)} TZ=${timeZone()}`,
+    `Replay: run this test with ${replayVariables(seed, onlyFaults)} ${shellVariables({ TZ: timeZone() })}`,
   );
   let page: string | undefined;
   try {
@@ -149,7 +149,9 @@ function writePage(run: Run, text: string, pageDir: string): string {
   const { clientNames, report } = run;
   const recorder = run.recorder as RunRecorder;
   recorder.violation(run.failure?.program ?? "the test", text);
-  const hints = [`Replay: run this test with ${replayVariables(run.plan.seed, run.plan.onlyFaults)} TZ=${timeZone()}`];
+  const hints = [
+    `Replay: run this test with ${replayVariables(run.plan.seed, run.plan.onlyFaults)} ${shellVariables({ TZ: timeZone() })}`,
+  ];
   const record = recorder.finish({ outcome: { ok: false, text, hints }, illegal: null, hash: report.traceHash });
   // A logger may colour its output for a terminal.
   const texts = record.texts.map((each) => stripVTControlCharacters(each));

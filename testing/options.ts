@@ -1,7 +1,15 @@
 import type { MakeLog } from "../kvraft/internal.js";
 import { makePaxos } from "../paxos/internal.js";
 import { makeRaft } from "../raft/internal.js";
-import { checkIsOptions, integer, InvalidArgumentError, nonEmpty, oneOf, positive } from "../runtime/index.js";
+import {
+  checkIsOptions,
+  integer,
+  InvalidArgumentError,
+  nonEmpty,
+  oneOf,
+  positive,
+  shellVariables,
+} from "../runtime/index.js";
 import { boolean, mustBe, readText, someOf } from "../runtime/index.js";
 import { checkConditions, type LinkConditions } from "../sim/internal.js";
 
@@ -101,6 +109,6 @@ function parseFaults(text: string): number[] {
 
 /** Returns the environment variables that replay a run. */
 export function replayVariables(seed: number, onlyFaults: readonly number[] | undefined): string {
-  const faults = onlyFaults === undefined ? "" : ` KVRAFT_FAULTS=${onlyFaults.join(",") || "none"}`;
-  return `KVRAFT_SEED=${seed}${faults}`;
+  const faults = onlyFaults && { KVRAFT_FAULTS: onlyFaults.join(",") || "none" };
+  return shellVariables({ KVRAFT_SEED: String(seed), ...faults });
 }

@@ -1,10 +1,8 @@
 // The machine of a service that `cluster.run` has started, as the test holds it.
 
-import { constants } from "node:os";
-
 import { CALL_OPTIONS, checkOptions, Internal, KvraftError, mustBe, poll } from "../runtime/index.js";
 import type { CallOptions, Clock } from "../runtime/index.js";
-import { HARMLESS_SIGNALS, type Process, type RunRecorder } from "../sim/internal.js";
+import { HARMLESS_SIGNALS, SIGNALS, type Process, type RunRecorder } from "../sim/internal.js";
 import type { SimulatedService } from "./contract.js";
 import type { FaultLog } from "./fault-log.js";
 import { MachineHandle, type Program, type ProgramMain } from "./machines.js";
@@ -97,7 +95,7 @@ export class Service implements ProgramMain {
 }
 
 function signalName(signal: unknown): NodeJS.Signals {
-  const [name] = Object.entries(constants.signals).find((entry) => (entry as unknown[]).includes(signal)) ?? [];
+  const [name] = Object.entries(SIGNALS).find((entry) => (entry as unknown[]).includes(signal)) ?? [];
   if (name === undefined) throw mustBe("the signal", 'the name or the number of one, such as "SIGTERM"', signal);
   return name as NodeJS.Signals;
 }

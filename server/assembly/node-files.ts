@@ -3,11 +3,17 @@
 // Once the cluster has done so, `Identity` moves the files aside, and the groups get new logs and catch up. An outdated directory
 // (../membership/outdated.ts) takes the same path, with all its groups.
 
-import { join } from "node:path";
-
 import { pagingOf } from "../../consensus/index.js";
 import { poll, withDeadline, type CallOptions, type Disk, type Runtime } from "../../runtime/index.js";
-import { hideNodeFromGit, isOutOfInodes, NO_INODES, nodeDisk, isDamage, Reserve } from "../../storage/index.js";
+import {
+  hideNodeFromGit,
+  isDamage,
+  isOutOfInodes,
+  joinPath,
+  NO_INODES,
+  nodeDisk,
+  Reserve,
+} from "../../storage/index.js";
 import type { CorruptLogError } from "../../storage/index.js";
 import { reportTo, type Logger } from "../../transport/index.js";
 import type { ResolvedNode } from "../config/config.js";
@@ -61,7 +67,7 @@ export class NodeFiles {
 
   constructor(options: NodeFilesOptions) {
     const { config, disk, logger, peers, runtime } = options;
-    const dir = join(config.dataDir, `node-${config.myid}`);
+    const dir = joinPath(config.dataDir, `node-${config.myid}`);
     this.#options = options;
     this.#memoryRelease = new MemoryRelease(runtime);
     this.reserve = new Reserve(dir, disk);
@@ -78,7 +84,8 @@ export class NodeFiles {
     const { config, disk, runtime } = this.#options;
     if (config.enableDataPersistence) await this.reserve.load();
     this.#identity = await Identity.open(config, runtime, this.reserve.disk);
-    if (config.enableDataPersistence && disk === nodeDisk) hideNodeFromGit(join(config.dataDir, `node-${config.myid}`));
+    if (config.enableDataPersistence && disk === nodeDisk)
+      hideNodeFromGit(joinPath(config.dataDir, `node-${config.myid}`));
     return this.#identity;
   }
 

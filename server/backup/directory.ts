@@ -4,7 +4,7 @@
 // that reached this node, and possibly writes whose clients got no reply.
 
 import { readdir, readFile } from "node:fs/promises";
-import { basename, join } from "node:path";
+import { basename } from "node:path";
 
 import { pagingOf } from "../../consensus/index.js";
 import {
@@ -17,7 +17,7 @@ import {
   refusal,
   watchDeadline,
 } from "../../runtime/index.js";
-import { CorruptLogError, openStored, PagedBytes, readStored, withAdvice } from "../../storage/index.js";
+import { CorruptLogError, joinPath, openStored, PagedBytes, readStored, withAdvice } from "../../storage/index.js";
 import type { OpenedState, Row, StoredState } from "../../storage/index.js";
 import { ConfigError } from "../config/error.js";
 import { RELEASE } from "../config/release.js";
@@ -207,13 +207,13 @@ async function readCluster(
   const groups: StoredGroup[] = [];
   const { present, lost } = await groupsIn(dir, node, kinds, salvages);
   for (const name of lost) {
-    const damage = new CorruptLogError(join(dir, name), 0, "all its files are missing");
+    const damage = new CorruptLogError(joinPath(dir, name), 0, "all its files are missing");
     groups.push({ name, snapshot: null, entries: [], damage });
   }
   const doubts: string[] = [];
   for (const name of present) {
     check();
-    if ((await list(join(dir, name))).includes(DIVERGED_FILE)) {
+    if ((await list(joinPath(dir, name))).includes(DIVERGED_FILE)) {
       const what = `group "${name}" in ${dir} had diverged from the other nodes, so its state may be wrong`;
       if (!salvages) throw new WrongDirectoryError(`${what}; use another node, or add --salvage to save it anyway`);
       doubts.push(what);
@@ -223,7 +223,7 @@ async function readCluster(
     const advise = (error: unknown): never => {
       throw withAdvice(error, salvages ? HOPELESS : "Use another node, or add --salvage to save what is intact");
     };
-    const path = join(dir, name);
+    const path = joinPath(dir, name);
     const files = salvages ? undefined : await openStored(path, upgrade, pagingOf(MEMORY_BYTES, true)).catch(advise);
     if (files !== undefined) opened.push(files);
     const salvaging = { onDamage, newestSegment: node.groups?.[name] ?? 0 };
@@ -243,7 +243,7 @@ async function readCluster(
   const isLost = (group: StoredGroup): boolean => group.damage !== undefined && lastIndexOf(group) === 0;
   if (stores.length > 0 && stores.every(isLost)) throw withAdvice(stores[0]?.damage, HOPELESS);
   const unknown = `the cluster's name and identity are unknown, and so is whether the newest log files are missing`;
-  const ownLoss = found === null ? [`${join(dir, NODE_FILE)} is missing or damaged: ${unknown}`] : [];
+  const ownLoss = found === null ? [`${joinPath(dir, NODE_FILE)} is missing or damaged: ${unknown}`] : [];
   return {
     clusterId: node.clusterId,
     clusterIdentity: node.clusterIdentity,
@@ -280,7 +280,7 @@ async function list(dir: string): Promise<string[]> {
 async function nodeDirectory(dir: string): Promise<string> {
   const found = await list(dir);
   if (found.includes(NODE_FILE) || /^node-\d+$/.test(basename(dir))) return dir;
-  const nodes = found.filter((name) => /^node-\d+$/.test(name)).map((name) => join(dir, name));
+  const nodes = found.filter((name) => /^node-\d+$/.test(name)).map((name) => joinPath(dir, name));
   if (nodes.length === 1) return nodes[0] as string;
   if (nodes.length === 0) {
     throw new ConfigError(
@@ -294,7 +294,7 @@ async function nodeDirectory(dir: string): Promise<string> {
 
 /** With `salvages`, it resolves to null if the file is missing or damaged. */
 async function readNodeFile(dir: string, salvages: boolean): Promise<NodeFile | null> {
-  const file = join(dir, NODE_FILE);
+  const file = joinPath(dir, NODE_FILE);
   const node = await readFile(file, "utf8")
     .then((text) => decode(text) as NodeFile | null)
     .catch(() => null);
@@ -320,7 +320,7 @@ async function groupsIn(
   for (const name of await list(dir)) {
     const isKnown = kinds.has(name) || Object.hasOwn(node.groups ?? {}, name);
     // Other names need not be readable directories: node.json itself, or a volume's lost+found.
-    const files = await list(join(dir, name)).catch((error: unknown) => (isKnown ? Promise.reject(error) : []));
+    const files = await list(joinPath(dir, name)).catch((error: unknown) => (isKnown ? Promise.reject(error) : []));
     if (files.some((file) => /^(wal|snapshot)-\d/.test(file))) groups.push(name);
   }
   const lost = Object.keys(node.groups ?? {}).filter((name) => !groups.includes(name));

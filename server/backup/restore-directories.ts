@@ -5,18 +5,19 @@
 // removes what it wrote, and one that finds the remains of a crashed restore replaces them. It keeps the directories
 // that the crashed restore had finished, because nodes may have run on them since.
 
-import { basename, dirname, join } from "node:path";
+import { basename, dirname } from "node:path";
 
 import { KvraftError, type Disk, type DiskLock, type Runtime } from "../../runtime/index.js";
 import {
-  diagnosisOf,
   coalesce,
+  diagnosisOf,
   Directory,
   DiskFailedError,
   DiskFullError,
   hideNodeFromGit,
   IGNORE_FILE,
   isDiskFull,
+  joinPath,
   NO_CHANGE,
   nodeDisk,
   openStorage,
@@ -52,7 +53,7 @@ export interface WriteContext {
 const IDENTITY = "node.json";
 export const RETRY_ADVICE = "then run the restore again";
 
-export const nodeDirectory = (dataDir: string, id: number): string => join(dataDir, `node-${id}`);
+export const nodeDirectory = (dataDir: string, id: number): string => joinPath(dataDir, `node-${id}`);
 
 const directoriesOf = ({ dataDir, ids }: Pick<NewCluster, "dataDir" | "ids">): string[] =>
   ids.map((id) => nodeDirectory(dataDir, id));
@@ -71,8 +72,8 @@ async function filesIn(directory: string, disk: Disk): Promise<string[]> {
   const files: string[] = [];
   // The root of a mounted volume has lost+found.
   for (const name of names.filter((each) => each !== "lost+found")) {
-    const inner = await list(join(directory, name)).catch(() => null);
-    files.push(...(inner?.map((file) => join(name, file)) ?? [name]));
+    const inner = await list(joinPath(directory, name)).catch(() => null);
+    files.push(...(inner?.map((file) => `${name}/${file}`) ?? [name]));
   }
   return files.sort((a, b) => Number(a === IDENTITY) - Number(b === IDENTITY));
 }
@@ -80,7 +81,7 @@ async function filesIn(directory: string, disk: Disk): Promise<string[]> {
 /** Returns what a directory's node.json says, or nothing if it is missing or damaged. */
 async function identityIn(directory: string, disk: Disk): Promise<{ format?: unknown; instanceId?: unknown }> {
   try {
-    return JSON.parse(Buffer.from(await disk.read(join(directory, IDENTITY))).toString()) ?? {};
+    return JSON.parse(Buffer.from(await disk.read(joinPath(directory, IDENTITY))).toString()) ?? {};
   } catch {
     return {};
   }
@@ -168,14 +169,14 @@ async function undo(directories: readonly Directory[]): Promise<void> {
 
 async function removeFiles({ path, disk }: Directory, isUnwanted: (file: string) => boolean): Promise<void> {
   for (const file of (await filesIn(path, disk)).filter(isUnwanted)) {
-    await new Directory(dirname(join(path, file)), disk).remove([basename(file)]);
+    await new Directory(dirname(joinPath(path, file)), disk).remove([basename(file)]);
   }
 }
 
 async function writeToAll(cluster: NewCluster & WriteContext, load: () => Promise<FirstState>): Promise<void> {
   cluster.checkCancelled();
   const group = await load();
-  for (const path of directoriesOf(cluster)) await writeGroup(cluster, join(path, group.name), group);
+  for (const path of directoriesOf(cluster)) await writeGroup(cluster, joinPath(path, group.name), group);
 }
 
 async function writeGroup(cluster: NewCluster & WriteContext, dir: string, group: FirstState): Promise<void> {

@@ -1,8 +1,7 @@
 // Places the clusters of a sharded store's backup at the addresses that the operator has given.
 
-import { join } from "node:path";
-
 import type { ShardGroup } from "../../shards/internal.js";
+import { joinPath } from "../../storage/index.js";
 import { addressText } from "../config/address-text.js";
 import { ConfigError } from "../config/error.js";
 import { DEFAULT_GROUP, type NodeAddress } from "../config/settings.js";
@@ -25,7 +24,7 @@ export interface PlacedCluster {
 
 /** Returns the directory for the nodes of a group's cluster. It is never that of one of the map's nodes. */
 const groupDirectory = (dataDir: string, name: string): string =>
-  join(dataDir, /^node-\d+$/i.test(name) ? `${name}.group` : name);
+  joinPath(dataDir, /^node-\d+$/i.test(name) ? `${name}.group` : name);
 
 const refuse = (message: string): never => {
   throw new ConfigError("shardGroups", message);

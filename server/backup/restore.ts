@@ -1,5 +1,3 @@
-import { resolve } from "node:path";
-
 import { rebasedSnapshot, type KvStore } from "../../kvraft/internal.js";
 import {
   AbortError,
@@ -18,7 +16,7 @@ import {
 import { withDeadline, type CallOptions, type Disk, type Runtime } from "../../runtime/index.js";
 import { randomToken, SINCE } from "../../service/internal.js";
 import type { NewStore } from "../../shards/internal.js";
-import { nodeDisk } from "../../storage/index.js";
+import { absolutePath, nodeDisk } from "../../storage/index.js";
 import { addressText } from "../config/address-text.js";
 import { ConfigError, configured } from "../config/error.js";
 import { DEFAULT_ENGINE, DEFAULT_GROUP, nodeSettings, type EngineName, type NodeAddress } from "../config/settings.js";
@@ -361,7 +359,7 @@ function resolveOptions(options: RestoreOptions): ResolvedOptions {
     throw new ConfigError("keepRevisions", `keepRevisions (--keep-revisions) excludes ${other}; leave out one of them`);
   }
   return {
-    dataDir: resolve(expandHome(nonEmpty(dataDir, "dataDir"))),
+    dataDir: absolutePath(expandHome(nonEmpty(dataDir, "dataDir"))),
     nodes: nodes === undefined ? undefined : nodesOf(nodes, "nodes"),
     shardGroups: new Map(
       Object.entries(shardGroups).map(([name, each]) => [name, nodesOf(each, `shardGroups.${name}`)]),

@@ -4,11 +4,11 @@
 // Small groups stay in memory. The others go to a temporary file, each as a backup of its own, so that checksums cover them there too.
 // The file is unlinked as soon as it is open, so even a killed process leaves nothing behind.
 
-import { dirname, join } from "node:path";
+import { dirname } from "node:path";
 
 import { concatBytes, KvraftError, type Disk, type DiskFile, type Runtime } from "../../runtime/index.js";
 import { randomToken } from "../../service/internal.js";
-import { DiskFailedError, DiskFullError, isDiskFull, writeAll } from "../../storage/index.js";
+import { DiskFailedError, DiskFullError, isDiskFull, joinPath, writeAll } from "../../storage/index.js";
 import { PIECE_BYTES } from "./capture.js";
 import { readBackup, writeBackup, type BackupGroup, type BackupHeader } from "./format.js";
 import { bytesOf, partsOfGroup } from "./parts.js";
@@ -114,7 +114,7 @@ export class Spool {
     const { disk, runtime } = this.#options;
     const name = `kvraft-spool-${Buffer.from(randomToken(runtime)).toString("hex")}.tmp`;
     for (; ; this.#directory = dirname(this.#directory)) {
-      const path = join(this.#directory, name);
+      const path = joinPath(this.#directory, name);
       const file = await disk.open(path, "create").catch((error: NodeJS.ErrnoException) => {
         if (error.code !== "ENOENT" || dirname(this.#directory) === this.#directory) throw error;
       });

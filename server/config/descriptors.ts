@@ -6,6 +6,8 @@ interface DiagnosticReport {
 
 /** Returns how many files and sockets this process may have open, or Infinity if the system names no limit. */
 export function descriptorLimit(): number {
+  // Windows has no such limit, and its report takes a second.
+  if (process.platform === "win32") return Infinity;
   return Number(fromProc() ?? fromReport()) || Infinity;
 }
 

@@ -1,7 +1,5 @@
 // A `Group` wires up one replicated log on a node: storage, consensus engine, state machine and RPC services.
 
-import { join } from "node:path";
-
 import type { ReplicatedLog } from "../../consensus/index.js";
 import type { WriteOp } from "../../kvraft/internal.js";
 import { Server, type ClientEnd } from "../../labrpc/internal.js";
@@ -10,7 +8,7 @@ import { KvraftError, withDeadline } from "../../runtime/index.js";
 import { HANDLERS, OkReplyAt, startService, Status } from "../../service/internal.js";
 import type { Replicated, ReplicatedService, SharedStep } from "../../service/internal.js";
 import { MAP_SHARD, NodeShardServer } from "../../shards/internal.js";
-import { withWrite } from "../../storage/index.js";
+import { joinPath, withWrite } from "../../storage/index.js";
 import type { DurableStorage, Storage } from "../../storage/index.js";
 import type { AuditLog } from "../audit/audit-log.js";
 import { auditLeases } from "../audit/lease-revocations.js";
@@ -343,5 +341,5 @@ export class Group {
 }
 
 export function groupDirectory(dataDir: string, id: number, group: string): string {
-  return join(dataDir, `node-${id}`, group);
+  return joinPath(dataDir, `node-${id}`, group);
 }

@@ -1,6 +1,5 @@
 // The format of node.json, and how it and the directory around it are read and written. identity.ts says what the file is for.
 
-import { join } from "node:path";
 import { crc32 } from "node:zlib";
 
 import { errorOf, ignoreExpected, shell, type Disk } from "../../runtime/index.js";
@@ -11,6 +10,7 @@ import {
   DiskFullError,
   isDiskFull,
   isUnreadable,
+  joinPath,
 } from "../../storage/index.js";
 import { ConfigError } from "../config/error.js";
 import type { StoredState } from "../membership/member-state.js";
@@ -150,7 +150,7 @@ export async function holdsData(directory: string, disk: Disk): Promise<boolean>
 
 export async function groupsWithLogs(directory: string, disk: Disk): Promise<string[]> {
   const groups = await namesIn(directory, disk);
-  const found = await Promise.all(groups.map((group) => holdsLog(join(directory, group), disk)));
+  const found = await Promise.all(groups.map((group) => holdsLog(joinPath(directory, group), disk)));
   return groups.filter((_, i) => found[i]);
 }
 
@@ -164,11 +164,11 @@ export const isLogFile = (name: string): boolean => /^(wal|snapshot)-\d/.test(na
 export async function oldestLogs(directory: string, disk: Disk): Promise<Record<string, number>> {
   const found: Record<string, number> = {};
   for (const group of await namesIn(directory, disk)) {
-    const names = await namesIn(join(directory, group), disk);
+    const names = await namesIn(joinPath(directory, group), disk);
     const numbers = names.flatMap((name) => Number(/^wal-(?<number>\d+)/.exec(name)?.groups?.number ?? []));
     if (numbers.length === 0) continue;
     // Sync the directory, because the previous run may have crashed before the log file's name was durable.
-    await disk.syncDirectory(join(directory, group)).catch((error: unknown) => {
+    await disk.syncDirectory(joinPath(directory, group)).catch((error: unknown) => {
       throw isDiskFull(error) ? new DiskFullError(directory, error) : new DiskFailedError(directory, error);
     });
     found[group] = Math.min(...numbers);
@@ -198,7 +198,7 @@ function unusable(path: string, error: unknown): ConfigError {
 
 /** Returns the text of node.json, or null if it is missing. An unreadable file has the text "", which is damaged. */
 export async function readText(directory: string, disk: Disk): Promise<string | null> {
-  const file = join(directory, FILE);
+  const file = joinPath(directory, FILE);
   try {
     return Buffer.from(await disk.read(file)).toString();
   } catch (error) {

@@ -3,11 +3,9 @@
 // started on the wrong directory, that log files are missing, or that a peer has lost its data. See admission.ts.
 // The file also holds the membership state; see ../membership/README.md.
 
-import { join } from "node:path";
-
 import { randomBytes, type Disk, type Runtime } from "../../runtime/index.js";
 import { CLUSTER_VERSION, supports } from "../../service/internal.js";
-import type { LogWitness } from "../../storage/index.js";
+import { joinPath, type LogWitness } from "../../storage/index.js";
 import { ANY_INSTANCE } from "../../transport/index.js";
 import type { ResolvedNode } from "../config/config.js";
 import { ConfigError } from "../config/error.js";
@@ -81,7 +79,7 @@ export class Identity {
    */
   static async open(config: ResolvedNode, runtime: Runtime, disk: Disk): Promise<Identity> {
     const { dataDir, myid, clusterId, nodes, engine, enableDataPersistence: isPersistent } = config;
-    const directory = join(dataDir, `node-${myid}`);
+    const directory = joinPath(dataDir, `node-${myid}`);
     const ids = nodes.map(({ id }) => id);
     const incarnation = randomIncarnation(runtime);
     const text = isPersistent ? await readText(directory, disk) : null;
@@ -115,7 +113,7 @@ export class Identity {
     }
     const logs = isPersistent ? await groupsWithLogs(directory, disk) : [];
     const problem = text === null ? "is missing, but the directory holds data" : "is damaged";
-    const damage = text === null && logs.length === 0 ? null : `${join(directory, FILE)} ${problem}`;
+    const damage = text === null && logs.length === 0 ? null : `${joinPath(directory, FILE)} ${problem}`;
     if (damage !== null && !config.replaceLostData) throw lostIdentityError(directory, damage, ids.length === 1);
     // A single node has no peer to ask, and a node without persistence has nothing to lose.
     const admitted = ids.length === 1 || !isPersistent;
@@ -277,7 +275,7 @@ export class Identity {
   async replaceLost(groups: readonly string[], runtime: Runtime): Promise<ConfigError | null> {
     if (!this.isPersistent) return null;
     const begun = groups.filter((group) => (this.#content.groups?.[group] ?? 0) > 0);
-    const present = await Promise.all(begun.map((group) => holdsLog(join(this.directory, group), this.#disk)));
+    const present = await Promise.all(begun.map((group) => holdsLog(joinPath(this.directory, group), this.#disk)));
     const lost = begun.filter((_, i) => !present[i]);
     if (lost.length === 0) {
       // A node that may not vote yet still lacks all of the cluster's data, so `replaceLostData` is not a mistake.

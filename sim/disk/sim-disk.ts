@@ -135,11 +135,12 @@ export class SimDisk {
 
   /** Returns the names in a directory, or an empty array if the directory does not exist. */
   names(directory: string): string[] {
-    return [...(this.#directories.get(directory)?.seen.keys() ?? [])];
+    return [...(this.#directories.get(slashed(directory))?.seen.keys() ?? [])];
   }
 
   /** Durably removes a file or a directory tree, as an operator might do by accident. */
-  lose(path: string): void {
+  lose(given: string): void {
+    const path = slashed(given);
     for (const name of [...this.#directories.keys()]) {
       if (name === path || name.startsWith(`${path}/`)) this.#directories.delete(name);
     }
@@ -189,15 +190,15 @@ export class SimDisk {
     const boot = this.#boot;
     const act = <T>(begin: () => T): Promise<T> => this.#operation(boot, "names", begin);
     return {
-      makeDirectory: (path) => act(() => this.#makeDirectory(path)),
-      list: (directory) => act(() => this.#list(directory)),
+      makeDirectory: (path) => act(() => this.#makeDirectory(slashed(path))),
+      list: (directory) => act(() => this.#list(slashed(directory))),
       read: (path) => this.#operation(boot, "read", () => read(this.#inode(path)), undefined, sizeOfContent),
       open: (path, mode) => act(() => this.#open(path, mode, boot)),
       rename: (from, to) => act(() => this.#rename(from, to)),
       remove: (path) => act(() => this.#remove(path)),
       syncDirectory: (path) => this.#syncDirectory(path, boot),
       freeBytes: () => Promise.resolve(Math.max(0, this.faults.capacityBytes - this[Internal.usedBytes])),
-      lock: (directory) => act(() => this.#lock(directory, boot)),
+      lock: (directory) => act(() => this.#lock(slashed(directory), boot)),
     };
   }
 
@@ -268,13 +269,13 @@ export class SimDisk {
   }
 
   #directory(path: string): SimDirectory {
-    const directory = this.#directories.get(path);
+    const directory = this.#directories.get(slashed(path));
     if (directory === undefined) throw fault("ENOENT", `no such directory, ${path}`);
     return directory;
   }
 
   #split(path: string): [directory: SimDirectory, name: string] {
-    const slash = path.lastIndexOf("/");
+    const slash = slashed(path).lastIndexOf("/");
     return [this.#directory(path.slice(0, slash)), path.slice(slash + 1)];
   }
 
@@ -426,6 +427,8 @@ export class SimDisk {
   }
 }
 
+/** A backslash separates names too, so that a program may join its paths as its host does. */
+const slashed = (path: string): string => path.replaceAll("\\", "/");
 const asIs = (bytes: number): number => bytes;
 const sizeOfContent = (content: Uint8Array): number => content.length;
 

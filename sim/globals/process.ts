@@ -2,10 +2,10 @@
 
 import { EventEmitter } from "node:events";
 import { syncBuiltinESMExports } from "node:module";
-import { constants } from "node:os";
 
 import { getOrMake } from "../../runtime/index.js";
 import { isUnwinding, type Scope, type Scopes, type WrappedCall } from "./scope.js";
+import { SIGNALS } from "./signals.js";
 import { ifSimulated, wrap, type Answer, type CallingRun } from "./wrap.js";
 
 const ADDING = ["on", "once", "addListener", "prependListener", "prependOnceListener", "removeAllListeners"] as const;
@@ -31,7 +31,7 @@ function ownListeners(scopes: Scopes): EventEmitter {
 }
 
 const isSignal = (event: unknown): event is NodeJS.Signals =>
-  typeof event === "string" && Object.hasOwn(constants.signals, event);
+  typeof event === "string" && Object.hasOwn(SIGNALS, event);
 
 /**
  * Wraps each function of `process` that is not wrapped now. Others replace them too: vitest puts the real `exit` back after each
@@ -109,7 +109,7 @@ function emitEverywhere({ args: [signal, ...rest], proceed }: WrappedCall, scope
 
 /** A signal to the own process goes to the caller's machine. A listener from before the run counts as that machine's too. */
 function kill({ args: [pid, passed = "SIGTERM"], proceed }: WrappedCall, scopes: Scopes): unknown {
-  const found = Object.entries(constants.signals).find((signal) => (signal as unknown[]).includes(passed));
+  const found = Object.entries(SIGNALS).find((signal) => (signal as unknown[]).includes(passed));
   if (pid !== process.pid || found === undefined) return proceed();
   const [name, number] = found;
   const { emit, listenerCount } = EventEmitter.prototype;

@@ -3,6 +3,7 @@
 import { expect, test } from "vitest";
 
 import { cases, FIXED_SEED, seedsOf } from "../harness/runner/depth.js";
+import { vitestCommand } from "../harness/runner/replay-command.js";
 import { type Counts, noCounts, runRegisters } from "./registers-sweep/run.js";
 
 /** Runs the seeds, and returns how often each rare event happened. */
@@ -13,7 +14,7 @@ async function sweep(seeds: readonly number[]): Promise<Counts> {
     try {
       await runRegisters(seed, counts);
     } catch (error) {
-      const replay = `TEST_SEED=${seed} npx vitest run registers-sweep`;
+      const replay = vitestCommand({ TEST_SEED: String(seed) }, "registers-sweep");
       if (error instanceof Error) error.message += `\n(seed ${seed}; replay with ${replay})`;
       throw error;
     }

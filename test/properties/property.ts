@@ -4,6 +4,7 @@ import * as fc from "fast-check";
 import { expect } from "vitest";
 
 import { FIXED_SEED, SEED } from "../harness/runner/depth.js";
+import { vitestCommand } from "../harness/runner/replay-command.js";
 
 /** PROPERTY_PATH selects one case of one test, and failures print it. */
 const PATH = process.env["PROPERTY_PATH"];
@@ -16,12 +17,8 @@ function parameters<T>(runs: number): fc.Parameters<T> {
 function failure<T>(details: fc.RunDetails<T>): Error {
   const { currentTestName = "", testPath = "" } = expect.getState();
   const file = relative(process.cwd(), testPath);
-  // -t takes an expression.
-  const name = currentTestName
-    .split(" > ")
-    .at(-1)!
-    .replace(/[^\w ,:;-]/g, ".");
-  const replay = `TEST_SEED=${details.seed} PROPERTY_PATH=${details.counterexamplePath} npx vitest run ${file} -t "${name}"`;
+  const variables = { TEST_SEED: String(details.seed), PROPERTY_PATH: String(details.counterexamplePath) };
+  const replay = vitestCommand(variables, file, currentTestName.split(" > ").at(-1));
   const cause = details.errorInstance;
   return new Error(`${fc.defaultReportMessage(details)}\n\nreplay: ${replay}`, { cause });
 }

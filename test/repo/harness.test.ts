@@ -1,10 +1,12 @@
 import { describe, expect, test } from "vitest";
 
+import { shellVariables } from "../../runtime/index.js";
 import type { HistoryEvent } from "../../sim/index.js";
 import { CommitRecord, encodeSnapshot, FILLED } from "../../tools/labs/commit-record.js";
 import { checkAppends, marker } from "../../tools/labs/kv-checks.js";
 import { assertLinearizable } from "../../tools/labs/linearizable.js";
 import { passedLine } from "../../tools/labs/run.js";
+import { pretendPlatform } from "../harness/platform.js";
 import { replayCommand } from "../harness/runner/replay-command.js";
 import { parseLabSettings } from "../harness/runner/settings.js";
 
@@ -154,12 +156,21 @@ describe("lab harness: settings", () => {
   });
 
   test("a failure names the command that runs it again", () => {
+    pretendPlatform("linux");
     expect(replayCommand("test/2b.test.ts", "RPC byte count (2B)", 17, "virtual")).toBe(
-      String.raw`LAB_SEED=17 npx vitest run test/2b.test.ts -t "^RPC byte count \(2B\)$"`,
+      'LAB_SEED=17 npx vitest run test/2b.test.ts -t "RPC byte count .2B.$"',
     );
     expect(replayCommand("test/2a.test.ts", "initial election (2A)", 1, "real")).toMatch(
       /^LAB_TIME=real LAB_SEED=1 npx /,
     );
+  });
+
+  test("on Windows, a replay sets its variables as the shells there do", () => {
+    pretendPlatform("win32");
+    expect(replayCommand("test\\2b.test.ts", "RPC byte count (2B)", 17, "virtual")).toBe(
+      'cmd /c "set LAB_SEED=17&& npx vitest run test/2b.test.ts -t RPC.byte.count..2B.$"',
+    );
+    expect(shellVariables({ A: "1,2", B: "it's" }, "win32")).toBe("$env:A='1,2'; $env:B='it''s';");
   });
 
   test("formats the output line of a passed test", () => {

@@ -3,6 +3,7 @@
 import { describe, expect, test } from "vitest";
 
 import { cases, FIXED_SEED, SEED } from "../harness/runner/depth.js";
+import { vitestCommand } from "../harness/runner/replay-command.js";
 import { type BootsOptions, type Marks, noMarks, runBoots } from "./boots.js";
 import {
   ackBeforeSync,
@@ -25,7 +26,11 @@ async function survive(boots: number, options: BootsOptions, firstSeed = SEED): 
       await runBoots(seed, options, marks);
     } catch (error) {
       const { currentTestName = "" } = expect.getState();
-      const command = `TEST_SEED=${seed} npx vitest run test/storage/power-loss.test.ts -t "${currentTestName.split(" > ").at(-1)}"`;
+      const command = vitestCommand(
+        { TEST_SEED: String(seed) },
+        "storage/power-loss",
+        currentTestName.split(" > ").at(-1),
+      );
       if (error instanceof Error) error.message += `\n(seed ${seed}; replay with ${command})`;
       throw error;
     }

@@ -1,11 +1,10 @@
 // One boot of a service: it evaluates the entry file, and plays the part of Node around it. That is the end of the event loop,
 // the exit, signals, and uncaught errors.
 
-import { constants } from "node:os";
 import { inspect } from "node:util";
 
 import { getOrMake } from "../../runtime/index.js";
-import { isUnwinding, type Scope, type ScopeProgram, type Scopes } from "../../sim/internal.js";
+import { isUnwinding, SIGNALS, type Scope, type ScopeProgram, type Scopes } from "../../sim/internal.js";
 import { notSimulated, type Endpoint, type RealWork } from "../network/index.js";
 import { builtinView, type BuiltinContext } from "./builtins.js";
 import { Files } from "./files.js";
@@ -106,7 +105,7 @@ export class Boot implements ScopeProgram {
   /** Returns false if the program has no listener for the signal. A paused program gets it when it resumes. */
   deliver(signal: NodeJS.Signals): boolean {
     if (this.#process.listenerCount(signal) === 0) return false;
-    this.#scope.clock.setTimeout(() => this.#process.emit(signal, signal, constants.signals[signal]), 0);
+    this.#scope.clock.setTimeout(() => this.#process.emit(signal, signal, SIGNALS[signal]), 0);
     return true;
   }
 

@@ -81,10 +81,12 @@ const NEXT = [
 /** Returns the command that repeats this run. It omits options that have their default value. */
 function replayCommand(options: DemoOptions, pressed: readonly KeyPress[]): string {
   const { faults, script, seed, servers } = options;
-  if (script) return `npm start -- --script ${shellWord(script.file)} --servers ${servers} --seed ${seed}`;
+  // PowerShell would pick npm.ps1, and swallow the "--".
+  const npm = process.platform === "win32" ? "npm.cmd" : "npm";
+  if (script) return `${npm} start -- --script ${shellWord(script.file)} --servers ${servers} --seed ${seed}`;
   const numbers = (["servers", "clients", "seconds"] as const).filter((name) => options[name] !== DEFAULTS[name]);
   return [
-    `npm start -- --seed ${seed}`,
+    `${npm} start -- --seed ${seed}`,
     ...numbers.map((name) => `--${name} ${options[name]}`),
     ...(faults.length === PASSING_FAULTS.length ? [] : [`--faults ${faults.join() || "none"}`]),
     ...(pressed.length === 0 ? [] : [`--keys ${formatKeys(pressed)}`]),

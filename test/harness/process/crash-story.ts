@@ -4,6 +4,7 @@ import { join, relative } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 
 import { byDepth, SEED } from "../runner/depth.js";
+import { vitestCommand } from "../runner/replay-command.js";
 import { Links } from "./links.js";
 import { forkRandom, type Random, SeededRandom } from "../../../runtime/index.js";
 import { ENGINE_NAMES, type EngineName } from "../../../server/config/settings.js";
@@ -76,7 +77,7 @@ function evidence(cluster: ProcessCluster, load: RecordedLoad): string {
   writeFileSync(history, load.asText());
   const file = relative(process.cwd(), expect.getState().testPath ?? "");
   return [
-    `\nrun the same faults again with: TEST_SEED=${SEED} npx vitest run ${file}`,
+    `\nrun the same faults again with: ${vitestCommand({ TEST_SEED: String(SEED) }, file)}`,
     cluster.keep(),
     `the history is ${history} (npx kvraft check ${history}): ${load.summary()}`,
   ].join("\n");

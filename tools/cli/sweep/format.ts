@@ -1,3 +1,4 @@
+import { shellWord } from "../../../runtime/index.js";
 import {
   describeChange,
   describeClocks,
@@ -72,7 +73,7 @@ export const STORED_PLANS = "test/tools/sweep/regressions";
 export function keepLines(seed: number, record: string | null, planFile: string, { fleet }: Modes): string {
   const target = `${STORED_PLANS}/NAME.json`;
   if (record === null) return `seed ${seed}: to keep it, add a field "about" to ${planFile} and move it to ${target}\n`;
-  const shrink = `npx kvraft sweep ${fleet ? "--fleet " : ""}--shrink ${planFile}`;
+  const shrink = `npx kvraft sweep ${fleet ? "--fleet " : ""}--shrink ${shellWord(planFile)}`;
   return (
     `seed ${seed}: open ${record}${fleet ? "" : " in a browser"} to see what happened\n` +
     `seed ${seed}: to keep it, run this before the fix: ${shrink} --to ${target} --about "what it exercises"\n`

@@ -7,13 +7,14 @@ import { fileURLToPath } from "node:url";
 import type { Command } from "commander";
 
 import {
+  boolean,
+  integer,
   InvalidArgumentError,
   KvraftError,
   nonEmpty,
   oneOf,
   setting,
-  integer,
-  boolean,
+  shell,
 } from "../../../runtime/index.js";
 import type { Resolved } from "../../../runtime/index.js";
 import { decodeText } from "../../../server/config/typed-files.js";
@@ -198,7 +199,7 @@ function withEngine<P extends Pick<Plan, "engine">>(
 
 async function replayOne(plan: Plan, source: string, flags: SweepFlags, { out }: Outside): Promise<number> {
   if (flags.inspect !== undefined) checkWritable("--inspect", flags.inspect);
-  const replay = seedOf(source) !== null ? replayCommand(plan) : `npx kvraft sweep --replay ${source}`;
+  const replay = seedOf(source) !== null ? replayCommand(plan) : shell`npx kvraft sweep --replay ${source}`;
   const outcome = flags.checkDeterminism ? await checkPlanRun(plan, { checkDeterminism: true }) : await record();
   async function record(): Promise<Outcome> {
     const program = await programOf(plan);
@@ -228,7 +229,7 @@ async function shrinkOne(before: Plan, flags: SweepFlags, { out, err }: Outside)
   const name = `seed ${before.seed}, made smaller: ${outcome.violation?.rule}`;
   if (testFile !== null) writeText(testFile, testOfPlan(plan, name, outcome));
   writePlan(planFile, { ...plan, ...(flags.about !== undefined && { about: flags.about }) });
-  if (flags.inspect !== undefined) await writePage(flags.inspect, plan, `npx kvraft sweep --replay ${planFile}`);
+  if (flags.inspect !== undefined) await writePage(flags.inspect, plan, shell`npx kvraft sweep --replay ${planFile}`);
   const files =
     testFile === null
       ? `the plan is in ${planFile}`
