@@ -43,6 +43,12 @@ test("bash completes commands, flags and the words that a flag takes", { tags: "
   expect(await offered("put", "")).toEqual([]);
 });
 
+test("lab completes to its labels, and not to the placeholders of its usage", { tags: "slow" }, async () => {
+  needs("shell");
+  expect(await offered("lab", "2")).toEqual(["2A", "2B", "2C", "2D"]);
+  expect(await offered("lab", "p")).toEqual(["points"]);
+});
+
 test("the script for bash has no syntax that bash 3.2 refuses, and falls back to file names there", async () => {
   const { out } = await kvraft(["completion", "bash"]);
   const extendedPattern = /[@+*?!]\(/;

@@ -16,7 +16,12 @@ export interface CommandSpec {
   readonly flags: Settings;
   /** The text at the end of --help. The default explains the exit codes. */
   readonly footer?: string;
+  /** The words that a shell offers for the first argument, if `usage` does not list them. */
+  readonly completions?: readonly string[];
 }
+
+/** The `completions` of the commands that have any. */
+export const completionsByCommand: WeakMap<Command, readonly string[]> = new WeakMap();
 
 /** The flags that every command has. */
 const common = { json: setting(boolean, false, "", "print JSON") };
@@ -72,13 +77,14 @@ export const bareNumber = (name: string, text: string): string =>
 export function addCommand(
   program: Command,
   outside: Outside,
-  { usage, description, flags, footer = EXIT_CODES_HELP }: CommandSpec,
+  { usage, description, flags, footer = EXIT_CODES_HELP, completions }: CommandSpec,
   act: (texts: Texts, args: readonly string[]) => Promise<number>,
 ): void {
   const [names = "", ...words] = usage.split(" ");
   const [name, ...aliases] = names.split("|");
   if (outside.called !== undefined && ![name, ...aliases].includes(outside.called)) return;
   const command = program.command([name, ...words].join(" ")).aliases(aliases);
+  if (completions) completionsByCommand.set(command, completions);
   const sources = sourcesOf({ ...flags, ...common }).filter((source) => source.setting.help !== "");
   const units = new Set(sources.flatMap((source) => UNITS[source.setting.argument]?.help ?? []));
   command.description(description).addHelpText("after", ["", ...units, footer].join("\n").replace(/^\n(?=\n)/, ""));

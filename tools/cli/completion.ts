@@ -1,7 +1,7 @@
 import type { Command } from "commander";
 
 import { InvalidArgumentError } from "../../runtime/index.js";
-import { addCommand, PATH } from "./command.js";
+import { addCommand, completionsByCommand, PATH } from "./command.js";
 import { Exit, type Outside } from "./outside.js";
 
 /** The completions for a flag's value or an argument: a list of words, file names, or none for free text. */
@@ -34,7 +34,13 @@ export function completionCommand(
   allCommands: () => Promise<readonly Command[]>,
 ): void {
   const description = "print a completion script for bash, zsh or fish";
-  const spec = { usage: "completion <shell>", description, flags: {}, footer: FOOTER };
+  const spec = {
+    usage: "completion <shell>",
+    description,
+    flags: {},
+    footer: FOOTER,
+    completions: Object.keys(SCRIPTS),
+  };
   addCommand(program, outside, spec, async (_texts, [typed = ""]) => {
     const shell = typed.toLowerCase();
     if (!Object.hasOwn(SCRIPTS, shell)) {
@@ -62,7 +68,7 @@ function describe(command: Command): CommandInfo {
           values: placeholder === undefined ? null : valuesOf(placeholder),
         };
       }),
-    values: command.name() === "completion" ? Object.keys(SCRIPTS) : valuesOf(argument?.name() ?? ""),
+    values: completionsByCommand.get(command) ?? valuesOf(argument?.name() ?? ""),
   };
 }
 

@@ -54,7 +54,9 @@ export function labCommand(program: Command, outside: Outside): void {
   const description = "test your own Raft with the suites of MIT 6.824";
   const usage = "lab [part|test|init|grade|points] [file|folder...]";
   const flags = { ...labFlags, ...gradeFlags };
-  addCommand(program, outside, { usage, description, flags, footer }, async (texts, [what, ...targets]) => {
+  const completions = [...Object.keys(SUITES), "init", "grade", "points"];
+  const spec = { usage, description, flags, footer, completions };
+  addCommand(program, outside, spec, async (texts, [what, ...targets]) => {
     const { out } = outside;
     const given = { ...readFlags(flags, texts), json: texts["json"] !== undefined };
     if (what === "grade") {
