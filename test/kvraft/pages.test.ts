@@ -7,7 +7,7 @@ import { sizeOf } from "../../kvraft/store/items.js";
 import { ChunkKind } from "../../kvraft/store/store-snapshot.js";
 import { decode, encode, Internal, SeededRandom } from "../../runtime/index.js";
 import { NO_LIMITS } from "../../service/index.js";
-import { SEED } from "../harness/runner/depth.js";
+import { FIRST_SEEDS, FIXED_SEED } from "../harness/runner/depth.js";
 import { stamped, stampedStore } from "../harness/stamped-store.js";
 import { chunksOf, restored } from "./snapshots.js";
 
@@ -157,17 +157,17 @@ describe("snapshots", () => {
     expect(kindsOf(store.snapshotWith(0))).toEqual(rows);
   });
 
-  test.each(["itemPage", "ttlPage"] as const)(
-    "a fuzzed %s is refused, or gives a store that works",
+  test.each(FIRST_SEEDS.flatMap((seed) => [["itemPage", seed] as const, ["ttlPage", seed] as const]))(
+    "a fuzzed %s is refused, or gives a store that works (seed %i)",
     { tags: "slow" },
-    (name) => {
+    (name, seed) => {
       const { store, apply } = stampedStore();
       for (const op of mixedWrites(30)) apply(op);
       const chunks = chunksOf(store.snapshot());
       const page = chunks.find((chunk) => (decode(chunk) as number[])[0] === ChunkKind[name])!;
       expect(() => restored([chunks[0]!, page, page])).toThrow("not above those of the page before");
       expect(() => restored([page])).toThrow("header is missing");
-      const random = new SeededRandom(SEED);
+      const random = new SeededRandom(seed);
       const runs = 1000;
       let refused = 0;
       for (let run = 0; run < runs; run++) {
@@ -187,7 +187,7 @@ describe("snapshots", () => {
         expect(leases.list().every(({ id }) => leases.get(id)?.id === id)).toBe(true);
         expect(digestOf(restored(fuzzed.snapshot()))).toBe(digestOf(fuzzed));
       }
-      expect(Math.min(refused, runs - refused)).toBeGreaterThan(runs / 10);
+      if (seed === FIXED_SEED) expect(Math.min(refused, runs - refused)).toBeGreaterThan(runs / 10);
     },
   );
 });
