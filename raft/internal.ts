@@ -2,3 +2,4 @@
 
 export * from "./index.js";
 export { decodeMembers, makeEntry, unpackMembers } from "../consensus/index.js";
+export { WIRE, type Reply, type Request } from "./core/index.js";

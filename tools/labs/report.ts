@@ -1,13 +1,12 @@
 import { readFileSync } from "node:fs";
 
 import { type ObservedCall } from "../../labrpc/internal.js";
-import { decode } from "../../runtime/index.js";
 import { describeData } from "../../sim/internal.js";
 import { hintsOf } from "./hints.js";
 import { nameOf, pathOf, type Fact, type Journal, type Sight } from "./journal.js";
 import { LabError } from "./lab.js";
+import { shownArgs, shownReply } from "./named-fields.js";
 import { PROMISES, type Promised } from "./promises.js";
-import { replyOf } from "./recording.js";
 import type { Place } from "./student/evaluate.js";
 
 /** Messages that a report lists: the last ones that differ. */
@@ -103,7 +102,7 @@ function lastMessages(facts: readonly Fact[], showsClients: boolean): string[] {
   for (let i = facts.length - 1; i >= 0 && sent.length < RECENT_CALLS; i--) {
     const fact = facts[i] as Fact;
     if (fact.type === "replied" && !ends.has(fact.call)) {
-      ends.set(fact.call, describeData(replyOf(fact.reply), LONGEST_REPLY));
+      ends.set(fact.call, describeData(shownReply(fact.call, fact.reply), LONGEST_REPLY));
     } else if (fact.type === "lost") ends.set(fact.call, `lost: ${fact.why}`);
     else if (fact.type === "sent" && (showsClients || !pathOf(fact.call).isClient)) sent.push(fact);
   }
@@ -112,7 +111,7 @@ function lastMessages(facts: readonly Fact[], showsClients: boolean): string[] {
   const isClient = ({ call }: { call: ObservedCall }): boolean => pathOf(call).isClient;
   for (const { call, at } of [...sent.filter(isClient), ...sent.filter((each) => !isClient(each))]) {
     const { from, to } = pathOf(call);
-    const args = describeData(decode(call.request), LONGEST_ARGS);
+    const args = describeData(shownArgs(call), LONGEST_ARGS);
     const end = ends.get(call) ?? "no answer yet";
     const text = `${isClient({ call }) ? "c" : "S"}${from} → S${to}  ${nameOf(call)} ${args}  ⇒ ${end}`;
     const line = lines.get(text);

@@ -76,6 +76,7 @@ test("a failure under vitest shows the servers, the last messages and a page", a
   await expect(failing).rejects.toThrow("expected one leader");
   const output = write.mock.calls.join("");
   expect(output).toMatch(/The servers after[^]*The last messages[^]*S\d → S\d/);
+  expect(output).toMatch(/Heartbeat \{term: \d+, .*prevLogIndex: 0.* ⇒ \{term: \d+, success: true/);
   const [, page] = /in a browser: (.*)/.exec(output);
   expect(readFileSync(page, "utf8")).toContain("</script>");
   rmSync(page);
