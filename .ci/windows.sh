@@ -4,13 +4,18 @@ wine_folder=$scratch/windows
 
 install_wine() {
   install_debian wine wine64 binutils-mingw-w64-x86-64 iproute2 util-linux &&
-    micromamba create -y -q -p "$wine_folder/node" --platform win-64 --no-deps -c conda-forge nodejs=20 || return
-  # rolldown needs this function, which Wine 8 lacks. An older one of Windows does the same.
-  printf 'EXPORTS\nProcessPrng = advapi32.SystemFunction036\n' >"$wine_folder/prng.def"
-  x86_64-w64-mingw32-ld --shared --entry 0 -o "$wine_folder/node/bcryptprimitives.dll" "$wine_folder/prng.def" &&
+    micromamba create -y -q -p "$wine_folder/node" --platform win-64 --no-deps -c conda-forge nodejs=20 &&
     git clone --quiet "$top" "$wine_folder/clone" &&
     npm ci --prefix "$wine_folder/clone" --os win32 --cpu x64 --ignore-scripts --no-audit --no-fund &&
-    in_wine winecfg -v win10
+    in_wine winecfg -v win10 &&
+    add_process_prng
+}
+
+# rolldown and TypeScript need this function, which Wine 8 lacks. An older function of Windows does the same.
+add_process_prng() {
+  local system=$wine_folder/prefix/drive_c/windows/system32
+  printf 'EXPORTS\nProcessPrng = advapi32.SystemFunction036\n' >"$wine_folder/prng.def"
+  x86_64-w64-mingw32-ld --shared --entry 0 -o "$system/bcryptprimitives.dll" "$wine_folder/prng.def"
 }
 
 # Runs a Windows program in the clone, with loopback as its only network. Under Wine, Node cannot write to a pipe of Linux.

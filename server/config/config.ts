@@ -1,7 +1,6 @@
-import { join, resolve } from "node:path";
-
 import { DEFAULT_HISTORY_BYTES } from "../../kvraft/internal.js";
 import { mustBe, resolveSettings, shell, type Resolved } from "../../runtime/index.js";
+import { absolutePath, joinPath } from "../../storage/index.js";
 import { parseUserSecret, type Keys } from "../../transport/index.js";
 import { ConfigError, configured } from "./error.js";
 import { checkEtcdLogin, resolveEtcd, type EtcdSettings, type ResolvedEtcd } from "./etcd-config.js";
@@ -132,7 +131,7 @@ export function resolveNode(values: object): ResolvedNode {
       );
     }
     if (config.replaceLostData && cluster.nodes.length === 1) {
-      const directory = join(resolve(dataDir), `node-${myid}`);
+      const directory = joinPath(absolutePath(dataDir), `node-${myid}`);
       const salvage = shell`kvraft backup salvaged.backup --from-dir ${directory} --salvage`;
       const or = `restore ${directory} from a copy, or name a member of its cluster in nodes, or save what is intact with "${salvage}"`;
       throw new ConfigError("replaceLostData", `replaceLostData: there is no other node to copy from; ${or}`);
@@ -160,7 +159,7 @@ export function resolveNode(values: object): ResolvedNode {
       timeout: electionTimeout,
       learningInterval: heartbeatInterval,
       followerRest: config.followerBatchMs,
-      dataDir: resolve(dataDir),
+      dataDir: absolutePath(dataDir),
       http,
       etcd,
     };
