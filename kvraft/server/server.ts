@@ -80,7 +80,7 @@ export interface KVServerStatus {
   readonly bytes: number;
   /** The part of `bytes` that lies on V8's heap, which `limits.heapBytes` bounds. */
   readonly heapBytes: number;
-  /** The memory that long text and the long keys of leases take beyond `bytes`. A node lowers its default limit by it. */
+  /** The memory that long text takes beyond `bytes`. A node lowers its default limit by it. */
   readonly uncountedBytes?: number;
   /** The estimated memory of the history, which serves watches and reads at earlier revisions. */
   readonly historyBytes: number;

@@ -8,7 +8,6 @@ import { supports } from "../../service/internal.js";
 import { isQueueKey } from "../commands.js";
 import { isShort } from "./item-record.js";
 import { ITEM_BYTES, LONG_TEXT_HEAP_BYTES, offHeapBytesOf, Surcharge, surchargeOf, type Item } from "./items.js";
-import { excessOfCopy } from "./key-refs.js";
 import { isStoredText, LONG_TEXT_BYTES, type StoredValue } from "./stored-value.js";
 
 export type Sized = Pick<Item, "key" | "value" | "bytes" | "lease">;
@@ -47,10 +46,10 @@ function packedHeapBytesOf(item: Sized): number {
 /** Overwrites leave these objects behind as garbage, so a node under load needs half as much again. */
 const UNCOUNTED_TEXT_BYTES = 1.5 * LONG_TEXT_HEAP_BYTES;
 
-/** Returns what an item takes beyond its count: a lease's copy of a long key, and the objects around long text. */
-function uncountedBytesOf({ key, value, bytes, lease }: Sized): number {
+/** Returns what an item takes beyond its count: the objects around long text. */
+function uncountedBytesOf({ value, bytes }: Sized): number {
   const isLongText = bytes >= LONG_TEXT_BYTES && isStoredText(value);
-  return (lease === 0 ? 0 : excessOfCopy(key.length)) + (isLongText ? UNCOUNTED_TEXT_BYTES : 0);
+  return isLongText ? UNCOUNTED_TEXT_BYTES : 0;
 }
 
 /** Whether two versions of a key are sure to count the same, as they do after most overwrites of a counter or a session. */

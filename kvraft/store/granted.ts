@@ -1,6 +1,7 @@
 import type { Int64 } from "../etcd-commands.js";
 import { fromByteString } from "../keys.js";
 import type { Item, Lookup } from "./items.js";
+import { KeyPointer } from "./key-pointers.js";
 import type { RecordFormat } from "./tree/records.js";
 import { SortedList } from "./tree/sorted-list.js";
 
@@ -14,7 +15,7 @@ export interface Epoch {
 export type AttachedKey = Pick<Item, "key" | "version" | "modified">;
 
 const ATTACHED_RECORD: RecordFormat<AttachedKey> = {
-  fits: () => true,
+  fits: (attached) => !(attached instanceof KeyPointer),
   write({ version, modified }, output): void {
     output.number(version);
     output.number(modified);
@@ -25,8 +26,12 @@ const ATTACHED_RECORD: RecordFormat<AttachedKey> = {
 /** A tree takes as much heap as an array of this many keys. It becomes an array again at half of that. */
 const MAX_ARRAY_KEYS = 16;
 
+/** A key, or a pointer to a long one. */
+type HeldKey = string | AttachedKey;
+const keyOf = (held: HeldKey): string => (typeof held === "string" ? held : held.key);
+
 /** The sorted keys of a lease. An array is replaced instead of changed. */
-type Keys = readonly string[] | SortedList<AttachedKey>;
+type Keys = readonly HeldKey[] | SortedList<AttachedKey>;
 const NO_KEYS: Keys = [];
 
 /** A granted lease. Snapshots read it lazily, so only its keys and positions are mutable. */
@@ -43,7 +48,7 @@ export class Granted {
   heapIndex = -1;
   readonly #lookup: Lookup;
   /** Most leases have one key, which is stored without an array. */
-  #stored: Keys | string = NO_KEYS;
+  #stored: Keys | HeldKey = NO_KEYS;
 
   constructor(
     terms: Pick<Granted, "id" | "ttlMs" | "isOwn" | "owner">,
@@ -61,11 +66,12 @@ export class Granted {
   }
 
   get #keys(): Keys {
-    return typeof this.#stored === "string" ? [this.#stored] : this.#stored;
+    const stored = this.#stored;
+    return typeof stored === "string" || "key" in stored ? [stored] : stored;
   }
 
   set #keys(keys: Keys) {
-    this.#stored = keys instanceof SortedList || keys.length !== 1 ? keys : (keys[0] as string);
+    this.#stored = keys instanceof SortedList || keys.length !== 1 ? keys : (keys[0] as HeldKey);
   }
 
   /** A sorted copy of the attached keys, as the Clerk's text. The other members use stored keys. */
@@ -98,7 +104,9 @@ export class Granted {
   /** @internal Counts the attached keys in [from, to). An empty `to` means unbounded. */
   countIn(from: string, to: string): number {
     const keys = this.#keys;
-    return keys instanceof SortedList ? keys.countIn(from, to) : keys.filter((key) => isIn(key, from, to)).length;
+    return keys instanceof SortedList
+      ? keys.countIn(from, to)
+      : keys.filter((held) => isIn(keyOf(held), from, to)).length;
   }
 
   /** Returns the first attached key that is not less than `from`. */
@@ -106,46 +114,58 @@ export class Granted {
     const keys = this.#keys;
     return keys instanceof SortedList
       ? (keys.from(from).next().value ?? undefined)?.key
-      : keys.find((key) => key >= from);
+      : keys.map(keyOf).find((key) => key >= from);
   }
 
   /** @internal Yields the attached keys that are not less than `from`. They must not change meanwhile. */
   *keysFrom(from: string): Generator<string> {
     const keys = this.#keys;
     if (keys instanceof SortedList) for (const { key } of keys.from(from)) yield key;
-    else yield* keys.filter((key) => key >= from);
+    else yield* keys.map(keyOf).filter((key) => key >= from);
   }
 
   /** Attaches an item, replacing any earlier item with the same key. */
-  attach(item: Item): void {
+  attach(item: Item): void;
+  /** @internal The lease keeps `pointer` in place of a copy of the key. */
+  attach(item: Item, pointer: AttachedKey | undefined): void;
+  attach(item: Item, pointer?: AttachedKey): void {
     this.detach(item.key);
     const keys = this.#keys;
-    if (keys instanceof SortedList) this.#addToList(item);
+    if (keys instanceof SortedList) this.#addToList(pointer ?? item);
     else if (keys.length < MAX_ARRAY_KEYS)
-      this.#keys = keys.toSpliced(keys.findLastIndex((key) => key < item.key) + 1, 0, item.key);
+      this.#keys = keys.toSpliced(keys.findLastIndex((held) => keyOf(held) < item.key) + 1, 0, pointer ?? item.key);
     else {
       this.#keys = new SortedList(ATTACHED_RECORD);
-      for (const key of keys) this.#addToList(this.#itemOf(key));
-      this.#addToList(item);
+      for (const held of keys) this.#addToList(typeof held === "string" ? this.#itemOf(held) : held);
+      this.#addToList(pointer ?? item);
     }
   }
 
   /** Replaces an attached item with its next version. Does nothing if the key is not attached. */
-  update(item: Item): void {
-    if (this.keyList?.find(item.key) !== undefined) this.#addToList(item);
+  update(item: Item): void;
+  /** @internal */
+  update(item: Item, pointer: AttachedKey | undefined): void;
+  update(item: Item, pointer?: AttachedKey): void {
+    const keys = this.#keys;
+    if (keys instanceof SortedList) {
+      if (keys.find(item.key) !== undefined) this.#addToList(pointer ?? item);
+    } else if (pointer !== undefined) this.#keys = keys.map((held) => (keyOf(held) === item.key ? pointer : held));
   }
 
   detach(key: string): void {
     const keys = this.#keys;
     if (keys instanceof SortedList) keys.deleteKey(key);
-    else if (keys.includes(key)) this.#keys = keys.toSpliced(keys.indexOf(key), 1);
+    else {
+      const index = keys.findIndex((held) => keyOf(held) === key);
+      if (index >= 0) this.#keys = keys.toSpliced(index, 1);
+    }
     this.#shrink();
   }
 
   /** Detaches the keys in [from, to) in O(log n). */
   detachRange(from: string, to: string): void {
     const keys = this.#keys;
-    if (!(keys instanceof SortedList)) this.#keys = keys.filter((key) => !isIn(key, from, to));
+    if (!(keys instanceof SortedList)) this.#keys = keys.filter((held) => !isIn(keyOf(held), from, to));
     else if (keys.countIn(from, to) > 0) keys.cut(from, to);
     this.#shrink();
   }
@@ -155,8 +175,9 @@ export class Granted {
     return new Granted(this, epoch, this.#lookup, this.#keys);
   }
 
-  #addToList({ key, version, modified }: Item): void {
-    this.keyList?.add({ key, version, modified });
+  #addToList(attached: AttachedKey): void {
+    if (attached instanceof KeyPointer) this.keyList?.add(attached);
+    else this.keyList?.add({ key: attached.key, version: attached.version, modified: attached.modified });
   }
 
   /** A deleted key stays attached until it is garbage-collected, and only its name is known then. */
@@ -166,7 +187,9 @@ export class Granted {
   }
 
   #shrink(): void {
-    if (this.keyList !== undefined && this.keyCount <= MAX_ARRAY_KEYS / 2) this.#keys = [...this.keysFrom("")];
+    const list = this.keyList;
+    if (list === undefined || list.size > MAX_ARRAY_KEYS / 2) return;
+    this.#keys = Array.from(list.from(""), (attached) => (attached instanceof KeyPointer ? attached : attached.key));
   }
 }
 

@@ -9,6 +9,7 @@ import { IdMap } from "./id-map.js";
 import { ITEM_RECORD } from "./item-record.js";
 import { lazyItemAt } from "./item-refs.js";
 import type { Item } from "./items.js";
+import { KeyPointer, KeyPointers } from "./key-pointers.js";
 import type { Leaf } from "./tree/leaf.js";
 import { Page } from "./tree/page.js";
 import { keyAt, keyLengthAt, MAX_PACKED_KEY, type PageBytes } from "./tree/records.js";
@@ -16,14 +17,9 @@ import type { SortedItems } from "./tree/sorted-items.js";
 
 /** A copy of a key of up to this length takes about what the store counts for it. */
 const MAX_COPIED_KEY = 160;
-/** The length of a key whose copy would fit that count exactly, with its record and the free space of its page. */
-const COUNTED_KEY = 128;
 
 /** A longer key than fits a page is a string, which its item and its lease share. */
 export const isLongKey = (length: number): boolean => length > MAX_COPIED_KEY && length <= MAX_PACKED_KEY;
-
-/** Returns how much a lease's copy of a key takes beyond what the store counts. */
-export const excessOfCopy = (length: number): number => (isLongKey(length) ? length - COUNTED_KEY : 0);
 
 /** The record at `offset` in a page, or the key of an item that has no record. */
 interface KeyRef {
@@ -47,8 +43,7 @@ function leaseOfLongKey(page: Page<Item>, index: number): Int64 {
 }
 
 export class KeyRefs {
-  /** The sum of `excessOfCopy` over the keys that have a pointer. */
-  savedBytes = 0;
+  readonly #pointers = new KeyPointers();
   readonly #refs = new IdMap<KeyRef>();
   readonly #items: () => SortedItems<Item>;
 
@@ -78,19 +73,35 @@ export class KeyRefs {
     });
     if (item?.lease !== lease) return false;
     this.#refs.set(lease, ref);
-    this.savedBytes += excessOfCopy(key.length);
     return true;
   }
 
   delete(lease: Int64): void {
-    const key = this.get(lease);
-    if (key === undefined) return;
-    this.#refs.delete(lease);
-    this.savedBytes -= excessOfCopy(key.length);
+    if (this.#refs.get(lease) !== undefined) this.#refs.delete(lease);
+  }
+
+  /** Returns a pointer to a stored item's key, if that is long. It is for a lease that is an object, and can hold it. */
+  pointerTo(item: Item): KeyPointer | undefined {
+    if (!isLongKey(item.key.length)) return undefined;
+    const pointer = new KeyPointer(item);
+    const found = this.#items().findWith(item.key, (leaf, index) => {
+      this.#pointers.point(pointer, leaf, index);
+      return item;
+    });
+    return found && pointer;
   }
 
   /** See `Schema.onRebuild`. */
-  follow(oldLeaves: readonly Leaf<Item>[]): ((leaves: readonly Leaf<Item>[]) => void) | undefined {
+  follow(oldLeaves: readonly Leaf<Item>[]): (leaves: readonly Leaf<Item>[]) => void {
+    const moveRefs = this.#followRefs(oldLeaves);
+    const movePointers = this.#pointers.follow(oldLeaves);
+    return (leaves) => {
+      moveRefs?.(leaves);
+      movePointers?.(leaves);
+    };
+  }
+
+  #followRefs(oldLeaves: readonly Leaf<Item>[]): ((leaves: readonly Leaf<Item>[]) => void) | undefined {
     if (this.size === 0) return undefined;
     const refs = oldLeaves.flatMap((leaf) => leaf.slots.map((_, index) => this.#refTo(leaf, index)));
     return (leaves) => {

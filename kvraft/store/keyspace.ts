@@ -86,9 +86,9 @@ export class Keyspace {
     return this.#footprint.heapBytes(this.leases, clusterVersion);
   }
 
-  /** The memory that long text and the copies of long keys take beyond the count. Replicas may differ in it. */
+  /** The memory that long text takes beyond the count. Replicas may differ in it. */
   get uncountedBytes(): number {
-    return this.#footprint.uncountedBytes - this.items.keyRefs.savedBytes;
+    return this.#footprint.uncountedBytes;
   }
 
   /** Whether `bytes` stays within `limit` once all garbage is gone. Collects no more than it takes to find out. */
@@ -168,7 +168,7 @@ export class Keyspace {
       this.#footprint.count(next, 1);
     }
     if (item.lease !== next.lease) this.attach(next);
-    else if (next.lease !== 0) this.leases.get(next.lease)?.update(next);
+    else if (next.lease !== 0) this.leases.updateItem(next);
   }
 
   delete(item: Item): void {

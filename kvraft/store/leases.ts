@@ -18,6 +18,7 @@ import { fromByteString, toVersion1Key } from "../keys.js";
 import type { ConfirmedTime } from "../stamps.js";
 import { IdMap } from "./id-map.js";
 import type { Item, Lookup } from "./items.js";
+import type { KeyPointer } from "./key-pointers.js";
 import type { KeyRefs } from "./key-refs.js";
 import type { KeyEncoder } from "./stored-commands.js";
 import { TtlClock, ttlStartOf } from "./ttl-clock.js";
@@ -62,6 +63,7 @@ export class Leases {
   /** @internal */
   readonly ttls: TtlLeases;
   readonly #lookup: Lookup;
+  readonly #keyRefs: KeyRefs | undefined;
   /** The leases that are objects, by id. */
   readonly #byId = new IdMap<Granted>();
   /** The same leases in a dense array, which a snapshot can copy quickly. */
@@ -85,6 +87,7 @@ export class Leases {
 
   constructor(lookup: Lookup = () => undefined, keyRefs?: KeyRefs) {
     this.#lookup = lookup;
+    this.#keyRefs = keyRefs;
     this.ttls = new TtlLeases(this.ttlClock, lookup, keyRefs);
   }
 
@@ -173,12 +176,23 @@ export class Leases {
   attachItem(item: Item, isDeleted: (item: Item) => boolean): void {
     const lease = item.lease === 0 ? undefined : this.get(item.lease);
     if (lease === undefined) return;
-    lease.attach(item);
+    lease.attach(item, this.#pointerFor(lease, item));
     if (lease.keyCount > LARGE_LEASE_KEYS && !this.#large.has(lease)) {
       for (const { key } of lease.items.filter(isDeleted)) lease.detach(key);
       if (lease.keyCount > 1) this.#large.add(lease);
     }
     if (isTtlLease(lease)) this.ttls.save(lease);
+  }
+
+  /** @internal Tells an item's lease of the item's next version. */
+  updateItem(item: Item): void {
+    const lease = this.get(item.lease);
+    lease?.update(item, this.#pointerFor(lease, item));
+  }
+
+  /** A lease that is packed into a page cannot hold a pointer, so `TtlLeases` keeps one for it. */
+  #pointerFor(lease: Granted, item: Item): KeyPointer | undefined {
+    return isTtlLease(lease) ? undefined : this.#keyRefs?.pointerTo(item);
   }
 
   /** Detaches a key. Returns the lease if it was dedicated to that key and has therefore ended. */

@@ -2,12 +2,15 @@
 import { expect, test } from "vitest";
 
 import { KEEP_LEASE, OpKind, type KvStore, type WriteOp } from "../../kvraft/internal.js";
+import { KeyPointer } from "../../kvraft/store/key-pointers.js";
 import { Internal, SeededRandom, type Random } from "../../runtime/index.js";
 import { byDepth, seedsOf } from "../harness/runner/depth.js";
 import { stampedStore } from "../harness/stamped-store.js";
 import { restored } from "./snapshots.js";
 
 const KEYS = 1500;
+/** The ids of shared leases begin here. */
+const SHARED = 1e6;
 
 /** The keys differ at their beginning or only at their end, and some are too short or too long for a pointer. */
 function keyOf(i: number): string {
@@ -59,15 +62,47 @@ test.each(seedsOf(byDepth(1, 20)))(
   },
 );
 
-test("a snapshot of pages restores the pointers, and only the keys of a shared lease stay uncounted", () => {
+test("a snapshot of pages restores the pointers", () => {
   const { store, apply } = stampedStore();
   for (let i = 1; i <= 200; i++) apply([OpKind.put, keyOf(i), "", i, 1000]);
   const copy = restored(store.snapshot());
   expectLeasesToKnowTheirKeys(copy);
-  expect([store, copy].map((each) => each[Internal.uncountedBytes])).toEqual([0, 0]);
-  apply([OpKind.grant, 5000, 1000]);
-  apply([OpKind.put, keyOf(7), "", 5000]);
-  expect(store[Internal.uncountedBytes]).toBe(372);
-  apply([OpKind.revoke, 5000]);
-  expect(store[Internal.uncountedBytes]).toBe(0);
 });
+
+test.each([1, 20, 200])("%i shared leases point at their long keys after any writes", { tags: "slow" }, (leases) => {
+  const random = new SeededRandom(leases);
+  const { store, apply } = stampedStore();
+  store[Internal.hooks].onWork = () => {};
+  for (let i = 1; i <= leases; i++) apply([OpKind.grant, SHARED + i, 1000]);
+  for (let step = 1; step <= 4000; step++) {
+    apply(randomWrite(random, step));
+    apply([OpKind.put, keyOf(random.int(0, KEYS)), "v".repeat(random.int(0, 50)), SHARED + random.int(1, leases)]);
+    if (step % 1000 === 0) expectLeasesToKnowTheirKeys(store);
+  }
+  expectLeasesToKnowTheirKeys(restored(store.snapshot()));
+});
+
+test(
+  "a large lease copies no long key, also after a restore, and its end deletes only its own",
+  { tags: "slow" },
+  () => {
+    const { store, apply } = stampedStore();
+    store[Internal.hooks].onWork = () => {};
+    const keys = Array.from({ length: 6000 }, (_, i) => `${i}`.padEnd(500, "-"));
+    apply([OpKind.grant, SHARED, 1000]);
+    for (const value of ["", "longer"]) for (const key of keys) apply([OpKind.put, key, value, SHARED]);
+    for (const { leases } of [store, restored(store.snapshot())]) {
+      const held = [...leases.get(SHARED)!.keyList!.from()];
+      expect(held.filter((key) => key instanceof KeyPointer && typeof key.holder !== "string").length).toBe(
+        keys.length,
+      );
+    }
+    apply([OpKind.revoke, SHARED]);
+    const frozen = store.snapshot();
+    const rewritten = keys.filter((_, i) => i % 3 === 0);
+    for (const key of rewritten) apply([OpKind.put, key, "again"]);
+    store.collectAll();
+    expect(Array.from(store.entries(), ({ key }) => key)).toEqual(rewritten.sort());
+    expect([...restored(frozen).entries()]).toEqual([]);
+  },
+);

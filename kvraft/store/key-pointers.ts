@@ -1,0 +1,82 @@
+// The long keys of a lease that is an object. In place of a copy, the lease holds a pointer to the item's own record.
+//
+// A record keeps its key until the tree rebuilds its leaf and reuses the buffer. So each buffer knows the pointers into
+// it. At a rebuild they follow their records, and one whose record is gone takes a copy of its key. A pointer is
+// therefore valid for as long as a lease or a frozen view holds it, and needs no release.
+
+import { metadataAt } from "./item-refs.js";
+import type { Item } from "./items.js";
+import type { Leaf } from "./tree/leaf.js";
+import { keyAt, type PageBytes } from "./tree/records.js";
+
+/** The key of one version of an item. */
+export class KeyPointer {
+  readonly version: number;
+  readonly modified: number;
+  /** The buffer with the record at `offset`, or the key itself. */
+  holder: PageBytes | string;
+  offset = 0;
+
+  constructor({ key, version, modified }: Item) {
+    this.version = version;
+    this.modified = modified;
+    this.holder = key;
+  }
+
+  get key(): string {
+    return typeof this.holder === "string" ? this.holder : keyAt(this.holder, this.offset);
+  }
+
+  /** Makes the pointer independent of its buffer. */
+  copyKey(): void {
+    this.holder = this.key;
+  }
+}
+
+export class KeyPointers {
+  /** A record has at most one pointer, so overwrites in place do not grow these lists. */
+  readonly #byBuffer = new WeakMap<PageBytes, KeyPointer[]>();
+
+  /** Points at an item's record. If the item is an object, the pointer shares its string. */
+  point(pointer: KeyPointer, { bytes, slots }: Leaf<Item>, index: number): void {
+    const slot = slots[index] as number | Item;
+    if (typeof slot !== "number") {
+      pointer.holder = slot.key;
+      return;
+    }
+    const pointers = this.#byBuffer.get(bytes) ?? [];
+    if (pointers.length === 0) this.#byBuffer.set(bytes, pointers);
+    const previous = pointers.findIndex(({ offset }) => offset === slot);
+    if (previous < 0) pointers.push(pointer);
+    else pointers.splice(previous, 1, pointer)[0]?.copyKey();
+    pointer.holder = bytes;
+    pointer.offset = slot;
+  }
+
+  /** See `Schema.onRebuild`. */
+  follow(oldLeaves: readonly Leaf<Item>[]): ((leaves: readonly Leaf<Item>[]) => void) | undefined {
+    if (!oldLeaves.some(({ bytes }) => this.#byBuffer.has(bytes))) return undefined;
+    const pointers = oldLeaves.flatMap((leaf) => this.#takeFrom(leaf));
+    return (leaves) => {
+      let position = 0;
+      for (const leaf of leaves) {
+        for (let index = 0; index < leaf.size; index++) {
+          const pointer = pointers[position++];
+          if (pointer !== undefined) this.point(pointer, leaf, index);
+        }
+      }
+    };
+  }
+
+  /** Forgets a leaf's buffer, and returns the pointer of each slot whose item still has a lease. */
+  #takeFrom({ bytes, slots }: Leaf<Item>): (KeyPointer | undefined)[] {
+    const bySlot = slots.map((): KeyPointer | undefined => undefined);
+    for (const pointer of this.#byBuffer.get(bytes) ?? []) {
+      const index = slots.indexOf(pointer.offset);
+      if (index >= 0 && metadataAt(bytes, pointer.offset).lease !== 0) bySlot[index] = pointer;
+      else pointer.copyKey();
+    }
+    this.#byBuffer.delete(bytes);
+    return bySlot;
+  }
+}
