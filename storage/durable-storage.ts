@@ -49,6 +49,8 @@ export interface RecoveryReport {
   } | null;
   /** Unfinished and superseded files that were removed. */
   readonly removed: readonly string[];
+  /** Leftover segments that the snapshot covers, if there were any. They were renamed to `damaged-leftover-*`. */
+  readonly setAside?: readonly string[];
   /** Whether a crash interrupted the installation of a snapshot, which was therefore rolled back. */
   readonly lostSnapshot: boolean;
   /** @deprecated Use `lostSnapshot`. This is always false, because a snapshot is installed atomically. */

@@ -5,7 +5,12 @@ import { TEMPORARY } from "./format.js";
 /** Large writes are split into chunks of this size, so that none blocks the event loop or the disk for long. */
 export const CHUNK_BYTES = 1024 * 1024;
 /** The prefixes of the files that a repair has set aside. No release reads them, and a node deletes only those of the last two. */
-export const KEPT_PREFIX = { any: "damaged-", scrub: "damaged-scrub-", rebuild: "damaged-rebuild-" } as const;
+export const KEPT_PREFIX = {
+  any: "damaged-",
+  leftover: "damaged-leftover-",
+  scrub: "damaged-scrub-",
+  rebuild: "damaged-rebuild-",
+} as const;
 
 /** Crash-safe file operations in a data directory. */
 export class Directory {

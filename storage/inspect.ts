@@ -1,7 +1,7 @@
 import { InvalidArgumentError, type Disk, type KvraftError } from "../runtime/index.js";
 import { withDeprecatedFields, type DeprecatedInspection } from "./deprecated.js";
 import { Directory } from "./files.js";
-import { checksum } from "./format.js";
+import { checksum, segmentName } from "./format.js";
 import { nodeDisk } from "./node-disk.js";
 import { decodeRecord } from "./records.js";
 import { unsealedFrom, type ScannedSegment } from "./replay.js";
@@ -66,6 +66,8 @@ interface Findings {
   readonly segments: readonly InspectedSegment[];
   readonly snapshots: readonly InspectedSnapshot[];
   readonly temporary: readonly string[];
+  /** The segments that recovery would set aside, if there are any. */
+  readonly leftovers?: readonly string[];
   /** The state that recovery would load, or null if recovery would fail or would first convert an old format. */
   readonly state: {
     /** The hard state as text, such as term and vote. Null if there is none or the engine is unknown. */
@@ -99,6 +101,7 @@ export async function inspect(dir: string, disk: Disk = nodeDisk, describer?: De
     segments: inspected,
     snapshots: snapshots.map(inspectSnapshot),
     temporary: names.temporary,
+    ...(log !== null && found.leftovers.length > 0 && { leftovers: found.leftovers.map(segmentName) }),
     unsealed: log && unsealedIn(segments.at(-1)),
     state: log && {
       head: log.head && describer ? describer.head(log.head) : null,
@@ -172,6 +175,7 @@ export function formatInspection(inspection: Findings): string {
     if (torn) lines.push(`  torn at byte ${torn.offset}: ${torn.reason}; ${torn.bytes} bytes will be cut off`);
   }
   for (const name of temporary) lines.push(`${name}  unfinished, will be removed`);
+  for (const name of inspection.leftovers ?? []) lines.push(`${name}  not needed, will be set aside`);
   if (wasOld) lines.push("data format 1, written by release 0.1.0 (format 1): the next start converts it");
   else if (state !== null) lines.push("data format 2, written by release 0.1.0 (format 2) or a later one");
   if (state !== null) {

@@ -127,7 +127,7 @@ async function recover(
 ): Promise<Recovered> {
   const found = await survey(directory, tools.checksum, paging);
   const { log, names, newest, segments, oldSegments } = found;
-  const problem = found.problem ?? foreignSegmentIn(found, witness);
+  const problem = found.problem ?? foreignSegmentIn(found, witness) ?? foreignLogIn(directory, found, witness);
   const isMissing = (names.segments.at(-1) ?? 0) < witness.newest;
   if (problem !== null || isMissing || log === null) await found.close();
   // Report missing segments first, because they may be the cause of any other inconsistency.
@@ -143,6 +143,8 @@ async function recover(
   }
   // All checks have passed. Only from here on does recovery modify an existing log.
   const removed = await removeObsolete(directory, found);
+  const setAside = found.leftovers.map(segmentName);
+  if (setAside.length > 0) await directory.moveAside(setAside, KEPT_PREFIX.leftover);
   const last = segments.at(-1) as Found<ScannedSegment>;
   const { file: name, end, salt, tail } = last.content as ScannedSegment;
   const file = await directory.disk.open(name, "existing");
@@ -158,7 +160,13 @@ async function recover(
     wal,
     snapshots: new Snapshots(directory, newest),
     state: log.state,
-    recovery: { cut, removed, lostSnapshot: log.awaited === "never came", finishedSnapshot: false },
+    recovery: {
+      cut,
+      removed,
+      lostSnapshot: log.awaited === "never came",
+      finishedSnapshot: false,
+      ...(setAside.length > 0 && { setAside }),
+    },
     paging: paging && pagingOf(wal, paging),
   };
 }
@@ -182,6 +190,13 @@ function foreignSegmentIn({ segments }: Survey, witness: LogWitness): CorruptLog
   // A rotation that is repeated on a full disk creates its segment again, and may be interrupted before it has noted the new salt.
   if (segment.frames.length === 1 && segment.tail === null) return null;
   return new CorruptLogError(segment.file, 0, "its header is that of another log");
+}
+
+/** The segment that the server created last is no leftover. If it looks like one, two directories have been mixed. */
+function foreignLogIn(directory: Directory, { leftovers }: Survey, { newest }: LogWitness): CorruptLogError | null {
+  if (!leftovers.includes(newest)) return null;
+  const reason = "it is recorded as the newest segment, but there are later ones that do not continue it";
+  return new CorruptLogError(directory.pathOf(segmentName(newest)), 0, reason);
 }
 
 /**

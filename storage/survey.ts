@@ -5,7 +5,7 @@ import { parseNames, segmentName, snapshotName, type Names } from "./format.js";
 import type { Checksum } from "./types.js";
 import { LogReader } from "./log-reader.js";
 import { PagedReplay } from "./paged-replay.js";
-import type { LogEnd } from "./records.js";
+import { decodeBase, type LogEnd } from "./records.js";
 import { Replay, scanSegment, type ScannedSegment } from "./replay.js";
 import type { DataFile } from "./snapshot-file.js";
 import { openSnapshot, type FoundSnapshot } from "./snapshots.js";
@@ -39,6 +39,8 @@ export interface Survey {
   /** The segments in format version 1. If newer segments exist too, these are leftovers of the conversion. */
   readonly oldSegments: readonly Found<ScannedSegment>[];
   readonly segments: readonly Found<ScannedSegment>[];
+  /** The numbers of the segments before a break in the log that the snapshot covers. They are in neither list above. */
+  readonly leftovers: readonly number[];
   /** The replayed log, or null if it is absent, unusable, or only exists in format version 1. */
   readonly log: FoundLog | null;
   /** The first reason why the directory cannot be used. */
@@ -76,10 +78,13 @@ export async function survey(
   const segments: Found<ScannedSegment>[] = [];
   const beginReplay = (): SegmentReplay => new SegmentReplay(directory, check, newest?.snapshot ?? null, paging);
   let replay = beginReplay();
+  const leftovers: number[] = [];
+  const snapshotIndex = newest?.snapshot.index;
   for (const sequence of names.segments) {
     const expected = ((segments.at(-1) ?? oldSegments.at(-1))?.number ?? sequence - 1) + 1;
     const parse = (file: string, bytes: Buffer): ScannedSegment => {
-      if (sequence === expected) return scanSegment(file, bytes, sequence, check, paging?.checkHeap);
+      const scanned = scanSegment(file, bytes, sequence, check, paging?.checkHeap);
+      if (sequence === expected || canBeginLog(scanned, snapshotIndex)) return scanned;
       throw new CorruptLogError(directory.pathOf(segmentName(expected)), 0, "the file is missing");
     };
     const segment = await examine(directory, segmentName(sequence), sequence, parse);
@@ -90,6 +95,12 @@ export async function survey(
       continue;
     }
     replay.add(segment);
+    const followsBreak = sequence !== expected || replay.hasFailed;
+    if (followsBreak && replay.mayRestart && segment.content !== null && canBeginLog(segment.content, snapshotIndex)) {
+      for (const { number } of [...oldSegments.splice(0), ...segments.splice(0)]) leftovers.push(number);
+      replay = beginReplay();
+      replay.add(segment);
+    }
     const older = segments.at(-2);
     if (paging !== undefined && older !== undefined) segments[segments.length - 2] = withoutBytes(older);
     segments.push(segment);
@@ -97,7 +108,7 @@ export async function survey(
   const close = async (): Promise<void> => {
     for (const file of files) await file.close();
   };
-  const found = { names, snapshots, newest, oldSegments, segments, close };
+  const found = { names, snapshots, newest, oldSegments, segments, leftovers, close };
   const isUnused = names.snapshots.length + names.oldSnapshots.length === 0;
   try {
     const snapshot = snapshots.at(-1);
@@ -106,6 +117,21 @@ export async function survey(
     return { ...found, log: isNone ? null : await replay.finish(), problem: null };
   } catch (error) {
     return { ...found, log: null, problem: known(error, directory.path) };
+  }
+}
+
+/**
+ * Whether a segment needs none before it: the snapshot covers their entries, and its first record repeats the term and
+ * the vote. Compaction removes segments by the same rule, but a copy made in two passes still has them.
+ */
+function canBeginLog({ version, frames: [base] }: ScannedSegment, snapshotIndex: number | undefined): boolean {
+  if (version === 1 || base === undefined || snapshotIndex === undefined) return false;
+  try {
+    const { head, lastIndex } = decodeBase(base.payload);
+    return head !== null && lastIndex <= snapshotIndex;
+  } catch {
+    // The replay reports a record that cannot be parsed.
+    return false;
   }
 }
 
@@ -124,6 +150,15 @@ class SegmentReplay {
     this.#snapshot = snapshot;
     this.#paged = paging && new PagedReplay(paging, new LogReader(directory, check, index));
     this.#log = new Replay(index, this.#paged);
+  }
+
+  get hasFailed(): boolean {
+    return this.#error !== null;
+  }
+
+  /** Only damage can be skipped. Any other error, such as a format that is too new, is final. */
+  get mayRestart(): boolean {
+    return this.#error === null || this.#error instanceof CorruptLogError;
   }
 
   add({ number, content, problem }: Found<ScannedSegment>): void {
