@@ -27,5 +27,5 @@ export type { LogWitness } from "./open.js";
 export type { DurableStorage, RecoveryReport, StorageHealth, StorageStats } from "./durable-storage.js";
 export * from "./types.js";
 export { openStored, readStored, type OpenedState } from "./read.js";
-export { hideFromGit, hideNodeFromGit, IGNORE_FILE } from "./git-ignore.js";
+export { hideClusterFromGit, hideNodeFromGit, IGNORE_FILE, storesIn } from "./git-ignore.js";
 export { absolutePath, joinPath } from "./paths.js";

@@ -13,9 +13,10 @@ import {
   NO_INODES,
   nodeDisk,
   Reserve,
+  storesIn,
 } from "../../storage/index.js";
 import type { CorruptLogError } from "../../storage/index.js";
-import { reportTo, type Logger } from "../../transport/index.js";
+import { reportTo, silentLogger, type Logger } from "../../transport/index.js";
 import type { ResolvedNode } from "../config/config.js";
 import { engines } from "../group/engines.js";
 import { CloseTimeoutError, groupDirectory, type Group } from "../group/group.js";
@@ -84,9 +85,30 @@ export class NodeFiles {
     const { config, disk, runtime } = this.#options;
     if (config.enableDataPersistence) await this.reserve.load();
     this.#identity = await Identity.open(config, runtime, this.reserve.disk);
-    if (config.enableDataPersistence && disk === nodeDisk)
-      hideNodeFromGit(joinPath(config.dataDir, `node-${config.myid}`));
+    if (config.enableDataPersistence && disk === nodeDisk) {
+      hideNodeFromGit(this.#identity.directory, { warn: (message) => this.#warn(message) });
+      this.#warnOfOtherId();
+    }
     return this.#identity;
+  }
+
+  /** A lone node has no peer that would notice that it has returned under another id. */
+  #warnOfOtherId(): void {
+    const { dataDir, join, myid, nodes } = this.#options.config;
+    if (nodes.length > 1 || join) return;
+    const stores = storesIn(dataDir);
+    if (stores.length === 0 || stores.some((path) => path.endsWith(`node-${myid}`))) return;
+    this.#warn(
+      `node ${myid} starts an empty store beside the data in ${stores.join(", ")}; ` +
+        "to use that data, start a node with the id in that directory's name",
+    );
+  }
+
+  /** An embedded node often has no logger, and then emits a process warning. */
+  #warn(message: string): void {
+    const { config, logger, runtime } = this.#options;
+    if (logger === silentLogger) runtime.warn?.(message);
+    else logger.warn({ dir: config.dataDir }, message);
   }
 
   /** Makes the node keep space for a group's snapshots, and give back what the group deletes. */
@@ -115,7 +137,7 @@ export class NodeFiles {
   /** Leaves files that are small and quick to load. It never rejects, because the log has all data anyway. */
   async prepareToClose(limits: CallOptions): Promise<void> {
     const { logger, runtime } = this.#options;
-    await compactBeforeClose(this.space.keeper, runtime.clock, limits).catch((err: unknown) =>
+    await compactBeforeClose(this.space.keeper, this.#shrinkers[0], runtime.clock, limits).catch((err: unknown) =>
       logger.warn({ err }, "the log was not compacted before closing, so the next start may take longer"),
     );
   }

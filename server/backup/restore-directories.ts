@@ -127,7 +127,8 @@ export async function writeClusters(clusters: readonly NewCluster[], context: Wr
       await undo(directories).catch(() => {});
       throw error;
     });
-    if (disk === nodeDisk) for (const { path } of directories) hideNodeFromGit(path);
+    const created = directories.map(({ path }) => path);
+    if (disk === nodeDisk) for (const path of created) hideNodeFromGit(path, { created });
   } catch (error) {
     const cause = error instanceof DiskFullError ? error.cause : error;
     if (isDiskFull(cause)) throw new DiskFullError(dataDir, cause, RETRY_ADVICE);

@@ -131,12 +131,21 @@ export class SpaceKeeper {
   }
 
   /** Whether a snapshot may hold a history of this size. The reserve has no room for a large one, and no write depends on it. */
-  hasRoomForHistory(bytes: number): boolean {
+  fitsHistory(bytes: number): boolean {
+    if (!this.#isLargeHistory(bytes)) return true;
     const needed = this.#neededBytes();
-    const margin = marginOf(needed);
-    const isLarge = bytes > margin / 4;
-    this.#keepsLargeHistory = isLarge && !this.#isDistrusted() && this.#freeBytes >= 2 * (bytes + needed + margin);
-    return !isLarge || this.#keepsLargeHistory;
+    return !this.#isDistrusted() && this.#freeBytes >= 2 * (bytes + needed + marginOf(needed));
+  }
+
+  /** Like `fitsHistory`, for a snapshot that begins now. With a large history, its use of the reserve is limited. */
+  hasRoomForHistory(bytes: number): boolean {
+    const fits = this.fitsHistory(bytes);
+    this.#keepsLargeHistory = fits && this.#isLargeHistory(bytes);
+    return fits;
+  }
+
+  #isLargeHistory(bytes: number): boolean {
+    return bytes > marginOf(this.#neededBytes()) / 4;
   }
 
   /** Checks the space now, or after the check in progress. */

@@ -48,7 +48,7 @@ export class Shrinker {
 
   /** Call it periodically. @throws the signal's reason, or what the snapshot throws */
   async check(signal: AbortSignal): Promise<void> {
-    if (!this.#isOversized()) return void (this.#oversized = undefined);
+    if (!this.isOversized()) return void (this.#oversized = undefined);
     const { appliedIndex, lastIndex } = this.#group.raft.status();
     const nowMs = this.#clock.now();
     const oversized = (this.#oversized ??= { dueAtMs: nowMs + SETTLE_MS, waitMs: SETTLE_MS, lastIndex });
@@ -57,11 +57,12 @@ export class Shrinker {
     // Attempts that do not help back off exponentially.
     oversized.waitMs *= 2;
     oversized.dueAtMs = nowMs + oversized.waitMs;
-    await this.#shrink(signal);
-    if (!this.#isOversized()) this.#oversized = undefined;
+    await this.shrink(signal);
+    if (!this.isOversized()) this.#oversized = undefined;
   }
 
-  #isOversized(): boolean {
+  /** Whether a snapshot would free most of the files. A state looks too small until its log has been applied. */
+  isOversized(): boolean {
     const { failure, service, snapshotBytes } = this.#group;
     if (failure !== null || service.isRestoring) return false;
     const { fileBytes } = this.#files;
@@ -70,7 +71,8 @@ export class Shrinker {
     return fileBytes >= Math.max(OVERSIZE_FACTOR * nextBytes, nextBytes + MIN_FREED_BYTES);
   }
 
-  async #shrink(signal: AbortSignal): Promise<void> {
+  /** Takes the snapshot now. @throws like `check` */
+  async shrink(signal: AbortSignal): Promise<void> {
     const group = this.#group;
     const { integrity, raft, service } = group;
     const { lastIncludedIndex } = raft.status();

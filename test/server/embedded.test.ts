@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, test } from "vitest";
 
 import { QueryKind, type Clerk, type Query } from "../../kvraft/index.js";
-import { SeededRandom, type Runtime } from "../../runtime/index.js";
+import { Internal, SeededRandom, type Runtime } from "../../runtime/index.js";
 import { openStore } from "../../server/index.js";
 import { LocalReads } from "../../server/local-reads.js";
 import { isWorthSnapshot } from "../../server/space/closing-snapshot.js";
@@ -203,6 +203,38 @@ describe("a durable store", { tags: "slow" }, () => {
       expect(await snapshots()).toEqual([]);
     }),
   );
+
+  test.each([
+    ["many small", 6000, 1000],
+    ["a few large", 12, 500_000],
+  ])("gives back the disk space of %s values when it closes right after their delete", (_, count, bytes) =>
+    story(async ({ disk, open, snapshots }) => {
+      const options = { maxHistoryBytes: "64KiB", maxRaftState: 1 << 20 };
+      {
+        await using kv = await open(options);
+        await Promise.all(Array.from({ length: count }, (__, i) => kv.put(`page/${i}`, "v".repeat(bytes))));
+      }
+      expect(await snapshots()).toHaveLength(1);
+      {
+        await using kv = await open(options);
+        await kv.deleteRange("page/");
+      }
+      expect(disk[Internal.usedBytes]).toBeLessThan((count * bytes) / 4);
+    }),
+  );
+
+  test("takes no snapshot that would lose the history on a nearly full disk", () =>
+    story(async ({ clock, disk, open, snapshots }) => {
+      const kv = await open();
+      await fill(kv);
+      await clock.sleep(1000);
+      disk.faults.capacityBytes = disk[Internal.usedBytes] + 700_000;
+      await clock.sleep(1000);
+      await kv.close();
+      expect(await snapshots()).toEqual([]);
+      await using again = await open();
+      expect((await again.list("k1", { at: 2 })).entries).toMatchObject([{ key: "k1", value: "1" }]);
+    }));
 
   test("counts the small writes of its log beside a large value", () =>
     story(async ({ open, snapshots }) => {

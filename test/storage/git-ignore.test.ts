@@ -6,9 +6,13 @@ import { join } from "node:path";
 
 import { describe, expect, test } from "vitest";
 
+import { realRuntime } from "../../runtime/index.js";
 import { openStore, restore } from "../../server/index.js";
 import { prepareDirectory } from "../../tools/cli/cluster/plan.js";
 import { scratch } from "../harness/process/nodes.js";
+
+const OF_RELEASE_0_5 = "# kvraft wrote this file, because its data does not belong in git.\n*\n";
+const DATA = ["node-1/node.json", "node-1/kv/wal-0000000000000001.log"];
 
 /** Returns the path of a data directory in a new repository. */
 function inRepository(): string {
@@ -24,9 +28,15 @@ function seenByGit(dataDir: string): string[] {
   return execFileSync("git", args, { cwd: dataDir, encoding: "utf8" }).split("\n").filter(Boolean);
 }
 
-async function runStore(dataDir: string): Promise<void> {
-  await using kv = await openStore({ dataDir });
+/** Resolves to the store's warnings. */
+async function runStore(dataDir: string): Promise<string[]> {
+  const warnings: string[] = [];
+  await using kv = await openStore({
+    dataDir,
+    runtime: { ...realRuntime(), warn: (text) => void warnings.push(text) },
+  });
   await kv.increment("visits");
+  return warnings;
 }
 
 async function restoreInto(dataDir: string): Promise<void> {
@@ -49,7 +59,15 @@ describe.each([
     expect(seenByGit(dataDir)).toEqual([]);
   });
 
-  test.each(["notes.txt", "cluster.json", ".gitignore"])("hides only the node beside the user's %s", async (name) => {
+  test("hides no data beneath the user's ignore file", async () => {
+    const dataDir = inRepository();
+    writeFileSync(join(dataDir, ".gitignore"), "mine");
+    await write(dataDir);
+    expect(seenByGit(dataDir)).toEqual(expect.arrayContaining(DATA));
+    expect(readFileSync(join(dataDir, ".gitignore"), "utf8")).toBe("mine");
+  });
+
+  test.each(["notes.txt", "cluster.json"])("hides only the node beside the user's %s", async (name) => {
     const dataDir = inRepository();
     writeFileSync(join(dataDir, name), "mine");
     await write(dataDir);
@@ -62,13 +80,19 @@ describe.each([
   ["a cluster", planCluster],
   ["a sharded store", (dataDir: string) => planCluster(dataDir, 2)],
 ])("%s", (_, write) => {
-  test("hides the directory that an earlier release has created", async () => {
+  test("shows a file that the user adds later", async () => {
     const dataDir = inRepository();
     await write(dataDir);
-    expect(seenByGit(dataDir)).toEqual([]);
-    rmSync(join(dataDir, ".gitignore"));
-    expect(seenByGit(dataDir)).not.toEqual([]);
+    writeFileSync(join(dataDir, "products.json"), "");
+    expect(seenByGit(dataDir)).toEqual(["products.json"]);
+  });
+
+  test("stays hidden when it replaces the file of 0.5.0", async () => {
+    const dataDir = inRepository();
     await write(dataDir);
+    writeFileSync(join(dataDir, ".gitignore"), OF_RELEASE_0_5);
+    await write(dataDir);
+    expect(readFileSync(join(dataDir, ".gitignore"), "utf8")).not.toBe(OF_RELEASE_0_5);
     expect(seenByGit(dataDir)).toEqual([]);
   });
 
@@ -78,6 +102,34 @@ describe.each([
     await write(dataDir);
     expect(seenByGit(dataDir)).toContain("notes.txt");
   });
+});
+
+test("a store that had no ignore file hides only the lock and the secret", async () => {
+  const dataDir = inRepository();
+  await runStore(dataDir);
+  rmSync(join(dataDir, ".gitignore"));
+  await runStore(dataDir);
+  const seen = seenByGit(dataDir);
+  expect(seen).toEqual(expect.arrayContaining([...DATA, ".gitignore", "node-1/.gitignore"]));
+  for (const file of ["secret", "node-1/kv/lock-1-0123456789ab.sock"]) writeFileSync(join(dataDir, file), "");
+  expect(seenByGit(dataDir)).toEqual(seen);
+});
+
+test.each([
+  ["the data directory", { ".gitignore": OF_RELEASE_0_5 }, false],
+  ["the node's directory", { "node-1/.gitignore": OF_RELEASE_0_5 }, false],
+  ["the node's directory, beneath the user's", { ".gitignore": "", "node-1/.gitignore": OF_RELEASE_0_5 }, true],
+])("replacing the file of 0.5.0 in %s warns once of what git now sees", async (_, files, showsData) => {
+  const dataDir = inRepository();
+  await runStore(dataDir);
+  rmSync(join(dataDir, ".gitignore"));
+  for (const [file, text] of Object.entries({ ...files, "node-1/notes.txt": "" }))
+    writeFileSync(join(dataDir, file), text);
+  const warnings = await runStore(dataDir);
+  expect(warnings).toEqual([expect.stringContaining("notes.txt")]);
+  expect(warnings[0]!.includes("node.json")).toBe(showsData);
+  expect(seenByGit(dataDir)).toEqual(showsData ? expect.arrayContaining(DATA) : ["node-1/notes.txt"]);
+  expect(await runStore(dataDir)).toEqual([]);
 });
 
 test("a node's directory with a file of the user's is not hidden either", async () => {

@@ -16,7 +16,7 @@ import { CLUSTER_FILE } from "../../../server/config/find-cluster.js";
 import { DEFAULT_ENGINE } from "../../../server/config/settings.js";
 import type { EngineName, LogLevel, NodeAddress, NodeConfig } from "../../../server/config/settings.js";
 import { readConfigFile } from "../../../server/config/sources.js";
-import { hideFromGit, nodeDisk } from "../../../storage/index.js";
+import { hideClusterFromGit, nodeDisk } from "../../../storage/index.js";
 import { holdsOnly, keepSecret, writePrivately } from "../private-files.js";
 import { addressesIn, readRoster, ROSTER_FILE, type Roster } from "./roster.js";
 
@@ -99,20 +99,19 @@ function groupsOf({ dataDir, shardGroups, etcdPort }: ClusterFlags, isNew: boole
 async function makeDirectories(dataDir: string, groups: readonly (string | undefined)[]): Promise<void> {
   try {
     await makeDirectory(dataDir);
+    const directories = groups.flatMap((group) => (group === undefined ? [] : [directoryOf(dataDir, group)]));
+    for (const directory of directories) await makeDirectory(directory);
+    hideClusterFromGit(dataDir, directories);
     keepSecret(join(dataDir, SECRET_FILE));
-    for (const group of groups) {
-      if (group !== undefined) await makeDirectory(directoryOf(dataDir, group));
-    }
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     throw new ConfigError("dataDir", `--data-dir: ${dataDir} cannot be created (${code}); choose another one`);
   }
 }
 
-/** The user may have named a directory with other contents, which must stay visible. Only our own is made private and hidden. */
+/** The user may have named a directory with other contents, which must stay readable. Only our own is made private. */
 async function makeDirectory(directory: string): Promise<void> {
   await nodeDisk.makeDirectory(directory, holdsOnly(OWN_FILES, directory));
-  hideFromGit(directory, ({ name }) => OWN_FILES.test(name));
 }
 
 /** Reads the previous run's ports and engine, so that nodes and clients find each other again. */

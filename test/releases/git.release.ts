@@ -1,0 +1,46 @@
+// A store that git tracks must stay whole while releases take turns on it.
+import { execFileSync } from "node:child_process";
+import { readdirSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+
+import { expect, test } from "vitest";
+
+import type * as Server from "../../server/index.js";
+import { scratch } from "../harness/process/nodes.js";
+import { Build, current, RELEASE_0_5 } from "./build.js";
+
+/** So many writes make `close` replace the log with a snapshot. */
+const KEYS = 5000;
+
+const open = (build: Build, dataDir: string): Promise<Server.Store> =>
+  (build.load("kvraft/server") as typeof Server).openStore({ dataDir });
+
+test.each(["no ignore file", "the user's ignore file"])(
+  "a tracked store with %s is whole in each commit under this build, 0.5.0 and this build again",
+  async (kind) => {
+    const project = scratch();
+    const dataDir = join(project, "data");
+    const git = (...args: string[]): Buffer =>
+      execFileSync("git", ["-c", "user.name=test", "-c", "user.email=test@example.com", ...args], { cwd: project });
+    const previous = Build.of(RELEASE_0_5);
+    await (await open(previous, dataDir)).close();
+    if (kind === "no ignore file") rmSync(join(dataDir, ".gitignore"));
+    else writeFileSync(join(dataDir, ".gitignore"), "*.bak\n");
+    git("init", "--quiet");
+    git("add", "--all");
+
+    for (const [round, build] of [current, previous, current].entries()) {
+      const before = readdirSync(join(dataDir, "node-1/kv"));
+      const store = await open(build, dataDir);
+      await Promise.all(Array.from({ length: KEYS }, (_, i) => store.put(`${round}/${i}`, "v")));
+      await store.close();
+      expect(readdirSync(join(dataDir, "node-1/kv"))).not.toEqual(before);
+      git("add", "--all");
+      git("commit", "--quiet", "--message", "data");
+      const clone = scratch();
+      git("clone", "--quiet", ".", clone);
+      await using copy = await open(current, join(clone, "data"));
+      expect((await copy.list("")).entries).toHaveLength((round + 1) * KEYS);
+    }
+  },
+);
