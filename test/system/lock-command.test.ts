@@ -2,13 +2,15 @@
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { text } from "node:stream/consumers";
 
 import { beforeEach, expect, onTestFinished, test } from "vitest";
 
 import { needs } from "../harness/platform.js";
 import { kvraft } from "../harness/process/command-line.js";
-import { TestNodes } from "../harness/process/nodes.js";
+import { scratch, TestNodes } from "../harness/process/nodes.js";
 import { BUNDLED_PROGRAM } from "../harness/process/processes.js";
 
 /** The cluster of the current test, and the variables with which a command finds it. */
@@ -37,6 +39,26 @@ function start(...args: string[]): Running {
 }
 
 beforeEach(startCluster);
+
+test.each(["lock", "elect"])('%s without "--" passes on all flags but its own, and warns of those', async (name) => {
+  const job = join(scratch(), "job.cjs");
+  writeFileSync(job, 'console.log(process.argv.slice(2).join(" "))');
+  const run = async (args: string): Promise<string[]> => {
+    const { out, err } = start(name, "--ttl", "20s", "nightly", process.execPath, job, ...args.split(" "));
+    return [(await out).trim(), ...((await err).match(/(?<=kvraft takes ")[^"]+/g) ?? [])];
+  };
+  const foreign = "-h db1 --help -V --version -Vx --full=yes --json=a -1 -";
+  expect(await run(foreign)).toEqual([foreign]);
+  expect(await run("a --timeout 10m -h --wait=1m --json b -- --ttl")).toEqual([
+    "a -h b --ttl",
+    "--timeout",
+    "--wait",
+    "--json",
+    "--",
+  ]);
+  expect(await kvraft([name, "nightly", "job", "--ttl", "5ms"], current.environment)).toMatchObject({ code: 2 });
+  expect((await kvraft([name, "nightly", "--help", "job"])).out).toContain("Usage:");
+});
 
 test("one command at a time, with its token; the exit code is passed on", async () => {
   const command = [

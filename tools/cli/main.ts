@@ -10,6 +10,7 @@ import { addCommands, commandFirst } from "./index.js";
 import { handleStreamErrors, outliveTerminal } from "./output.js";
 import { Exit, nodeOutside, processOutside, type Outside } from "./outside.js";
 import { onHangUp } from "./signals.js";
+import { separateTrailingCommand } from "./trailing-command.js";
 
 /** Returns the package's version. Its package.json is next to `tools/` in the sources, and next to `dist/` when installed. */
 function version(): string {
@@ -44,11 +45,16 @@ export async function main(given: readonly string[], outside: Outside = processO
     outside.err(`error: unknown command '${typed}'\n${hint}(run with --help for usage)\n`);
     return outside.setExitCode(Exit.usage);
   }
+  const called = program.commands.find((command) => [command.name(), ...command.aliases()].includes(typed));
+  const words = called === undefined ? argv : [typed, ...separateTrailingCommand(called, argv.slice(1), outside)];
   try {
-    await program.parseAsync(argv, { from: "user" });
+    await program.parseAsync(words, { from: "user" });
   } catch (error) {
     // Commander has already printed the error. It also throws for --help and --version, with exit code 0.
     if (!(error instanceof CommanderError)) throw error;
+    if (error.code === "commander.unknownOption" && called?.registeredArguments.length) {
+      outside.err('(if an argument begins with "-", put "--" before it, and all flags before that)\n');
+    }
     outside.setExitCode(error.exitCode === 0 ? 0 : Exit.usage);
   }
 }

@@ -45,6 +45,9 @@ const WAIT_NOTICE_MS = 500;
 const footer = (name: string): string => `
   kvraft ${name} nightly -- backup.sh --full
 
+The command gets every word after "--". Without "--", kvraft takes the flags above even from the command's arguments,
+and warns. It passes on --help, --version and all other flags.
+
 Without a command, it prints the lock's holder. The command gets its fencing token in KVRAFT_TOKEN. Resources that it
 changes should reject lower tokens, because a paused kvraft cannot stop it.
 

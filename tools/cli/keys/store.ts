@@ -29,7 +29,7 @@ const incrementFlags = {
 };
 
 const deleteFlags = {
-  prefix: setting(boolean, false, "", "delete all keys with the prefix <key>"),
+  prefix: setting(boolean, false, "", "delete all keys with the prefix <key>; an empty prefix deletes everything"),
 };
 
 /** Adds the commands that work on one key: get, put, append, increment, touch, ttl, del and cas. */
