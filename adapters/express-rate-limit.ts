@@ -57,8 +57,8 @@ export class RateLimitStore {
 
   async increment(caller: string | number): Promise<Hits> {
     const count = await this.#add(caller, 1);
-    if (count <= 1) return hitsOf(1, this.#windowMs);
-    return hitsOf(count, await this.#remainingMs(String(caller)));
+    // Even a count of 1 may belong to an older window, whose requests were taken back.
+    return hitsOf(Math.max(1, count), await this.#remainingMs(String(caller)));
   }
 
   async decrement(caller: string | number): Promise<void> {

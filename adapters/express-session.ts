@@ -3,19 +3,12 @@
  * @module
  */
 
-import { callbackify } from "node:util";
+import { callbackify, isDeepStrictEqual } from "node:util";
 
-import { MAX_TTL_MS, type Clerk } from "../kvraft/internal.js";
-import { integer, InvalidArgumentError } from "../runtime/index.js";
+import { fromJson, MAX_TTL_MS, type Clerk, type Entry } from "../kvraft/internal.js";
+import { integer, InvalidArgumentError, KvraftError } from "../runtime/index.js";
 import { claimDefaultPrefix } from "./default-prefix.js";
-import {
-  ADAPTER_OPTIONS,
-  prefixedKeys,
-  textOf,
-  wallClock,
-  type AdapterOptions,
-  type PrefixedKeys,
-} from "./prefixed-keys.js";
+import { ADAPTER_OPTIONS, prefixedKeys, wallClock, type AdapterOptions, type PrefixedKeys } from "./prefixed-keys.js";
 
 export type { AdapterOptions };
 
@@ -42,6 +35,9 @@ export interface OptionalMethods {
 }
 
 const DAY_MS = 86_400_000;
+/** A key's expiry lags behind its cookie's by the latency of a call. Up to this time, and this part of the time left, they count as equal. */
+const MAX_LAG_MS = 1000;
+const MAX_LAG_FRACTION = 0.1;
 
 /**
  * Returns a store that keeps each session as long as its cookie, by default under "sessions/". `expressSession` is the module
@@ -70,15 +66,25 @@ export function sessionStore<Store extends object>(
   integer(1, MAX_TTL_MS, "milliseconds")(ttlMs, "ttlMs");
   if (options.prefix === undefined) claimDefaultPrefix("sessionStore", keys);
 
-  const get = async (id: string): Promise<StoredSession | null> => await clerk.getJSON(keys.keyOf(id), keys.limits);
+  const get = async (id: string): Promise<StoredSession | null> => {
+    const entry = await keys.entry(id);
+    return entry && sessionOf(entry);
+  };
   const set = async (id: string, session: StoredSession): Promise<void> =>
     await keys.put(id, JSON.stringify(session), ttlOf(session, ttlMs));
   const destroy = async (id: string): Promise<void> => void (await keys.delete(id));
-  /** Renews only the TTL. A slow request therefore cannot undo a later change of the session, or a logout. */
+  /** Renews only the TTL and the cookie. A slow request therefore cannot undo a later change of the session's data, or a logout. */
   const touch = async (id: string, session: StoredSession): Promise<void> => {
     const leftMs = ttlOf(session, ttlMs);
-    if (leftMs <= 0) await destroy(id);
-    else await clerk.touch(keys.keyOf(id), leftMs, keys.limits);
+    if (leftMs <= 0) return await destroy(id);
+    const [entry] = await Promise.all([keys.entry(id), clerk.touch(keys.keyOf(id), leftMs, keys.limits)]);
+    if (entry === null || !session.cookie) return;
+    const stored = sessionOf(entry);
+    if (isDeepStrictEqual(settingsOf(stored), settingsOf(session))) return;
+    await clerk.transaction(async (tx) => {
+      if ((await tx.get(entry.key)) !== entry.value) return;
+      tx.put(entry.key, JSON.stringify({ ...stored, cookie: session.cookie }), { ttlMs: leftMs });
+    }, keys.limits);
   };
   return Object.assign(new Base(), {
     get: (id: string, done: Callback<StoredSession | null>) => reply(get(id), done),
@@ -102,10 +108,32 @@ async function countSessions(keys: PrefixedKeys): Promise<number> {
   return count;
 }
 
-async function allSessions(keys: PrefixedKeys): Promise<Record<string, StoredSession>> {
+async function allSessions(keys: PrefixedKeys, withTtl = true): Promise<Record<string, StoredSession>> {
   const found: [string, StoredSession][] = [];
-  for await (const [id, { value }] of keys.scan()) found.push([id, JSON.parse(textOf(value)) as StoredSession]);
+  try {
+    for await (const [id, entry] of keys.scan({ withTtl })) found.push([id, sessionOf(entry)]);
+  } catch (error) {
+    // A cluster that cannot list TTLs has no `touch` either, so its stored dates are current.
+    if (withTtl && error instanceof KvraftError && error.code === "VERSION_TOO_LOW") return allSessions(keys, false);
+    throw error;
+  }
   return Object.fromEntries(found);
+}
+
+/** Takes the cookie's expiry from the key, which `touch` renews. `session.save()` writes that date back, so it must be current. */
+function sessionOf({ key, value, ttlMs, remainingMs }: Entry): StoredSession {
+  const session = fromJson("sessionStore", key, value) as StoredSession;
+  if (!session?.cookie?.expires || remainingMs === undefined) return session;
+  const expires = new Date(wallClock.now() + remainingMs);
+  const lagMs = expires.getTime() - new Date(session.cookie.expires).getTime();
+  const outlastsKey = ttlMs === MAX_TTL_MS && lagMs < 0;
+  if (outlastsKey || Math.abs(lagMs) <= Math.min(MAX_LAG_MS, remainingMs * MAX_LAG_FRACTION)) return session;
+  return { ...session, cookie: { ...session.cookie, expires: expires.toISOString() } };
+}
+
+/** Returns a cookie as it is stored, without the date that each request changes. */
+function settingsOf({ cookie }: Partial<StoredSession>): object {
+  return { ...(JSON.parse(JSON.stringify(cookie ?? {})) as object), expires: Boolean(cookie?.expires) };
 }
 
 function ttlOf({ cookie }: Partial<StoredSession>, defaultTtlMs: number): number {

@@ -6,7 +6,7 @@
 import { EventEmitter } from "node:events";
 
 import type { Clerk } from "../kvraft/internal.js";
-import { abortingOnReturn } from "../runtime/index.js";
+import { abortingOnReturn, emitWarning } from "../runtime/index.js";
 import { claimDefaultPrefix } from "./default-prefix.js";
 import { prefixedKeys, textOf, type AdapterOptions, type PrefixedKeys } from "./prefixed-keys.js";
 
@@ -33,6 +33,24 @@ export class KeyvKvraft extends EventEmitter {
     super();
     this.#root = prefixedKeys("KeyvKvraft", clerk, options, { defaultPrefix: "keyv/" });
     this.#mustClaim = options.prefix === undefined;
+    this.#warnOfSecondNamespace();
+  }
+
+  /** `namespace` is declared as a field, so that a subclass may declare it again. */
+  #warnOfSecondNamespace(): void {
+    let namespace: string | undefined;
+    let hasWarned = false;
+    const set = (next: string | undefined): void => {
+      if (namespace !== undefined && next !== namespace && !hasWarned) {
+        hasWarned = true;
+        emitWarning(
+          `KeyvKvraft: the namespace ${JSON.stringify(next)} replaces ${JSON.stringify(namespace)}. If two Keyv instances share ` +
+            "this store, each clears the other's entries; give each its own KeyvKvraft",
+        );
+      }
+      namespace = next;
+    };
+    Object.defineProperty(this, "namespace", { get: () => namespace, set });
   }
 
   get #keys(): PrefixedKeys {
@@ -76,7 +94,7 @@ export class KeyvKvraft extends EventEmitter {
   /** Resolves to whether the keys existed. If they differ in that, it has a result for each, which Keyv 6 passes on. */
   async deleteMany(keys: readonly string[]): Promise<boolean | boolean[]> {
     const existed = await Promise.all(keys.map((key) => this.delete(key)));
-    return existed.includes(true) && existed.includes(false) ? existed : existed.includes(true);
+    return existed.includes(true) && existed.includes(false) ? existed : existed.every(Boolean);
   }
 
   /** Deletes the entries of this namespace. */

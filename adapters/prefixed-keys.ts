@@ -23,7 +23,7 @@ export const wallClock = { now: (): number => Date.now() };
 const CONCURRENT_DELETES = 512;
 const ESCAPES: Readonly<Record<string, string>> = { "%": "%25", "/": "%2F", ":": "%3A" };
 
-interface ScanOptions extends Pick<ListOptions, "keysOnly" | "signal"> {
+interface ScanOptions extends Pick<ListOptions, "keysOnly" | "signal" | "withTtl"> {
   readonly start?: string;
 }
 

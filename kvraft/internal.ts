@@ -41,6 +41,7 @@ export { KVClerk } from "./client/clerk.js";
 export { Surveyor } from "./client/surveyor.js";
 export { isQuery, isWriteOp } from "./command-checks.js";
 export { KEEP_LEASE, leaseOfPut, ListFlag, LOCKS, RANGE, ttlOfPut } from "./commands.js";
+export { fromJson } from "./client/values.js";
 export { show as showKey } from "./errors.js";
 export { withLeases, withOwners } from "./server/lease-guard.js";
 export { KVServer as KVServerBase, maxReplyBytesOf, OPTION_NAMES as KV_SERVER_OPTIONS } from "./server/server.js";

@@ -45,3 +45,17 @@ describe("Keyv 6", () => {
     ]);
   });
 });
+
+test.each([
+  [5, Keyv],
+  [6, Keyv6],
+])("a store warns once if Keyv %i gives it a second namespace", (_, Library) => {
+  const warn = vitest.vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+  vitest.onTestFinished(() => warn.mockRestore());
+  const store = new KeyvKvraft(kv, { prefix: "shared/" });
+  const open = (namespace) => new Library({ store, namespace });
+  ["pages", "pages"].forEach(open);
+  expect(warn).not.toHaveBeenCalled();
+  ["tokens", "users"].forEach(open);
+  expect(warn.mock.calls).toEqual([[expect.stringContaining('"tokens" replaces "pages"'), "KvraftWarning"]]);
+});
