@@ -7,6 +7,7 @@
 
 import { KeyMap, KeySet, KvraftError, type CallOptions, type Runtime, type TimerHandle } from "../../runtime/index.js";
 import { LOCKS, RANGE, type Condition, type RangeCondition, type SimpleOp } from "../commands.js";
+import { show } from "../errors.js";
 import { LOCK_SUFFIX } from "./calls.js";
 import type { Lock, LockOptions } from "./lock.js";
 import type { TransactionOrder } from "./transaction-order.js";
@@ -22,6 +23,9 @@ const CHECK_INTERVAL = 4;
  */
 const HOPELESS_LOSSES = 8;
 const HOPELESS_BACKOFF_MS = 50;
+/** A transaction that has run this often causes a warning. A clerk gives one for each key, up to a maximum. */
+const WARN_AFTER_ATTEMPTS = 20;
+const MAX_WARNINGS = 10;
 const MAX_RECENT_KEYS = 256;
 /** A transaction checks this many of its keys for wait queues, and joins at most this many queues. */
 const MAX_QUEUES = 16;
@@ -57,6 +61,7 @@ export class Contention {
   readonly store: ContentionStore;
   readonly #recent = new KeyMap<RecentKey>();
   readonly #handovers = new KeyMap<Handover>();
+  readonly #warnedOf = new KeySet();
 
   constructor(store: ContentionStore) {
     this.store = store;
@@ -81,6 +86,16 @@ export class Contention {
         (error: unknown) => this.#onError(key, error),
       )
       .finally(() => (recent.isChecking = false));
+  }
+
+  warnOfConflicts([key, field]: Condition | RangeCondition): void {
+    if (this.#warnedOf.has(key) || this.#warnedOf.size === MAX_WARNINGS) return;
+    this.#warnedOf.add(key);
+    const what = field === RANGE ? `a range that it lists, such as ${show(key)},` : show(key);
+    this.store.runtime.warn?.(
+      `a transaction has run ${WARN_AFTER_ATTEMPTS} times and still retries, because ${what} keeps changing. ` +
+        "If its function writes there through a Clerk, it conflicts with itself; write through tx instead",
+    );
   }
 
   /** Waits for the lock of a key. Returns null if the lock is refused, or if the wait times out or is aborted. */
@@ -140,6 +155,7 @@ export class Contender {
   #holdTimer: TimerHandle | undefined;
   #hasRetriedWithLocks = false;
   #hasReleasedEarly = false;
+  #hasWarned = false;
   #isRefused = false;
   #isFarBehind = false;
   #retries = 0;
@@ -148,6 +164,8 @@ export class Contender {
   #written: readonly string[] = [];
   /** The keys that this transaction read and that other writers changed between two of its attempts. */
   #changed: KeySet | undefined;
+  /** The read that has last been found outdated. */
+  #conflict: Condition | RangeCondition | undefined;
 
   constructor(shared: Contention, order: TransactionOrder) {
     this.#shared = shared;
@@ -159,9 +177,12 @@ export class Contender {
   mayCommit(conditions: readonly (Condition | RangeCondition)[], ops: readonly SimpleOp[]): boolean {
     this.#written = ops.slice(0, MAX_QUEUES).map(([, key]) => key);
     // An earlier write of this clerk to a key that was read is pending, so the commit would fail. The retry's read waits for it.
-    if (conditions.some(([key, field]) => this.#order.claim.followsWrite(key, field === RANGE))) return false;
+    this.#conflict = conditions.find(([key, field]) => this.#order.claim.followsWrite(key, field === RANGE));
+    if (this.#conflict !== undefined) return false;
     if (this.#conditions.length > 0) {
       const before = new KeyMap(this.#conditions.map(([key, , , operand]) => [key, operand]));
+      // Any write advances a range's revision, but ranges come last, so one is blamed only if no key has changed.
+      this.#conflict = conditions.find(([key, , , operand]) => operand !== before.get(key) && before.has(key));
       for (const [key, , , operand] of conditions) {
         const advance = Number(operand) - Number(before.get(key) ?? operand);
         if (advance !== 0) (this.#changed ??= new KeySet()).add(key);
@@ -195,6 +216,10 @@ export class Contender {
     this.#want(this.#queued());
     if (++this.#retries >= MAX_OPTIMISTIC_ATTEMPTS || this.#isFarBehind)
       this.#want([...(this.#changed?.values() ?? [])]);
+    if (this.#retries >= WARN_AFTER_ATTEMPTS && this.#conflict !== undefined && !this.#hasWarned) {
+      this.#hasWarned = true;
+      this.#shared.warnOfConflicts(this.#conflict);
+    }
     const mustLock = this.#wanted.length > this.#locked.length && this.#mayQueue;
     if (mustLock) await this.#lockAll(options);
     // A backoff that grew with each loss would favour the transactions that have waited least.

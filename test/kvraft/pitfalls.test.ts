@@ -64,3 +64,19 @@ test(
     await clerk.close();
   }),
 );
+
+test.each(["get", "list"] as const)("a transaction that conflicts with itself warns once, and goes on: %s", (read) =>
+  story(async (clerk, warnings) => {
+    const conflict = (times: number): Promise<void> =>
+      clerk.transaction(async (tx) => {
+        tx.put("report", await tx.get("quiet"));
+        await tx[read]("visits");
+        if (times-- > 0) await clerk.increment("visits");
+      });
+    await conflict(5);
+    expect(warnings).toEqual([]);
+    await conflict(25);
+    await conflict(25);
+    expect(warnings).toEqual([expect.stringMatching(/"visits",? keeps changing.*write through tx/)]);
+  })(),
+);
