@@ -2,8 +2,8 @@
 //
 // The first page fixes the revision. If that is compacted before the last page, the reader continues at the latest revision: a key
 // that was not modified since is still the same, and a key that was created since is skipped. The first page's count of the whole
-// range reveals a key that was deleted, so a read with a limit then counts on to the end of the range. Only a change to a key that
-// has not been read yet fails the read.
+// range reveals a key that was deleted, so a list with a limit then counts on to the end of the range. A scan must know
+// before it yields a page, so it asks `RemainingKeys`. Only a change to a key that has not been read yet fails the read.
 
 import { InvalidArgumentError, type CallOptions, type Clock } from "../../runtime/index.js";
 import type { ServiceCallOptions } from "../../service/internal.js";
@@ -15,6 +15,7 @@ import { dependsOnOrder } from "../keys.js";
 import { checkCount, checkFlag, checkKey } from "./arguments.js";
 import type { ListOptions } from "./call-options.js";
 import { callOf, query, remainingOf, type StoreClient } from "./calls.js";
+import { RemainingKeys, type KeyPage } from "./remaining-keys.js";
 
 /** A list starts over this often at most, because steady writes to a large range could make it fail forever. */
 const MAX_RESTARTS = 3;
@@ -63,14 +64,14 @@ export class PageReader {
   /** The revision that all pages show, or 0 before the first page of a read at the latest revision. */
   revision: number;
   readonly #client: StoreClient;
-  readonly #name: string;
+  readonly #name: "list" | "scan";
   readonly #range: Range;
   readonly #at: number | undefined;
   /** The part of the range that has not been read. */
   #rest: Span;
   #isAtEnd = false;
   /** The number of keys that the caller wants, and the number that have been found, which may be higher. */
-  #limit: number;
+  readonly #limit: number;
   #count = 0;
   #previous: ListResult | undefined;
   /** The number of keys in the range, if it is known. */
@@ -79,8 +80,9 @@ export class PageReader {
   #lastKey: string | undefined;
   /** Set once the revision has been compacted, and thrown if a key turns out to have changed. */
   #compacted: CompactedError | undefined;
+  #remaining: RemainingKeys | undefined;
 
-  constructor(client: StoreClient, name: string, range: Range, at: number | undefined) {
+  constructor(client: StoreClient, name: "list" | "scan", range: Range, at: number | undefined) {
     this.#client = client;
     this.#name = name;
     this.#range = range;
@@ -101,11 +103,34 @@ export class PageReader {
   }
 
   get #mustCountOn(): boolean {
-    return this.#compacted !== undefined && this.#lastKey === undefined;
+    return this.#compacted !== undefined && this.#name === "list";
   }
 
   /** Reads the next page. It may be empty although more follow. */
   async next(call: ServiceCallOptions): Promise<readonly TimedKeyValue[]> {
+    const span = this.#rest;
+    const count = (this.#total ?? 0) - this.#count;
+    const rows = await this.#readPage(call);
+    // At the end of the range, the total has already shown that no key is missing.
+    if (this.#compacted === undefined || this.#name === "list" || this.#isAtEnd) return rows;
+    if (rows.length === 0) return rows;
+    // If too few keys are left, there is no need to read them.
+    if ((this.#previous?.[ListResultAt.total] || Infinity) < count) throw this.#compacted;
+    const read = (part: Span): Promise<KeyPage> => this.#readKeys(part, call);
+    this.#remaining ??= new RemainingKeys({ span, count, lastKey: this.#lastKey }, read, this.#compacted);
+    await this.#remaining.check(rows);
+    return rows;
+  }
+
+  async #readKeys(span: Span, call: ServiceCallOptions): Promise<KeyPage> {
+    const range = { span, limit: 0, keysOnly: true, flags: this.#range.flags & ListFlag.reverse };
+    const latest = new PageReader(this.#client, this.#name, range, undefined);
+    const rows = await latest.#readPage(call);
+    const keys = rows.filter((row) => row[KeyValueAt.created] <= this.revision).map(([key]) => key);
+    return { keys, rest: latest.isDone ? null : latest.#rest };
+  }
+
+  async #readPage(call: ServiceCallOptions): Promise<readonly TimedKeyValue[]> {
     const { flags } = this.#range;
     const at = this.#compacted === undefined ? this.revision : 0;
     const wanted = Math.max(0, this.#limit - this.#count);
@@ -164,12 +189,6 @@ export class PageReader {
     while (!ahead.isDone) page = await ahead.next(call);
     this.#total = this.#count + ahead.#count;
     if (ahead.more) this.#lastKey = page.at(-1)?.[KeyValueAt.key];
-  }
-
-  /** Ends the read early. @throws CompactedError if the rows so far may lack a key that was deleted. */
-  async end(call: ServiceCallOptions): Promise<void> {
-    this.#limit = Math.min(this.#limit, this.#count);
-    while (!this.isDone) await this.next(call);
   }
 
   /** Throws if the read's revision has been recalled since the previous page. */

@@ -89,11 +89,6 @@ class Cursor {
     }
     return false;
   }
-
-  /** See `PageReader.end`. */
-  end(): Promise<void> {
-    return this.#reader.end(this.#call);
-  }
 }
 
 async function* merge(
@@ -128,5 +123,4 @@ async function* merge(
     cursors.splice(cursors.findLastIndex((other) => precedes(moved, other)) + 1, 0, cursor);
   }
   yield rows;
-  await Promise.all(all.map((cursor) => cursor.end()));
 }

@@ -246,6 +246,43 @@ describe("ranges of many pages", () => {
     }, SMALL_PAGES),
   );
 
+  test(
+    "a compacted scan reads a linear number of pages, and skips no key that is renamed later",
+    { tags: "slow" },
+    story(
+      async (world) => {
+        const writer = another(world);
+        const keys = Array.from({ length: 600 }, (_, i) => `k/${100 + i}`.padEnd(100, "."));
+        for (const key of keys) await writer.put(key, VALUE);
+        const scan = async (onRow: (index: number) => Promise<unknown>): Promise<number> => {
+          let pages = 0;
+          world.tap.onReply = async (reply) => {
+            pages++;
+            return reply;
+          };
+          let index = 0;
+          for await (const { key } of world.clerk.scan("k/")) {
+            expect(key).toBe(keys[index]);
+            await onRow(index++);
+          }
+          expect(index).toBe(keys.length);
+          return pages;
+        };
+        const rewrite = (index: number) => writer.put(keys[index]!, VALUE);
+        const undisturbed = await scan(async () => {});
+        expect(await scan(rewrite)).toBeLessThan(1.5 * undisturbed);
+        for (const renamed of [45, 300]) {
+          const rename = () => writer.delete(keys[renamed]!).then(() => writer.put((keys[renamed] += "!"), VALUE));
+          await fails(
+            scan((index) => (index === 25 ? rename() : rewrite(index))),
+            "COMPACTED",
+          );
+        }
+      },
+      { ...SMALL_PAGES, size: 1 },
+    ),
+  );
+
   describe.each<[string, ListOptions]>([
     ["no option", {}],
     ["a limit", { limit: 30 }],
@@ -276,6 +313,7 @@ describe("ranges of many pages", () => {
       ["a put beyond the limit", (clerk) => clerk.put(range[limit] ?? "other", ""), false],
       ["a put ahead", (clerk) => clerk.put(late, ""), true],
       ["a delete ahead", (clerk) => clerk.delete(late), true],
+      ["a rename ahead", (clerk) => clerk.delete(wanted[27]!).then(() => clerk.put(`${wanted[27]}!`, "v")), true],
       ["a delete of the last key", (clerk) => clerk.delete(wanted.at(-1)!), true],
       ["a key ahead that is created again", (clerk) => clerk.delete(late).then(() => clerk.put(late, "v")), true],
     ];
@@ -308,6 +346,7 @@ describe("ranges of many pages", () => {
               ({ code }) => code,
             );
             expect(outcome, name).toEqual(isFatal ? "COMPACTED" : wanted);
+            expect(keysOf(seen), name).toEqual(wanted.slice(0, seen.length));
             expect(
               seen.filter(({ modified, value }) => modified > at || value !== (options.keysOnly ? "" : "v")),
               name,

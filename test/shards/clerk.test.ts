@@ -68,7 +68,7 @@ describe("the clerk of a sharded store", () => {
   );
 
   test(
-    "ends a scan with a limit as compacted only if it has skipped a deleted key",
+    "ends a scan with a limit as compacted only if it would skip a deleted key",
     { tags: "slow" },
     shardStory(
       async (scene) => {
@@ -80,6 +80,7 @@ describe("the clerk of a sharded store", () => {
         const scan = async (deleted: string): Promise<string[]> => {
           const found: string[] = [];
           for await (const { key } of clerk.scan("", { limit: 40 })) {
+            expect(key).toBe(keys[found.length]);
             if (found.push(key) > 1) continue;
             await clerk.delete(deleted);
             for (let i = 0; i < 60; i++) await clerk.put(keys[i % 2 === 0 ? 0 : 30]!, "x".repeat(200));

@@ -1,0 +1,67 @@
+// Proves that a page of a scan lacks no key, after the scan's revision has been compacted.
+//
+// A deleted key leaves no trace, so only a count of the whole rest of the range can reveal it. Counting for each page would take
+// quadratic time, and keeping all keys would take linear memory. So one pass counts the keys and leaves a checkpoint for each page
+// of them. When the scan reaches a checkpoint, those keys are read again, and the scan's rows are compared with them.
+
+import { KeyValueAt, type Span, type TimedKeyValue } from "../commands.js";
+
+/** One page of the keys that existed at the scan's revision and have not been deleted since. */
+export interface KeyPage {
+  readonly keys: readonly string[];
+  /** The span behind the page, or null at the end of the range. */
+  readonly rest: Span | null;
+}
+
+/** At the scan's revision, the first `count` keys of `span` ended with `lastKey`, if that is known. */
+interface Checkpoint {
+  readonly span: Span;
+  readonly count: number;
+  readonly lastKey: string | undefined;
+}
+
+export class RemainingKeys {
+  readonly #read: (span: Span) => Promise<KeyPage>;
+  readonly #error: Error;
+  readonly #pages: AsyncGenerator<readonly string[], undefined>;
+  /** The next keys that the scan must yield, in reverse order. */
+  #expected: string[] = [];
+
+  constructor(all: Checkpoint, read: (span: Span) => Promise<KeyPage>, error: Error) {
+    this.#read = read;
+    this.#error = error;
+    this.#pages = this.#completePages(all);
+  }
+
+  /** Takes the scan's next rows, and throws the error if a key before or among them may be missing. */
+  async check(rows: readonly TimedKeyValue[]): Promise<void> {
+    for (const row of rows) {
+      if (this.#expected.length === 0) this.#expected = (await this.#pages.next()).value?.toReversed() ?? [];
+      if (row[KeyValueAt.key] !== this.#expected.pop()) throw this.#error;
+    }
+  }
+
+  async *#completePages(all: Checkpoint): AsyncGenerator<readonly string[], undefined> {
+    const checkpoints: Checkpoint[] = [];
+    await this.#visit(all, (keys, span) => checkpoints.push({ span, count: keys.length, lastKey: keys.at(-1) }));
+    for (const checkpoint of checkpoints) {
+      const parts: (readonly string[])[] = [];
+      await this.#visit(checkpoint, (keys) => parts.push(keys));
+      yield parts.flat();
+    }
+  }
+
+  /** Reads the keys of a checkpoint, and throws the error if one of them has been deleted. */
+  async #visit(checkpoint: Checkpoint, onKeys: (keys: readonly string[], span: Span) => void): Promise<void> {
+    let span: Span | null = checkpoint.span;
+    let keys: readonly string[] = [];
+    for (let left = checkpoint.count; left > 0; left -= keys.length) {
+      if (span === null) throw this.#error;
+      const page: KeyPage = await this.#read(span);
+      keys = page.keys.slice(0, left);
+      if (keys.length > 0) onKeys(keys, span);
+      span = page.rest;
+    }
+    if (checkpoint.lastKey !== undefined && keys.at(-1) !== checkpoint.lastKey) throw this.#error;
+  }
+}
