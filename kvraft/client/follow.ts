@@ -25,8 +25,12 @@ export interface FollowOptions {
    * gets the present values. Default: one item for each revision.
    */
   readonly coalesce?: boolean | undefined;
-  /** Ends the loop with an AbortError. */
-  readonly signal?: AbortSignal | undefined;
+  /**
+   * An AbortSignal that ends the loop with an AbortError. Under `exactOptionalPropertyTypes`, no stricter type lets callers pass
+   * `undefined` and also lets wrappers pass these options on to other calls.
+   */
+  // eslint-disable-next-line typescript/no-explicit-any -- see above
+  readonly signal?: any;
 }
 
 /** Keeps a local copy of the keys with a prefix. If the clerk `wasClosed` before the call, it throws. */

@@ -17,6 +17,8 @@ type ListenerMethod = (typeof ADDING | typeof REMOVING | typeof READING)[number]
 export const HARMLESS_SIGNALS = new Set(["SIGCHLD", "SIGCONT", "SIGPIPE", "SIGURG", "SIGUSR1", "SIGWINCH"]);
 /** A shell reports a death by signal as this plus the signal's number. */
 const SIGNAL_EXIT_BASE = 128;
+/** Matches the source of Node's `exit` and `kill`, and of the `exit` that vitest and Jest put in its place. */
+const STANDARD_SOURCE = /process\.reallyExit|process\._kill|process\.exit unexpectedly called with|ErrorWithStack/;
 
 const wrappers = new WeakSet<object>();
 /** The call that is on its way to Node's function, such as "emit SIGTERM". An earlier wrapper on that way must not answer it again. */
@@ -56,8 +58,10 @@ function* answersFor(callingRun: CallingRun): Generator<[name: string, answer: A
       return simulated({ ...call, proceed: () => forward(`${name} ${signal}`, call) });
     };
   };
-  yield ["exit", ifSimulated(callingRun, exit)];
-  yield ["kill", ifSimulated(callingRun, kill)];
+  // A test's stub gets its calls. If it passes one on to Node's function, that is stopped at the event "exit", or at `_kill`.
+  yield ["exit", ifSimulated(callingRun, isStub("exit") ? (call) => forward("exit", call) : exit)];
+  if (isStub("kill")) yield ["_kill", ifSimulated(callingRun, rawKill)];
+  else yield ["kill", ifSimulated(callingRun, kill)];
   for (const name of [...ADDING, ...READING]) {
     yield [name, forSignals(name, (call, scopes) => onOwn(name, call, scopes))];
   }
@@ -66,7 +70,33 @@ function* answersFor(callingRun: CallingRun): Generator<[name: string, answer: A
     yield [name, forSignals(name, (call, scopes) => onOwn(name, call, scopes) && call.proceed())];
   }
   const emit = forSignals("emit", emitEverywhere);
-  yield ["emit", (call) => reportsUnwinding(call) || emit(call)];
+  const emitExit = ifSimulated(callingRun, cancelRealExit);
+  yield ["emit", (call) => reportsUnwinding(call) || (beginsRealExit(call) ? emitExit(call) : emit(call))];
+}
+
+/** Whether a test has replaced the function. A hand-written stub has no mark, so this recognizes the functions that are none. */
+function isStub(name: "exit" | "kill"): boolean {
+  const present: unknown = Reflect.get(process, name);
+  if (typeof present !== "function" || wrappers.has(present)) return false;
+  const source = Function.prototype.toString.call(present);
+  if (!source.includes("[native code]")) return !STANDARD_SOURCE.test(source);
+  // Bound functions show no source, and neither do the wrappers of another copy of this module.
+  return present.name.startsWith("bound ") && !present.name.endsWith(name);
+}
+
+function beginsRealExit({ args: [event] }: WrappedCall): boolean {
+  return forwarded === "exit" && event === "exit" && Reflect.get(process, "_exiting") === true;
+}
+
+function cancelRealExit(call: WrappedCall, scopes: Scopes): never {
+  Reflect.set(process, "_exiting", false);
+  return exit({ ...call, args: call.args.slice(1) }, scopes);
+}
+
+/** Node's `_kill` returns an error number, or 0. */
+function rawKill(call: WrappedCall, scopes: Scopes): unknown {
+  const result = kill(call, scopes);
+  return result === true ? 0 : result;
 }
 
 function forward(what: string, { proceed }: WrappedCall): unknown {

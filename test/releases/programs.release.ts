@@ -1,13 +1,13 @@
-import { mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { copyFileSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
 
 import { describe, expect, test } from "vitest";
 
 import { ENGINE_NAMES } from "../../server/config/settings.js";
 import { RELEASES } from "../../tools/launcher/index.js";
-import { readText } from "../harness/documents.js";
+import { readText, ROOT } from "../harness/documents.js";
 import { addresses, freePorts, scratch } from "../harness/process/nodes.js";
-import { Build, current, FORMAT_1, runNode } from "./build.js";
+import { Build, current, FORMAT_1, RELEASE_0_4, RELEASE_0_5, runNode } from "./build.js";
 
 const first = Build.of(FORMAT_1);
 
@@ -22,11 +22,25 @@ class Project {
     writeFileSync(join(this.directory, "program.mjs"), program);
   }
 
-  /** Returns what the program prints. Throws if it ends in another way than `expectedExit`. */
-  async run(build: Build, expectedExit: number | string = 0): Promise<string> {
+  #install(build: Build): void {
     const link = join(this.directory, "node_modules/kvraft");
     rmSync(link, { force: true });
     symlinkSync(build.directory, link);
+  }
+
+  /** Returns the compiler's errors for the program, read as strict TypeScript. */
+  async typeErrors(build: Build): Promise<string> {
+    this.#install(build);
+    copyFileSync(join(this.directory, "program.mjs"), join(this.directory, "program.mts"));
+    const flags = "--noEmit --strict --exactOptionalPropertyTypes --skipLibCheck --module nodenext --types node";
+    const tsc = [join(ROOT, "node_modules/typescript/bin/tsc"), "--typeRoots", join(ROOT, "node_modules/@types")];
+    const { stdout, stderr } = await runNode([...tsc, ...flags.split(" "), "program.mts"], this.directory);
+    return stdout + stderr;
+  }
+
+  /** Returns what the program prints. Throws if it ends in another way than `expectedExit`. */
+  async run(build: Build, expectedExit: number | string = 0): Promise<string> {
+    this.#install(build);
     const { exit, stdout, stderr } = await runNode(["program.mjs", ...this.#args], this.directory);
     if (exit !== expectedExit) throw new Error(`on ${build.directory} the program ended with ${exit}:\n${stderr}`);
     return stdout.trim();
@@ -79,6 +93,43 @@ describe("programs of the first release", () => {
   test.each(ENGINE_NAMES)("groups with callbacks (%s)", async (engine) => {
     const project = fixture("callback-groups", engine, await nodesJson(3));
     expect([await project.run(first), await project.run(current)]).toEqual(["120,120", "240,240"]);
+  });
+});
+
+describe("programs on which 0.4.0 and 0.5.0 differ", () => {
+  test("hand-written stubs of process.exit and process.kill get their calls", async () => {
+    for (const build of [Build.of(RELEASE_0_4), current])
+      expect(await fixture("process-stubs").run(build)).toBe("exit true passed\nkill true passed");
+  });
+
+  test("stubs that call Node's functions end only the simulated machine", async () => {
+    expect(await fixture("process-stubs", "forward").run(current)).toBe(
+      "exit true PROCESS_EXITED\nkill true PROCESS_EXITED",
+    );
+  });
+
+  test.each([
+    [
+      "a wrapper of follow",
+      RELEASE_0_4,
+      RELEASE_0_5,
+      "{ ...clerk, follow: (prefix, options) => logged(prefix, options) }",
+    ],
+    [
+      "an undefined signal",
+      RELEASE_0_5,
+      RELEASE_0_4,
+      "{ ...clerk, follow: (prefix) => clerk.follow(prefix, { signal: undefined }) }",
+    ],
+  ])("%s compiles under exactOptionalPropertyTypes", async (_, accepting, refusing, wrapper) => {
+    const project = new Project(`
+      import type { Clerk } from "kvraft/server";
+      declare const clerk: Clerk;
+      const logged = (prefix: string, options?: { signal?: AbortSignal }) => clerk.follow(prefix, options);
+      export const wrapper: Clerk = ${wrapper};`);
+    expect(await project.typeErrors(Build.of(accepting))).toBe("");
+    expect(await project.typeErrors(Build.of(refusing))).toContain("exactOptionalPropertyTypes");
+    expect(await project.typeErrors(current)).toBe("");
   });
 });
 

@@ -211,6 +211,8 @@ describe("process.exit", () => {
   });
 });
 
+const ORIGINAL = { exit: Reflect.get(process, "exit"), kill: Reflect.get(process, "kill") };
+
 /** Puts a function in the place of one of `process` until the test ends, as vitest does between files and signal-exit at any time. */
 function replaceInProcess(name: string, replacement: unknown): void {
   const before = Reflect.get(process, name);
@@ -219,14 +221,21 @@ function replaceInProcess(name: string, replacement: unknown): void {
 }
 
 describe("a function of process that was replaced after a run", () => {
-  test.each(["exit", "kill"])("%s still ends only the machine", async (name) => {
+  test.each(["exit", "kill"])("%s, replaced by a stub, gets its calls", async (name) => {
     await virtually(async () => {});
     const calls: unknown[] = [];
     replaceInProcess(name, (...args: unknown[]) => calls.push(args));
     const end = () => (name === "exit" ? process.exit(143) : process.kill(process.pid, "SIGUSR2"));
+    await virtually(async () => end());
+    expect(calls).toEqual([name === "exit" ? [143] : [process.pid, "SIGUSR2"]]);
+  });
+
+  test.each(["exit", "kill"])("%s, put back by the runner, still ends only the machine", async (name) => {
+    await virtually(async () => {});
+    replaceInProcess(name, ORIGINAL[name]);
+    const end = () => (name === "exit" ? process.exit(143) : process.kill(process.pid, "SIGUSR2"));
     const { message } = await failureOf({}, (cluster) => cluster.spawn(end).result);
     expect(message).toContain("exited with code 14");
-    expect(calls).toEqual([]);
   });
 
   test.each([

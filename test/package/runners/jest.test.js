@@ -57,3 +57,8 @@ test("a simulation runs", async () => {
     expect(clock.now()).toBe(60_000);
   });
 });
+
+test("Jest's own process.exit is not taken for a test's stub", async () => {
+  const run = require("kvraft/sim").simulate({ seed: 1, globals: "virtual" }, async () => process.exit(1));
+  await expect(run).rejects.toMatchObject({ code: "PROCESS_EXITED" });
+});
