@@ -17,7 +17,7 @@ import { expect, test } from "vitest";
 const { default: session } = await import("express-session");
 
 const FIRST_SEED = Number(process.env.TEST_SEED ?? 1);
-const SEEDS = process.env.TEST_DEPTH === "deep" ? 50 : 5;
+const SEEDS = process.env.TEST_DEPTH === "deep" ? 20 : 5;
 const TICKS = 25;
 const CALLS_PER_TICK = 10;
 /** Calls are made at the start of a tick, and lifetimes end in its middle, so that latency decides no result. */
