@@ -45,7 +45,7 @@ test.each(["lock", "elect"])('%s without "--" passes on all flags but its own, a
   writeFileSync(job, 'console.log(process.argv.slice(2).join(" "))');
   const run = async (args: string): Promise<string[]> => {
     const { out, err } = start(name, "--ttl", "20s", "nightly", process.execPath, job, ...args.split(" "));
-    return [(await out).trim(), ...((await err).match(/(?<=kvraft takes ")[^"]+/g) ?? [])];
+    return [(await out).trim(), ...((await err).match(/[^"]+(?=" goes to kvraft)/g) ?? [])];
   };
   const foreign = "-h db1 --help -V --version -Vx --full=yes --json=a -1 -";
   expect(await run(foreign)).toEqual([foreign]);

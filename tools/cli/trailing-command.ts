@@ -23,8 +23,7 @@ export function separateTrailingCommand(
   const rest = [...args];
   const remedy = `put "--" before the command, and kvraft's flags before that`;
   const warnIfTaken = (flag: string): void => {
-    if (trailing.length > 0)
-      warn(outside, `kvraft takes "${flag}" for itself, so ${trailing[0]} does not get it; ${remedy}`);
+    if (trailing.length > 0) warn(outside, `"${flag}" goes to kvraft, so ${trailing[0]} does not get it; ${remedy}`);
   };
   for (let word = rest.shift(); word !== undefined; word = rest.shift()) {
     if (word === "--") {
