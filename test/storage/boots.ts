@@ -89,6 +89,7 @@ function open(
 }
 
 function noteRecovery({ recovery }: DurableStorage, marks: Marks): void {
+  if (recovery.setAside !== undefined) throw new Error(`a crash has broken the log after ${recovery.setAside.join()}`);
   if (recovery.cut !== null) marks.cutTails++;
   if (recovery.lostSnapshot) marks.lostSnapshots++;
   marks.removedFiles += recovery.removed.length;
