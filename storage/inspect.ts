@@ -36,6 +36,8 @@ export interface InspectedSegment {
   readonly terms: Range | null;
   /** The torn tail: an interrupted write after the last good record, which recovery truncates. */
   readonly torn: { readonly offset: number; readonly bytes: number; readonly reason: string } | null;
+  /** True if the log does not need the segment, and recovery would set it aside. */
+  readonly isLeftover?: boolean;
   /** The error that makes the segment unusable, with the first bad record, or null if it is usable. */
   readonly problem: KvraftError | null;
 }
@@ -66,8 +68,6 @@ interface Findings {
   readonly segments: readonly InspectedSegment[];
   readonly snapshots: readonly InspectedSnapshot[];
   readonly temporary: readonly string[];
-  /** The segments that recovery would set aside, if there are any. */
-  readonly leftovers?: readonly string[];
   /** The state that recovery would load, or null if recovery would fail or would first convert an old format. */
   readonly state: {
     /** The hard state as text, such as term and vote. Null if there is none or the engine is unknown. */
@@ -94,14 +94,14 @@ export async function inspect(dir: string, disk: Disk = nodeDisk, describer?: De
   );
   await found.close();
   const { names, snapshots, oldSegments, segments, log, problem } = found;
+  const leftovers = new Set(log === null ? [] : found.leftovers.map(segmentName));
   const findings: Findings & Sealing = {
     dir,
     engine: describer?.engine ?? null,
     term: describer?.term ?? "term",
-    segments: inspected,
+    segments: inspected.map((each) => (leftovers.has(each.file) ? { ...each, isLeftover: true } : each)),
     snapshots: snapshots.map(inspectSnapshot),
     temporary: names.temporary,
-    ...(log !== null && found.leftovers.length > 0 && { leftovers: found.leftovers.map(segmentName) }),
     unsealed: log && unsealedIn(segments.at(-1)),
     state: log && {
       head: log.head && describer ? describer.head(log.head) : null,
@@ -167,15 +167,15 @@ export function formatInspection(inspection: Findings): string {
       `${file}  ${bad ? `BAD: ${bad.message}` : `up to entry ${index} of ${of} ${term}, ${bytes} bytes of data`}`,
     );
   }
-  for (const { file, bytes, records, entries, indices, terms, torn, problem: bad } of segments) {
+  for (const { file, bytes, records, entries, indices, terms, torn, isLeftover, problem: bad } of segments) {
     const log =
       indices && terms && `entries ${formatRange(indices)} of ${of}s ${formatRange(terms)} (${entries} written)`;
     const content = bad ? `  BAD: ${bad.message}` : `, ${records} records, ${log ?? "no entries"}`;
     lines.push(`${file}  ${bytes} bytes${content}`);
-    if (torn) lines.push(`  torn at byte ${torn.offset}: ${torn.reason}; ${torn.bytes} bytes will be cut off`);
+    if (isLeftover) lines.push("  not needed, will be set aside");
+    else if (torn) lines.push(`  torn at byte ${torn.offset}: ${torn.reason}; ${torn.bytes} bytes will be cut off`);
   }
   for (const name of temporary) lines.push(`${name}  unfinished, will be removed`);
-  for (const name of inspection.leftovers ?? []) lines.push(`${name}  not needed, will be set aside`);
   if (wasOld) lines.push("data format 1, written by release 0.1.0 (format 1): the next start converts it");
   else if (state !== null) lines.push("data format 2, written by release 0.1.0 (format 2) or a later one");
   if (state !== null) {
