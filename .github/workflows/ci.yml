@@ -36,7 +36,7 @@ jobs:
     # The judges and Wine are Debian's packages. Wine runs in a network namespace, which needs the privilege.
     container:
       image: ${{ (matrix.stage == 'etcd' || matrix.stage == 'windows') && 'node:20-bookworm' || '' }}
-      options: --privileged
+      options: ${{ matrix.stage == 'windows' && '--privileged' || '' }}
     timeout-minutes: ${{ (github.event_name == 'push' || github.event_name == 'pull_request') && 45 || 360 }}
     steps:
       - uses: actions/checkout@v7

@@ -9,7 +9,7 @@ import { TtlThrottle } from "../../kvraft/server/ttl-throttle.js";
 import { NO_LIMITS } from "../../service/index.js";
 import { simulate } from "../../sim/index.js";
 import { ServiceCluster } from "../../tools/labs/service-cluster.js";
-import { SEED } from "../harness/runner/depth.js";
+import { FIRST_SEEDS, FIXED_SEED, SEED } from "../harness/runner/depth.js";
 import { shardStory } from "../harness/sim/shard-story.js";
 import { etcdPut } from "./snapshots.js";
 
@@ -24,44 +24,47 @@ const distant = ({ servers }, { clock }) => ({
   servers: servers?.map((end) => ({ call: (...args) => clock.sleep(TRIP_MS).then(() => end.call(...args)) })),
 });
 
-test("under busy writers, keys end within about a second, and neither writers nor locks stop", { tags: "slow" }, () =>
-  simulate({ seed: SEED }, async (runtime) => {
-    const { clock } = runtime;
-    const cluster = new ServiceCluster(runtime, 3, (context) =>
-      startKVServer({ ...context, runtime, ...distant(context, runtime) }),
-    );
-    const newClerk = () => makeClerk(cluster.clientEnds(), { runtime });
-    const other = newClerk();
-    await other.put("first", "", { ttlMs: 1 });
-    const leader = cluster.node(await cluster.leader());
-    const writtenAt = new Map<string, number>();
-    const writes = Array.from({ length: WRITERS }, () => 0);
-    for (const i of writes.keys()) {
-      void (async (clerk) => {
-        for (;;) {
-          const key = `${i}/${writes[i]++}`;
-          await clerk.increment(key, 1, { ttlMs: TTL_MS });
-          writtenAt.set(key, clock.now());
-        }
-      })(newClerk());
-    }
-    const timeOf = async (call: () => Promise<unknown>): Promise<number> => {
-      const begun = clock.now();
-      await call();
-      return clock.now() - begun;
-    };
-    const lags: number[] = [];
-    const before = await clock.sleep(2500).then(() => [...writes]);
-    while (lags.length < 8) {
-      const ages = [...leader.store.entries()].map(({ key }) => clock.now() - (writtenAt.get(key) ?? Infinity));
-      expect(Math.max(...ages) - TTL_MS).toBeLessThan(1200);
-      lags.push(leader.status().expiryLagMs!);
-      expect(await timeOf(async () => (await other.lock("door")).release())).toBeLessThan(3 * TRIP_MS);
-      expect(await timeOf(() => other.put("plain", ""))).toBeLessThan(2 * TRIP_MS);
-    }
-    expect(Math.max(...lags)).toBeGreaterThan(300);
-    expect(writes.filter((count, i) => count < before[i] + 3)).toEqual([]);
-  }),
+test.each(FIRST_SEEDS)(
+  "under busy writers, keys end within about a second, and neither writers nor locks stop (seed %i)",
+  { tags: "slow" },
+  (seed) =>
+    simulate({ seed }, async (runtime) => {
+      const { clock } = runtime;
+      const cluster = new ServiceCluster(runtime, 3, (context) =>
+        startKVServer({ ...context, runtime, ...distant(context, runtime) }),
+      );
+      const newClerk = () => makeClerk(cluster.clientEnds(), { runtime });
+      const other = newClerk();
+      await other.put("first", "", { ttlMs: 1 });
+      const leader = cluster.node(await cluster.leader());
+      const writtenAt = new Map<string, number>();
+      const writes = Array.from({ length: WRITERS }, () => 0);
+      for (const i of writes.keys()) {
+        void (async (clerk) => {
+          for (;;) {
+            const key = `${i}/${writes[i]++}`;
+            await clerk.increment(key, 1, { ttlMs: TTL_MS });
+            writtenAt.set(key, clock.now());
+          }
+        })(newClerk());
+      }
+      const timeOf = async (call: () => Promise<unknown>): Promise<number> => {
+        const begun = clock.now();
+        await call();
+        return clock.now() - begun;
+      };
+      const lags: number[] = [];
+      const before = await clock.sleep(2500).then(() => [...writes]);
+      while (lags.length < 8) {
+        const ages = [...leader.store.entries()].map(({ key }) => clock.now() - (writtenAt.get(key) ?? Infinity));
+        expect(Math.max(...ages) - TTL_MS).toBeLessThan(1200);
+        lags.push(leader.status().expiryLagMs!);
+        expect(await timeOf(async () => (await other.lock("door")).release())).toBeLessThan(3 * TRIP_MS);
+        expect(await timeOf(() => other.put("plain", ""))).toBeLessThan(2 * TRIP_MS);
+      }
+      if (seed === FIXED_SEED) expect(Math.max(...lags)).toBeGreaterThan(300);
+      expect(writes.filter((count, i) => count < before[i] + 3)).toEqual([]);
+    }),
 );
 
 test(

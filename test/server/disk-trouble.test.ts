@@ -53,4 +53,6 @@ test("closing a node times out with an error if the disk hangs", async () => {
   expect(await write).toMatchObject({ code: "STOPPED", maybeApplied: true });
   await expect(startNode(options)).rejects.toMatchObject({ code: "DIRECTORY_LOCKED" });
   release();
+  // The node finishes closing once its disk responds.
+  await expect.poll(() => startNode(options).then((next) => next.close())).toBeUndefined();
 });

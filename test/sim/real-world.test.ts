@@ -131,7 +131,7 @@ test("synchronous calls, output, mocks and HTTP in memory work", async () => {
   onTestFinished(() => void vi.restoreAllMocks());
   vi.spyOn(fs.promises, "readFile").mockResolvedValue("mocked");
   await virtually(async () => {
-    fs.writeFileSync(file, execFileSync("git", ["--version"]));
+    fs.writeFileSync(file, execFileSync(process.execPath, ["--version"]));
     expect(await fs.promises.readFile(file)).toBe("mocked");
     for (const descriptor of [1, 2])
       expect(await promisify(fs.write)(descriptor, "")).toMatchObject({ bytesWritten: 0 });

@@ -3,7 +3,7 @@ import { join } from "node:path";
 
 import { expect, onTestFinished, test, vi } from "vitest";
 
-import { SnapshotBlob } from "../../../runtime/index.js";
+import { shell, SnapshotBlob } from "../../../runtime/index.js";
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import { readBackup } from "../../../server/backup/format.js";
 import { backupFromDirectory, openStore, restore, startNode } from "../../../server/index.js";
@@ -43,7 +43,7 @@ test.each(ENGINE_NAMES)(
     expect(stack).not.toMatch(/replace-lost-data|aside/);
     const file = join(scratch(), "salvaged.backup");
     const [, flags] = /run "kvraft backup salvaged.backup (.*)"/.exec(message)!;
-    const saved = await kvraft(["backup", file, ...flags.trim().split(" ")]);
+    const saved = await kvraft(["backup", file, ...flags.replaceAll('"', "").trim().split(" ")]);
     expect([saved.code, saved.err]).toEqual([0, expect.stringMatching(/group "kv" lacks all writes after entry \d+/)]);
     expect((await kvraft(["inspect", file])).out).toContain('group "kv" lacks all writes after entry');
     expect(readFileSync(log).equals(bytes)).toBe(true);
@@ -92,11 +92,14 @@ test("a salvage reads around an unreadable sector, and reports it even at the en
   onTestFinished(() => void vi.restoreAllMocks());
   for (const intact of [2, 4]) {
     const bad = readFileSync(log).indexOf(`value${intact}`) + 6000;
-    vi.spyOn(nodeDisk, "read").mockImplementation((path) => (path === log ? failure() : read.call(nodeDisk, path)));
+    vi.spyOn(nodeDisk, "read").mockImplementation((path) =>
+      join(path) === log ? failure() : read.call(nodeDisk, path),
+    );
     vi.spyOn(nodeDisk, "open").mockImplementation(async (path, mode) => {
       const file = await open.call(nodeDisk, path, mode);
       const readFile = file.read.bind(file);
-      file.read = (at, length) => (path === log && at <= bad && bad < at + length ? failure() : readFile(at, length));
+      file.read = (at, length) =>
+        join(path) === log && at <= bad && bad < at + length ? failure() : readFile(at, length);
       return file;
     });
     await expect(collect(backupFromDirectory(dataDir))).rejects.toMatchObject({ code: "CORRUPT_LOG" });
@@ -177,7 +180,7 @@ test.each([
   await store.close();
   const dir = join(dataDir, "node-1");
   harm(join(dir, "node.json"));
-  await expect(openStore({ dataDir, engine })).rejects.toThrow(`--from-dir ${dir} --salvage`);
+  await expect(openStore({ dataDir, engine })).rejects.toThrow(shell`--from-dir ${dir} --salvage`);
   await expect(collect(backupFromDirectory(dir))).rejects.toThrow("add --salvage");
   const onLoss = vi.fn<(loss: string) => void>();
   const restored = scratch();
