@@ -8,7 +8,7 @@
 //
 // From version 3 on, a new leader first catches up: it adds the downtime that a majority's wall clocks confirm to the TTL clock
 // (ttl-clock.ts), commits that reading, and expires the keys that are overdue by it. Reads and writes wait until then. From version 4
-// on, it catches up again whenever it finds more downtime (leader-time.ts).
+// on, it catches up again whenever it finds more downtime (leader-time.ts), and after its process was paused.
 
 import { ignoreExpected, Internal, type Clock, type TimerHandle } from "../../runtime/index.js";
 import { supports, type WallClocks, type ReadableState } from "../../service/internal.js";
@@ -65,6 +65,8 @@ const MIN_CHECKPOINT_MS = 250;
 const MAX_CHECKPOINT_MS = 30_000;
 /** No timer fires when a system resumes, so an idle leader checks for a suspend at this interval. */
 const CLOCK_CHECK_MS = 1000;
+/** A timer that is later than this shows that the process was frozen, or its event loop blocked. */
+const PAUSE_MS = 1000;
 
 const maxIdsIn = (maxEntryBytes = Infinity): number => Math.max(1, Math.floor(maxEntryBytes / BYTES_PER_ID));
 
@@ -87,6 +89,8 @@ export class TermExpiry {
   #time: LeaderTime | null = null;
   /** The machine's total suspended time when this leader last began to count downtime. */
   #suspendedMs: number;
+  /** When the last pause of this process ended. */
+  #resumedAt = -Infinity;
   #isScheduled = false;
   /** The wait of the calls that need this leader to catch up, once there is one. */
   #catchingUp: { readonly done: Promise<void>; readonly resolve: () => void } | undefined;
@@ -192,8 +196,23 @@ export class TermExpiry {
     return this.#time === null ? Infinity : this.#time.ttlOrigin - roundingMs;
   }
 
-  /** Starts to catch up again if the machine was suspended, or if wall clocks that were behind have been corrected. */
+  /** A call that has waited through a pause may run before the timer does, so each call checks the timer too. */
+  #checkPause(): void {
+    const now = this.#options.clock.now();
+    if (now - Math.max(this.#timerAt, this.#resumedAt) <= PAUSE_MS) return;
+    this.#resumedAt = now;
+    this.#holdIfOverdue();
+  }
+
+  #holdIfOverdue(): void {
+    if (!this.isCaughtUp || !this.#hasOverdue) return;
+    this.#catchingUp = undefined;
+    this.isCaughtUp = false;
+  }
+
+  /** Starts to catch up again after a pause, if the machine was suspended, or if wall clocks that were behind have been corrected. */
   checkClocks(): void {
+    this.#checkPause();
     const { clock, wallClocks } = this.#options;
     const time = this.#time;
     if (wallClocks === undefined || time === null || !this.#isScheduled || !this.#hasDeadlines) return;
@@ -268,6 +287,7 @@ export class TermExpiry {
   }
 
   get #hasOverdue(): boolean {
+    if (Math.min(this.deadlines.next, ...this.#batches) <= this.#resumedAt) return true;
     return this.deadlines.next <= (this.#time?.countedAt ?? -Infinity);
   }
 
@@ -285,6 +305,7 @@ export class TermExpiry {
     // A write that was in flight during a suspend has already used some of its TTL.
     const countedDeadline = this.#time.countedDeadlineOf(lease);
     this.deadlines.set(lease, Math.min(this.#options.clock.now() + lease.ttlMs, countedDeadline));
+    if (countedDeadline <= this.#resumedAt) this.#holdIfOverdue();
     this.#arm();
   }
 
@@ -379,7 +400,7 @@ export class TermExpiry {
   async #expire(nowMs: number): Promise<void> {
     const { clusterVersion } = this.#options;
     const isBatched = supports(clusterVersion(), "leaseClock");
-    const isOverdue = this.#hasOverdue;
+    const isOverdue = this.deadlines.next <= (this.#time?.countedAt ?? -Infinity);
     const dueAt = this.deadlines.next;
     const maxKeys = isBatched ? this.#batchKeys : V1_BATCH_KEYS;
     const ids = this.deadlines.takeDue(nowMs, Math.min(maxKeys, this.#maxIds));
@@ -398,7 +419,7 @@ export class TermExpiry {
   #endBatch(ids: readonly Int64[], wasApplied: boolean, isOverdue: boolean): void {
     const { clock, leases, throttle } = this.#options;
     if (this.#isClosed || this.#defers(() => this.#endBatch(ids, wasApplied, isOverdue))) return;
-    this.#batches.shift();
+    const isFromBeforePause = (this.#batches.shift() as number) <= this.#resumedAt;
     if (isOverdue) this.#overdueBatches--;
     let expired = ids.length;
     for (const id of ids) {
@@ -411,7 +432,7 @@ export class TermExpiry {
       if (wasApplied) this.restart(left);
       else {
         // An overdue lease must still count as such, so the pause before the retry cannot come from its deadline.
-        this.deadlines.set(left, isOverdue ? -Infinity : clock.now());
+        this.deadlines.set(left, isOverdue || isFromBeforePause ? -Infinity : clock.now());
         this.#nextBatchAt = clock.now() + RETRY_MS;
       }
     }
