@@ -273,6 +273,11 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     this.#loop.run();
   }
 
+  [Internal.suspend](isSuspended: boolean): void {
+    if (!this.#isKilled) this.#core[Internal.suspend]?.(this.#now(), isSuspended);
+    this.#loop.run();
+  }
+
   announceCommits(durationMs: number): void {
     if (!this.#isKilled) this.#core.announceCommits?.(this.#now(), durationMs);
     this.#loop.run();

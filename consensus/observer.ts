@@ -1,4 +1,4 @@
-import type { SnapshotBlob } from "../runtime/index.js";
+import { Internal, type SnapshotBlob } from "../runtime/index.js";
 import type {
   LeaderCommit,
   MemberList,
@@ -124,6 +124,10 @@ export class ObservedCore<Q extends RequestMessage, A extends Message, S extends
 
   dropRetained(): void {
     this.#core.dropRetained?.();
+  }
+
+  [Internal.suspend](now: number, isSuspended: boolean): void {
+    this.#observe({ type: "stepDown" }, () => this.#core[Internal.suspend]?.(now, isSuspended));
   }
 
   withholdSnapshots(index: number): void {

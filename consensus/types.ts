@@ -58,6 +58,8 @@ export interface ReplicatedLog {
    * that needs one waits for a later snapshot, or gets one elsewhere.
    */
   [Internal.withholdSnapshots]?(index: number): void;
+  /** @internal A suspended server is a follower that starts no election. The caller must keep messages from it. */
+  [Internal.suspend]?(isSuspended: boolean): void;
   /** The server's RPC handlers. Register them on a labrpc Server under the engine's name, "Raft" or "Paxos". */
   readonly service: Service;
   kill(): void;

@@ -47,6 +47,16 @@ export interface DiskFile {
   close(): Promise<void>;
 }
 
+/** What a built-in disk offers under `Internal.probe`, so that a node can tell whether its files are still there. */
+export interface FileProbe {
+  /** The disk whose paths the probe understands. */
+  readonly disk: Disk;
+  /** Resolves the symbolic links in the path of a directory. */
+  realPath?(directory: string): Promise<string>;
+  /** Whether a path names this open file. It may reject with ENOENT instead of resolving to false. */
+  names(path: string, file: DiskFile): Promise<boolean>;
+}
+
 /** An exclusive lock on a data directory, which is held until `release` is called. */
 export interface DiskLock {
   release(): Promise<void>;

@@ -22,12 +22,16 @@ export const guardHeap = Symbol.for("kvraft.key.guardHeap");
 export const collectGarbage = Symbol.for("kvraft.key.collectGarbage");
 export const applySlice = Symbol.for("kvraft.key.applySlice");
 
+// Disks
+export const probe = Symbol.for("kvraft.key.probe");
+
 // Sockets
 export const resolver = Symbol.for("kvraft.key.resolver");
 
 // Persisters and engines
 export const paging = Symbol.for("kvraft.key.paging");
 export const withholdSnapshots = Symbol.for("kvraft.key.withholdSnapshots");
+export const suspend = Symbol.for("kvraft.key.suspend");
 export const confirmLeadership = Symbol.for("kvraft.key.confirmLeadership");
 
 // The users of a port, guards, and the endpoints of a shard group
@@ -52,6 +56,7 @@ export const uncountedBytes = Symbol.for("kvraft.key.uncountedBytes");
 export const readLocally = Symbol.for("kvraft.key.readLocally");
 export const hurrySnapshots = Symbol.for("kvraft.key.hurrySnapshots");
 export const submitOwn = Symbol.for("kvraft.key.submitOwn");
+export const moveAway = Symbol.for("kvraft.key.moveAway");
 export const usedBytes = Symbol.for("kvraft.key.usedBytes");
 export const callEnds = Symbol.for("kvraft.key.callEnds");
 export const output = Symbol.for("kvraft.key.output");

@@ -74,7 +74,7 @@ export interface Store extends Clerk {
  * A store in memory follows the fake timers of vitest, Jest and node:test: advancing them expires its keys and runs its jobs.
  *
  * To serve the directory to other processes later, run `kvraft serve --nodes 1=127.0.0.1:7001 --myid 1 --data-dir DIR`.
- * If the disk fails, calls fail with STOPPED, and the error's `cause` is the reason. The data is loaded in the background, so
+ * If the disk fails or the files are gone, calls fail with STOPPED, and the error's `cause` is the reason. The data is loaded in the background, so
  * if it does not fit into the heap, `openStore` or else every call fails with HEAP_TOO_SMALL.
  *
  * @example
@@ -173,7 +173,7 @@ function untilFailed(group: Group, localEnd: ClientEnd): ClientEnd {
   return {
     ...localEnd,
     call: (method, args, hint) => {
-      const { failure } = group;
+      const failure = group.failure ?? group.suspension.cause;
       if (failure === null) return localEnd.call(method, args, hint);
       if (failure instanceof HeapTooSmallError) return Promise.reject(failure);
       const error = new StoppedError(`the store has stopped: ${failure.message}`);

@@ -59,7 +59,7 @@ export type Reply =
    * indexes that the client must resend one by one. For commands, it is LEAVE if the client should release its session.
    */
   | readonly [status: typeof Status.ok, server: number, answers: readonly unknown[], open?: readonly number[]]
-  | readonly [status: typeof Status.notLeader, server: number, leader: number | null]
+  | readonly [status: typeof Status.notLeader, server: number, leader: number | null, why?: string]
   | readonly [status: typeof Status.expired | typeof Status.retry, server: number]
   | readonly [status: typeof Status.refused, server: number, why: string]
   | readonly [status: typeof Status.denied, server: number, denials: readonly Denial[]]
@@ -67,7 +67,7 @@ export type Reply =
 
 export const ReplyAt = { server: 1 } as const;
 export const OkReplyAt = { server: 1, answers: 2, open: 3 } as const;
-export const NotLeaderReplyAt = { server: 1, leader: 2 } as const;
+export const NotLeaderReplyAt = { server: 1, leader: 2, why: 3 } as const;
 export const RefusedReplyAt = { server: 1, why: 2 } as const;
 export const DeniedReplyAt = { server: 1, denials: 2 } as const;
 export const StoppedReplyAt = { server: 1, why: 2, servers: 3 } as const;

@@ -15,7 +15,7 @@ export {
 export { makeMapClerk, makeRouter } from "./client/clerk.js";
 export { checkGroup, DEFAULT_SHARDS, groupName, MAX_SHARDS } from "./config.js";
 export { ifLost } from "./errors.js";
-export { groupsOf, PLACEMENTS, targetOf } from "./map.js";
+export { groupsOf, PLACEMENTS, stateOf, targetOf } from "./map.js";
 export { createMap } from "./mover/groups.js";
 export { LEAVE_GRACE_MS } from "./options.js";
 export { isShardCall, MAP_SHARD, Outcome, ShardKind, type ShardCommand, type ShardQuery } from "./protocol.js";

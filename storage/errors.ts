@@ -155,3 +155,9 @@ export function isDiskFull(error: unknown): boolean {
 export function isOutOfFiles(error: unknown): boolean {
   return error instanceof Error && /^E[MN]FILE$/.test((error as NodeJS.ErrnoException).code ?? "");
 }
+
+/** Whether an error of the file system says that a path leads nowhere. */
+export function isAbsence(error: unknown): boolean {
+  const { code } = error as NodeJS.ErrnoException;
+  return code === "ENOENT" || code === "ENOTDIR";
+}

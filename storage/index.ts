@@ -29,3 +29,4 @@ export * from "./types.js";
 export { openStored, readStored, type OpenedState } from "./read.js";
 export { hideClusterFromGit, hideNodeFromGit, IGNORE_FILE, storesIn } from "./git-ignore.js";
 export { absolutePath, joinPath } from "./paths.js";
+export { FILES_ARE_GONE, FilesGoneError, FileWatch } from "./file-watch.js";

@@ -1,7 +1,7 @@
 import * as fs from "node:fs";
 import { dirname } from "node:path";
 
-import type { Disk, DiskFile, DiskLock } from "../runtime/index.js";
+import { Internal, type Disk, type DiskFile, type DiskLock, type FileProbe } from "../runtime/index.js";
 import { diagnose } from "./diagnosis.js";
 import { lockDirectory } from "./directory-lock.js";
 import { isDiskFull } from "./errors.js";
@@ -96,6 +96,16 @@ class NodeFile implements DiskFile {
     }
   }
 
+  /** While this file is open, no other can get its inode. */
+  async isAt(path: string): Promise<boolean> {
+    const [own, named] = await Promise.all([
+      call<fs.BigIntStats>((callback) => fs.fstat(this.#fd, { bigint: true }, callback)),
+      call<fs.BigIntStats>((callback) => fs.stat(path, { bigint: true }, callback)),
+    ]);
+    // On Windows, some versions of Node report another device for a path than for a descriptor.
+    return own.ino === named.ino && (own.dev === named.dev || process.platform === "win32");
+  }
+
   async size(): Promise<number> {
     return (await call<fs.Stats>((callback) => fs.fstat(this.#fd, callback))).size;
   }
@@ -179,6 +189,12 @@ async function restrictToOwner(path: string): Promise<void> {
 }
 
 class NodeDisk implements Disk {
+  readonly [Internal.probe]: FileProbe = {
+    disk: this,
+    realPath: (directory) => call((callback) => fs.realpath(directory, callback)),
+    names: async (path, file) => (file as NodeFile).isAt(path),
+  };
+
   /** Avoids mkdir's `recursive`, which in Node 20 hangs if the parent cannot have subdirectories, as with /proc. */
   async makeDirectory(path: string, isPrivate = false): Promise<void> {
     if (await isDirectory(path)) return isPrivate ? restrictToOwner(path) : undefined;

@@ -1,4 +1,4 @@
-import { assert, InvalidArgumentError, type SnapshotBlob } from "../../runtime/index.js";
+import { assert, Internal, InvalidArgumentError, type SnapshotBlob } from "../../runtime/index.js";
 import { confirmReads, openReadRound } from "./leader-reads.js";
 import type { Progress } from "./progress.js";
 import { isOutsideQuorum, defer } from "./deferred-replication.js";
@@ -38,6 +38,7 @@ export class ServerCore<
   readonly state: S;
   readonly #protocol: Protocol<Q, A, P, S>;
   readonly #resident: ResidentWindow | null;
+  #isSuspended = false;
 
   constructor(protocol: Protocol<Q, A, P, S>, state: S) {
     this.#protocol = protocol;
@@ -128,7 +129,7 @@ export class ServerCore<
       this.#heartbeat();
       this.#continueTransfer();
     } else if (state.now >= state.electionDeadline) {
-      if (state.isVoter) return this.#protocol.handleElectionTimeout(state);
+      if (state.isVoter && !this.#isSuspended) return this.#protocol.handleElectionTimeout(state);
       state.becomeFollower(state.term, null);
       state.resetElectionTimer();
     } else if (state.now >= state.voteRetryAt) {
@@ -369,6 +370,12 @@ export class ServerCore<
     const state = this.#at(now);
     // The votes that a candidate has collected are those of other members.
     if (state.setFirstMembers(list) && state.role !== "follower") state.becomeFollower(state.term, null);
+  }
+
+  [Internal.suspend](now: number, isSuspended: boolean): void {
+    const state = this.#at(now);
+    this.#isSuspended = isSuspended;
+    if (isSuspended) state.becomeFollower(state.term, null);
   }
 
   stepDown(now: number): void {

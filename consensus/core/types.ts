@@ -1,4 +1,4 @@
-import type { SnapshotBlob, Random } from "../../runtime/index.js";
+import { type Internal, type Random, type SnapshotBlob } from "../../runtime/index.js";
 import { sizeOf, type Packed, type Row, type StorageWrite, type StoredState } from "../../storage/index.js";
 import type { ReplicaConfig } from "./config.js";
 import type { Member, MemberList } from "./member-list.js";
@@ -281,6 +281,8 @@ export interface ReplicaCore<Q extends RequestMessage, A extends Message, S exte
   dropRetained?(): void;
   /** See `ReplicatedLog.withholdSnapshots`. */
   withholdSnapshots?(index: number): void;
+  /** @internal A suspended server is a follower that starts no election. */
+  [Internal.suspend]?(now: number, isSuspended: boolean): void;
   /** Starts a leadership transfer. Returns false if this server is not the leader or there is no target. */
   transfer(now: number, target?: number): boolean;
   stepDown(now: number): void;

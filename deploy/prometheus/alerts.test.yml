@@ -372,6 +372,19 @@ tests:
           - exp_labels: { severity: critical, job: kvraft, instance: a }
             exp_annotations:
               summary: "a has damaged files, and its cluster has not replaced it. Its log says why."
+  - name: KvraftFilesGone
+    interval: 1m
+    input_series:
+      - series: 'kvraft_files_gone{job="kvraft",instance="a"}'
+        values: 0x9 1x90
+    alert_rule_test:
+      - { alertname: KvraftFilesGone, eval_time: 9m, exp_alerts: [] }
+      - alertname: KvraftFilesGone
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: kvraft, instance: a }
+            exp_annotations:
+              summary: "The files of a were deleted, moved or replaced. Move them back, or run kvraft backup before you stop it."
   - name: KvraftDiskFull
     interval: 1m
     input_series:

@@ -84,6 +84,11 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} has damaged files, and its cluster has not replaced it. Its log says why."
+      - alert: KvraftFilesGone
+        expr: kvraft_files_gone == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "The files of {{ $labels.instance }} were deleted, moved or replaced. Move them back, or run kvraft backup before you stop it."
       - alert: KvraftDiskFull
         expr: kvraft_disk_full == 1
         for: 1m

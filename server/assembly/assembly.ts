@@ -53,6 +53,7 @@ import { Rotation } from "../users/rotation.js";
 import type { UserRecord, UserStore } from "../users/users.js";
 import { ETCD_MEMBERS_MS } from "./etcd-members.js";
 import { loadEtcdPort } from "./etcd-port.js";
+import { FILE_CHECK_MS, GoneFiles } from "./gone-files.js";
 import { EventRelay } from "./node-events.js";
 import { NodeFiles } from "./node-files.js";
 import { listenFor } from "./node-listener.js";
@@ -97,6 +98,7 @@ export class Assembly implements NodeParts {
   /** All connections share these, inbound and outbound, and so have one memory budget. */
   readonly transportOptions: NodeParts["transportOptions"];
   readonly files: NodeFiles;
+  readonly #goneFiles: GoneFiles = new GoneFiles(this, (error) => this.#onFatal(error));
   readonly startedAt: number;
   readonly groups = new Map<string, Group>();
   readonly listed = new Map<string, Group>();
@@ -255,6 +257,7 @@ export class Assembly implements NodeParts {
         const http = { ...config.http, names: hosts, status, ...clusterViews(this), clientFlags, metrics };
         this.http = await awaitName(waitFor(http), () => serveHttp(http, this.connectionBudget.limits.handshakes));
       }
+      files.watch.start();
       for (const task of this.#tasks(hasPort, joining)) if (task) startTask(task, this);
     } catch (error) {
       await this.etcd?.close(0);
@@ -302,6 +305,7 @@ export class Assembly implements NodeParts {
       hasPort && { name: "storing the previous secret's keys", run: () => this.rotation.start() },
       tls && { name: "checking the certificates", run: () => this.credentials.logExpiries(), everyMs: EXPIRY_CHECK_MS },
       hasPort && { name: "moving shards", run: () => startMovers(this, () => this.#node.userTable()) },
+      isPersistent && { name: "watching the files", run: () => this.#goneFiles.check(), everyMs: FILE_CHECK_MS },
       isPersistent && { name: "keeping disk space in reserve", run: () => files.space.keeper.start() },
       { name: "freeing the space of deleted data", run: (signal) => files.shrink(signal), everyMs: SHRINK_CHECK_MS },
       isPersistent && { name: "repairing the node's files", run: (signal) => files.maintain(signal), onFatal },
@@ -460,6 +464,7 @@ export class Assembly implements NodeParts {
     const transferMs = Math.min(left() * (1 - DRAIN_FRACTION), 2 * this.config.electionTimeout);
     const connected = (): number[] => this.peers.ids.filter((id) => this.peers.isConnected(id));
     await Promise.all([...this.groups.values()].map((group) => group.resignation.handOver(transferMs, connected)));
+    await this.#goneFiles.warnAtClose();
     await this.#stop(left(), diskTimeoutMs);
     this.logger.info({ node: this.id }, "the node has closed");
   }

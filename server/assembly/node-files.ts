@@ -6,6 +6,7 @@
 import { pagingOf } from "../../consensus/index.js";
 import { poll, withDeadline, type CallOptions, type Disk, type Runtime } from "../../runtime/index.js";
 import {
+  FileWatch,
   hideNodeFromGit,
   isDamage,
   isOutOfInodes,
@@ -47,6 +48,7 @@ export interface NodeFilesOptions {
 
 /** Each group keeps this many bytes of committed entries in memory, and streams a larger snapshot through its file. */
 const LOG_MEMORY_BYTES = 32 << 20;
+const MAX_CHECK_MS = 500;
 const SAMPLE_MS = 2000;
 const OUTDATED =
   "this data directory is outdated, because the cluster has since replaced it by another; this node asks for a fresh copy, " +
@@ -54,6 +56,7 @@ const OUTDATED =
 const OUTLOOK = "this node asks its cluster for a fresh copy, and keeps the files; check the disk";
 
 export class NodeFiles {
+  readonly watch: FileWatch;
   readonly reserve: Reserve;
   readonly space: SpaceGate;
   /** The last sample of the free space, or undefined if there is none or the disk has no fixed size. */
@@ -71,9 +74,10 @@ export class NodeFiles {
     const dir = joinPath(config.dataDir, `node-${config.myid}`);
     this.#options = options;
     this.#memoryRelease = new MemoryRelease(runtime);
-    this.reserve = new Reserve(dir, disk);
+    this.watch = new FileWatch(disk);
+    this.reserve = new Reserve(dir, this.watch.disk);
     this.space = new SpaceGate({ reserve: this.reserve, dir, myid: config.myid, peers, clock: runtime.clock, logger });
-    this.space.keeper.kept.push(new KeptFiles({ dir, disk, clock: runtime.clock, logger }));
+    this.space.keeper.kept.push(new KeptFiles({ dir, disk: this.watch.disk, clock: runtime.clock, logger }));
   }
 
   get identity(): Identity {
@@ -134,9 +138,18 @@ export class NodeFiles {
     for (const shrinker of this.#shrinkers) if (this.space.keeper.state === "ok") await shrinker.check(signal);
   }
 
+  /** Returns the path of a file that is missing now. It does not wait long for a disk that hangs. */
+  async missingFile(): Promise<string | undefined> {
+    const { config, runtime } = this.#options;
+    if (!config.enableDataPersistence) return undefined;
+    const finding = withDeadline(runtime.clock, "check", { timeoutMs: MAX_CHECK_MS }, this.watch.findMissing());
+    return (await finding.catch(() => null)) ?? undefined;
+  }
+
   /** Leaves files that are small and quick to load. It never rejects, because the log has all data anyway. */
   async prepareToClose(limits: CallOptions): Promise<void> {
     const { logger, runtime } = this.#options;
+    if (await this.missingFile()) return;
     await compactBeforeClose(this.space.keeper, this.#shrinkers[0], runtime.clock, limits).catch((err: unknown) =>
       logger.warn({ err }, "the log was not compacted before closing, so the next start may take longer"),
     );
@@ -246,6 +259,7 @@ export class NodeFiles {
 
   /** Closes node.json and the reserve after the groups, which may need both. @throws CloseTimeoutError */
   close(closingGroups: readonly Promise<unknown>[], timeoutMs: number): Promise<void> {
+    this.watch.close();
     const close = async (): Promise<void> => {
       await Promise.allSettled(closingGroups);
       await this.#identity?.close();

@@ -16,6 +16,7 @@ import type { Rotation } from "../users/rotation.js";
 import type { UserStore } from "../users/users.js";
 import type { EventRelay } from "./node-events.js";
 import type { NodeFiles } from "./node-files.js";
+import type { NodeOptions } from "./node-options.js";
 import type { OwnClients } from "./own-clients.js";
 
 /** A node's open port for etcd's API. */
@@ -30,6 +31,7 @@ export interface EtcdPort extends Pick<Front, "address" | "warmUp" | "compactPer
 export interface NodeParts {
   readonly id: number;
   readonly config: ResolvedNode;
+  readonly options: NodeOptions;
   readonly runtime: Runtime;
   readonly logger: Logger;
   readonly startedAt: number;

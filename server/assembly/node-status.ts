@@ -88,6 +88,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
     freeDiskBytes: parts.files.freeBytes ?? null,
     diskSpace: parts.files.space.keeper.state,
     ...(parts.files.isOutOfInodes && { isOutOfInodes: true }),
+    ...(parts.files.watch.error && { filesGone: parts.files.watch.error.message }),
     reserveBytes: parts.files.reserve.bytes,
     ...(keptFiles && { keptFiles }),
     isDamaged: parts.identity.isDamaged,

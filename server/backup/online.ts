@@ -5,6 +5,7 @@
 import {
   AbortError,
   checkOptions,
+  emitWarning,
   interruptible,
   InvalidArgumentError,
   KvraftError,
@@ -13,9 +14,9 @@ import {
   onAbort,
   oneOf,
   refusal,
+  timeOfDay,
   watchDeadline,
   withDeadline,
-  timeOfDay,
 } from "../../runtime/index.js";
 import { extendChecksum } from "../../storage/index.js";
 import type { CallOptions, Runtime } from "../../runtime/index.js";
@@ -70,7 +71,7 @@ const TRANSIENT = ["NOT_LEADER", "TIMEOUT", "BUSY", "STOPPED"];
  * @throws InvalidArgumentError at once. All other errors come from the stream.
  */
 export function onlineBackup(route: BackupRoute, options: BackupOptions = {}): AsyncIterable<Uint8Array> {
-  checkOptions("backup", options, [...COMMON_OPTIONS, "requestTimeoutMs", "format", "group"]);
+  checkOptions("backup", options, [...COMMON_OPTIONS, "requestTimeoutMs", "format", "group", "onLoss"]);
   const { format = "kvraft", group = route.shards?.group ?? DEFAULT_GROUP } = options;
   const isForEtcd = oneOf(FORMATS)(format, "format") === "etcd";
   if (!isForEtcd && options.group !== undefined)
@@ -96,6 +97,9 @@ class Download {
   /** The route to the cluster that is being copied. */
   #route: BackupRoute;
   readonly #options: CallOptions;
+  readonly #onLoss: (warning: string) => void;
+  /** A replica that is rebuilt needs the leader's state. */
+  #needsLeader = false;
   readonly #requestTimeoutMs: number;
   readonly #progress: ReturnType<typeof progressOf>;
   /** Aborted when the caller's deadline passes or its signal fires. The reason is the error to throw. */
@@ -113,6 +117,7 @@ class Download {
     this.#route = route;
     this.#options = options;
     this.#requestTimeoutMs = number(1, Infinity)(requestTimeoutMs, "requestTimeoutMs");
+    this.#onLoss = typeof options.onLoss === "function" ? options.onLoss : emitWarning;
     this.#progress = progressOf(options);
   }
 
@@ -161,6 +166,7 @@ class Download {
   }
 
   async copyOf(group: string, signal: AbortSignal, store: CopyStore): Promise<StateCopy> {
+    this.#needsLeader = true;
     const release = onAbort(signal, () => this.cancel(signal.reason as Error));
     try {
       const [id, { index }] = await this.#capture(group);
@@ -211,7 +217,7 @@ class Download {
     this.#open({ close: async () => unsubscribe() });
     const { controller } = this.#open(shards.openMap(map.name));
     const store = this.#open(new PausedStore(controller, this.#cancelled.signal, this.#requestTimeoutMs));
-    await store.begin().finally(() => this.#check());
+    await store.begin(map.mapInMemory).finally(() => this.#check());
     const local = new Set(plan.groups.map(({ role }) => role?.member?.[ShardMemberAt.name]));
     for (const { group, bytes } of store.groups) if (!local.has(group.name)) this.#totalBytes += bytes;
     // A restore takes the first map in the file for that of the store.
@@ -297,6 +303,7 @@ class Download {
     const deadline = clock.now() + this.#requestTimeoutMs;
     let leader: number | null = null;
     let busy: KvraftError | null = null;
+    const memoryIndexes = new Map<number, number>();
     for (let oldRounds = 0; clock.now() < deadline; await this.#backOff()) {
       const untried = new Set(this.#route.ids());
       let old: number | null = null;
@@ -316,11 +323,17 @@ class Download {
         const error = new BackupError(reply.code, reply.message);
         if (!TRANSIENT.includes(reply.code)) throw error;
         if (reply.code === "BUSY") busy = error;
+        if (reply.memoryIndex === undefined) memoryIndexes.delete(id);
+        else memoryIndexes.set(id, reply.memoryIndex);
         hasNew = true;
         leader = reply.leader ?? leader;
       }
       if (old !== null && !hasNew && ++oldRounds === OLD_ROUNDS) throw unsupported(old);
+      // The other nodes are too few to elect a leader.
+      if (memoryIndexes.size > 0 && 2 * memoryIndexes.size >= new Set(this.#route.ids()).size) break;
     }
+    const fromMemory = this.#needsLeader ? undefined : await this.#openMemory<T>(memoryIndexes, args);
+    if (fromMemory !== undefined) return fromMemory;
     const advice = "check `kvraft status`; if the majority is lost for good, use `kvraft backup FILE --from-dir DIR`";
     throw busy ?? new BackupError("UNAVAILABLE", `${problem} within ${this.#requestTimeoutMs} ms; ${advice}`);
   }
@@ -335,6 +348,22 @@ class Download {
     }
     const what = `node ${id}, which was sending the backup, has not answered for ${this.#requestTimeoutMs} ms`;
     throw new BackupError("BACKUP_INTERRUPTED", `${what}; take the backup again`);
+  }
+
+  /** Captures the memory of the node that has applied most, among those whose files are gone. */
+  async #openMemory<T>(
+    indexes: ReadonlyMap<number, number>,
+    [token, group, format = null]: readonly unknown[],
+  ): Promise<[id: number, value: T] | undefined> {
+    for (const [id] of [...indexes].sort(([, a], [, b]) => b - a)) {
+      this.#holders.add(id);
+      const reply = await this.#call<T>(id, "Open", [token, group, format, true], this.#requestTimeoutMs);
+      if (reply === "old" || reply?.ok !== true) continue;
+      const what = `group "${group as string}" has no leader, so it is read from the memory of node ${id}`;
+      this.#onLoss(`${what}, whose files are gone; the backup may be behind, and lack acknowledged writes`);
+      return [id, reply.value];
+    }
+    return undefined;
   }
 
   /** Resolves to null if there is no reply in time, and to "old" if the node's release has no online backup. */

@@ -26,6 +26,8 @@ export interface BackupOptions extends CommonBackupOptions {
   readonly format?: "kvraft" | "etcd";
   /** The group of a backup in etcd's format. Default: the client's group, or "kv". */
   readonly group?: string;
+  /** Called if a group has no leader, and is read from a node whose files are gone. Default: a process warning. */
+  readonly onLoss?: (warning: string) => void;
 }
 
 export const COMMON_OPTIONS: readonly string[] = [...CALL_OPTIONS, "onProgress"];

@@ -2,7 +2,8 @@
 //
 // `Plan` lists the groups. `Open` makes a group's leader capture its state under a token that the client chose, `Pull` returns
 // the capture's numbered pieces, and `Close` releases it. Every request can be repeated after a lost reply.
-// If the third argument of `Open` is "etcd", the pieces are a file in etcd's format.
+// If the third argument of `Open` is "etcd", the pieces are a file in etcd's format. If the fourth is true, a node whose
+// files are gone captures its memory, although it does not lead.
 
 import type { GroupKind } from "./format.js";
 
@@ -24,6 +25,8 @@ export interface PlannedGroup {
   readonly bytes: number;
   /** Absent unless the group is part of a sharded store. It is out of date if the node lags. */
   readonly role?: ShardRole;
+  /** The keys of the group's shard map, if the node's files are gone. There may be no leader to read them from. */
+  readonly mapInMemory?: readonly { readonly key: string; readonly value: string | Uint8Array }[];
 }
 
 export interface Plan {
@@ -52,4 +55,11 @@ export interface Piece {
 /** Errors are sent as data, so that their code reaches the caller. */
 export type BackupReply<T> =
   | { readonly ok: true; readonly value: T }
-  | { readonly ok: false; readonly code: string; readonly message: string; readonly leader: number | null };
+  | {
+      readonly ok: false;
+      readonly code: string;
+      readonly message: string;
+      readonly leader: number | null;
+      /** If the node's files are gone: the last index in its memory, which `Open` can capture. */
+      readonly memoryIndex?: number;
+    };

@@ -15,7 +15,15 @@ import { BusyError, type Access } from "../users/access.js";
 import { buffersOf, Capture, PIECE_BYTES, type Capturable } from "./capture.js";
 import { BackupError } from "./errors.js";
 import { loadEtcdWriter } from "./etcd-format.js";
-import { BACKUP_SERVICE, type BackupReply, type Opened, type Piece, type Plan, type ShardRole } from "./protocol.js";
+import {
+  BACKUP_SERVICE,
+  type BackupReply,
+  type Opened,
+  type Piece,
+  type Plan,
+  type PlannedGroup,
+  type ShardRole,
+} from "./protocol.js";
 
 export const MAX_CAPTURES = 4;
 /** A capture that is not pulled for this long is released, because its client may be gone. */
@@ -29,6 +37,7 @@ const WHAT = "take a backup";
 /** The members of a `Group` that a backup uses. */
 export interface SendingGroup {
   readonly leader: number | null;
+  readonly suspension?: { readonly cause: Error | null };
   readonly kv?: object | null;
   readonly raft: { getState(): { readonly term: number } };
   readonly service: ReadableState & {
@@ -53,6 +62,11 @@ export interface SenderOptions {
 }
 
 type Freezer = () => Iterator<Uint8Array, undefined>;
+
+interface CaptureKind {
+  readonly isEtcd: boolean;
+  readonly mayBeBehind: boolean;
+}
 
 interface Transfer {
   readonly group: string;
@@ -85,15 +99,21 @@ export class BackupSender {
           return { ok: true, value: await act(list, caller) };
         } catch (error) {
           if (!(error instanceof KvraftError)) throw error;
-          const [, group] = list;
-          const leader = options.groups.get(group as string)?.leader ?? null;
-          return { ok: false, code: error.code, message: error.message, leader };
+          const [, name] = list;
+          const group = options.groups.get(name as string);
+          const memory = group && offersMemory(group) && { memoryIndex: group.service.lastApplied };
+          return { ok: false, code: error.code, message: error.message, leader: group?.leader ?? null, ...memory };
         }
       };
     this.service = makeService(BACKUP_SERVICE, {
       Plan: handler(() => this.#plan()),
-      Open: handler(([token, group, format], caller) =>
-        this.#open(keyOf(token, caller), group, format === "etcd", caller),
+      Open: handler(([token, group, format, mayBeBehind], caller) =>
+        this.#open(
+          keyOf(token, caller),
+          group,
+          { isEtcd: format === "etcd", mayBeBehind: mayBeBehind === true },
+          caller,
+        ),
       ),
       Pull: handler(([token, number], caller) => this.#pull(keyOf(token, caller), number)),
       Close: handler(([token], caller) => this.#release(keyOf(token, caller))),
@@ -114,26 +134,35 @@ export class BackupSender {
     const { config, groups } = this.#options;
     const list = Array.from(groups, ([name, group]): Plan["groups"][number] => {
       const { store, snapshotBytes } = group.status();
-      if (store !== null) return { name, kind: "kv", bytes: store.bytes, ...roleOf(group.kv) };
+      if (store !== null) return { name, kind: "kv", bytes: store.bytes, ...roleOf(group.kv), ...mapInMemoryOf(group) };
       return { name, kind: name === USERS_GROUP ? "system" : "custom", bytes: snapshotBytes };
     });
     const clusterIdentity = this.#options.clusterIdentity();
     return { clusterId: config.clusterId, clusterIdentity, engine: config.engine, groups: list };
   }
 
-  async #open(key: string, name: unknown, isEtcd: boolean, caller: Caller | undefined): Promise<Opened> {
+  async #open(
+    key: string,
+    name: unknown,
+    { isEtcd, mayBeBehind }: CaptureKind,
+    caller: Caller | undefined,
+  ): Promise<Opened> {
     const { groups, allGroups = groups, access, config } = this.#options;
     const group = allGroups.get(name as string);
     if (group === undefined) {
       throw new InvalidArgumentError(`node ${config.myid} lacks a group of the backup; give all nodes the same groups`);
     }
+    const isFromMemory = mayBeBehind && offersMemory(group);
     // A follower's refusal needs neither an audit line nor a place in the queue of operator commands.
-    if (group.leader !== config.myid) throw new KvraftError("NOT_LEADER", `node ${config.myid} is not the leader`);
+    if (group.leader !== config.myid && !isFromMemory)
+      throw new KvraftError("NOT_LEADER", `node ${config.myid} is not the leader`);
     const freeze = isEtcd ? await this.#etcdFreezer(name as string, group) : undefined;
     const capture = (): Opened =>
       (this.#transfers.get(key) ?? this.#capture(key, name as string, group, freeze)).opened;
     return access.operate(caller, `${WHAT} of group ${name as string}${isEtcd ? " in etcd's format" : ""}`, () =>
-      group.service.read(capture, { timeoutMs: BARRIER_TIMEOUT_MS }),
+      isFromMemory
+        ? Promise.resolve(group.service.whenReadable(capture, {}))
+        : group.service.read(capture, { timeoutMs: BARRIER_TIMEOUT_MS }),
     );
   }
 
@@ -221,6 +250,17 @@ export class BackupSender {
     }
     return null;
   }
+}
+
+/** The memory of a node whose files are gone may be the last copy, so a backup may read it without a leader. */
+function offersMemory({ suspension, service }: SendingGroup): boolean {
+  return Boolean(suspension?.cause) && service.isReadable;
+}
+
+function mapInMemoryOf(group: SendingGroup): Pick<PlannedGroup, "mapInMemory"> {
+  const map = group.kv instanceof NodeShardServer ? group.kv.group.slots.get(MAP_SHARD)?.store : undefined;
+  if (!map || !offersMemory(group)) return {};
+  return { mapInMemory: Array.from(map.entries(), ({ key, value }) => ({ key, value })) };
 }
 
 function roleOf(server: SendingGroup["kv"]): { role?: ShardRole } {

@@ -4,11 +4,12 @@
 // the first capture, each capture is compared with the map, and the file gets its end mark only if no shard has moved by the end.
 
 import { KvraftError, onAbort, type CallOptions } from "../../runtime/index.js";
-import { ifLost, MoveBlockedError, ShardMemberAt } from "../../shards/internal.js";
+import { ifLost, MoveBlockedError, ShardMemberAt, stateOf } from "../../shards/internal.js";
 import type { ShardController, ShardGroup, ShardMapState } from "../../shards/internal.js";
+import { FILES_ARE_GONE } from "../../storage/index.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
 import { BackupError } from "./errors.js";
-import type { ShardRole } from "./protocol.js";
+import { type PlannedGroup, type ShardRole } from "./protocol.js";
 
 /** A connection that a backup has opened, and must close. */
 export interface Closable {
@@ -44,7 +45,7 @@ export class PausedStore {
   }
 
   /** Pauses the mover, waits for the moves in progress, and checks that every group replies. @throws BackupError */
-  async begin(): Promise<void> {
+  async begin(mapInMemory: PlannedGroup["mapInMemory"] = []): Promise<void> {
     const resumed = new Promise<void>((resolve) => (this.#resume = resolve));
     const release = onAbort(this.#limits.signal, this.#resume);
     try {
@@ -54,9 +55,15 @@ export class PausedStore {
         void this.#paused.catch(reject).finally(release);
       });
     } catch (error) {
-      throw (error as KvraftError).code === "TIMEOUT" ? await this.#whyNotPaused() : error;
+      if ((error as KvraftError).code !== "TIMEOUT") throw error;
+      this.#state = await this.#withoutPause(stateOf(mapInMemory, 0));
+      this.#paused = Promise.resolve();
     }
     for (const { group, report, error } of await this.#controller.reports(this.#state, this.#limits)) {
+      if (error?.includes(FILES_ARE_GONE)) {
+        this.groups.push({ group, bytes: 0 });
+        continue;
+      }
       if (report === null) {
         const advice = "a backup needs every group; start a majority of its nodes, and see `kvraft shards`";
         throw new BackupError(
@@ -114,9 +121,15 @@ export class PausedStore {
     return this.#state.placements.filter(({ owner }) => owner?.name === name);
   }
 
-  async #whyNotPaused(): Promise<BackupError> {
-    const within = `within ${this.#limits.timeoutMs} ms`;
+  /** A map without a leader moves no shard, so its copy in the memory of a node without files needs no pause. */
+  async #withoutPause(inMemory: ShardMapState | null): Promise<ShardMapState> {
     const state = await this.#controller.state({ timeoutMs: EXPLAIN_MS }).catch(() => null);
+    if (state === null && inMemory?.placements.every(({ to }) => to === null)) return inMemory;
+    throw this.#whyNotPaused(state);
+  }
+
+  #whyNotPaused(state: ShardMapState | null): BackupError {
+    const within = `within ${this.#limits.timeoutMs} ms`;
     if (state === null)
       return new BackupError("UNAVAILABLE", `the shard map has not replied ${within}; check \`kvraft status\``);
     const moving = state.placements.find(({ to }) => to !== null);

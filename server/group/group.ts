@@ -26,6 +26,7 @@ import { Integrity } from "./integrity.js";
 import type { AnyStateMachine, GroupOptions } from "./options.js";
 import { diskStatus, replicaStatus, shardingStatus, storeStatus } from "./status.js";
 import { Resignation } from "./step-down.js";
+import { Suspension } from "./suspension.js";
 
 export type { AnyStateMachine, GroupListener, GroupSettings } from "./options.js";
 
@@ -70,6 +71,8 @@ export class Group {
   /** An in-process RPC endpoint for this node's replica of the group. */
   readonly localEnd: ClientEnd;
   readonly resignation: Resignation;
+  /** @internal */
+  readonly suspension: Suspension = new Suspension(() => this.raft);
   readonly integrity: Integrity;
   /** @internal See `watchDisk`. */
   readonly checkDisk: () => void = () => {};
@@ -141,7 +144,9 @@ export class Group {
       const { isOpen, addsNoData = () => false, ...settings } = state.settings;
       this.kv = null;
       this.own = startService({ ...common, ...settings, name: GROUP_SERVICE, stateMachine }) as AnyService;
-      const service = this.own[HANDLERS].serve({ checkSpace: space.stepFor<unknown>(name, addsNoData) });
+      const service = this.suspension.forClients(
+        this.own[HANDLERS].serve({ checkSpace: space.stepFor<unknown>(name, addsNoData) }),
+      );
       this.servers.peer.addService(service);
       if (isOpen) this.servers.client.addService(forwarding(service, ends));
     }
@@ -150,7 +155,7 @@ export class Group {
     // eslint-disable-next-line typescript/no-unnecessary-type-assertion -- it makes the optional methods required
     this.raft = this.service.raft as ReplicatedLog;
     this.wasEmpty = this.raft.status().lastIndex === 0;
-    this.servers.peer.addService(admission.service(this.raft.service, isFenced));
+    this.servers.peer.addService(admission.service(this.suspension.forEngine(this.raft.service), isFenced));
     this.raft.onStateChange(() => this.#onStateChange());
     watch?.begun?.(this.kv);
     // A leader with a full disk cannot store entries, but another node may be able to.
@@ -219,7 +224,8 @@ export class Group {
   }
 
   snapshot(): Promise<void> {
-    return this.service.snapshot();
+    const { cause } = this.suspension;
+    return cause === null ? this.service.snapshot() : Promise.reject(cause);
   }
 
   /** @deprecated Use the node's `transferLeadership`. */
@@ -251,7 +257,9 @@ export class Group {
       members: this.raft.members().committed,
       ...(state.kind === "custom" && { newestRules: state.settings.rules ?? 1 }),
       snapshotBytes: this.snapshotBytes,
-      disk: this.#durable && diskStatus(this.#durable, this.#options.storage?.dir as string),
+      disk:
+        this.#durable &&
+        diskStatus(this.#durable, this.#options.storage?.dir as string, this.suspension.cause !== null),
       store: kv && storeStatus(kv.status(), capacity),
       ...(kv?.group.isSharded && { sharding: shardingStatus(kv) }),
       answered: isMeasured ? { reads: read.figures(), writes: write.figures() } : null,
@@ -322,8 +330,8 @@ export class Group {
       auditLeases: auditLeases(name, group, audit),
       auditShards: auditShards(name, group, audit),
     };
-    this.servers.peer.addService(handlers.serve(steps));
-    this.servers.client.addService(handlers.serve({ ...steps, ...audits }));
+    this.servers.peer.addService(this.suspension.forClients(handlers.serve(steps)));
+    this.servers.client.addService(this.suspension.forClients(handlers.serve({ ...steps, ...audits })));
   }
 
   /** Records each request's latency and number of operations. The number is 0 if this node did not serve it. */

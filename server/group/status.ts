@@ -31,8 +31,13 @@ export function replicaStatus(
   };
 }
 
-export function diskStatus(durable: DurableStorage, dir: string): GroupStatus["disk"] {
-  return { ...durable.stats(), dir, recovered: describeRecovery(durable.recovery) };
+export function diskStatus(durable: DurableStorage, dir: string, isGone: boolean): GroupStatus["disk"] {
+  return {
+    ...durable.stats(),
+    ...(isGone && { health: "failed" }),
+    dir,
+    recovered: describeRecovery(durable.recovery),
+  };
 }
 
 export function storeStatus(status: KVServerStatus, capacity?: MemoryCapacity): GroupStatus["store"] {

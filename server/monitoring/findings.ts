@@ -182,6 +182,8 @@ function nodeErrors({ nodes, samples }: Health, isOutage: boolean): Finding[] {
 
 function adviceFor({ status }: Sample, problems: readonly string[], isOutage: boolean): string | null {
   const has = (text: string): boolean => problems.some((problem) => problem.includes(text));
+  // That problem includes its remedy.
+  if (status?.filesGone !== undefined) return null;
   if (has(DISK_IS_FULL)) return "enlarge its disk, remove other files from it, or delete keys";
   if (has("the disk hangs")) return "check its disk";
   if (status !== null && notHealthy(status).length > 0) return "read its log, remove the cause, and restart it";

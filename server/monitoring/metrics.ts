@@ -154,6 +154,7 @@ const NODE_GAUGES: Gauges<NodeStatus> = {
     (node) => node.reserveBytes ?? null,
   ],
   kvraft_disk_full: ["1 while the disk has no room for more data", (node) => (node.diskSpace === "full" ? 1 : 0)],
+  kvraft_files_gone: ["1 while the node's files are deleted, moved or replaced", (node) => (node.filesGone ? 1 : 0)],
   kvraft_awaits_repair: ["1 while a node with damaged files waits to be replaced", (node) => (node.isDamaged ? 1 : 0)],
   kvraft_node_damage_found: ["damage found at the start, or later in node.json", (node) => node.damageFound ?? null],
   kvraft_uptime_seconds: ["time since the node started", (node) => node.uptimeMs / 1000],

@@ -211,6 +211,8 @@ export interface NodeStatus {
   readonly clients: number;
   /** Set while the file system of the data directory can create no file. */
   readonly isOutOfInodes?: boolean;
+  /** Set while the node's files are deleted, moved or replaced. It names the file and the remedy. */
+  readonly filesGone?: string;
   /** Names each certificate in use that has expired, or soon will. */
   readonly expiryWarnings?: readonly string[];
   /** The client connections of all ports, their limit, and what sets it. Release 0.3.0 omits this. */
@@ -239,6 +241,7 @@ const MIN_BYTES_PER_MS = 1000;
 export function notReady(status: NodeStatus): string[] {
   const reasons: string[] = [];
   if (status.isRemoved) return ["the node was removed from the cluster"];
+  if (status.filesGone !== undefined) return [status.filesGone];
   if (status.isClosing) reasons.push("the node is closing");
   if (status.isDamaged) reasons.push("the node has damaged files, and waits for a majority to replace it");
   else if (!status.isAdmitted) reasons.push("the node is waiting for its peers to admit it");

@@ -49,7 +49,7 @@ export class LastReplies {
 function describeRefusal(reply: Reply): string {
   if (reply[0] === Status.notLeader)
     return reply[NotLeaderReplyAt.leader] === null
-      ? "knows no leader"
+      ? (reply[NotLeaderReplyAt.why] ?? "knows no leader")
       : `says that the leader is server ${reply[NotLeaderReplyAt.leader]}`;
   return reply[0] === Status.stopped ? `has stopped: ${reply[StoppedReplyAt.why]}` : "could not complete the request";
 }

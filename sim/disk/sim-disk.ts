@@ -7,43 +7,16 @@ import {
   type Disk,
   type DiskFile,
   type DiskLock,
+  type FileProbe,
   type Random,
   type Runtime,
 } from "../../runtime/index.js";
 import { Pipe } from "../net/index.js";
 import { Inode } from "./file.js";
+import type { DiskOperation, SimDiskFaults, SimDiskOptions } from "./options.js";
 import { loseContent } from "./power-loss.js";
 
-/** The options of a simulated disk, such as its latency and the way in which a power loss tears writes. */
-export interface SimDiskOptions {
-  /** The range of an operation's latency, in ms of the runtime's clock. Default: [0, 0]. */
-  latencyMs?: readonly [min: number, max: number];
-  /** Returns the latency of the next operation in ms. Overrides `latencyMs`. */
-  latency?: (operation: DiskOperation) => number;
-  /** The size of the blocks into which a power loss may tear a large write. Default: 4096. */
-  blockBytes?: number;
-  /** The bandwidth that all reads and writes in flight share. Default: no limit. */
-  bytesPerMs?: number;
-  /** Whether files offer `writeSynced`, as they do on Linux. */
-  writesSynced?: boolean;
-  /** Intercepts every completion, so that it can be delayed while the process is paused. The operation has already taken effect. */
-  gate?: (complete: () => void) => void;
-}
-
-/** The kind of an operation on a simulated disk. "names" covers metadata operations, such as opening or renaming a file. */
-export type DiskOperation = "read" | "write" | "sync" | "names";
-
-/** Faults that a disk injects while it has power. They may be changed at any time. */
-export interface SimDiskFaults {
-  /** The disk's capacity. A write that exceeds it stores what fits and then fails with ENOSPC. */
-  capacityBytes: number;
-  /** The probability that a file sync fails with EIO. The affected data may or may not ever become durable. */
-  syncErrorRate: number;
-  /** The probability that a write fails with EIO and has no effect. */
-  writeErrorRate: number;
-  /** The probability of a short write, which stores only some of its bytes. */
-  shortWriteRate: number;
-}
+export type { DiskOperation, SimDiskFaults, SimDiskOptions };
 
 type Names = Map<string, Inode>;
 type NameChange = (names: Names) => void;
@@ -74,6 +47,7 @@ export class SimDisk {
   readonly #pipe: Pipe;
   readonly #writesSynced: boolean;
   readonly #directories = new Map<string, SimDirectory>();
+  readonly #inodes = new WeakMap<DiskFile, Inode>();
   readonly #locked = new Set<string>();
   /** Counts power losses. Operations of an earlier boot have no effect and never complete. */
   #boot = 0;
@@ -153,6 +127,17 @@ export class SimDisk {
     parent.pending = [];
   }
 
+  /** @internal Renames a directory tree. Returns the function that moves it back, in place of whatever is there then. */
+  [Internal.moveAway](path: string): () => void {
+    const moved = [...this.#directories].filter(([name]) => name === path || name.startsWith(`${path}/`));
+    this.lose(path);
+    for (const [name, directory] of moved) this.#directories.set(`/moved${name}`, directory);
+    return () => {
+      for (const each of [path, `/moved${path}`]) this.lose(each);
+      for (const [name, directory] of moved) this.#directories.set(name, directory);
+    };
+  }
+
   /** Corrupts a file by flipping one stored bit. */
   flipBit(path: string, position: number, bit: number): void {
     const inode = this.#inode(path);
@@ -189,7 +174,7 @@ export class SimDisk {
   mount(): Disk {
     const boot = this.#boot;
     const act = <T>(begin: () => T): Promise<T> => this.#operation(boot, "names", begin);
-    return {
+    const disk: Disk = {
       makeDirectory: (path) => act(() => this.#makeDirectory(slashed(path))),
       list: (directory) => act(() => this.#list(slashed(directory))),
       read: (path) => this.#operation(boot, "read", () => read(this.#inode(path)), undefined, sizeOfContent),
@@ -200,6 +185,8 @@ export class SimDisk {
       freeBytes: () => Promise.resolve(Math.max(0, this.faults.capacityBytes - this[Internal.usedBytes])),
       lock: (directory) => act(() => this.#lock(slashed(directory), boot)),
     };
+    const probe: FileProbe = { disk, names: async (path, file) => this.#inode(path) === this.#inodes.get(file) };
+    return Object.defineProperty(disk, Internal.probe, { value: probe });
   }
 
   // ---- directories --------------------------------------------------------------------------------------------------------
@@ -223,7 +210,9 @@ export class SimDisk {
       const inode = new Inode();
       changeNames(directory, (names) => names.set(name, inode));
     }
-    return this.#file(this.#inode(path), boot);
+    const file = this.#file(this.#inode(path), boot);
+    this.#inodes.set(file, this.#inode(path));
+    return file;
   }
 
   #rename(from: string, to: string): void {

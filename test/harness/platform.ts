@@ -10,6 +10,7 @@ const LACKS = {
   shell: isWindows && "Windows has no POSIX shell",
   modes: isWindows && "Windows has access control lists instead of file modes",
   sockets: isWindows && "Windows has no Unix sockets",
+  openFiles: isWindows && "Windows cannot move or delete a folder with open files",
   linux: process.platform !== "linux" && "only Linux has /proc, /dev/full, prlimit and mount namespaces",
 } as const;
 

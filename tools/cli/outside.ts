@@ -131,6 +131,7 @@ export const EXIT_OF: Readonly<Record<string, number>> = {
   LISTEN_FAILED: Exit.node,
   DIRECTORY_LOCKED: Exit.node,
   WRONG_DIRECTORY: Exit.node,
+  FILES_GONE: Exit.node,
   DATA_LOST: Exit.node,
   CORRUPT_LOG: Exit.node,
   FORMAT_TOO_NEW: Exit.node,

@@ -95,6 +95,8 @@ export const INVARIANTS = {
   rightCluster: "every acknowledged write is in its client's cluster",
   /** Violated when in a fleet, one exits for another reason than those, or than a failed disk. */
   noExit: "no node exits unless it was removed or lost data",
+  /** Violated when it does not notice, goes on leading or storing entries, or does not resume when they return. */
+  goneFilesNoticed: "a node without its files takes no part",
   /** Violated when after they are killed, a group has no leader, or a new client is not served. */
   spareVoters: "as many voters may fail as the cluster says",
   /** Violated when one group has promoted it while another has sent it nothing. */

@@ -62,9 +62,9 @@ export function backupCommand(program: Command, outside: Outside): void {
       await (keep === undefined ? saveAs(file) : addToSeries({ directory: file, extension, keep }, saveAs));
       if (isEtcd) warn(outside, etcdHoldsOnly(group));
     };
+    const onLoss = (loss: string): void => warn(outside, loss);
     if (fromDir !== undefined) {
       if (texts["nodes"] !== undefined) throw new InvalidArgumentError("give either --from-dir or --nodes, not both");
-      const onLoss = (loss: string): void => warn(outside, loss);
       await write((options) => {
         const backup = backupFromDirectory(fromDir, { ...options, ...stored, onLoss });
         return isEtcd ? toEtcdFormat(backup, group, Date.now(), options.signal) : backup;
@@ -79,7 +79,7 @@ export function backupCommand(program: Command, outside: Outside): void {
     if (stored.shardDirs !== undefined)
       throw new InvalidArgumentError("--shard-dirs needs --from-dir; an online backup finds the groups in the map");
     return withClient(texts, outside, async ({ client, limits }) => {
-      await write((options) => client.backup({ ...options, format, requestTimeoutMs: limits.timeoutMs }));
+      await write((options) => client.backup({ ...options, format, onLoss, requestTimeoutMs: limits.timeoutMs }));
       return Exit.ok;
     });
   });

@@ -10,6 +10,7 @@ export const STEP_WEIGHTS = {
   readdress: 3,
   loseData: 2,
   returnVolume: 3,
+  moveFiles: 3,
   corrupt: 6,
   diverge: 3,
   fillDisks: 2,

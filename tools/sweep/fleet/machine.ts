@@ -1,4 +1,5 @@
 import { openFront } from "../../../etcd/index.js";
+import { Internal } from "../../../runtime/index.js";
 import { startNode, type KvNode } from "../../../server/internal.js";
 import { Machine, type Process } from "../../../sim/internal.js";
 import type { Logger } from "../../../transport/index.js";
@@ -42,6 +43,7 @@ export class FleetMachine extends Machine {
   readonly wallClock = { errorMs: 0 };
   /** The secrets in this machine's configuration. */
   secrets: Secrets = { secret: SECRET };
+  #moveBack: (() => void) | undefined;
   readonly #context: FleetMachineContext;
 
   constructor(number: number, context: FleetMachineContext) {
@@ -63,12 +65,26 @@ export class FleetMachine extends Machine {
     this.crash(power);
   }
 
+  /** Moves the running node's directory away. It returns before the next start at the latest. */
+  moveFilesAway(): void {
+    this.#context.onStop();
+    this.#moveBack = this.disk[Internal.moveAway](directoryOf(this.service as Service));
+  }
+
+  moveFilesBack(): void {
+    if (this.#moveBack === undefined) return;
+    this.#context.onStop();
+    this.#moveBack();
+    this.#moveBack = undefined;
+  }
+
   override start(): void {
     if (this.service !== null) super.start();
   }
 
   override crash(power: boolean): void {
     if (this.isOn) this.#context.onStop();
+    this.moveFilesBack();
     this.node = null;
     super.crash(power);
   }
@@ -120,6 +136,7 @@ export class FleetMachine extends Machine {
     this.#context.note(`${nameOf(service)} exits: ${error.message}`);
     this.crash(false);
     if (codes.includes("DISK_FAILED") || codes.includes("DISK_FULL")) return this.#startSoon();
+    if (codes.includes("FILES_GONE") && service.settings.replaceLostData === true) return this.#startSoon();
     // Damage in data that a node has yet to apply stops it. The next start repairs that, as it does any damage.
     const [, causeCode] = codes;
     if (causeCode === "CORRUPT_LOG" && service.settings.replaceLostData === true) return this.#startSoon();

@@ -13,6 +13,7 @@ import { corrupt } from "./steps/damage.js";
 import { diverge } from "./steps/divergence.js";
 import { bootstrapStore } from "./steps/bootstrap.js";
 import * as members from "./steps/members.js";
+import { moveFiles } from "./steps/moved-files.js";
 import * as nodes from "./steps/nodes.js";
 import { rotateSecret } from "./steps/secrets.js";
 import * as shards from "./steps/shards.js";
@@ -40,6 +41,7 @@ const STEPS: Readonly<Record<StepKind, Step>> = {
   killSpares,
   rotateSecret,
   returnVolume,
+  moveFiles,
 };
 const STORE_NAMES = "abcdefghijklmnopqrstuvwxyz";
 
