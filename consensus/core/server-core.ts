@@ -129,7 +129,8 @@ export class ServerCore<
       this.#heartbeat();
       this.#continueTransfer();
     } else if (state.now >= state.electionDeadline) {
-      if (state.isVoter && !this.#isSuspended) return this.#protocol.handleElectionTimeout(state);
+      if (this.#isSuspended) return state.resetElectionTimer();
+      if (state.isVoter) return this.#protocol.handleElectionTimeout(state);
       state.becomeFollower(state.term, null);
       state.resetElectionTimer();
     } else if (state.now >= state.voteRetryAt) {

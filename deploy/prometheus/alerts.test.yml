@@ -384,7 +384,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: kvraft, instance: a }
             exp_annotations:
-              summary: "The files of a were deleted, moved or replaced. Move them back, or run kvraft backup before you stop it."
+              summary: "The files of a were deleted, moved or replaced. Move them back, or take a backup before you stop it."
   - name: KvraftDiskFull
     interval: 1m
     input_series:

@@ -88,7 +88,7 @@ groups:
         expr: kvraft_files_gone == 1
         labels: { severity: critical }
         annotations:
-          summary: "The files of {{ $labels.instance }} were deleted, moved or replaced. Move them back, or run kvraft backup before you stop it."
+          summary: "The files of {{ $labels.instance }} were deleted, moved or replaced. Move them back, or take a backup before you stop it."
       - alert: KvraftDiskFull
         expr: kvraft_disk_full == 1
         for: 1m

@@ -80,7 +80,8 @@ test("close only warns right after the folder was deleted", async () => {
 
 test("chdir, a switched symbolic link and compaction are no loss", async () => {
   const warnings = spyOnWarnings();
-  const [root, clone] = [scratch(), process.cwd()];
+  const root = scratch();
+  const clone = process.cwd();
   for (const release of ["1", "2"]) mkdirSync(join(root, release));
   symlinkSync(join(root, "1"), join(root, "current"), "junction");
   process.chdir(root);

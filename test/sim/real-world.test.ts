@@ -143,7 +143,7 @@ test("synchronous calls, output, mocks and HTTP in memory work", async () => {
     response.end("hello");
     expect(String(wire.read())).toMatch(/Date: Tue, 01 Jan 2030 00:00:00 GMT[^]*hello/);
   });
-  expect(fs.readFileSync(file, "utf8")).toContain("git");
+  expect(fs.readFileSync(file, "utf8")).toContain(process.version);
 });
 
 describe("process.exit", () => {

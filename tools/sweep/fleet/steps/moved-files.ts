@@ -1,6 +1,5 @@
 // The step in which a running node's directory is moved away, and back again.
 
-import { allGroups } from "../../../../server/protocol/status.js";
 import { pick } from "../../index.js";
 import { nameOf } from "../inventory.js";
 import { membersProblem } from "../verdict.js";
@@ -21,7 +20,7 @@ export const moveFiles: Step = {
     if (node === null) return;
     const hasCrashed = (): boolean => machine.node !== node;
     const position = (): string =>
-      Object.values(allGroups(node.status()))
+      Object.values(node.status().groups)
         .map(({ role, lastIndex }) => `${role} at index ${lastIndex}`)
         .join(", ");
 
