@@ -38,6 +38,8 @@ export abstract class Progress extends Window {
   deferred: Deferral | null = null;
   /** The shortest time that the follower has taken to acknowledge entries. */
   minRoundTripMs = Infinity;
+  /** @internal The time that the follower has last taken to acknowledge entries. */
+  lastRoundTripMs = 0;
 
   constructor(id: number, nextIndex: number, now: number) {
     super();

@@ -20,6 +20,9 @@ import {
 } from "./types.js";
 
 const NO_DATA = new Uint8Array(0);
+const TRANSFER_SYNCS = 3;
+/** A leader takes no writes during a transfer, so it allows a slow target at most this much more time. */
+const MAX_TRANSFER_DELAY_MS = 10_000;
 
 /**
  * The deterministic step function that Raft and Multi-Paxos share.
@@ -129,7 +132,7 @@ export class ServerCore<
       this.#heartbeat();
       this.#continueTransfer();
     } else if (state.now >= state.electionDeadline) {
-      if (this.#isSuspended) return state.resetElectionTimer();
+      if (this.#isSuspended || state.isSyncingVote) return state.resetElectionTimer();
       if (state.isVoter) return this.#protocol.handleElectionTimeout(state);
       state.becomeFollower(state.term, null);
       state.resetElectionTimer();
@@ -211,13 +214,16 @@ export class ServerCore<
   #handleReply(from: number, message: A): void {
     const { state } = this;
     const handle = this.#protocol.replies[message.type as A["type"]];
-    const follower = (state.config.followerBatchMs ?? 0) > 0 ? state.progressOf(from) : undefined;
+    const follower = state.progressOf(from);
     if (follower === undefined) return handle(state, from, message);
     const { matchIndex: stored, readContext: confirmed, oldestSentAt } = follower;
     handle(state, from, message);
     const hasStored = follower.matchIndex > stored;
-    if (hasStored && oldestSentAt < Infinity)
-      follower.minRoundTripMs = Math.min(follower.minRoundTripMs, state.now - oldestSentAt);
+    if (hasStored && oldestSentAt < Infinity) {
+      follower.lastRoundTripMs = state.now - oldestSentAt;
+      follower.minRoundTripMs = Math.min(follower.minRoundTripMs, follower.lastRoundTripMs);
+    }
+    if ((state.config.followerBatchMs ?? 0) === 0) return;
     if (!hasStored && follower.readContext === confirmed) return;
     // After a ReadIndex reply, batch only reads for this follower: the one that replied first may be the slowest to store entries.
     if (isOutsideQuorum(state, follower))
@@ -265,8 +271,10 @@ export class ServerCore<
     const { state } = this;
     state.heartbeatAt = state.now + state.config.heartbeatMs;
     if (state.config.leaseReads) state.reads.renewLease(state.now);
+    // Retransmissions must leave room for plain heartbeats, which are all that a follower with a slow disk answers in time.
+    const overdueMs = Math.max(state.config.electionTimeoutMinMs / 2, 1.5 * state.config.heartbeatMs);
     for (const follower of state.followers) {
-      const isOverdue = state.now - follower.oldestSentAt >= state.config.electionTimeoutMinMs / 2;
+      const isOverdue = state.now - follower.oldestSentAt >= overdueMs;
       if ((isOverdue && state.config.lossyNetwork) || follower.hasLost) follower.retreat();
     }
     this.#protocol.heartbeat(state);
@@ -287,7 +295,8 @@ export class ServerCore<
 
   /** Check-quorum (dissertation §6.2). A leader without a majority must not keep clients waiting or block elections. */
   #hasQuorumContact(): boolean {
-    const { config, members, now, voters } = this.state;
+    const { config, firstRepliesDueAt, members, now, voters } = this.state;
+    if (now < firstRepliesDueAt) return true;
     return now - members.majority(now, voters, lastReplyAt) < config.electionTimeoutMaxMs;
   }
 
@@ -329,7 +338,7 @@ export class ServerCore<
 
   /**
    * Stops accepting proposals, waits until the target is ready, and tells it to take over. The transfer is aborted after an
-   * election timeout. The default target is the first active voter with the longest log.
+   * election timeout, or later if the target is slow. The default target is the first active voter with the longest log.
    */
   transfer(now: number, target?: number): boolean {
     const state = this.#at(now);
@@ -342,10 +351,17 @@ export class ServerCore<
     if (!state.members.others.includes(to)) throw new InvalidArgumentError(`server ${to} is a learner and cannot lead`);
     state.endTransfer(false);
     state.transferTarget = to;
-    state.transferDeadline = now + state.config.electionTimeoutMaxMs;
+    state.transferDeadline = now + state.config.electionTimeoutMaxMs + this.#slownessOf(state.progressOf(to) as P);
     this.#sendBatches();
     this.#continueTransfer();
     return true;
+  }
+
+  /** Returns the time that a slow target of a transfer needs to sync its last entries, and then its vote. */
+  #slownessOf(target: P): number {
+    const { state } = this;
+    const isSlow = state.isActive(target) && target.lastRoundTripMs > state.config.heartbeatMs;
+    return isSlow ? Math.min(TRANSFER_SYNCS * target.lastRoundTripMs, MAX_TRANSFER_DELAY_MS) : 0;
   }
 
   #longestLog(): P | undefined {

@@ -12,6 +12,7 @@ import { snapshotOf, storedOf } from "./stored-entries.js";
 import { compactionLimit, IncomingSnapshot, pagedCompactionLimit, snapshotSenders } from "./snapshots.js";
 import type { CoreOptions, Entry, Message, ReplicaEffect, ReplicaState, RequestMessage } from "./types.js";
 import type { Role, ServerLog, Slice, Snapshot } from "./types.js";
+import { VoteTiming } from "./vote-timing.js";
 
 /** The positions in a log's stored head. With Paxos they are the promised ballot, its owner and the last chosen instance. */
 export const HeadAt = { term: 0, votedFor: 1, chosen: 2 } as const;
@@ -67,6 +68,7 @@ export abstract class ServerState<
   knownCommit = 0;
 
   // Volatile state on candidates.
+  readonly #voteTiming = new VoteTiming();
   readonly votes = new Map<number, boolean>();
   /** The write that makes this candidate's own vote durable; the vote counts from then on. */
   ownVoteWrite = 0;
@@ -78,6 +80,8 @@ export abstract class ServerState<
   votersToRequest = new Set<number>();
 
   // Volatile state on leaders.
+  /** @internal After a slow election, check-quorum waits as long for the first replies to heartbeats. */
+  firstRepliesDueAt = 0;
   heartbeatAt = Infinity;
   /** The time at which the followers that the quorum does not need get their next batch of messages. */
   nextBatchAt = Infinity;
@@ -98,6 +102,7 @@ export abstract class ServerState<
   readonly #writes: DiskWrites;
   /** The latest write that changed the term or the vote. */
   #hardStateWrite = 0;
+  #hardStateWrittenAt = 0;
 
   seq = 0;
 
@@ -176,7 +181,22 @@ export abstract class ServerState<
   /** Picks a new random election timeout, so that split votes do not repeat forever (§5.2). */
   resetElectionTimer(): void {
     const { electionTimeoutMinMs: min, electionTimeoutMaxMs: max } = this.config;
-    this.electionDeadline = this.now + min + this.random.next() * (max - min);
+    // A pre-vote needs no sync.
+    const allowance = this.role === "precandidate" ? 0 : this.#voteTiming.allowanceMs;
+    this.electionDeadline = this.now + min + allowance + this.random.next() * (max - min + allowance);
+  }
+
+  /** @internal Whether a slow disk is still syncing the term or the vote. The election that they belong to is then not over. */
+  get isSyncingVote(): boolean {
+    return this.durableWrite < this.#hardStateWrite && this.now - this.#hardStateWrittenAt > this.config.heartbeatMs;
+  }
+
+  /** @internal Call it for each reply to a vote request. If this server has given up that campaign, its next one waits longer. */
+  noteVoteTime(term: number): void {
+    if (this.isCampaigning(term, false)) return;
+    const before = this.#voteTiming.allowanceMs;
+    this.#voteTiming.onLateVote(term, this.now);
+    if (this.role === "candidate") this.electionDeadline += this.#voteTiming.allowanceMs - before;
   }
 
   setTerm(term: number, votedFor: number | null): void {
@@ -223,6 +243,7 @@ export abstract class ServerState<
     }
     this.becomeFollower(term, leader);
     this.lastLeaderContact = this.now;
+    this.#voteTiming.onLeader();
     this.resetElectionTimer();
     return true;
   }
@@ -268,6 +289,8 @@ export abstract class ServerState<
     assert(this.durableWrite >= this.ownVoteWrite || this.votes.size > 1, "leads without a durable majority");
     this.setRole("leader", this.me);
     this.voteRetryAt = Infinity;
+    this.firstRepliesDueAt = this.now + this.#voteTiming.allowanceMs + this.config.electionTimeoutMinMs;
+    this.#voteTiming.onLeader();
     this.leaseForfeited = false;
     this.seqBeforeLeading = this.seq;
     this.resetProgress();
@@ -431,7 +454,10 @@ export abstract class ServerState<
   ): void {
     const write = ++this.#writes.last;
     const head = this.head(this.#hardStateChanged);
-    if (this.#hardStateChanged) this.#hardStateWrite = write;
+    if (this.#hardStateChanged) {
+      if (this.durableWrite >= this.#hardStateWrite) this.#hardStateWrittenAt = this.now;
+      this.#hardStateWrite = write;
+    }
     this.#hardStateChanged = false;
     this.effects.push({ type: "persist", write, head, snapshot, isForeign, cutFrom, firstIndex, rows });
   }
@@ -444,6 +470,16 @@ export abstract class ServerState<
 
   /** Records that all disk writes numbered up to `write` are durable. */
   markDurable(write: number): void {
+    const endsVote = this.durableWrite < this.#hardStateWrite && write >= this.#hardStateWrite;
+    const wasSlow = this.isSyncingVote;
     this.#writes.markDurable(write);
+    if (!endsVote || this.leader !== null) return;
+    // The vote, or the requests for votes, leave only now.
+    if (this.role === "candidate") this.#voteTiming.onRequested(this.term, this.now);
+    if (!wasSlow) return;
+    const { electionDeadline } = this;
+    this.#voteTiming.onSlowSync(this.now - this.#hardStateWrittenAt);
+    this.resetElectionTimer();
+    this.electionDeadline = Math.max(this.electionDeadline, electionDeadline);
   }
 }

@@ -55,6 +55,8 @@ function decidePromise(
   // its leadership transfer. A delayed transfer from an earlier ballot does not count.
   const isLeaderApproved = sender === state.leader || (handover !== 0 && handover === state.term);
   if (ballot > state.term && !isLeaderApproved && state.leaderIsAlive()) return false;
+  // The ballot for which a slow disk is syncing this server's promise may still succeed.
+  if (probe && state.isSyncingVote) return false;
   // Deny the pre-vote of a candidate that would first need this server's snapshot. Another server can lead sooner.
   return !probe || (ballot > state.term && from > state.log.lastIncludedIndex);
 }

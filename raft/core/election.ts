@@ -66,6 +66,8 @@ function decideVote(state: RaftState, message: RequestVote): boolean {
   // Leader stickiness (dissertation §4.2.3): refuse while the leader is alive, unless it requested this election.
   if (!message.transfer && state.leaderIsAlive()) return false;
   const upToDate = state.log.isUpToDate(message.lastLogIndex, message.lastLogTerm);
+  // The election for which a slow disk is syncing this server's vote may still succeed.
+  if (message.preVote && state.isSyncingVote) return false;
   // A pre-vote changes neither term nor vote, and never delays this server's own election.
   if (message.preVote) return message.term > state.term && upToDate;
   if (message.term > state.term) state.becomeFollower(message.term, null);
@@ -75,6 +77,7 @@ function decideVote(state: RaftState, message: RequestVote): boolean {
 
 /** Records a vote or pre-vote, if it belongs to this server's current campaign. */
 export function handleRequestVoteReply(state: RaftState, from: number, message: RequestVoteReply): void {
+  if (!message.preVote) state.noteVoteTime(message.requestTerm);
   if (message.term > state.term) {
     // Adopt the term of a refusal too, or a server with a higher term and a shorter log could block every election.
     state.becomeFollower(message.term, null);
