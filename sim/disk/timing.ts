@@ -14,7 +14,7 @@ export interface DiskTimes {
 /** The latencies of a disk whose operations complete immediately. */
 export const instantDisk: DiskTimes = { writeMs: [0, 0], syncMs: [0, 0], slowRate: 0, slowMs: [0, 0] };
 
-/** Maximum latency of an operation on a slow disk. Anything slower counts as a hung disk. */
+/** Maximum latency that `factor` gives an operation. */
 const MOST_MS = 500;
 
 /** Samples the latency of each operation of one disk. Concurrent operations complete in any order. */
@@ -23,7 +23,9 @@ export class DiskTiming {
   factor = 1;
   /** Operations that start before this time do not complete until then. */
   hungUntil = 0;
-  /** Disables slow syncs on a healed disk: Raft guarantees progress only if a vote takes less than the election timeout (§5.6). */
+  /** Is added to every sync, as on a throttled volume. */
+  extraSyncMs = 0;
+  /** Disables the occasional slow syncs of `slowRate`, so that a run can bound the time of its recovery. */
   isCalm = false;
   readonly #times: DiskTimes;
   readonly #clock: Clock;
@@ -37,7 +39,7 @@ export class DiskTiming {
 
   next(operation: DiskOperation): number {
     const left = this.hungUntil - this.#clock.now();
-    const ms = Math.min(MOST_MS, this.#usual(operation) * this.factor);
+    const ms = Math.min(MOST_MS, this.#usual(operation) * this.factor) + (operation === "sync" ? this.extraSyncMs : 0);
     return left > 0 ? left + ms : ms;
   }
 

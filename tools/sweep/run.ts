@@ -4,6 +4,7 @@ import { checkLinearizable, simulate, type Pace, type SimRuntime } from "../../s
 import type { Intervention, ClusterAction } from "./cluster/actions.js";
 import { Budget } from "./plan/budget.js";
 import { scheduleClockFaults } from "./cluster/clock-faults.js";
+import { cleanUpMs } from "./plan/slow.js";
 import { checkNodeClocks, CLOCK_CHECK_MS } from "./workload/node-clocks.js";
 import { Coordination } from "./workload/coordination.js";
 import type { Coverage } from "./coverage/coverage.js";
@@ -208,7 +209,7 @@ class Run {
       // Slow snapshots may follow one another, and each leaves its predecessor to be removed.
       const before = covered;
       covered = machines.reduce((sum, { kv }) => sum + (kv?.raft.status().lastIncludedIndex ?? 0), 0);
-      if (covered > before) until = clock.now() + LEFT_OVER_MS;
+      if (covered > before) until = clock.now() + LEFT_OVER_MS + cleanUpMs(plan);
       if (hasWatches()) until = Math.max(until, (streamsEndAt ??= clock.now() + STREAM_TIMEOUT_MS) + LEFT_OVER_MS);
       const left = leftOver(machines, plan);
       // A late message may have added to the log again.

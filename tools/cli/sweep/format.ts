@@ -37,6 +37,7 @@ export function describePlan(plan: Plan): string {
     `faults: ${describeFaults(faults.map(({ kind }) => kind))}`,
     ...(members === undefined ? [] : [`${members.first} members at first`, ...members.changes.map(describeChange)]),
     `then ${core.servers.map((i) => `S${i}`).join(" ")} healed${core.others.map(({ server, fate }) => `, S${server} ${fate}`).join("")}`,
+    ...(plan.slow ? [`syncs stay ${plan.slow.syncMs.join("/")} ms slower, and links ${plan.slow.delayMs} ms`] : []),
   ].join("; ");
 }
 

@@ -183,13 +183,17 @@ export class SimulatedCluster implements ClusterState {
 
   /** Ends the chaos phase: heals a majority permanently, and leaves each other server in its planned final state. */
   settle({ servers, others }: CorePlan): void {
-    const calm: LinkConditions = { ...this.plan.network, loss: 0, late: 0, slow: 0, duplicate: 0 };
+    const { network, slow = { syncMs: [], delayMs: 0 } } = this.plan;
+    const [minMs, maxMs] = network.delayMs;
+    const delayMs = [minMs + slow.delayMs, maxMs + slow.delayMs] as const;
+    const calm: LinkConditions = { ...network, delayMs, loss: 0, late: 0, slow: 0, duplicate: 0 };
     const { cluster } = this;
     this.interventions.stop();
     cluster.network.conditions = calm;
     cluster.network.healAll();
     for (const server of servers) {
       cluster.machine(server).timing.isCalm = true;
+      cluster.machine(server).timing.extraSyncMs = slow.syncMs[server] ?? 0;
       cluster.machine(server).start();
     }
     for (const { server, fate } of others) {

@@ -156,7 +156,9 @@ const groupFields = {
   /** In any order; times count from the start of the chaos phase. */
   faults: listOf(fault, "faults"),
 };
-const group = allOf(groupFields);
+/** After the chaos phase, each server's syncs and all messages take this much longer, for good. */
+const slow = allOf({ syncMs: listOf(ms, "times of each server"), delayMs: ms });
+const group = allOf(groupFields, { slow });
 export type GroupPlan = Of<typeof group>;
 
 const plan = allOf(
@@ -189,6 +191,7 @@ const plan = allOf(
     ...scaleLoads,
     /** If set, the servers have wall clocks, which may be wrong, and their machines may be suspended. */
     clocks: clockPlan,
+    slow,
     far: listOf(farServer, "servers"),
     /** Lets a handwritten plan choose which server starts an election, without searching for a seed. */
     electionTimeouts: listOf(electionTimeout, "election timeouts"),

@@ -10,6 +10,7 @@ import {
   withClocks,
 } from "../index.js";
 import type { EngineName, MakeProgram, Outcome, Plan } from "../index.js";
+import { withSlowness } from "../plan/slow.js";
 
 /**
  * What a sweep can run instead of bare servers: whole nodes, sharded stores, or fleets. Each is a flag of `kvraft sweep`.
@@ -29,7 +30,11 @@ const LEAST_BYTES_PER_MS = 4 << 10;
 /** A client notices a cut link after two pings, and may just have begun an attempt that waits as long. */
 const NOTICE_CUT_MS = 4000;
 
-export function planOf(seed: number, { engine, nodes, shards }: Drawing): Plan {
+export function planOf(seed: number, drawing: Drawing): Plan {
+  return withSlowness(fastPlanOf(seed, drawing));
+}
+
+function fastPlanOf(seed: number, { engine, nodes, shards }: Drawing): Plan {
   if (shards) return generateShardedPlan(seed, engine);
   const drawn = generatePlan(seed, engine);
   if (!nodes) return drawn;
