@@ -43,6 +43,8 @@ export interface MoveContext {
   readonly reservations: Reservations;
   /** How many moves of each shard this mover has cancelled in a row. */
   readonly cancellations: Map<number, number>;
+  /** The time that each target has taken for its recent replies, by name. */
+  readonly replyTimes: Map<string, number>;
   /** How many of those were cancelled because the owner's replicas differ. */
   readonly disputes: Map<number, number>;
   readonly clock: Clock;
@@ -56,6 +58,9 @@ export interface MoveContext {
 const SERVING_TIMEOUT_MS = 5000;
 const FROZEN_TIMEOUT_MS = 1500;
 const MAX_TIMEOUT_MS = 20_000;
+/** A slow target gets this many times as long as its recent replies have taken. */
+const REPLY_TIME_FACTOR = 3;
+const REPLY_TIME_DECAY = 0.8;
 /** The pause before a shard's next move, for each cancellation in a row after the first. */
 const RETRY_MS = 250;
 const MAX_RETRY_MS = 5000;
@@ -228,9 +233,19 @@ export class Move {
   /** Sends a request to the target of a live move. @throws Cancellation if it fails, or has no reply in time. */
   async #atTarget<T>(send: (limits: CallOptions) => Promise<T>): Promise<T> {
     const factor = 2 ** (this.#context.cancellations.get(this.shard) ?? 0);
-    const timeoutMs = Math.min(factor * (this.#isFrozen ? FROZEN_TIMEOUT_MS : SERVING_TIMEOUT_MS), MAX_TIMEOUT_MS);
+    const { clock, replyTimes } = this.#context;
+    const usualMs = factor * (this.#isFrozen ? FROZEN_TIMEOUT_MS : SERVING_TIMEOUT_MS);
+    const slowMs = REPLY_TIME_FACTOR * (replyTimes.get(this.#to.name) ?? 0);
+    const timeoutMs = Math.min(Math.max(usualMs, slowMs), MAX_TIMEOUT_MS);
+    const sentAt = clock.now();
     try {
-      return await this.#at(this.#to, send({ ...this.#options, timeoutMs }));
+      const reply = await this.#at(this.#to, send({ ...this.#options, timeoutMs }));
+      // Reads are quick on a slow disk too, so the estimate falls only gradually.
+      replyTimes.set(
+        this.#to.name,
+        Math.max(clock.now() - sentAt, (replyTimes.get(this.#to.name) ?? 0) * REPLY_TIME_DECAY),
+      );
+      return reply;
     } catch (cause) {
       if (!(cause instanceof KvraftError) || this.#options.signal?.aborted === true) throw cause;
       throw cause.code === "TIMEOUT"

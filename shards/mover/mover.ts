@@ -39,7 +39,9 @@ const POLL_MS = 500;
 const SILENCE_MS = 1500;
 /** New shards are empty, so a group can create many at once. */
 const CREATIONS_PER_GROUP = 16;
+/** The timeout of a drop grows with each failure, because the group may only be slow. */
 const DROP_TIMEOUT_MS = 2000;
+const MAX_DROP_TIMEOUT_MS = 8000;
 /** A background mover shelves the leftover of a group that has left after this many failures: it has been switched off. */
 const MAX_DROP_FAILURES = 30;
 const INITIAL_BACKOFF_MS = 10;
@@ -87,6 +89,7 @@ export class Mover {
       groups,
       reservations: new Map(),
       cancellations: new Map(),
+      replyTimes: new Map(),
       disputes: new Map(),
       clock,
       emit,
@@ -244,7 +247,8 @@ export class Mover {
     const { shard, epoch, group } = leftover;
     try {
       const drop = [ShardKind.drop, [state.store.id, group.name], shard, epoch] as const;
-      await groups.submit(group, drop, { signal, timeoutMs: DROP_TIMEOUT_MS });
+      const timeoutMs = Math.min(DROP_TIMEOUT_MS * (1 + failures), MAX_DROP_TIMEOUT_MS);
+      await groups.submit(group, drop, { signal, timeoutMs });
       emit({ step: "dropped", shard, epoch, from: group.name, to: null });
     } catch (error) {
       const isHopeless = this.#options.until !== undefined || failures >= MAX_DROP_FAILURES;
