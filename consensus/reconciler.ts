@@ -9,6 +9,7 @@ export type { DesiredMember, DesiredMembers, LeaderView, MemberStep } from "./me
 
 /** A reconciler with work to do checks the followers this many times per election timeout. */
 const POLLS_PER_TIMEOUT = 10;
+const MAX_SLOW_LAG_MS = 6000;
 
 const TRANSIENT_ERRORS = [NotLeaderError, TransferError, MembersBusyError, KilledError];
 
@@ -42,7 +43,7 @@ export class Reconciler {
   #isStopped = false;
   /** The commit index at the first poll after the last change of members or of leader. */
   #lastChangeIndex: number | null = null;
-  /** Samples of the commit index since then, oldest first. Only the first can be older than an election timeout. */
+  /** Samples of the commit index since then, oldest first. Only the first can be older than the allowed lag. */
   #samples: { readonly at: number; readonly index: number }[] = [];
 
   constructor(options: ReconcilerOptions) {
@@ -134,7 +135,10 @@ export class Reconciler {
     const now = this.#options.clock.now();
     const samples = this.#samples;
     samples.push({ at: now, index: commitIndex });
-    while (now - (samples.at(1)?.at ?? now) >= this.#timeoutMs) samples.shift();
+    // Under load, a learner with a slow disk or link always lags by the time that it takes to store an entry.
+    const slowMs = Math.max(0, ...followers.map(({ isVoter, slowStoreMs = 0 }) => (isVoter ? 0 : slowStoreMs)));
+    const allowedLagMs = this.#timeoutMs + Math.min(slowMs, MAX_SLOW_LAG_MS);
+    while (now - (samples.at(1)?.at ?? now) >= allowedLagMs) samples.shift();
     this.#lastChangeIndex ??= commitIndex;
     const caughtUpIndex = samples[0]?.index ?? commitIndex;
     const { mayPromote, mayRemove } = this.#options;

@@ -27,6 +27,8 @@ export interface ClusterHost {
   readonly isDiskFull?: () => boolean;
   /** Whether the node has damaged files, or its replica differs from the others. */
   readonly isCorrupt?: () => boolean;
+  /** Called before an operator's transfer of leadership. */
+  readonly onMoveLeader?: () => void;
 }
 
 /** A health check or a status waits this long for the leader, as etcd's health check does. */
@@ -102,6 +104,7 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
     if (replica.leader !== host.id) throw etcdError("notLeader");
     if (target?.isVoter !== true) throw etcdError("badLeaderTransferee");
     if (target.id === host.id) return;
+    host.onMoveLeader?.();
     await server.raft.transferLeadership(target.id).catch(rethrowAsEtcd);
     // The transfer ends when this node steps down. As in etcd, the response waits until the target has won its election.
     const hasWon = (): boolean => replica.leader === target.id;

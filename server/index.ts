@@ -61,6 +61,7 @@ export type {
   GroupStatus,
   NodeStatus,
   PeerStatus,
+  Slowness,
   ShardingStatus,
   StoreStatus,
 } from "./protocol/status.js";

@@ -18,7 +18,7 @@ import type { Group } from "./group/group.js";
 import { beginComparisons } from "./group/integrity.js";
 import { ClusterMembers } from "./membership/cluster-members.js";
 import type { MemberRequest } from "./membership/member-change.js";
-import type { MemberReply } from "./protocol/admin.js";
+import { WRITE_DEADLINE, type MemberReply } from "./protocol/admin.js";
 import type { NodeStatus } from "./protocol/status.js";
 import { admitOnNode } from "./shards/node-shards.js";
 import type { Admission, AdmitRequest } from "./shards/protocol.js";
@@ -116,13 +116,14 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
    * @throws NotLeaderError if this node is not the leader; TransferError if the target did not take over in time.
    */
   async transferLeadership(group: string, target?: number, options?: CallOptions): Promise<void> {
-    const { raft } = this.#parts.group(group);
+    const { raft, preference } = this.#parts.group(group);
     const ids = raft.members().latest.members.flatMap(({ id, isVoter }) => (isVoter ? id : []));
     if (target !== undefined && !ids.includes(target)) {
       const isLearner = raft.members().latest.members.some(({ id }) => id === target);
       const what = isLearner ? `node ${target} is a learner; the voters` : `there is no node ${target}; known`;
       throw new InvalidArgumentError(`${what} are ${ids.join(", ")}`);
     }
+    preference.pause();
     await raft.transferLeadership(target, options);
   }
 
@@ -178,7 +179,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     const { cluster } = service.versions;
     const command = removal !== null && supports(cluster, "userDetails") ? removal : given;
     if (versionOf(command) > cluster) throw new VersionError(versionTooLow(versionOf(command), cluster, true));
-    return this.rsm<UserCommand, boolean>(group).submit(command, ADMIN_DEADLINE);
+    return this.rsm<UserCommand, boolean>(group).submit(command, WRITE_DEADLINE);
   }
 
   get #groupOfUsers(): string {
@@ -188,7 +189,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
 
   /**
    * Shuts down gracefully: transfers leadership and finishes the requests in flight within `timeoutMs` (default `closeTimeout`),
-   * then waits up to `diskTimeoutMs` (default 5000) for the disk. Acknowledged writes are durable. Repeated calls return the same
+   * then waits up to `diskTimeoutMs` (default 5000, or eight slow syncs) for the disk. Acknowledged writes are durable. Repeated calls return the same
    * promise.
    * @throws CloseTimeoutError (CLOSE_TIMEOUT) if the disk hangs. Everything else is closed by then.
    */

@@ -72,6 +72,8 @@ export class Channel {
   #pingedAtMs = 0;
   /** The estimated round-trip time of a ping. It falls at once but rises slowly, because a busy process replies late. */
   roundTripMs = 0;
+  /** The time that the last ping has taken. */
+  lastPingMs = 0;
   /** The ping intervals in a row that have passed without data, and without a stall of this process. */
   missedPings = 0;
   readonly #slowFrames = new SlowFrameDetector();
@@ -210,6 +212,7 @@ export class Channel {
     if (id === GRANT_DORMANT && this.#owner.isUnused === true) this.#sleep(DORMANT_PINGS * (this.#pingMs as number));
     const tookMs = this.#clock.now() - this.#pingedAtMs;
     this.#pingedAtMs = 0;
+    this.lastPingMs = tookMs;
     this.roundTripMs = this.roundTripMs === 0 ? tookMs : Math.min(tookMs, this.roundTripMs * ROUND_TRIP_RISE);
   }
 

@@ -110,6 +110,10 @@ export class Connection implements DialOwner {
     return this.#channel?.roundTripMs ?? 0;
   }
 
+  get lastPingMs(): number {
+    return this.#channel?.lastPingMs ?? 0;
+  }
+
   /** Whether the connection is ready and the server answers its pings. */
   get isResponsive(): boolean {
     return this.#channel?.missedPings === 0;

@@ -47,6 +47,8 @@ export interface EndState {
   readonly node: { readonly nodeId: string; readonly advertised: string } | null;
   /** The round-trip time of a ping, or 0 if it is not known yet. */
   readonly roundTripMs: number;
+  /** The time that the last ping has taken. */
+  readonly lastPingMs?: number;
   /** The pings in a row that the server has not answered. This shows a cut link seconds before the idle timeout does. */
   readonly missedPings?: number;
   /** The number of calls that wait for a reply. */
@@ -280,6 +282,7 @@ class MultiConnectionEnd implements NodeEnd {
       error: this.#error,
       node: this.#node,
       roundTripMs: this.#main.roundTripMs,
+      lastPingMs: this.#main.lastPingMs,
       missedPings: this.#main.missedPings,
       inFlight: this.#connections.reduce((sum, { inFlight }) => sum + inFlight, 0),
       queuedBytes: this.#connections.reduce((sum, { queuedBytes }) => sum + queuedBytes, 0),

@@ -180,6 +180,8 @@ export interface FollowerStatus {
   readonly active: boolean;
   /** Whether it has replied to this leader at all. A silent follower is `active` for the first election timeout. */
   readonly hasReplied?: boolean;
+  /** The time that the follower has last taken to acknowledge entries, if that was over a heartbeat interval. */
+  readonly slowStoreMs?: number;
   /** False for a learner. */
   readonly isVoter?: boolean;
 }

@@ -26,6 +26,7 @@ import { clusterViewOf } from "../group/cluster-view.js";
 import { engineOptionsOf } from "../group/config.js";
 import { DISK_CHECK_MS } from "../group/disk-watch.js";
 import { Group, type AnyStateMachine, type GroupListener } from "../group/group.js";
+import { PREFERENCE_CHECK_MS, prefersOthers } from "../group/leader-preference.js";
 import { AdmissionFilter, RemovedError } from "../identity/admission.js";
 import { type Identity } from "../identity/identity.js";
 import { measureCapacity } from "../membership/capacity.js";
@@ -39,6 +40,7 @@ import { System } from "../membership/system.js";
 import { SystemState } from "../membership/system-state.js";
 import { serveHttp, type HttpServer } from "../monitoring/http.js";
 import { NodeMetrics } from "../monitoring/metrics.js";
+import { SLOWNESS_CHECK_MS, SlownessWatch } from "../monitoring/slowness.js";
 import { awaitName } from "../peers/await-name.js";
 import { logLoopbackWarning } from "../peers/loopback-name.js";
 import { Peers } from "../peers/peers.js";
@@ -67,7 +69,6 @@ import { startTask, type Task } from "./tasks.js";
 
 const DRAIN_FRACTION = 0.3;
 const CLERK_CLOSE_MS = 500;
-const DISK_CLOSE_MS = 5000;
 /** How long a node waits for the cluster to accept the replacement of a peer that has asked for it. */
 const REPLACE_TIMEOUT_MS = 10_000;
 
@@ -99,6 +100,7 @@ export class Assembly implements NodeParts {
   readonly transportOptions: NodeParts["transportOptions"];
   readonly files: NodeFiles;
   readonly #goneFiles: GoneFiles = new GoneFiles(this, (error) => this.#onFatal(error));
+  readonly slowness: SlownessWatch;
   readonly startedAt: number;
   readonly groups = new Map<string, Group>();
   readonly listed = new Map<string, Group>();
@@ -133,6 +135,12 @@ export class Assembly implements NodeParts {
       observerOf: (group) => (this.#isListed(group) ? this.metrics?.observerOf(group) : undefined),
       isStore: (group) => this.#stateMachines[group] === undefined,
       logMemoryBytes: options.logMemoryBytes,
+    });
+    this.slowness = new SlownessWatch({
+      electionTimeoutMs: config.electionTimeout,
+      logger: this.logger,
+      storages: () => this.files.stats(),
+      pings: () => this.peers.pings(),
     });
     this.startedAt = this.runtime.clock.now();
     const dismissals = new Dismissals(this.runtime.clock, () => this.#transport);
@@ -285,6 +293,8 @@ export class Assembly implements NodeParts {
     const onFatal = (error: unknown): void => this.#onFatal(error);
     const reports = this.#memoryReports;
     const stored = isPersistent ? [...this.groups.values()] : [];
+    const { preferredLeaders = [] } = config;
+    const yielding = prefersOthers(this.id, preferredLeaders) ? [...this.groups.values()] : [];
     return [
       ...Array.from(this.groups.values(), ({ name, integrity }) => ({
         name: `comparing the replicas of group ${name}`,
@@ -310,6 +320,16 @@ export class Assembly implements NodeParts {
       { name: "freeing the space of deleted data", run: (signal) => files.shrink(signal), everyMs: SHRINK_CHECK_MS },
       isPersistent && { name: "repairing the node's files", run: (signal) => files.maintain(signal), onFatal },
       isPersistent && hasPort && { name: "sampling the free space", run: (signal) => files.sampleFreeSpace(signal) },
+      (hasPort || isPersistent) && {
+        name: "timing the disk and the links",
+        run: () => this.slowness.check(),
+        everyMs: SLOWNESS_CHECK_MS,
+      },
+      ...yielding.map(({ name, preference }) => ({
+        name: `handing group ${name} to a preferred leader`,
+        run: () => preference.check(preferredLeaders, (id) => this.peers.statusOf(id)),
+        everyMs: PREFERENCE_CHECK_MS,
+      })),
       // Admission runs in the background, so that a caller who starts nodes one by one does not wait for the next node.
       hasPort && { name: "joining the cluster", run: (signal) => joining.join(signal), onFatal },
       hasPort && { name: "naming the cluster", run: (signal) => system.name(signal), onFatal },
@@ -448,7 +468,7 @@ export class Assembly implements NodeParts {
     return this.#transport;
   }
 
-  close(timeoutMs: number, diskTimeoutMs = DISK_CLOSE_MS): Promise<void> {
+  close(timeoutMs: number, diskTimeoutMs: number = this.files.hangTimeoutMs): Promise<void> {
     this.#closing ??= this.#close(timeoutMs, diskTimeoutMs);
     return this.#closing;
   }
@@ -469,7 +489,7 @@ export class Assembly implements NodeParts {
     this.logger.info({ node: this.id }, "the node has closed");
   }
 
-  async #stop(drainMs: number, diskTimeoutMs = DISK_CLOSE_MS): Promise<void> {
+  async #stop(drainMs: number, diskTimeoutMs: number = this.files.hangTimeoutMs): Promise<void> {
     this.files.space.stop();
     // Drain: requests that wait for other nodes still get their replies. Those that cannot finish in time are dropped.
     const drained = this.#transport?.close({ timeoutMs: drainMs });

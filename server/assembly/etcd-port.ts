@@ -88,6 +88,7 @@ export async function loadEtcdPort(
         members,
         isReady: () => notReady(nodeStatus(parts)).length === 0,
         isDiskFull: () => parts.files.space.keeper.state === "full",
+        onMoveLeader: () => group.preference.pause(),
         isCorrupt: () => {
           const { comparison, isRebuilding } = group.status();
           return identity.isDamaged || isRebuilding === true || comparison?.verdict === "conflict";

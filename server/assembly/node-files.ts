@@ -16,7 +16,7 @@ import {
   Reserve,
   storesIn,
 } from "../../storage/index.js";
-import type { CorruptLogError } from "../../storage/index.js";
+import type { CorruptLogError, StorageStats } from "../../storage/index.js";
 import { reportTo, silentLogger, type Logger } from "../../transport/index.js";
 import type { ResolvedNode } from "../config/config.js";
 import { engines } from "../group/engines.js";
@@ -26,6 +26,7 @@ import { Identity } from "../identity/identity.js";
 import { isOutdated } from "../membership/outdated.js";
 import { timedDisk, type GroupObserver } from "../monitoring/observer.js";
 import type { Peers } from "../peers/peers.js";
+import { diskHangTimeoutMs } from "../protocol/status.js";
 import { compactBeforeClose } from "../space/closing-snapshot.js";
 import { SpaceGate } from "../space/gate.js";
 import { GroupSpace } from "../space/group-space.js";
@@ -153,6 +154,15 @@ export class NodeFiles {
     await compactBeforeClose(this.space.keeper, this.#shrinkers[0], runtime.clock, limits).catch((err: unknown) =>
       logger.warn({ err }, "the log was not compacted before closing, so the next start may take longer"),
     );
+  }
+
+  stats(): StorageStats[] {
+    return Array.from(this.#storages.values(), ({ durable }) => durable.stats());
+  }
+
+  /** The time after which this disk counts as hung, not merely as slow. */
+  get hangTimeoutMs(): number {
+    return diskHangTimeoutMs(0, Math.max(0, ...this.stats().map(({ lastSyncMs }) => lastSyncMs)));
   }
 
   /** Returns a group's storage, or null if the node has no persistence. */

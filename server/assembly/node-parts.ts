@@ -8,6 +8,7 @@ import type { Group } from "../group/group.js";
 import type { Identity } from "../identity/identity.js";
 import type { HttpServer } from "../monitoring/http.js";
 import type { NodeMetrics } from "../monitoring/metrics.js";
+import type { SlownessWatch } from "../monitoring/slowness.js";
 import type { Peers } from "../peers/peers.js";
 import type { EtcdStatus } from "../protocol/status.js";
 import type { Access } from "../users/access.js";
@@ -35,6 +36,7 @@ export interface NodeParts {
   readonly runtime: Runtime;
   readonly logger: Logger;
   readonly startedAt: number;
+  readonly slowness: SlownessWatch;
   readonly files: NodeFiles;
   readonly isClosing: boolean;
   readonly identity: Identity;

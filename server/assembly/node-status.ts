@@ -19,6 +19,7 @@ export type StatusParts = Pick<
   | "runtime"
   | "startedAt"
   | "files"
+  | "slowness"
   | "isClosing"
   | "identity"
   | "peers"
@@ -89,6 +90,8 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
     diskSpace: parts.files.space.keeper.state,
     ...(parts.files.isOutOfInodes && { isOutOfInodes: true }),
     ...(parts.files.watch.error && { filesGone: parts.files.watch.error.message }),
+    ...(parts.slowness.found.length > 0 && { slow: parts.slowness.found }),
+    ...(parts.config.preferredLeaders && { preferredLeaders: parts.config.preferredLeaders }),
     reserveBytes: parts.files.reserve.bytes,
     ...(keptFiles && { keptFiles }),
     isDamaged: parts.identity.isDamaged,

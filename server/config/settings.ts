@@ -139,6 +139,10 @@ const groupNames: Check<readonly string[]> = Object.assign((value: unknown, fiel
   return groups;
 }, nameList);
 
+const nodeIds: Check<readonly number[]> = Object.assign(listOf(integer(0), "node ids"), {
+  fromText: (text: string): unknown[] => text.split(",").map((id) => (/^\s*\d+\s*$/.test(id) ? Number(id) : id)),
+});
+
 export function checkGroupName(group: string, field: string, others: readonly string[]): void {
   if (group === NODE_GROUP || group === USERS_GROUP) {
     throw new InvalidArgumentError(`${field} must not be "${group}", which the node itself uses`, field);
@@ -252,6 +256,8 @@ export const nodeSettings = {
     "batch messages to followers that the majority does not need",
     "followerRest",
   ),
+  /** The ids of the nodes that should lead, best first. Leadership moves to one that has been healthy for 10 s. */
+  preferredLeaders: setting(nodeIds, undefined, "<ids>", "nodes that should lead while they are healthy"),
   /** The node keeps its data in `<dataDir>/node-<myid>/<group>`. It must be on a local file system. */
   dataDir: setting(
     nonEmpty,

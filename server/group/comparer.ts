@@ -22,6 +22,8 @@ const URGENT_SHARE = 1 / 4;
 const KEPT_DIGESTS = 16;
 /** The result of an urgent comparison stays the latest for this long, so that the operator's client sees it. */
 const RESULT_MS = 3000;
+/** The entry of a comparison may wait for two syncs of a slow disk. */
+const COMMIT_MS = 8000;
 const MIN_POLL_MS = 50;
 const MAX_POLL_MS = 2000;
 
@@ -108,7 +110,7 @@ export class Comparer {
   async request(isUrgent = true): Promise<number | null> {
     const leader = this.#log.leaderHint();
     const [index = null] =
-      (leader === null ? null : await this.#call<[number | null]>(leader, "Compare", [isUrgent])) ?? [];
+      (leader === null ? null : await this.#call<[number | null]>(leader, "Compare", [isUrgent], COMMIT_MS)) ?? [];
     return index;
   }
 
@@ -148,9 +150,9 @@ export class Comparer {
     }
   }
 
-  #call<T>(id: number, method: string, args: unknown): Promise<T | null> {
+  #call<T>(id: number, method: string, args: unknown, timeoutMs?: number): Promise<T | null> {
     const { clock, endOf } = this.#options;
-    return callPeer(clock, endOf(id), `${REPLICA_SERVICE}.${method}`, args);
+    return callPeer(clock, endOf(id), `${REPLICA_SERVICE}.${method}`, args, timeoutMs);
   }
 
   #digestAt(index: number): DigestReply {

@@ -9,17 +9,17 @@ export const DISK_CHECK_MS = 500;
  * that polls once, which is due every `DISK_CHECK_MS`.
  */
 export function watchDisk(
-  stats: () => Pick<StorageStats, "health" | "syncs" | "waitingWrites" | "busyBytes">,
+  stats: () => Pick<StorageStats, "health" | "syncs" | "waitingWrites" | "busyBytes" | "lastSyncMs">,
   onHang: () => void,
 ): () => void {
   let before = -1;
   // Count polls rather than elapsed time: after this process stalls, the disk's completions may be waiting in the event loop.
   let idlePolls = 0;
   return () => {
-    const { health, syncs, waitingWrites, busyBytes } = stats();
+    const { health, syncs, waitingWrites, busyBytes, lastSyncMs } = stats();
     // A full disk answers at once, and has a report of its own.
     idlePolls = syncs === before && waitingWrites > 0 && health !== "full" ? idlePolls + 1 : 0;
     before = syncs;
-    if (idlePolls * DISK_CHECK_MS > diskHangTimeoutMs(busyBytes)) onHang();
+    if (idlePolls * DISK_CHECK_MS > diskHangTimeoutMs(busyBytes, lastSyncMs)) onHang();
   };
 }

@@ -23,6 +23,7 @@ import { addsNoKeys } from "../space/deletes.js";
 import { watchDisk } from "./disk-watch.js";
 import { retentionOf, savedHistoryBytes } from "./history.js";
 import { Integrity } from "./integrity.js";
+import { LeaderPreference } from "./leader-preference.js";
 import type { AnyStateMachine, GroupOptions } from "./options.js";
 import { diskStatus, replicaStatus, shardingStatus, storeStatus } from "./status.js";
 import { Resignation } from "./step-down.js";
@@ -73,6 +74,8 @@ export class Group {
   readonly resignation: Resignation;
   /** @internal */
   readonly suspension: Suspension = new Suspension(() => this.raft);
+  /** @internal */
+  readonly preference: LeaderPreference;
   readonly integrity: Integrity;
   /** @internal See `watchDisk`. */
   readonly checkDisk: () => void = () => {};
@@ -96,11 +99,13 @@ export class Group {
     this.name = name;
     this.#options = options;
     this.#durable = durable;
+    this.preference = new LeaderPreference(() => this.raft, { group: name, clock: runtime.clock, logger });
     this.resignation = new Resignation(() => this.raft, {
       group: name,
       myid,
       clock: runtime.clock,
       logger,
+      onResign: () => this.preference.pause(),
       transferTimeoutMs: config.electionTimeoutMaxMs,
     });
     this.#memory = durable === null ? new Persister() : null;
@@ -254,6 +259,7 @@ export class Group {
       failure: failure?.message ?? null,
       ...replicaStatus(service),
       ...this.integrity.status(),
+      ...(this.preference.pausedMs > 0 && { preferencePausedMs: this.preference.pausedMs }),
       members: this.raft.members().committed,
       ...(state.kind === "custom" && { newestRules: state.settings.rules ?? 1 }),
       snapshotBytes: this.snapshotBytes,

@@ -18,6 +18,8 @@ interface ResignationOptions {
   readonly myid: number;
   readonly clock: Clock;
   readonly logger: Logger;
+  /** Called before the leader gives way. */
+  readonly onResign?: () => void;
   /** How long a transfer may take before the leader steps down instead. */
   readonly transferTimeoutMs: number;
 }
@@ -51,6 +53,7 @@ export class Resignation {
   giveWay(): void {
     if (!this.#isLeader || this.#isResigning || !this.#isReplaceable()) return;
     this.#isResigning = true;
+    this.#options.onResign?.();
     this.#log
       .transferLeadership(undefined, { timeoutMs: this.#options.transferTimeoutMs })
       .catch(() => {

@@ -19,6 +19,7 @@ import type { NodeParts } from "../assembly/node-parts.js";
 import { addressText } from "../config/address-text.js";
 import { USERS_GROUP } from "../config/settings.js";
 import type { Group } from "../group/group.js";
+import { WRITE_DEADLINE } from "../protocol/admin.js";
 import { Followers } from "../protocol/followers.js";
 import { ANNOUNCEMENTS_SERVICE, type MapAck } from "../protocol/members.js";
 import { validityMs } from "./promotions.js";
@@ -26,7 +27,6 @@ import { setMapAck, type SystemState } from "./system-state.js";
 
 /** The longest time that a step waits for connected clients. */
 const CLIENTS_MS = 10_000;
-const LOG_DEADLINE = { timeoutMs: 2000 };
 
 export type AnnouncementParts = Pick<
   NodeParts,
@@ -188,7 +188,7 @@ export class Announcements {
     const system = this.#system;
     const store = groups.get(ack.group)?.kv?.group.enrollment?.member[ShardMemberAt.store];
     if (system === undefined || !this.#hasAnnouncements || store !== ack.store) return false;
-    await clients.clientOf(system).submit(setMapAck(ack), LOG_DEADLINE);
+    await clients.clientOf(system).submit(setMapAck(ack), WRITE_DEADLINE);
     return true;
   }
 }

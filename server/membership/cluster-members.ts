@@ -15,7 +15,7 @@ import type { Sample } from "../monitoring/rates.js";
 import { CATCH_UP_TIMEOUT_MS, checkReadiness } from "../monitoring/readiness.js";
 import type { AdminReply, MemberReply } from "../protocol/admin.js";
 import { allGroups } from "../protocol/status.js";
-import { UnavailableError } from "../protocol/unavailable.js";
+import { isSilence, UnavailableError } from "../protocol/unavailable.js";
 import { changeOf, desiredOf, memberOf } from "./group-views.js";
 import { loneFounderWarnings } from "./lone-founders.js";
 import { MemberChangeError, REFUSALS, type MemberRequest } from "./member-change.js";
@@ -61,6 +61,9 @@ const ACCEPT_TIMEOUT_MS = 30_000;
 /** One request covers the leader's pause between operator commands, and its calls to nodes that are down. */
 const REQUEST_TIMEOUT_MS = 10_000;
 const STATUS_TIMEOUT_MS = 1000;
+/** How long a change waits for a silent node before it is refused, and how long a list does. */
+const STALL_MS = 10_000;
+const LIST_STALL_MS = 3000;
 const POLL_INTERVAL_MS = 100;
 
 /**
@@ -86,7 +89,15 @@ export class ClusterMembers {
     const timeoutMs = Math.min((options.timeoutMs ?? Infinity) / 2, STATUS_TIMEOUT_MS);
     // Each poll of a node that is down takes its whole timeout, so a short call does not wait for nodes that lag.
     const waitMs = (options.timeoutMs ?? Infinity) > 4 * CATCH_UP_TIMEOUT_MS ? CATCH_UP_TIMEOUT_MS : 0;
-    const checked = checkReadiness(() => statuses(timeoutMs), clock, waitMs);
+    const stallEndsAtMs = clock.now() + Math.min((options.timeoutMs ?? Infinity) - 4 * timeoutMs, LIST_STALL_MS);
+    const sample = async (): Promise<readonly Sample[]> => {
+      for (;;) {
+        const samples = await statuses(timeoutMs);
+        if (clock.now() > stallEndsAtMs || !isSilence(errorsOf(samples))) return samples;
+        await clock.sleep(POLL_INTERVAL_MS);
+      }
+    };
+    const checked = checkReadiness(sample, clock, waitMs);
     const readiness = await withDeadline(clock, "members.list", options, checked);
     const { samples } = readiness;
     const overview = overviewOf(readiness);
@@ -132,7 +143,8 @@ export class ClusterMembers {
   async #change(change: Omit<MemberRequest, "dryRun">, options: MemberChangeOptions): Promise<MemberChange> {
     const { dryRun = false, wait = true, onProgress, signal, timeoutMs } = options;
     const { clock } = this.#cluster;
-    const call = { isOver: signal?.aborted === true, maybeApplied: false, state: "no node has answered yet" };
+    const call: Call = { isOver: signal?.aborted === true, maybeApplied: false, state: "no node has answered yet" };
+    call.retriesUntilMs = clock.now() + (timeoutMs ?? ACCEPT_TIMEOUT_MS);
     const run = async (): Promise<MemberChange> => {
       const giveUpAt = timeoutMs === undefined ? clock.now() + ACCEPT_TIMEOUT_MS : Infinity;
       const { target, isNew, warnings } = await this.#submit({ ...change, dryRun }, call, giveUpAt);
@@ -180,6 +192,8 @@ export class ClusterMembers {
 
   /** Resolves to null if the request should be repeated. */
   async #ask(leader: number, request: MemberRequest, call: Call): Promise<MemberReply | null> {
+    const { clock } = this.#cluster;
+    const sentAtMs = clock.now();
     call.maybeApplied = !request.dryRun;
     call.state = `node ${leader} has not answered yet`;
     const reply = await this.#cluster.call(leader, "ChangeMembers", request, REQUEST_TIMEOUT_MS).catch((error) => {
@@ -188,7 +202,13 @@ export class ClusterMembers {
     });
     if (reply.ok) return reply.change as MemberReply;
     const refusal = REFUSALS.find((code) => code === (reply.exactCode ?? reply.code));
-    if (refusal !== undefined) throw new MemberChangeError(refusal, reply.message);
+    if (refusal !== undefined) {
+      // A node that stays silent must give this refusal, so the next attempt has to end within the caller's time.
+      const attemptMs = clock.now() - sentAtMs + 2 * STATUS_TIMEOUT_MS;
+      call.retriesUntilMs = Math.min(call.retriesUntilMs ?? Infinity, clock.now() + STALL_MS);
+      if (!isSilence(reply.message) || clock.now() + attemptMs > call.retriesUntilMs)
+        throw new MemberChangeError(refusal, reply.message);
+    }
     if (reply.code === "NOT_PERMITTED") throw new NotPermittedError(reply.message);
     call.state = `node ${leader}: ${reply.message}`;
     return null;
@@ -228,6 +248,8 @@ interface Call {
   isOver: boolean;
   maybeApplied: boolean;
   state: string;
+  /** Until when a refusal over a silent node is retried. */
+  retriesUntilMs?: number;
 }
 
 interface Goal {

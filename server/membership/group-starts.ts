@@ -11,12 +11,12 @@ import type { NodeParts } from "../assembly/node-parts.js";
 import { clusterStatus, type StatusParts } from "../assembly/node-status.js";
 import { USERS_GROUP } from "../config/settings.js";
 import type { Group } from "../group/group.js";
+import { WRITE_DEADLINE } from "../protocol/admin.js";
 import { JOINING_SERVICE } from "../protocol/standing.js";
 import { MemberChangeError } from "./member-change.js";
 import { isSealedAgainst, needsListing } from "./member-state.js";
 import { beginGroups, type SystemState } from "./system-state.js";
 
-const LOG_DEADLINE = { timeoutMs: 5000 };
 /** How often a node with a group that has not begun checks whether a majority runs that group. */
 export const GROUP_START_CHECK_MS = 500;
 
@@ -71,7 +71,7 @@ export class GroupStarts {
     const founders = new Members(identity.founders, id);
     const sealed = replies.filter((reply) => reply !== null);
     if (!founders.isMajority(sealed.length)) {
-      const what = `only ${sealed.length} of ${members.length} nodes have stored that the members may change`;
+      const what = `only ${sealed.length} of ${members.length} nodes have stored that the members may change, and another does not answer`;
       throw new MemberChangeError("NO_MAJORITY", `${what}; check the others and their disks, and try again`);
     }
     const mayHaveBegun = (name: string): boolean =>
@@ -82,7 +82,7 @@ export class GroupStarts {
   async #record(names: readonly string[]): Promise<void> {
     const { clients, groups } = this.#parts;
     if (names.length > 0)
-      await clients.clientOf(groups.get(USERS_GROUP) as Group).submit(beginGroups(names), LOG_DEADLINE);
+      await clients.clientOf(groups.get(USERS_GROUP) as Group).submit(beginGroups(names), WRITE_DEADLINE);
   }
 
   get begun(): Group[] {

@@ -8,6 +8,7 @@ import { nodeSettings, type NodeAddress } from "../config/settings.js";
 import type { Capacity } from "../protocol/standing.js";
 import { allGroups, type NodeStatus } from "../protocol/status.js";
 import type { MemoryCapacity } from "../config/state-limits.js";
+import { isSilence } from "../protocol/unavailable.js";
 import { shortageOf } from "./capacity.js";
 import { startCommandOf } from "./start-command.js";
 import type { Target } from "./system-state.js";
@@ -243,7 +244,10 @@ async function checkMajority(members: readonly DesiredMember[], survey: Survey):
         ? "this change would leave no voter; add another node first"
         : `this change would leave ${living} of ${stage.length} voters alive, which is no majority; ` +
           `first start, replace or remove ${dead.join(", ")}`;
-    throw new MemberChangeError("NO_MAJORITY", what);
+    const caution = dead.some(isSilence)
+      ? "; a silent node may be paused, so remove it only if it is gone for good"
+      : "";
+    throw new MemberChangeError("NO_MAJORITY", what + caution);
   }
 }
 

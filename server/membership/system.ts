@@ -11,7 +11,7 @@ import { NODE_GROUP, USERS_GROUP, type NodeAddress } from "../config/settings.js
 import { memoryCapacityOf } from "../config/state-limits.js";
 import type { Group } from "../group/group.js";
 import { nameCluster } from "../identity/naming.js";
-import { NODE_SERVICE, type AdminReply, type MemberReply } from "../protocol/admin.js";
+import { NODE_SERVICE, WRITE_DEADLINE, type AdminReply, type MemberReply } from "../protocol/admin.js";
 import { newClusterIdentity } from "../protocol/instance.js";
 import { JOINING_SERVICE, mayBe } from "../protocol/standing.js";
 import { UnavailableError } from "../protocol/unavailable.js";
@@ -195,7 +195,7 @@ export class System {
       });
       if (target === before || request.dryRun) return { target, isNew: target !== before };
       if (stored === null) await this.starts.seal(before);
-      if (await client.submit(setTarget(target), LOG_DEADLINE)) {
+      if (await client.submit(setTarget(target), WRITE_DEADLINE)) {
         logger.info({ audit: true, generation: target.generation }, `accepted: ${describeRequest(request)}`);
         return { target, isNew: true };
       }
@@ -218,7 +218,7 @@ export class System {
       throw new MemberChangeError("NO_MAJORITY", what);
     }
     if (dryRun) return;
-    await raft.transferLeadership(undefined, LOG_DEADLINE);
+    await raft.transferLeadership(undefined, WRITE_DEADLINE);
     throw new UnavailableError("it has transferred leadership, because it is the node to be replaced");
   }
 

@@ -5,6 +5,7 @@ import { getOrMake } from "../../runtime/index.js";
 import { CLUSTER_VERSION } from "../../service/internal.js";
 import { NO_INODES } from "../../storage/index.js";
 import { RELEASE, UNREPORTED_RELEASE } from "../config/release.js";
+import { prefersOthers } from "../group/leader-preference.js";
 import { loneFounderWarnings } from "../membership/lone-founders.js";
 import { overviewOf } from "../membership/member-overview.js";
 import { DISK_IS_FULL, notHealthy, type NodeStatus } from "../protocol/status.js";
@@ -14,6 +15,7 @@ import { bytes, count, percent } from "./figures.js";
 import type { Health } from "./health.js";
 import { MORE_OF, oldLimitWarnings, smallNodeWarnings } from "./memory-findings.js";
 import type { Sample } from "./rates.js";
+import { describeSlowness, slowMsOf } from "./slowness.js";
 import { problemLines } from "./verdict.js";
 
 export interface Finding {
@@ -41,6 +43,7 @@ export function findingsOf(health: Health): Finding[] {
     ]),
     ...conflictsOf(samples),
     ...nameFindings(samples),
+    ...slowFindings(samples),
     ...nodeErrors(health, outage.length > 0),
     ...samples.flatMap(({ status }) =>
       status === null
@@ -52,6 +55,7 @@ export function findingsOf(health: Health): Finding[] {
             ...expiriesOf(status),
             ...connectionsOf(status),
             ...keptFilesOf(status),
+            ...preferenceNotes(status),
             ...versionNotes(status),
           ],
     ),
@@ -104,6 +108,27 @@ function nameFindings(samples: readonly Sample[]): Finding[] {
   for (const [problem, ids] of nodesByProblem)
     findings.push({ severity: "warning", text: `node ${[...ids].join(", ")}: ${problem}`, advice });
   return findings;
+}
+
+/** If both ends report a slow link, it gets one finding. */
+function slowFindings(samples: readonly Sample[]): Finding[] {
+  return samples.flatMap(({ id, status }) =>
+    (status?.slow ?? []).flatMap((slowness): Finding[] => {
+      const other = samples.find((sample) => sample.id === slowness.peer);
+      if (other !== undefined && other.id < id && slowMsOf(other.status, id) > 0) return [];
+      const { text, advice } = describeSlowness(slowness);
+      return [{ severity: "warning", text: `node ${id}: ${text}`, advice, node: id }];
+    }),
+  );
+}
+
+function preferenceNotes({ id, groups, preferredLeaders }: NodeStatus): Finding[] {
+  if (!prefersOthers(id, preferredLeaders)) return [];
+  return Object.entries(groups).flatMap(([name, { role, preferencePausedMs }]): Finding[] => {
+    if (role !== "leader" || preferencePausedMs === undefined) return [];
+    const seconds = Math.ceil(preferencePausedMs / 1000);
+    return [{ severity: "note", text: `group ${name}: after a transfer, preferredLeaders is paused for ${seconds} s` }];
+  });
 }
 
 function conflictsOf(samples: readonly Sample[]): Finding[] {

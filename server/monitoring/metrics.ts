@@ -14,6 +14,7 @@ import { EtcdMetrics } from "./etcd-metrics.js";
 import { healthOf } from "./health.js";
 import type { GroupObserver } from "./observer.js";
 import type { Sample } from "./rates.js";
+import { slowMsOf } from "./slowness.js";
 
 /** Histogram buckets from 0.1 ms, one fsync on a fast disk, up to latencies that only occur in an outage. */
 const SECONDS = [0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5];
@@ -138,6 +139,10 @@ const SHARD_GAUGES: Gauges<ShardingStatus["shards"][number]> = {
 
 const PEER_GAUGES: Gauges<PeerStatus> = {
   kvraft_peer_connected: ["1 while the peer is connected", (peer) => (peer.connection === "ready" ? 1 : 0)],
+  kvraft_slow_link_seconds: [
+    "round trip to the peer while that stays slow, or 0",
+    (peer, node) => slowMsOf(node, peer.id) / 1000,
+  ],
   kvraft_peer_queue_bytes: ["bytes queued for sending to the peer", (peer) => peer.queuedBytes],
 };
 
@@ -154,6 +159,7 @@ const NODE_GAUGES: Gauges<NodeStatus> = {
     (node) => node.reserveBytes ?? null,
   ],
   kvraft_disk_full: ["1 while the disk has no room for more data", (node) => (node.diskSpace === "full" ? 1 : 0)],
+  kvraft_slow_disk_seconds: ["time of a sync while the disk stays slow, or 0", (node) => slowMsOf(node) / 1000],
   kvraft_files_gone: ["1 while the node's files are deleted, moved or replaced", (node) => (node.filesGone ? 1 : 0)],
   kvraft_awaits_repair: ["1 while a node with damaged files waits to be replaced", (node) => (node.isDamaged ? 1 : 0)],
   kvraft_node_damage_found: ["damage found at the start, or later in node.json", (node) => node.damageFound ?? null],

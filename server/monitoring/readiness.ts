@@ -5,6 +5,7 @@ import { ConfigError } from "../config/error.js";
 import { allGroups } from "../protocol/status.js";
 import { canElect, healthOf, majorityOf, type Health } from "./health.js";
 import type { Sample } from "./rates.js";
+import { slowMsOf } from "./slowness.js";
 import { problemLines } from "./verdict.js";
 
 /** To count as caught up, a node must apply within this time what its leader had committed when the readiness check began. */
@@ -36,8 +37,10 @@ export async function checkReadiness(
   };
   let health = await look();
   if (timeoutMs > 0 && mayImprove(health)) {
+    // A node with a slow disk may first have to finish the sync in progress.
+    const slowMs = 2 * Math.max(...health.samples.map(({ status }) => slowMsOf(status)));
     await clock.sleep(POLL_INTERVAL_MS);
-    await poll(clock, { intervalMs: POLL_INTERVAL_MS, timeoutMs: timeoutMs - POLL_INTERVAL_MS }, async () => {
+    await poll(clock, { intervalMs: POLL_INTERVAL_MS, timeoutMs: timeoutMs + slowMs - POLL_INTERVAL_MS }, async () => {
       health = await look();
       return !mayImprove(health);
     });

@@ -374,6 +374,11 @@ export class Peers {
     return times[Math.ceil(times.length / 2) - 1] ?? 0;
   }
 
+  /** Returns the time of the last ping to each connected peer, by id. */
+  pings(): Map<number, number> {
+    return new Map(this.#peers.flatMap(({ id, end }) => (end.isResponsive ? [[id, end.state().lastPingMs ?? 0]] : [])));
+  }
+
   /** Returns the IP addresses of the other members, as far as their names have resolved. */
   ipAddresses(): string[] {
     return this.#peers.flatMap(({ host, end }) => (isIP(host) === 0 ? (end.dns?.addresses() ?? []) : host));

@@ -86,3 +86,6 @@ export function makePeerService(
     },
   });
 }
+
+/** The limit for a node's own write. Its first takes two commits, and each may wait for two syncs of a slow disk. */
+export const WRITE_DEADLINE = { timeoutMs: 18_000 };

@@ -42,6 +42,8 @@ export interface GroupStatus {
    * Whether this node has applied what the leader had recently committed. Release 0.1.0 reports neither this nor the versions.
    */
   readonly isCaughtUp?: boolean;
+  /** Present while leadership does not move to a preferred leader: how long that still lasts. */
+  readonly preferencePausedMs?: number;
   /** The cluster version and the state machine version at `appliedIndex`. */
   readonly clusterVersion?: number;
   readonly rules?: number;
@@ -213,12 +215,24 @@ export interface NodeStatus {
   readonly isOutOfInodes?: boolean;
   /** Set while the node's files are deleted, moved or replaced. It names the file and the remedy. */
   readonly filesGone?: string;
+  /** Present if the disk or a link stays slow. */
+  readonly slow?: readonly Slowness[];
+  /** The setting of this name, if it is set. */
+  readonly preferredLeaders?: readonly number[];
   /** Names each certificate in use that has expired, or soon will. */
   readonly expiryWarnings?: readonly string[];
   /** The client connections of all ports, their limit, and what sets it. Release 0.3.0 omits this. */
   readonly connections?: { readonly used: number; readonly limit: number; readonly setBy: string };
   /** The bytes buffered by all connections: requests in progress, partial frames, and the send queues to peers and clients. */
   readonly queuedBytes: number;
+}
+
+/** A disk or a link that stays slow. */
+export interface Slowness {
+  /** The node at the other end of the link, or null for the disk. */
+  readonly peer: number | null;
+  /** The time of a sync, or of a round trip. */
+  readonly ms: number;
 }
 
 /** Returns a node's groups, including the system group where `groups` omits it. */
@@ -234,6 +248,8 @@ export function withGroups(status: NodeStatus, change: (name: string, group: Gro
 
 /** The disk counts as hung if it completes no operation within this time, plus an allowance for large writes. */
 const HANG_TIMEOUT_MS = 5000;
+/** A write may wait for an earlier one, and then for a new segment. */
+const MAX_SYNCS_PER_WRITE = 8;
 /** The lowest disk throughput that is assumed when the timeout for a hung disk is extended for a large write. */
 const MIN_BYTES_PER_MS = 1000;
 
@@ -253,18 +269,25 @@ export function notReady(status: NodeStatus): string[] {
   return reasons.length === 0 && status.freeDiskBytes === 0 ? [DISK_IS_FULL] : reasons;
 }
 
-function problemOf(name: string, { failure, leader, disk, isCaughtUp, isRebuilding }: GroupStatus): string | null {
+function problemOf(
+  name: string,
+  { failure, leader, role, disk, isCaughtUp, isRebuilding }: GroupStatus,
+): string | null {
   if (failure !== null) return `group ${name} has stopped: ${failure}`;
   if (isRebuilding) return `group ${name} has diverged from the majority, and is being rebuilt`;
   if (leader === null) return `group ${name} knows no leader`;
   if (disk?.health === "full") return `group ${name}: the disk is full`;
-  if (disk && disk.oldestWaitMs > diskHangTimeoutMs(disk.busyBytes)) return `group ${name}: the disk hangs`;
-  return isCaughtUp === false ? `group ${name} has not caught up with its leader` : null;
+  if (disk && disk.oldestWaitMs > diskHangTimeoutMs(disk.busyBytes, disk.lastSyncMs))
+    return `group ${name}: the disk hangs`;
+  if (isCaughtUp !== false) return null;
+  return `group ${name} has not caught up with ${role === "leader" ? "its own commits" : "its leader"}`;
 }
 
-/** The time that even a slow disk needs at most for a write of this size. */
-export function diskHangTimeoutMs(bytes = 0): number {
-  return HANG_TIMEOUT_MS + bytes / MIN_BYTES_PER_MS;
+/** The time that even a slow disk needs at most for a write of this size, given the time of its last sync. */
+export function diskHangTimeoutMs(bytes = 0, lastSyncMs = 0): number {
+  // A longer sync was a hang itself.
+  const slowMs = lastSyncMs < HANG_TIMEOUT_MS ? MAX_SYNCS_PER_WRITE * lastSyncMs : 0;
+  return Math.max(HANG_TIMEOUT_MS, slowMs) + bytes / MIN_BYTES_PER_MS;
 }
 
 /** Returns the reasons why a node should be restarted or repaired. The list is empty if it is healthy. */

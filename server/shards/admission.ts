@@ -47,6 +47,8 @@ const NO_USERS: Users = { own: { users: [], removed: [] }, theirs: { users: [], 
 
 /** The limit for each step. A cluster that has just started needs a moment to elect its leaders and to raise its version. */
 const STEP_MS = 4000;
+/** The limit for a step that writes. The group has answered by then, so it is only slow if it takes long. */
+const WRITE_MS = 20_000;
 const POLL_MS = 100;
 /** One request copies users for about this long, which keeps it within the RPC timeout. */
 const COPY_MS = 2000;
@@ -71,16 +73,17 @@ export async function admitGroup(context: AdmissionContext, given: ShardGroup, d
     if (report.member === null) checkUsers(given, users);
     const group = { ...given, servers: connection.currentServers() };
     if (dryRun) return { group, isComplete: true, ...(clusterIdentity !== undefined && { clusterIdentity }) };
-    await controller.admit(met, limits);
-    if (users.own.users.length > 0) await client.users.addRetiredKeys(context.retiredKeys, STEP_MS);
+    const writing = { signal, timeoutMs: WRITE_MS };
+    await controller.admit(met, writing);
+    if (users.own.users.length > 0) await client.users.addRetiredKeys(context.retiredKeys, WRITE_MS);
     const isIdentified =
-      !context.keepsIdentities || (await identifyAdmitted(controller, state, { ...met, ...group }, limits));
+      !context.keepsIdentities || (await identifyAdmitted(controller, state, { ...met, ...group }, writing));
     // The map's leader sends all further acknowledgements. This one is there before the group has a shard.
     const isFollowed =
       !context.keepsIdentities ||
       clusterIdentity === undefined ||
       groupsOf(state).has(given.name) ||
-      (await connection.sendReceipt(state, group.servers, STEP_MS));
+      (await connection.sendReceipt(state, group.servers, WRITE_MS));
     return { group, isComplete: !(await copyUsers(client, users, context.clock)) && isIdentified && isFollowed };
   } catch (error) {
     if (error instanceof RefusedError && !error.message.startsWith("group ")) throw refusalBy(given, error);

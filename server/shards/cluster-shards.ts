@@ -74,7 +74,7 @@ export interface KeyPlace {
 const CHANGE_OPTIONS = [...CALL_OPTIONS, "dryRun", "wait", "onProgress"];
 const POLL_MS = 50;
 const DEFAULT_SAMPLE_MS = 1000;
-const ADMIT_TIMEOUT_MS = 20_000;
+const ADMIT_TIMEOUT_MS = 90_000;
 const MAP_TIMEOUT_MS = 10_000;
 const MAX_LOST_REQUESTS = 3;
 const RETRY_MS = 250;

@@ -235,6 +235,7 @@ export class SpaceGate {
     for (const { group } of this.keeper.groups) {
       const roomy = activeFollowersOf(group).filter((id) => this.#stateOf(id) === "ok");
       if (!group.isLeader || 2 * roomy.length <= votersOf(group).length) continue;
+      group.preference.pause();
       group.raft.transferLeadership(roomy[0], { timeoutMs: TICK_MS }).catch(ignoreExpected).catch(report);
     }
   }

@@ -21,6 +21,10 @@ export class BusyError extends errorOf("BUSY") {}
 const COOLDOWN_FACTOR = 9;
 const MIN_COOLDOWN_MS = 100;
 const MAX_COOLDOWN_MS = 5000;
+/** One long cooldown in this time is waived, so that a single slow command does not make the next one time out. */
+const WAIVER_INTERVAL_MS = 30_000;
+/** A shorter cooldown needs no waiver. */
+const HARMLESS_COOLDOWN_MS = 2000;
 /** A command holds the queue at most this long, so that the snapshot of a large state does not block all others for minutes. */
 const MAX_HOLD_MS = 3000;
 const MAX_WAITING = 16;
@@ -54,6 +58,7 @@ export class Access {
   /** Resolves when the last queued operator command has finished. */
   #queueTail: Promise<void> = Promise.resolve();
   #cooldownUntilMs = 0;
+  #waivedAtMs = -Infinity;
   #waiting = 0;
 
   /** `readUsers` is a linearizable read. By default it reads `users`, which is right only without other nodes. */
@@ -108,10 +113,17 @@ export class Access {
     } finally {
       const now = this.#clock.now();
       const busyMs = isCheap ? 0 : now - startedAt;
-      this.#cooldownUntilMs = now + Math.min(Math.max(COOLDOWN_FACTOR * busyMs, MIN_COOLDOWN_MS), MAX_COOLDOWN_MS);
+      this.#cooldownUntilMs = now + this.#cooldownAfter(busyMs, now);
       this.#clock.clearTimeout(timer);
       end();
     }
+  }
+
+  #cooldownAfter(busyMs: number, now: number): number {
+    const ms = Math.min(Math.max(COOLDOWN_FACTOR * busyMs, MIN_COOLDOWN_MS), MAX_COOLDOWN_MS);
+    if (ms <= HARMLESS_COOLDOWN_MS || now < this.#waivedAtMs + WAIVER_INTERVAL_MS) return ms;
+    this.#waivedAtMs = now;
+    return MIN_COOLDOWN_MS;
   }
 
   /**

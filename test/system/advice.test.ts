@@ -13,7 +13,6 @@ import { Child, freePorts } from "../../tools/launcher/index.js";
 import { needs } from "../harness/platform.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { scratch } from "../harness/process/nodes.js";
-import { onceReachable } from "../harness/process/operator.js";
 import { scriptFor } from "../harness/process/processes.js";
 import { until } from "../harness/waiting.js";
 
@@ -48,16 +47,13 @@ test("the commands in messages work as they are printed", async () => {
     return child;
   };
   const succeeds = async (line: string): Promise<void> => {
-    const { code, out, err } = await onceReachable(async () => {
-      const child = type(line);
-      return { code: Number(await child.ended), out: child.stdout, err: child.stderr };
-    });
-    expect(code, out + err).toBe(Exit.ok);
+    const child = type(line);
+    expect(await child.ended, child.stdout + child.stderr).toBe(Exit.ok);
   };
   const [one, two, three] = (await freePorts(3)).map((port) => `127.0.0.1:${port}`) as [string, string, string];
   const access = ["--secret-file", secretFile, "--cluster-id", "shop"];
   const run = (...args: string[]) => kvraft([...args, "--nodes", one, ...access, "--timeout", "30s"]);
-  const change = (...args: string[]) => onceReachable(() => run("member", ...args));
+  const change = (...args: string[]) => run("member", ...args);
   const founding = shell`kvraft serve --myid 1 --nodes ${`1=${one}`} ${access}`;
   const founder = type(founding);
   expect(await run("put", "k", "v")).toMatchObject({ code: Exit.ok });

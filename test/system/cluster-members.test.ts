@@ -9,7 +9,6 @@ import type { NodeAddress } from "../../server/index.js";
 import { freePorts } from "../../tools/launcher/index.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { scratch } from "../harness/process/nodes.js";
-import { onceReachable } from "../harness/process/operator.js";
 import { Program, type Json } from "../harness/process/processes.js";
 
 const nodesIn = (file: string): NodeAddress[] => (JSON.parse(readFileSync(file, "utf8")) as Json)["nodes"] as never;
@@ -21,7 +20,7 @@ test.each([
   const dataDir = scratch();
   const directory = join(dataDir, folder);
   const file = join(dataDir, "cluster.json");
-  const run = (...args: string[]) => onceReachable(() => kvraft([...args, "--config", file, "--timeout", "30s"]));
+  const run = (...args: string[]) => kvraft([...args, "--config", file, "--timeout", "30s"]);
   const start = () => new Program(["cluster", "--port", "0", "--size", "1", "--data-dir", dataDir, ...flags]);
   const isOwn = ({ group = "" }: Json): boolean => group === folder;
   const cluster = start();

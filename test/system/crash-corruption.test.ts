@@ -10,7 +10,7 @@ import type { NodeStatus } from "../../server/index.js";
 import { CLUSTER_VERSION } from "../../service/internal.js";
 import { until } from "../../tools/launcher/index.js";
 import { crashTest, type Scene } from "../harness/process/crash-story.js";
-import { FEW_HEARTBEATS, SNAPSHOT_LIMIT } from "../harness/process/process-cluster.js";
+import { FEW_HEARTBEATS } from "../harness/process/process-cluster.js";
 
 const REPAIR_MS = 30_000;
 
@@ -48,7 +48,7 @@ async function untilStatus({ cluster }: Scene, id: number, what: string, isSo: (
 async function prepare(scene: Scene, id: number): Promise<void> {
   await using client = scene.cluster.connect();
   await scene.load.progress();
-  await client.snapshot(id, SNAPSHOT_LIMIT);
+  await client.snapshot(id);
   await scene.cluster.until(id, "has saved its snapshot", ({ disk }) => disk?.isSavingSnapshot === false);
   await scene.load.progress();
 }

@@ -6,7 +6,6 @@ import { DEFAULT_ENGINE } from "../../server/config/settings.js";
 import { until } from "../../tools/launcher/index.js";
 import { needs } from "../harness/platform.js";
 import { crashTest, MAX_RAFT_STATE, type Scene } from "../harness/process/crash-story.js";
-import { SNAPSHOT_LIMIT } from "../harness/process/process-cluster.js";
 import { smallDisks, type SmallDisk } from "../harness/process/small-disks.js";
 import { byDepth } from "../harness/runner/depth.js";
 
@@ -53,7 +52,7 @@ async function fillAll({ cluster, load }: Scene, disk: SmallDisk): Promise<void>
   const { lastIndex } = await cluster.until(1, "reports its status", () => true);
   await load.progress(byDepth(100, 200));
   for (const id of cluster.ids) {
-    await client.snapshot(id, SNAPSHOT_LIMIT);
+    await client.snapshot(id);
     await cluster.until(id, "has saved a snapshot", (group) => group.disk!.snapshotIndex > lastIndex);
   }
   for (const id of cluster.ids) expect(cluster.running(id).errors).not.toMatch(/the disk (hangs|is full)/);

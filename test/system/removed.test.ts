@@ -6,9 +6,7 @@ import { expect, test, vi } from "vitest";
 
 import { Exit } from "../../tools/cli/outside.js";
 import { TestNodes } from "../harness/process/nodes.js";
-import { LOOKS_DEAD } from "../harness/process/operator.js";
 import { Program, PROGRAM } from "../harness/process/processes.js";
-import { until } from "../harness/waiting.js";
 
 const NODE_MODULE = new URL("../../server/node.js", pathToFileURL(PROGRAM)).href;
 
@@ -32,11 +30,7 @@ test("a removed node exits with the code for removal also if its close fails or 
       nodeFlags: ["--import", `data:text/javascript,${encodeURIComponent(fault)}`],
     });
     await program.event(({ type }) => type === "ready");
-    await until(60_000, "the leader reaches the node", () =>
-      members.add(own, { learner: true }).catch((error) => {
-        if (!LOOKS_DEAD.test(error.code)) throw error;
-      }),
-    );
+    await members.add(own, { learner: true });
     // A node that is removed before it has learned that it was added just keeps waiting.
     await vi.waitFor(() => expect(program.errors).toContain("this node was added"), { timeout: 60_000 });
     await members.remove(id);

@@ -11,7 +11,6 @@ import { connect, type RestoreReport } from "../../server/index.js";
 import { Exit } from "../../tools/cli/outside.js";
 import { addresses, LocalCluster } from "../../tools/launcher/index.js";
 import { kvraft } from "../harness/process/command-line.js";
-import { onceReachable } from "../harness/process/operator.js";
 import { FEW_HEARTBEATS } from "../harness/process/process-cluster.js";
 import { NODE_PROGRAM, type Json } from "../harness/process/processes.js";
 import { LOCK, PREFIX, SteadyClient } from "../harness/process/steady-client.js";
@@ -25,7 +24,7 @@ test("a client notices nothing while machines move, are replaced and run a trial
   const at = (...ids: number[]): string => ids.map((id) => machines.addressOf(id)).join(",");
 
   const run = async (...args: string[]): Promise<Json> => {
-    const { code, out, err } = await onceReachable(() => kvraft([...args, "--json"]));
+    const { code, out, err } = await kvraft([...args, "--json"]);
     expect(code, `${args.join(" ")}\n${out}${err}`).toBe(Exit.ok);
     return JSON.parse(out) as Json;
   };

@@ -1,5 +1,4 @@
 import assert from "node:assert/strict";
-import { setTimeout as sleep } from "node:timers/promises";
 
 import type { MemberOverview } from "../../../server/index.js";
 import { Exit } from "../../../tools/cli/outside.js";
@@ -10,22 +9,6 @@ import type { ProcessCluster } from "./process-cluster.js";
 import type { SteadyClient } from "./steady-client.js";
 
 export const STEP_MS = 60_000;
-
-/** The leader refuses a change of members with these codes if a node is slow to answer its probe, as on a busy machine. */
-export const LOOKS_DEAD = /NO_MAJORITY|NODE_UNREACHABLE/;
-
-/** More refusals than this are not caused by a busy machine. */
-const MAX_REFUSALS = 3;
-
-/** Runs a command as soon as the leader reaches the nodes that it needs, which must all be running. A refusal changes nothing. */
-export async function onceReachable(command: () => Promise<Outcome>): Promise<Outcome> {
-  for (let refusals = 0; ; refusals++) {
-    const outcome = await command();
-    const looksDead = outcome.code === Exit.refused && LOOKS_DEAD.test(outcome.out + outcome.err);
-    if (!looksDead || refusals === MAX_REFUSALS) return outcome;
-    await sleep(1000);
-  }
-}
 
 const eventsIn = (out: string): Json[] =>
   out
@@ -100,7 +83,7 @@ export class Operator {
 
   /** Runs `kvraft member`, which must succeed. The fault strikes as soon as the cluster has accepted the change. */
   async #change(args: readonly string[], voters: number[], fault?: Fault): Promise<void> {
-    const command = await until(STEP_MS, `member ${args.join(" ")} is accepted`, () => this.#request(args));
+    const command = await this.#request(args);
     await fault?.();
     const { code, out, err } = await within(STEP_MS, `member ${args.join(" ")} ends`, command.ended);
     assert.equal(code, Exit.ok, out + err);
@@ -112,17 +95,15 @@ export class Operator {
     await this.#client.progress();
   }
 
-  /** Resolves to the command once its change is accepted, or to undefined if a stall has made living nodes look dead. */
-  async #request(args: readonly string[]): Promise<{ ended: Promise<Outcome> } | undefined> {
+  /** Resolves to the command once its change is accepted, or it has ended. */
+  async #request(args: readonly string[]): Promise<{ ended: Promise<Outcome> }> {
     const cluster = this.#cluster;
     const { generation } = cluster;
     const seeds = this.voters.map((id) => cluster.addressOf(id)).join(",");
     const ended = kvraft(["member", ...args, "--nodes", seeds, "--timeout", String(STEP_MS), "--json"]);
     const end = track(ended);
     await until(STEP_MS, `member ${args.join(" ")} is answered`, () => cluster.generation > generation || end.settled);
-    if (end.value?.code !== Exit.refused) return { ended };
-    assert.match(JSON.stringify(eventsIn(end.value.out)[0]), LOOKS_DEAD);
-    return undefined;
+    return { ended };
   }
 }
 

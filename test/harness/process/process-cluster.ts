@@ -21,9 +21,6 @@ const STATUS_MS = 1000;
 const CHANGE_MS = 15_000;
 const GROUP = "kv";
 
-/** The options of a snapshot call. After a slow operator command, a node delays the next one by as much as the default timeout. */
-export const SNAPSHOT_LIMIT = { timeoutMs: 30_000 };
-
 /** Settings for a story with many nodes or long waits, in which heartbeats would take much of the CPU time. */
 export const FEW_HEARTBEATS: Partial<NodeConfig> = byDepth({ timeout: 600, heartbeatInterval: 200 }, {});
 
@@ -190,7 +187,7 @@ export class ProcessCluster extends LocalCluster {
   snapshots(): Promise<Uint8Array[]> {
     return until(2 * SAME_MS, "all nodes have snapshots of the same entry", async () => {
       await this.allTheSame();
-      for (const id of this.ids) await this.#client.snapshot(id, SNAPSHOT_LIMIT);
+      for (const id of this.ids) await this.#client.snapshot(id);
       const groups = await this.#groups();
       // The engine has the snapshot before the disk does. Compare the last command's index, not a new leader's no-op.
       const index = groups[0]?.snapshotIndex ?? 0;

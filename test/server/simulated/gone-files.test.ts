@@ -98,7 +98,7 @@ test("a backup reads a sharded store from memory too", () =>
     async (cluster) => {
       await cluster.startAll();
       const client = cluster.connect();
-      await client.shards.init({ shards: 2 });
+      await client.shards.init({ count: 2 });
       await client.shards.join(
         "a",
         cluster.ids.map((id) => addressText(cluster.addressOf(id))),

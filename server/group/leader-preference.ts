@@ -1,0 +1,86 @@
+// Moves a group's leadership to one of the setting `preferredLeaders`.
+//
+// A leader that its own setting does not name hands over to a preferred voter that has been healthy for a while. It
+// skips a node whose own setting would pass the leadership on, so different settings cause no cycle. A node that gives
+// up leadership for a reason pauses the preference. Its successors learn of that from its status.
+
+import type { ReplicatedLog } from "../../consensus/index.js";
+import type { Clock } from "../../runtime/index.js";
+import type { Logger } from "../../transport/index.js";
+import { allGroups, notReady, type NodeStatus } from "../protocol/status.js";
+
+export const PREFERENCE_CHECK_MS = 1000;
+const HEALTHY_FOR_MS = 10_000;
+const PAUSE_MS = 600_000;
+/** A transfer stalls writes, so one that fails, or a preferred node that keeps crashing, must not cause many. */
+const MIN_INTERVAL_MS = 60_000;
+
+export interface PreferenceOptions {
+  readonly group: string;
+  readonly clock: Clock;
+  readonly logger: Logger;
+}
+
+/** Whether a node with this setting passes its leadership on. */
+export function prefersOthers(id: number, preferredLeaders: readonly number[] = []): boolean {
+  return preferredLeaders.length > 0 && !preferredLeaders.includes(id);
+}
+
+export class LeaderPreference {
+  readonly #logOf: () => ReplicatedLog;
+  readonly #options: PreferenceOptions;
+  #healthySince = new Map<number, number>();
+  #pausedUntilMs = -Infinity;
+  /** A node has caught up if it has stored what was committed at the previous check. */
+  #lastCommitIndex = 0;
+
+  constructor(logOf: () => ReplicatedLog, options: PreferenceOptions) {
+    this.#logOf = logOf;
+    this.#options = options;
+  }
+
+  /** The time that is left of the pause. */
+  get pausedMs(): number {
+    return Math.max(0, Math.floor(this.#pausedUntilMs - this.#options.clock.now()));
+  }
+
+  /** Call it before this node gives up leadership for an operator, or over its disk. */
+  pause(): void {
+    if (this.#logOf().getState().isLeader) this.#pauseFor(PAUSE_MS);
+  }
+
+  /** Call it every `PREFERENCE_CHECK_MS` on a node that prefers others. @throws what a transfer throws */
+  async check(preferred: readonly number[], statusOf: (id: number) => Promise<NodeStatus | null>): Promise<void> {
+    const { clock, group, logger } = this.#options;
+    const log = this.#logOf();
+    const { commitIndex, followers } = log.status();
+    const voters = followers.filter(({ active, isVoter }) => active && isVoter);
+    const statuses = (await Promise.all(voters.map(({ id }) => statusOf(id)))).filter((status) => status !== null);
+    for (const status of statuses) this.#pauseFor(allGroups(status)[group]?.preferencePausedMs ?? 0);
+
+    const now = clock.now();
+    const healthy = statuses.filter((status) => this.#couldLead(status, voters));
+    this.#healthySince = new Map(healthy.map(({ id }) => [id, this.#healthySince.get(id) ?? now]));
+    this.#lastCommitIndex = commitIndex;
+    const target = preferred.find((id) => now - (this.#healthySince.get(id) ?? now) >= HEALTHY_FOR_MS);
+    if (target === undefined || this.pausedMs > 0) return;
+    this.#pauseFor(MIN_INTERVAL_MS);
+    logger.info({ group, node: target }, `transferring leadership to the preferred node ${target}`);
+    await log.transferLeadership(target);
+  }
+
+  #couldLead(status: NodeStatus, voters: readonly { readonly id: number }[]): boolean {
+    const replica = allGroups(status)[this.#options.group];
+    if (replica === undefined || replica.isChangingMembers === true) return false;
+    if (replica.durableIndex < this.#lastCommitIndex || notReady(status).length > 0) return false;
+    if (prefersOthers(status.id, status.preferredLeaders)) return false;
+    if ((status.diskSpace ?? "ok") !== "ok" || status.slow?.some(({ peer }) => peer === null)) return false;
+    return status.peers.every(
+      ({ id, connection }) => connection === "ready" || !voters.some((voter) => voter.id === id),
+    );
+  }
+
+  #pauseFor(ms: number): void {
+    this.#pausedUntilMs = Math.max(this.#pausedUntilMs, this.#options.clock.now() + ms);
+  }
+}

@@ -1,0 +1,97 @@
+// Finds a disk or a link that stays slow. A figure is the least of several samples, so a single stall reports nothing.
+
+import { getOrMake } from "../../runtime/index.js";
+import type { StorageStats } from "../../storage/index.js";
+import type { Logger } from "../../transport/index.js";
+import type { NodeStatus, Slowness } from "../protocol/status.js";
+
+export const SLOWNESS_CHECK_MS = 1000;
+const SYNC_SAMPLES = 3;
+const PING_SAMPLES = 5;
+const SLOW_SYNC_MS = 200;
+/** A link is slow if fewer round trips than this fit into an election timeout, and one takes at least `SLOW_LINK_MS`. */
+const ROUND_TRIPS_PER_TIMEOUT = 5;
+const SLOW_LINK_MS = 100;
+
+export interface SlownessOptions {
+  readonly electionTimeoutMs: number;
+  readonly logger: Logger;
+  readonly storages: () => readonly Pick<StorageStats, "syncs" | "lastSyncMs">[];
+  /** Returns the time of the last ping to each connected peer, by id. */
+  readonly pings: () => ReadonlyMap<number, number>;
+}
+
+export class SlownessWatch {
+  /** What is slow now. */
+  found: readonly Slowness[] = [];
+  readonly #options: SlownessOptions;
+  readonly #syncCounts: number[] = [];
+  readonly #syncs: number[] = [];
+  readonly #pings = new Map<number, number[]>();
+
+  constructor(options: SlownessOptions) {
+    this.#options = options;
+  }
+
+  /** Call it every `SLOWNESS_CHECK_MS`. It logs what has become slow. */
+  check(): void {
+    const found = [...this.#slowDisk(), ...this.#slowLinks()];
+    for (const slowness of found) {
+      if (this.#isKnown(slowness.peer)) continue;
+      const { text, advice } = describeSlowness(slowness);
+      this.#options.logger.warn({ ...slowness }, `${text}; ${advice}`);
+    }
+    this.found = found;
+  }
+
+  #slowDisk(): Slowness[] {
+    for (const [i, { syncs, lastSyncMs }] of this.#options.storages().entries()) {
+      if (syncs > (this.#syncCounts[i] ?? 0)) addSample(this.#syncs, lastSyncMs, SYNC_SAMPLES);
+      this.#syncCounts[i] = syncs;
+    }
+    return this.#judge(null, this.#syncs, SYNC_SAMPLES, SLOW_SYNC_MS);
+  }
+
+  #slowLinks(): Slowness[] {
+    const pings = this.#options.pings();
+    const limitMs = Math.max(SLOW_LINK_MS, this.#options.electionTimeoutMs / ROUND_TRIPS_PER_TIMEOUT);
+    for (const peer of this.#pings.keys()) if (!pings.has(peer)) this.#pings.delete(peer);
+    return [...pings].flatMap(([peer, ms]) => {
+      const samples = getOrMake(this.#pings, peer, (): number[] => []);
+      addSample(samples, ms, PING_SAMPLES);
+      return this.#judge(peer, samples, PING_SAMPLES, limitMs);
+    });
+  }
+
+  /** The limit has hysteresis, so that a figure near it does not fill the log. */
+  #judge(peer: number | null, samples: readonly number[], needed: number, limitMs: number): Slowness[] {
+    const ms = Math.round(Math.min(...samples));
+    return samples.length === needed && ms >= (this.#isKnown(peer) ? 0.8 * limitMs : limitMs) ? [{ peer, ms }] : [];
+  }
+
+  #isKnown(peer: number | null): boolean {
+    return this.found.some((slowness) => slowness.peer === peer);
+  }
+}
+
+function addSample(samples: number[], ms: number, kept: number): void {
+  if (samples.push(ms) > kept) samples.shift();
+}
+
+export function describeSlowness({ peer, ms }: Slowness): { readonly text: string; readonly advice: string } {
+  if (peer === null) {
+    return {
+      text: `the disk is slow: a sync takes ${ms} ms`,
+      advice: "use a faster volume, raise its limit on IOPS, or move other load off it",
+    };
+  }
+  return {
+    text: `the link to node ${peer} is slow: a round trip takes ${ms} ms`,
+    advice: `check the network; if the nodes are that far apart, set preferredLeaders, and electionTimeout above ${ROUND_TRIPS_PER_TIMEOUT * ms} ms`,
+  };
+}
+
+/** Returns the figure of a node's slow link to `peer`, or of its slow disk for null. It is 0 if that is not slow. */
+export function slowMsOf(status: NodeStatus | null, peer: number | null = null): number {
+  return status?.slow?.find((slowness) => slowness.peer === peer)?.ms ?? 0;
+}

@@ -1,0 +1,194 @@
+// @module-tag slow
+// Whole nodes with the default settings, on disks and links that stay slow.
+
+import { describe, expect, test } from "vitest";
+
+import { ENGINE_NAMES } from "../../../server/config/settings.js";
+import { openStore } from "../../../server/index.js";
+import { findingsOf } from "../../../server/monitoring/findings.js";
+import { checkReadiness } from "../../../server/monitoring/readiness.js";
+import { allGroups } from "../../../server/protocol/status.js";
+import { SimDisk, simulate } from "../../../sim/index.js";
+import { NodeCluster } from "../../../tools/sweep/nodes/index.js";
+import { silentLogger } from "../../../transport/index.js";
+import { FIXED_SEED, seedsOf } from "../../harness/runner/depth.js";
+import { Pool } from "../../harness/sim/pool.js";
+
+const LONG = { timeoutMs: 300_000 };
+
+const withCluster = (options, tell, seed = FIXED_SEED) =>
+  simulate({ seed, limitMs: 3_600_000 }, async (runtime) => {
+    const { clock } = runtime;
+    const cluster = await NodeCluster.start(runtime, options);
+    const client = cluster.connect();
+    await client.clerk.put("k", "first");
+    await clock.sleep(2000);
+    const leader = (await cluster.leader()).id;
+    const others = cluster.ids.filter((id) => id !== leader);
+    const slowDown = (ms, ...ids) => ids.forEach((id) => (cluster.machine(id).timing.extraSyncMs = ms));
+    const keepWriting = async () => {
+      for (;;) await Promise.all([client.clerk.increment("n"), clock.sleep(200)]);
+    };
+    return tell({ cluster, client, clock, leader, others, slowDown, keepWriting, pool: new Pool(cluster) });
+  });
+
+describe.each(ENGINE_NAMES)("%s", (engine) => {
+  test.each([
+    [0, 0, 2250],
+    [400, 400, 6000],
+    [500, 500, 6900],
+    [700, 700, 9750],
+    [1100, 0, 13_800],
+    [3000, 0, 30_000],
+    [3000, 3000, 30_000],
+  ])("survivors whose syncs take %i and %i ms write again within %i ms", async (first, second, limitMs) => {
+    const failOver = async ({ cluster, client, clock, leader, others, slowDown }) => {
+      slowDown(first, others[0]);
+      slowDown(second, others[1]);
+      cluster.crash(leader);
+      const begun = clock.now();
+      await client.clerk.put("k", "later", LONG);
+      return clock.now() - begun;
+    };
+    for (const seed of seedsOf(5, FIXED_SEED))
+      expect(await withCluster({ settings: { engine } }, failOver, seed), `seed ${seed}`).toBeLessThan(limitMs);
+  });
+
+  test("a lone store opens, writes and closes with syncs of 3 s", () =>
+    simulate({ seed: 1, limitMs: 600_000 }, async (runtime) => {
+      const disk = new SimDisk(runtime, { latency: (operation) => (operation === "sync" ? 3000 : 0) }).mount();
+      for (const visits of [1, 2]) {
+        await using store = await openStore({ dataDir: "/data", disk, engine, runtime });
+        expect(await store.increment("visits")).toBe(visits);
+      }
+    }));
+
+  test("a new cluster forms with syncs of 3 s", () =>
+    simulate({ seed: 1, limitMs: 600_000 }, async (runtime) => {
+      const cluster = new NodeCluster(runtime, { settings: { engine } });
+      for (const id of cluster.ids) cluster.machine(id).timing.extraSyncMs = 3000;
+      await cluster.startAll();
+      expect(await cluster.connect().clerk.increment("n")).toBe(1);
+      await new Pool(cluster).named(1, 2, 3);
+    }));
+
+  /** Each call returns whether it has had its effect. */
+  const CALLS = {
+    transfer: async ({ client, others }) => (await client.transferLeadership(others[0], LONG)) === others[0],
+    snapshot: async ({ client }) => (await client.snapshot(1, LONG)).groups.kv.snapshotIndex > 0,
+    verify: async ({ client }) => (await client.verify(LONG)).isIntact,
+    canStop: async ({ client }) => (await client.canStop(1, LONG)).canStop,
+    users: async ({ client }) => typeof (await client.users.set("app", { read: [""] }, LONG)) === "string",
+    async backup({ client }) {
+      for await (const chunk of client.backup(LONG)) if (Buffer.from(chunk).includes("first")) return true;
+      return false;
+    },
+    async replace({ cluster, client, leader }) {
+      await cluster.join(4);
+      return (await client.members.replace(leader, cluster.addressOf(4), LONG)).members.at(-1).id === 4;
+    },
+  };
+
+  test.each(Object.keys(CALLS))("the operator's %s works under load with syncs of 3 s", (name) =>
+    withCluster({ spares: 1, settings: { engine, maxRaftState: 2000 } }, async (world) => {
+      world.slowDown(3000, 1, 2, 3, 4);
+      void world.keepWriting();
+      await world.clock.sleep(15_000);
+      expect(await CALLS[name](world)).toBe(true);
+    }),
+  );
+
+  test("a learner with a slow disk gets its vote in a busy cluster", () =>
+    withCluster({ spares: 1, settings: { engine } }, async ({ cluster, client, slowDown, keepWriting }) => {
+      slowDown(3000, 4);
+      void keepWriting();
+      await cluster.join(4);
+      expect((await client.members.add(cluster.addressOf(4), LONG)).members.at(-1).role).toBe("voter");
+    }));
+
+  test("a shard moves with syncs of 3 s", () =>
+    withCluster({ settings: { engine, groups: ["kv", "a", "b"] } }, async ({ client, pool, slowDown }) => {
+      const servers = [1, 2, 3].map((id) => pool.at(id));
+      await client.clerk.delete("k");
+      await client.shards.init({ count: 2 });
+      await client.shards.join("a", servers, { group: "a" });
+      await client.clerk.put("f/k", "moved");
+      slowDown(3000, 1, 2, 3);
+      await client.shards.join("b", servers, { group: "b", ...LONG });
+      await client.shards.leave("a", LONG);
+      expect(await client.clerk.get("f/k")).toBe("moved");
+    }));
+});
+
+test("a lock's holder gives up with a tenth of its TTL left, however slow the disks are", () =>
+  withCluster({}, async ({ cluster, client, clock, leader, others, slowDown }) => {
+    const lock = await client.clerk.lock("door", { ttlMs: 5000 });
+    slowDown(3000, ...others);
+    cluster.crash(leader);
+    await clock.sleep(4500);
+    expect(lock.signal.aborted).toBe(true);
+  }));
+
+describe("a short stall", () => {
+  const settings = { electionTimeout: 5000 };
+  /** Pauses a node that leads no system group, and returns another such node. */
+  const pauseOne = ({ cluster, clock }, ms) => {
+    const [paused, other] = cluster.ids.filter((id) => allGroups(cluster.node(id).status()).users.role !== "leader");
+    cluster.machine(paused).pause();
+    clock.setTimeout(() => cluster.machine(paused).resume(), ms);
+    return other;
+  };
+
+  test("of a voter fails neither a change of members nor their list", () =>
+    withCluster({ settings }, async (world) => {
+      const { client, clock } = world;
+      await clock.sleep(20_000);
+      pauseOne(world, 3000);
+      expect((await client.members.list()).members.map(({ problem }) => problem)).toEqual([null, null, null]);
+      expect((await client.members.remove(pauseOne(world, 3000), { timeoutMs: 30_000 })).members).toHaveLength(2);
+    }));
+
+  test.each([undefined, 5000])("that lasts gives the refusal, not a timeout (timeoutMs %s)", (timeoutMs) =>
+    withCluster({ settings }, async (world) => {
+      await world.clock.sleep(20_000);
+      const removal = world.client.members.remove(pauseOne(world, 600_000), { timeoutMs });
+      await expect(removal).rejects.toMatchObject({
+        code: "NO_MAJORITY",
+        message: expect.stringContaining("only if it is gone for good"),
+      });
+    }),
+  );
+
+  test("of one call does not make the next time out", () =>
+    withCluster({ settings: { electionTimeout: 1500 } }, async ({ cluster, client, others: [dead, living] }) => {
+      cluster.crash(dead);
+      await expect(client.transferLeadership(dead)).rejects.toMatchObject({ code: "TRANSFER_FAILED" });
+      expect(await client.transferLeadership(living)).toBe(living);
+    }));
+});
+
+test.each([
+  ["disk", {}, /the disk is slow: a sync takes 20\d\d ms/, /^kvraft_slow_disk_seconds 2/m],
+  [
+    "link",
+    { conditions: { delayMs: [80, 80] } },
+    /link to node \d is slow: a round trip takes 160 ms/,
+    /^kvraft_slow_link_seconds.* 0.16/m,
+  ],
+])("status, the log and the metrics name a slow %s", (part, options, text, metric) => {
+  const warnings = [];
+  const logger = { ...silentLogger, warn: (_, line) => void warnings.push(line) };
+  return withCluster(
+    { ...options, settings: { logger } },
+    async ({ cluster, client, clock, leader, slowDown, keepWriting }) => {
+      if (part === "disk") slowDown(2000, leader);
+      void keepWriting();
+      await clock.sleep(20_000);
+      const findings = findingsOf(await checkReadiness(() => client.status(), clock));
+      const finding = { severity: "warning", text: expect.stringMatching(text), advice: expect.any(String) };
+      expect(findings).toMatchObject(Array(part === "disk" ? 1 : 3).fill(finding));
+      expect(warnings.filter((line) => text.test(line))).toHaveLength(part === "disk" ? 1 : 6);
+      expect(await cluster.node(leader).metrics()).toMatch(metric);
+    },
+  );
+});
