@@ -122,6 +122,7 @@ test.each([false, true])("a partly received promise is discarded with its ballot
   const entries = [value(100_001, "b"), value(100_001, "c"), value(100_001, "d")];
   const accept = { type: "accept", sender: 1, seq: 1, ballot: 100_001, first: 1, entries, commitIndex: 3 } as const;
   proposer.core.step(5000, { type: "request", request: 1, message: { ...accept, readContext: 0 } });
+  proposer.persisted();
   proposer.core.takeEffects();
   proposer.core.step(20_000, { type: "tick" });
   const asked = proposer.core.takeEffects().flatMap((effect) => (effect.type === "send" ? [effect.message] : []));
@@ -153,6 +154,7 @@ test("votes in its own earlier ballot do not count in the current one", () => {
   proposer.persisted();
   proposer.promise(1, [vote(1, 1, "a")]);
   proposer.voted(1, 100_001, { count: 0 });
+  proposer.persisted();
   proposer.core.step(9000, { type: "tick" });
   expect(proposer.core.state.term).toBe(200_000);
   proposer.core.step(9000, { type: "persisted", write: proposer.core.state.lastWrite });
@@ -176,7 +178,9 @@ test.each(["before it leads again", "after that"])(
     const late = core.state.lastWrite;
     proposer.voted(1, 100_001, { count: 0 });
     if (when !== "after that") core.step(5000, { type: "persisted", write: late });
-    core.step(9000, { type: "tick" });
+    // The timer runs out at once. Later, the server would wait for its slow disk.
+    core.state.electionDeadline = 5000;
+    core.step(5000, { type: "tick" });
     // The others are a majority without this server's own promise.
     const promise = {
       requestBallot: 200_000,

@@ -194,6 +194,7 @@ describe("a joining server", () => {
     const rest = { config: defaultReplicaConfig, random: new SeededRandom(1), stored: new Persister().load(), now: 0 };
     const core = new RaftCore({ me: 0, members: [0], incarnation: "new", isJoining: true, ...rest, ...options });
     if (message !== undefined) core.step(0, { type: "request", request: 1, message });
+    core.step(0, { type: "persisted", write: core.state.lastWrite });
     core.step(core.deadline(), { type: "tick" });
     return core.state.role !== "follower";
   }

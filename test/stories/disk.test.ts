@@ -22,12 +22,14 @@ test("a server without peers acknowledges only durable entries", () => {
 });
 
 test("a candidate does not count its own vote before it is durable", () => {
-  // The disk is slow when a server without peers campaigns, in term 1 and, some time later, in term 2.
+  // The disk is slow when a server without peers campaigns, in term 1 and then in term 2.
   const story = new Story(1, { config: { preVote: false } });
   story.holdDisk(0);
   story.standForElection(0);
   // One vote would be enough; but after a crash it might give another in the same term.
   expect(story.core(0).state).toMatchObject({ role: "candidate", term: 1 });
+  // Its timer runs out before it can tell that its disk is slow.
+  story.core(0).state.electionDeadline = story.now;
   story.standForElection(0);
   // The write of its vote in term 1 is done, which is none in term 2.
   story.releaseDisk(0, 1);

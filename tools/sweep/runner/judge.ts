@@ -8,9 +8,9 @@ import {
   generateShardedPlan,
   runPlan,
   withClocks,
+  withSlowness,
 } from "../index.js";
 import type { EngineName, MakeProgram, Outcome, Plan } from "../index.js";
-import { withSlowness } from "../plan/slow.js";
 
 /**
  * What a sweep can run instead of bare servers: whole nodes, sharded stores, or fleets. Each is a flag of `kvraft sweep`.
