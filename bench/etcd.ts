@@ -10,6 +10,7 @@ import { hasEtcd, PACKAGES } from "./lib/etcd/cluster.js";
 import type { Expiry } from "./lib/expiry.js";
 import { grouped, markdownTable, percentile } from "./lib/figures.js";
 import { loadPackage, loadRival, RIVAL_VERSIONS, ROOT } from "./lib/package.js";
+import { measureRegions } from "./lib/regions.js";
 import { etcdSide, kvraftSide, ratioOf, takeTurn, warmUp, watchHost } from "./lib/sides.js";
 import type { Side, SideFigures, SideLoad, Turn } from "./lib/sides.js";
 
@@ -34,6 +35,7 @@ const HELP = `npm run bench -- etcd [options]
   --parts calls,waiters,expiry   plain calls; watch fan-out and the lock queue; mass expiry;
                          beside another version the default is calls
                          or port, alone: the Go client on both sides, against kvraft's etcd port
+                         or regions, alone: one client on each side, and nodes 30, 60 and 80 ms apart
   --tls                  mutual TLS on all connections, as with Kubernetes; only for the part port
   --scale 1              multiplies the watchers, waiters and keys of the last two parts
   --loads 256,256x256,64,1   clients; with x and how many connections they have, else one for all
@@ -173,9 +175,26 @@ function startPrograms(count: number): ChildProcess[] {
   return programs;
 }
 
+async function printTable(measured: AsyncIterable<string[]>): Promise<void> {
+  const rows: string[][] = [];
+  for await (const row of measured) if (rows.push(row) > 1) console.error(row.join("  "));
+  console.log(`${markdownTable(rows)}\n`);
+}
+
+async function compareRegions(): Promise<void> {
+  const { rival, dir, seconds, rounds } = options;
+  if (rival !== "etcd" || options.tls) throw new Error("the part regions takes neither another --rival nor --tls");
+  if (!(await hasEtcd())) throw new Error(`install ${PACKAGES}`);
+  mkdirSync(dir, { recursive: true });
+  const describeHost = watchHost();
+  await printTable(measureRegions(await loadPackage("kvraft", ROOT), dir, Number(seconds), Number(rounds)));
+  console.log(describeHost());
+}
+
 async function main(): Promise<void> {
   const { rival, dir } = options;
   const parts = (options.parts ?? (rival === "etcd" ? "calls,waiters,expiry" : "calls")).split(",").map((name) => {
+    if (name === "regions") throw new Error("the part regions needs a run of its own");
     const part = PARTS[name];
     if (part === undefined) throw new Error(`there is no part "${name}"; see --help`);
     return part;
@@ -202,11 +221,7 @@ async function main(): Promise<void> {
   for (const side of [own, other]) await warmUp(side, Number(options["warm-up"]));
   const programs = startPrograms(Number(options.busy));
   const describeHost = watchHost();
-  for (const part of parts) {
-    const rows: string[][] = [];
-    for await (const row of part([own, other])) if (rows.push(row) > 1) console.error(row.join("  "));
-    console.log(`${markdownTable(rows)}\n`);
-  }
+  for (const part of parts) await printTable(part([own, other]));
   console.log(`${own.name} / ${other.name}: medians of ${options.rounds} turns; three nodes and the load on loopback`);
   if (programs.length > 0) console.log(`beside ${programs.length} other programs that keep a core busy each`);
   for (const program of programs) program.kill("SIGKILL");
@@ -215,4 +230,5 @@ async function main(): Promise<void> {
 
 for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => process.exit(130));
 if (options.help) console.log(HELP);
+else if (options.parts === "regions") await compareRegions();
 else await main();

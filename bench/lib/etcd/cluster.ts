@@ -57,12 +57,16 @@ export interface EtcdLoad {
   readonly connections: number;
   readonly spread?: boolean;
   readonly seconds?: number;
+  readonly leader?: number;
+  readonly valueBytes?: number;
+  readonly intervalMs?: number;
   readonly keys?: number;
   readonly keysPerLease?: number;
 }
 
 export interface EtcdFigures {
   readonly perSecond: number;
+  readonly medianMs: number;
   readonly p99Ms: number;
   readonly maxMs: number;
   /** The CPU time per operation, for all nodes and the load program together. */
@@ -71,6 +75,9 @@ export interface EtcdFigures {
   readonly nodeCpuMicros: number;
   readonly elections: number;
 }
+
+/** For each kind of an etcd member's ports, returns the port of a proxy through which others reach it. */
+type Detours = Readonly<Record<"peer" | "client", (id: number, port: number) => Promise<number>>>;
 
 /** Three processes that serve etcd's API on loopback, and the Go program that generates their load. */
 export class EtcdCluster {
@@ -91,15 +98,26 @@ export class EtcdCluster {
   }
 
   /** Starts etcd, or kvraft if `script` is the script of its command. With `hasTls`, all connections use mutual TLS. */
-  static async start(folder: string, load: string, script?: string, hasTls = false): Promise<EtcdCluster> {
-    const cluster = new LocalCluster({ script: script ?? "", folder, nodes: await addresses(NODES) });
+  static async start(
+    folder: string,
+    load: string,
+    script?: string,
+    hasTls = false,
+    via?: Detours,
+  ): Promise<EtcdCluster> {
+    const bound = await addresses(NODES);
+    const nodes = await Promise.all(
+      bound.map(async (node) => ({ ...node, port: (await via?.peer(node.id, node.port)) ?? node.port })),
+    );
+    const cluster = new LocalCluster({ script: script ?? "", folder, nodes });
     const ports = await freePorts(NODES);
     const issue = hasTls ? authorityIn(cluster.directory) : undefined;
-    const urls = ports.map((port) => `${hasTls ? "https" : "http"}://${LOOPBACK}:${port}`);
+    const urlOf = (port: number): string => `${hasTls ? "https" : "http"}://${LOOPBACK}:${port}`;
+    const urls = await Promise.all(ports.map(async (port, i) => urlOf((await via?.client(i + 1, port)) ?? port)));
     const servers = await Promise.all(
-      cluster.ids.map(async (id, i) => {
+      bound.map(async ({ id, port }, i) => {
         const tls = issue?.(String(id));
-        if (script === undefined) return startEtcd(cluster, id, urls[i] as string, tls);
+        if (script === undefined) return startEtcd(cluster, id, urlOf(ports[i] as number), tls, urlOf(port));
         cluster.configure(id, { etcdPort: ports[i] as number, ...(tls && { tls }) });
         return cluster.start(id);
       }),
@@ -141,14 +159,20 @@ export class EtcdCluster {
 }
 
 /** Starts a member of etcd with the address and the data directory of the cluster's node `id`. */
-export function startEtcd(cluster: LocalCluster, id: number, clientUrl: string, tls?: TlsFiles): Child {
+export function startEtcd(
+  cluster: LocalCluster,
+  id: number,
+  clientUrl: string,
+  tls?: TlsFiles,
+  boundUrl?: string,
+): Child {
   const peerUrlOf = (member: number): string => `${tls ? "https" : "http"}://${cluster.addressOf(member)}`;
   return new Child("etcd", [
     `--name=n${id}`,
     `--data-dir=${cluster.dataOf(id)}`,
     `--listen-client-urls=${clientUrl}`,
     `--advertise-client-urls=${clientUrl}`,
-    `--listen-peer-urls=${peerUrlOf(id)}`,
+    `--listen-peer-urls=${boundUrl ?? peerUrlOf(id)}`,
     `--initial-advertise-peer-urls=${peerUrlOf(id)}`,
     `--initial-cluster=${cluster.ids.map((member) => `n${member}=${peerUrlOf(member)}`).join()}`,
     "--initial-cluster-state=new",

@@ -39,12 +39,16 @@ type request struct {
 	Connections int  // The clients share this many connections to the leader.
 	Spread      bool // The connections go to all members in turn instead.
 	Seconds     float64
+	Leader      int // If it is set, the member at this position, from 1, becomes the leader first.
+	ValueBytes  int // If it is set, it replaces the usual size.
+	IntervalMs  int // If it is set, each client begins its calls this far apart.
 	// Only the part "expiry" uses these two.
 	Keys, KeysPerLease int
 }
 
 type figures struct {
 	PerSecond  float64 `json:"perSecond"`
+	MedianMs   float64 `json:"medianMs"`
 	P99Ms      float64 `json:"p99Ms"`
 	MaxMs      float64 `json:"maxMs"`
 	Operations int     `json:"operations"` // This counts all operations between "begin" and "end".
@@ -94,7 +98,17 @@ func (p pool) leader(ctx context.Context, endpoints []string) (string, uint64) {
 	}
 }
 
-var value = strings.Repeat("v", valueBytes)
+// Makes the member at `target` the leader.
+func (p pool) moveLeader(ctx context.Context, endpoints []string, target string) {
+	leader, _ := p.leader(ctx, endpoints)
+	status, err := p.connect(target, 1)[0].Status(ctx, target)
+	must(err)
+	_, err = p.connect(leader, 1)[0].MoveLeader(ctx, status.Header.MemberId)
+	must(err)
+}
+
+// The value that the current request writes.
+var value string
 
 func key(random *rand.Rand) string {
 	return fmt.Sprintf("bench%04d", random.Intn(keys))
@@ -173,7 +187,13 @@ func calls(ctx context.Context, connections []*connection, r request) figures {
 	from := time.Now().Add(r.duration() / warmUp)
 	until := from.Add(r.duration())
 	inParallel(r.Clients, func(i int) {
+		interval := time.Duration(r.IntervalMs) * time.Millisecond
+		first := time.Now().Add(interval * time.Duration(i) / time.Duration(r.Clients))
 		for begun := time.Now(); begun.Before(until); counts[i]++ {
+			if interval > 0 {
+				time.Sleep(time.Until(first.Add(interval * time.Duration(counts[i]))))
+				begun = time.Now()
+			}
 			must(operations[i](ctx))
 			ended := time.Now()
 			// A call counts even if it began in the warm-up. Otherwise long latencies would lower the rate.
@@ -205,6 +225,7 @@ func summarize(waits []time.Duration, done int, took time.Duration, operations i
 	sort.Slice(waits, func(i, j int) bool { return waits[i] < waits[j] })
 	return figures{
 		PerSecond:  float64(done) / took.Seconds(),
+		MedianMs:   waits[len(waits)/2].Seconds() * 1000,
 		P99Ms:      waits[len(waits)*99/100].Seconds() * 1000,
 		MaxMs:      waits[len(waits)-1].Seconds() * 1000,
 		Operations: operations,
@@ -241,12 +262,13 @@ func main() {
 	endpoints := strings.Split(os.Args[1], ",")
 	open := pool{}
 	for input := json.NewDecoder(os.Stdin); ; {
-		var r request
+		r := request{ValueBytes: valueBytes}
 		err := input.Decode(&r)
 		if err == io.EOF {
 			return
 		}
 		must(err)
+		value = strings.Repeat("v", r.ValueBytes)
 		run := calls
 		switch r.Part {
 		case "fan-out":
@@ -257,6 +279,9 @@ func main() {
 			run = expiry
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), timeout+2*r.duration())
+		if r.Leader > 0 {
+			open.moveLeader(ctx, endpoints, endpoints[r.Leader-1])
+		}
 		leader, termBefore := open.leader(ctx, endpoints)
 		connections := open.connect(leader, r.Connections)
 		if r.Spread {

@@ -14,6 +14,8 @@ export interface Conditions {
   jitterMs: number;
   /** The bandwidth, which all connections share. */
   bytesPerSecond: number;
+  /** The most bytes in flight on one connection. Beyond that the sender waits, as with real buffers. */
+  maxQueuedBytes: number;
 }
 
 /** One direction through the proxy. */
@@ -22,10 +24,14 @@ interface Direction extends Conditions {
   freeAt: number;
 }
 
-const CLEAR: Readonly<Conditions> = { isBlocked: false, delayMs: 0, jitterMs: 0, bytesPerSecond: Infinity };
+const CLEAR: Readonly<Conditions> = {
+  isBlocked: false,
+  delayMs: 0,
+  jitterMs: 0,
+  bytesPerSecond: Infinity,
+  maxQueuedBytes: 256 << 10,
+};
 
-/** The most bytes in flight in one direction of a connection. Beyond that the sender waits, as with real buffers. */
-const MAX_QUEUED_BYTES = 256 << 10;
 /** A slow link sends this many chunks per second, so that no connection waits long for another one. */
 const PIECES_A_SECOND = 100;
 /** Timers fire a few milliseconds late. The link may make up for this much lost time, so that it still reaches its bandwidth. */
@@ -58,7 +64,7 @@ class Flow {
     this.#random = random;
     from.on("data", (bytes) => {
       this.#queuedBytes += bytes.length;
-      if (this.#queuedBytes > MAX_QUEUED_BYTES) from.pause();
+      if (this.#queuedBytes > way.maxQueuedBytes) from.pause();
       this.#push(bytes);
     });
     from.once("end", () => this.#push("end"));
@@ -93,7 +99,7 @@ class Flow {
       this.#queuedBytes -= part.length;
       if (part.length === content.length) this.#queue.shift();
       else piece.content = content.subarray(part.length);
-      if (this.#queuedBytes <= MAX_QUEUED_BYTES / 2 && !this.#from.destroyed) this.#from.resume();
+      if (this.#queuedBytes <= this.#way.maxQueuedBytes / 2 && !this.#from.destroyed) this.#from.resume();
     }
   }
 
