@@ -254,3 +254,26 @@ function hasPut([, success, failure]: Branches): boolean {
     step[0] === StepKind.txn ? hasPut(branchesOf(step)) : step[0] === StepKind.put,
   );
 }
+
+/** The kinds whose result is a few numbers. A kind that is missing here is only slower in a pipeline. */
+const SMALL_RESULTS = new Set<number>([
+  OpKind.put,
+  OpKind.putIf,
+  OpKind.putFor,
+  OpKind.append,
+  OpKind.increment,
+  OpKind.touch,
+  OpKind.delete,
+  OpKind.deleteRange,
+  OpKind.grant,
+  OpKind.revoke,
+]);
+/** A transaction's result has a number for each write. */
+const MAX_SMALL_STEPS = 16;
+
+/** See `Host.hasSmallResult`. */
+export function hasSmallResult(op: WriteOp): boolean {
+  if (op[0] !== OpKind.transaction) return SMALL_RESULTS.has(op[0]);
+  const steps = stepsIn(op);
+  return steps.length <= MAX_SMALL_STEPS && steps.every(([kind]) => SMALL_RESULTS.has(kind));
+}

@@ -47,6 +47,7 @@ export const gate = Symbol.for("kvraft.key.gate");
 export const onApplied = Symbol.for("kvraft.key.onApplied");
 export const isRebuilding = Symbol.for("kvraft.key.isRebuilding");
 export const otherLeader = Symbol.for("kvraft.key.otherLeader");
+export const sessionOf = Symbol.for("kvraft.key.sessionOf");
 export const onCompare = Symbol.for("kvraft.key.onCompare");
 export const hooks = Symbol.for("kvraft.key.hooks");
 export const runMover = Symbol.for("kvraft.key.runMover");

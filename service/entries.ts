@@ -90,9 +90,12 @@ export type Slot<C> = C | null;
 /** Maximum commands in one request. */
 export const MAX_COMMANDS = 1024;
 
+/** Maximum commands without a reply that a pipelined request may follow. */
+export const MAX_PIPELINED_COMMANDS = 4 * MAX_COMMANDS;
+
 /** Arguments of the method "Request". */
 export type RequestArgs<C> = readonly [session: number, token: string, firstSeq: number, slots: readonly Slot<C>[]];
-export const RequestArgsAt = { session: 0, token: 1, firstSeq: 2, slots: 3 } as const;
+export const RequestArgsAt = { session: 0, token: 1, firstSeq: 2, slots: 3, oldestSeq: 4 } as const;
 
 const TOKEN_BYTES = 16;
 const TOKEN_LENGTH = Math.ceil((TOKEN_BYTES * 4) / 3);
@@ -128,6 +131,12 @@ export const NEVER_OPENED = [Number.MAX_SAFE_INTEGER - 1, "-".repeat(TOKEN_LENGT
 export function parseFields(args: unknown, checks: readonly Check[]): readonly unknown[] {
   if (Array.isArray(args) && args.length === checks.length && checks.every((check, i) => check(args[i]))) return args;
   throw malformed("a valid session token, and positive integers as session id and sequence number");
+}
+
+/** Validates the argument that marks a request as pipelined. @throws InvalidArgumentError */
+export function parseOldestSeq(value: unknown, firstSeq: number): number {
+  if (isCount(value) && value > 0 && value <= firstSeq && firstSeq - value <= MAX_PIPELINED_COMMANDS) return value;
+  throw malformed(`an oldest sequence number that is 0 to ${MAX_PIPELINED_COMMANDS} below the request's own`);
 }
 
 export function parseList(list: unknown, isElement: Check): readonly unknown[] {

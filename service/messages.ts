@@ -1,11 +1,14 @@
 /** The RPC methods of every service. The full name of a method is "<service>.<method>". */
 export const Method = {
   /**
-   * Takes `[token]`, and returns the id of a new session and its idle timeout in milliseconds. It waits while the session limit
-   * is reached.
+   * Takes `[token]`, and returns the id of a new session, its idle timeout in milliseconds, and whether the server takes
+   * pipelined requests. It waits while the session limit is reached.
    */
   register: "Register",
-  /** Takes `RequestArgs`, and returns one `Result` per command. */
+  /**
+   * Takes `RequestArgs`, and returns one `Result` per command. A pipelined request has one more argument, which
+   * release 0.5.0 rejects: the sequence number of the oldest command whose reply the client awaits.
+   */
   request: "Request",
   /** Takes `[queries, isLongPoll]`, and returns one result per query. */
   ask: "Ask",

@@ -1,5 +1,5 @@
 import { KV_SERVICE } from "../kvraft/internal.js";
-import { Method, Status } from "../service/internal.js";
+import { Method, OkReplyAt, Status, type Reply } from "../service/internal.js";
 import type { Diversion, NetMessage } from "../sim/internal.js";
 import type { Program } from "./machines.js";
 
@@ -75,5 +75,7 @@ export class Moments {
 }
 
 function isSuccess(reply: NetMessage): boolean {
-  return (reply.body() as readonly unknown[] | undefined)?.[0] === Status.ok;
+  const body = reply.body() as Reply | undefined;
+  // A reply without results only asks the client to send a pipelined request again.
+  return body?.[0] === Status.ok && body[OkReplyAt.answers].length > 0;
 }

@@ -4,7 +4,7 @@
 import { Internal, SLICE_WORK, TimeSlicer, turnsOf, workDone, type TimerHandle } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
 import { supports, type Host, type Permit } from "../../service/internal.js";
-import { setsTtl } from "../command-table.js";
+import { hasSmallResult, setsTtl } from "../command-table.js";
 import { ChangesQueryAt, LeaseTtlQueryAt, ListQueryAt, QueryKind, RenewLeaseQueryAt, revisionOf } from "../commands.js";
 import type {
   ChangesResult,
@@ -187,6 +187,10 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     const stamped = ops.some(setsTtl) ? ops.map((op) => this.stamped(op)) : ops;
     const hasOwners = this.log.hasOwners && supports(this.log.clusterVersion(), "leaseOwners");
     return caller && hasOwners ? withOwners(stamped, caller) : stamped;
+  }
+
+  hasSmallResult(op: WriteOp): boolean {
+    return hasSmallResult(op);
   }
 
   /** See `LeaseExpiry.stamped`. */

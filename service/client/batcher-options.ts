@@ -3,6 +3,7 @@ import type { Call } from "./call.js";
 import type { Servers } from "./copy.js";
 import type { Method } from "../messages.js";
 import type { RetryPacer } from "./retry-pacer.js";
+import type { SendWindow } from "./send-window.js";
 import type { StateMachine } from "../state-machine.js";
 
 /** The settings and state that all batchers of a pool share. */
@@ -17,6 +18,7 @@ export interface BatcherOptions {
   readonly gate: VersionGate | undefined;
   servers: Servers;
   readonly pollRetries: RetryPacer;
+  readonly window: SendWindow;
   /** Moves some commands of an overfull queue to other batchers. */
   readonly spread: (queue: readonly Call[]) => void;
   /**

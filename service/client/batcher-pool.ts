@@ -24,6 +24,7 @@ import { Method } from "../messages.js";
 import { QueryBatcher, LongPoller, UrgentBatcher } from "./query-batcher.js";
 import { RetryPacer } from "./retry-pacer.js";
 import { Route } from "./route.js";
+import { SendWindow } from "./send-window.js";
 import { FIRST_RULES } from "../versions.js";
 
 /** The endpoints of a cluster whose members may change. A client follows the changes. */
@@ -103,6 +104,7 @@ export class BatcherPool {
       maxBytes: isBatching ? Math.min(maxBytes, MAX_REQUEST_BYTES) : 1,
       servers: serversOf(servers, { clock, methods }),
       pollRetries: new RetryPacer(clock),
+      window: new SendWindow(),
       spread: (queue) => this.#spread(queue),
       redirect: (batcher) => this.#redirect(batcher, options.makeRouter),
       onWaiting,

@@ -1,8 +1,9 @@
 // The client's request batching and retry loop, shared by commands, queries and long polls.
 //
-// A batcher has at most one request in flight. Calls that arrive meanwhile queue up and form the next request. Each attempt
+// A batcher waits for one request at a time. Calls that arrive meanwhile queue up and form the next request. Each attempt
 // sends a copy of the request to the presumed leader. After a refusal or an adaptive timeout the batcher tries the next server
 // (route.ts), with exponential backoff after each full round, until a server replies or every call has been cancelled.
+// Over a long link, later requests with commands are sent meanwhile (pipeline.ts).
 
 import pRetry from "p-retry";
 
@@ -11,7 +12,7 @@ import type { ClientEnd } from "../../labrpc/internal.js";
 import { voteResult } from "../../consensus/index.js";
 import { bytesOf, endEarly, fail, type Call, type CallQueue } from "./call.js";
 import type { BatcherOptions } from "./batcher-options.js";
-import { Copy, type CopySender } from "./copy.js";
+import { Copy, type CopySender, type EarlyCopy } from "./copy.js";
 import { MAX_COMMANDS } from "../entries.js";
 import { StateMachineError } from "../errors.js";
 import { DenialAt, DeniedReplyAt, NotLeaderReplyAt, ReplyAt, Status, StoppedReplyAt, type Reply } from "../messages.js";
@@ -23,6 +24,7 @@ export interface Request {
   calls: readonly Call[];
   /** The sequence number of the first command in its session, or 0 until the commands are numbered. */
   firstSeq: number;
+  early?: EarlyCopy | undefined;
 }
 
 /** The initial and minimum time that an attempt waits for one server before it tries another. Each timeout doubles it. */
@@ -102,10 +104,29 @@ export abstract class Batcher implements CallQueue {
   /** Makes one attempt. Resolves to true if the request is finished, and to false if another server must be tried. */
   protected abstract attempt(request: Request): Promise<boolean>;
 
+  /** Whether requests behind the current one have left the queue. `nextRequest` must then return those first. */
+  protected get hasLaterRequests(): boolean {
+    return false;
+  }
+
+  protected get firstQueued(): Call | undefined {
+    return this.#queue.at(0);
+  }
+
+  /** Whether the queue holds as much as one request may. */
+  protected get hasFullRequest(): boolean {
+    return this.#queuedBytes >= this.options.maxBytes || this.#queue.length >= MAX_COMMANDS;
+  }
+
+  /** Gives up the requests behind the current one, and returns their calls in order. */
+  protected takeLaterCalls(): readonly Call[] {
+    return [];
+  }
+
   /** Whether a new call would have to wait for the reply to an earlier request. */
   get isBusy(): boolean {
     // A request that carries no calls, such as one that ends a session, also keeps the batcher busy.
-    if (this.#inFlight !== null) return true;
+    if (this.#inFlight !== null || this.hasLaterRequests) return true;
     const calls = this.#request?.calls ?? [];
     // A request's calls finish in order, so it is pending if its last call is. That one may be cancelled, so check the first too.
     return calls.at(-1)?.isOver === false || calls[0]?.isOver === false;
@@ -137,9 +158,13 @@ export abstract class Batcher implements CallQueue {
     this.#queuedBytes += call.bytes;
     if (this.#request !== undefined || this.#queue.length > 1) return;
     // Wait for the end of the event-loop tick, so that all calls made in it share one request.
+    this.atTurnEnd(this.#begin);
+  }
+
+  protected atTurnEnd(run: () => void): void {
     const { atTurnEnd } = this.options;
-    if (atTurnEnd === undefined) void MICROTASK.then(this.#begin);
-    else atTurnEnd(this.#begin);
+    if (atTurnEnd === undefined) void MICROTASK.then(run);
+    else atTurnEnd(run);
   }
 
   /** Abandons the current request if all of its calls have been cancelled, so that the next one can start. */
@@ -151,12 +176,13 @@ export abstract class Batcher implements CallQueue {
 
   /** Fails all queued and in-flight calls with the error that `errorOf` returns. */
   abort(errorOf: (maybeApplied: boolean) => Error): void {
-    for (const call of [...(this.#request?.calls ?? []), ...this.#queue]) if (!call.isOver) endEarly(call, errorOf);
+    const calls = [...(this.#request?.calls ?? []), ...this.takeLaterCalls(), ...this.#queue];
+    for (const call of calls) if (!call.isOver) endEarly(call, errorOf);
   }
 
   /** @internal Gives up all pending calls without ending them, and returns them in order. */
   takeAll(): Call[] {
-    const calls = [...(this.#request?.calls ?? []), ...this.#queue];
+    const calls = [...(this.#request?.calls ?? []), ...this.takeLaterCalls(), ...this.#queue];
     this.#queue.clear();
     this.#queuedBytes = 0;
     if (this.#request !== undefined) this.#request.calls = [];
@@ -177,7 +203,7 @@ export abstract class Batcher implements CallQueue {
    * requests.
    */
   readonly #begin = (): void => {
-    const request = (this.#request = this.#nextRequest());
+    const request = (this.#request = this.nextRequest());
     this.options.servers.route.begin();
     this.#backoff.reset();
     this.#detours = 0;
@@ -199,7 +225,7 @@ export abstract class Batcher implements CallQueue {
 
   readonly #onDone = (): void => {
     const { atTurnEnd } = this.options;
-    if (this.#queue.length === 0) {
+    if (this.#queue.length === 0 && !this.hasLaterRequests) {
       this.#request = undefined;
       this.#begunAt = Infinity;
       this.#late = null;
@@ -229,7 +255,8 @@ export abstract class Batcher implements CallQueue {
     onWaiting?.({ waitedMs, reason: describeLastReplies(lastReplies), lastReplies, heard: lastReplies });
   };
 
-  #nextRequest(): Request {
+  /** Takes a request's calls from the queue, up to the first one that `mustWait`. */
+  protected nextRequest(mustWait?: (call: Call) => boolean): Request {
     if (this.#isCrowded) {
       this.#isCrowded = false;
       const queued = [...this.#queue];
@@ -244,6 +271,7 @@ export abstract class Batcher implements CallQueue {
     const owner = this.#queue.at(0)?.owner;
     let isShared = false;
     for (let call = this.#queue.at(0); call !== undefined; call = this.#queue.at(0)) {
+      if (mustWait?.(call) === true) break;
       isShared ||= call.owner !== owner;
       // Cut the batch at the size at which `isFull` turns calls away, or a call accepted for this batch would wait for the next.
       if (isShared && bytes >= SHARED_BYTES) break;
@@ -312,9 +340,9 @@ export abstract class Batcher implements CallQueue {
   /**
    * Sends one RPC to the presumed leader. Resolves to null if no reply arrives within the attempt timeout. `key` identifies all
    * copies of a request, so that a late reply to an earlier copy is accepted too. Over a slow link that reply is the first to
-   * arrive.
+   * arrive. With `early`, which the presumed leader must have got, it only waits for that copy's reply.
    */
-  send(method: string, args: unknown, key: unknown = args): Promise<Reply | null> {
+  send(method: string, args: unknown, key: unknown = args, early?: EarlyCopy): Promise<Reply | null> {
     const late = this.#late;
     this.#late = null;
     if (late !== null && late.key === key) return Promise.resolve(late.reply);
@@ -323,7 +351,7 @@ export abstract class Batcher implements CallQueue {
     this.#hint = null;
     this.#attemptTimer ??= clock.setTimeout(this.#onAttemptTimeout, this.#attemptTimeoutMs);
     return new Promise((resolve, reject) =>
-      this.#send(new Copy(this.#sender, servers, key, resolve, reject), method, args),
+      this.#send(new Copy(this.#sender, servers, key, resolve, reject), method, args, early),
     );
   }
 
@@ -331,15 +359,15 @@ export abstract class Batcher implements CallQueue {
    * Sends one copy of a request to a server. It allocates as few closures as possible, because every call passes here and may
    * wait for a long time.
    */
-  #send(copy: Copy, method: string, args: unknown): void {
+  #send(copy: Copy, method: string, args: unknown, early: EarlyCopy | undefined): void {
     const { servers, target, sentAt } = copy;
     this.#inFlight?.end();
     this.#inFlight = copy;
     servers.lastReplies.onSent(target, sentAt);
     servers.failover.add(copy, sentAt);
     const hint = this.isLongPoll ? copy : this.isUrgent ? "urgent" : undefined;
-    (servers.ends[target] as ClientEnd).call<Reply>(method, args, hint).then(
-      (reply) => this.#onReply(copy, reply),
+    (early?.reply ?? (servers.ends[target] as ClientEnd).call<Reply>(method, args, hint)).then(
+      (reply) => this.#onReply(copy, reply, (early ?? copy).sentAt),
       (error: Error) => {
         if (this.#inFlight !== copy) return;
         this.#inFlight = null;
@@ -349,7 +377,7 @@ export abstract class Batcher implements CallQueue {
     );
   }
 
-  #onReply(copy: Copy, reply: Reply | null): void {
+  #onReply(copy: Copy, reply: Reply | null, sentAt: number): void {
     const { key, target, servers } = copy;
     const nowMs = this.options.clock.now();
     servers.lastReplies.onReply(target, reply);
@@ -364,7 +392,7 @@ export abstract class Batcher implements CallQueue {
       if (reply[0] === Status.notLeader && reply[NotLeaderReplyAt.leader] === null) servers.route.noteUndecided();
     }
     const isOk = reply?.[0] === Status.ok;
-    if (isOk) this.#adaptTimeout(nowMs - copy.sentAt);
+    if (isOk) this.#adaptTimeout(nowMs - sentAt);
     if (this.#inFlight === copy || (isOk && this.#inFlight?.key === key)) this.#finishAttempt(reply);
     else if (isOk && this.#request !== undefined) this.#late = { key, reply };
     if (reply !== null) servers.failover.onReply(target, reply, nowMs);

@@ -107,6 +107,12 @@ export interface Call {
 
 export const bytesOf = (calls: readonly Call[]): number => calls.reduce((bytes, call) => bytes + call.bytes, 0);
 
+/** Marks commands as sent. A cancelled one is sent as null, because dropping it would change later sequence numbers. */
+export function slotsToSend(calls: readonly Call[]): unknown[] {
+  for (const call of calls) call.wasSent = true;
+  return calls.map((call) => (call.isOver ? null : call.what));
+}
+
 export function settle(call: Call, result: unknown): void {
   const { resolve } = call;
   if (end(call)) resolve(result as never, call);

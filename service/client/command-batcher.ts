@@ -1,7 +1,8 @@
 import { EncodeError, KvraftError, type Runtime } from "../../runtime/index.js";
 import { RemoteError } from "../../labrpc/internal.js";
 import { decodeResult, type Result } from "../results.js";
-import { fail, settle, type Call } from "./call.js";
+import { bytesOf, fail, settle, slotsToSend, type Call } from "./call.js";
+import type { EarlyCopy } from "./copy.js";
 import { randomToken } from "../entries.js";
 import { LostAnswerError, NotPermittedError, SessionExpiredError, VersionError } from "../errors.js";
 import { hasEnded, Batcher, type BatcherOptions, type Request } from "./batcher.js";
@@ -15,6 +16,7 @@ import {
   type Denial,
   type Reply,
 } from "../messages.js";
+import { Pipeline } from "./pipeline.js";
 import { VersionCheck } from "./version-check.js";
 
 /**
@@ -22,6 +24,11 @@ import { VersionCheck } from "./version-check.js";
  * timeout, the next command opens a new session.
  */
 const IDLE_FRACTION = 1 / 3;
+/**
+ * This many requests are pipelined after a client's commands have last overlapped. Others are not, because a pipelined
+ * request cannot share a log entry with those of other sessions.
+ */
+const PIPELINED_REQUESTS = 16;
 const EMPTY_REQUEST: Request = { calls: [], firstSeq: 0 };
 
 /** Batches commands in a client session, so that each is applied exactly once and in the order in which it was added. */
@@ -40,6 +47,13 @@ export class CommandBatcher extends Batcher {
   #isAcknowledged = true;
   #sessionUsedAt = 0;
   #sessionIdleMs = 0;
+  readonly #pipeline = new Pipeline(this.options);
+  /** The current request, until its commands have been sent for the first time. Only that attempt is pipelined. */
+  #fresh: Request | undefined;
+  /** The command that got the highest sequence number. */
+  #newest: Call | undefined;
+  #requestsSinceOverlap = Infinity;
+  #isFillDue = false;
 
   constructor(options: BatcherOptions, runtime: Runtime) {
     super(options);
@@ -55,6 +69,26 @@ export class CommandBatcher extends Batcher {
     this.#sessionUsedAt = -Infinity;
   }
 
+  override add(call: Call): void {
+    super.add(call);
+    this.#noteOverlap(call);
+    if (this.#isFillDue || !this.#pipeline.isOpen) return;
+    this.#isFillDue = true;
+    this.atTurnEnd(this.#fillPipeline);
+  }
+
+  protected override get hasLaterRequests(): boolean {
+    return this.#pipeline.length > 0;
+  }
+
+  protected override takeLaterCalls(): readonly Call[] {
+    return this.#pipeline.clear();
+  }
+
+  protected override nextRequest(): Request {
+    return (this.#fresh = this.#pipeline.shift() ?? super.nextRequest());
+  }
+
   protected attempt(request: Request): Promise<boolean> {
     return this.#request(request);
   }
@@ -65,24 +99,27 @@ export class CommandBatcher extends Batcher {
       if (request.calls.some(this.#versions.isTooNew) && !(await this.#versions.check(request.calls))) return false;
       if (hasEnded(request)) return true;
       const now = this.options.clock.now();
-      if (now - this.#sessionUsedAt > this.#sessionIdleMs * IDLE_FRACTION && !(await this.#abandon())) return false;
+      if (this.#mayHaveExpired && !(await this.#abandon())) return false;
       this.#sessionUsedAt = now;
       if (this.#session === 0 && !(await this.#register())) return false;
-      request.firstSeq = this.#nextSeq;
-      this.#nextSeq += request.calls.length;
+      this.#number(request);
     }
     const { calls, firstSeq } = request;
     if (hasEnded(request)) return true;
-    // Cancelled calls are sent as null, because dropping them would change the sequence numbers of later calls.
-    const slots = calls.map((call) => (call.isOver ? null : call.what));
-    const isCopy = calls.some((call) => call.wasSent);
-    for (const call of calls) call.wasSent = true;
-    const args = [this.#session, this.#token, firstSeq, slots];
+    const early = this.#shouldPipeline(request) ? this.#pipeline.open(request) : undefined;
+    this.#fresh = undefined;
+    const isCopy = early?.isCopy ?? calls.some((call) => call.wasSent);
+    const sentAt = this.options.clock.now();
     this.#isAcknowledged = false;
     let reply: Reply | null;
     try {
-      reply = await this.send(this.options.methods.request, args, calls);
+      reply = await (early === undefined ? this.#sendAlone(request) : this.#awaitEarly(request, early));
     } catch (error) {
+      if (early !== undefined && error instanceof RemoteError && !isReplyTooLarge(error)) {
+        // A server of an earlier release may have become the leader. Any other error will come again.
+        this.#pipeline.session = null;
+        return this.#request(request);
+      }
       // The commands may have been applied if this copy failed on the server, or if an earlier copy was sent.
       if (error instanceof KvraftError) error.maybeApplied ||= isCopy || error instanceof RemoteError;
       if (!isReplyTooLarge(error)) throw error;
@@ -99,6 +136,7 @@ export class CommandBatcher extends Batcher {
       // The session has expired, so this copy of the request was not applied, but an earlier attempt or a network duplicate may
       // have been. Retrying in a new session could apply the commands twice, so the calls fail.
       this.#session = 0;
+      for (const call of this.#pipeline.clear()) fail(call, new SessionExpiredError());
       throw new SessionExpiredError();
     }
     // "refused" means that the log cannot take this request as an entry. So no earlier copy was applied either: a leader holds
@@ -110,7 +148,8 @@ export class CommandBatcher extends Batcher {
     }
     if (reply?.[0] !== Status.ok) return false;
     const results = reply[OkReplyAt.answers] as readonly Result[];
-    this.#isAcknowledged = true;
+    this.#isAcknowledged = results.length > 0 && firstSeq + calls.length === this.#nextSeq;
+    if (early === undefined && !isCopy) this.options.window.sample(bytesOf(calls), this.options.clock.now() - sentAt);
     for (const [i, result] of results.entries()) {
       if (result === null) fail(calls[i] as Call, new LostAnswerError());
       else settle(calls[i] as Call, decodeResult(result));
@@ -119,9 +158,65 @@ export class CommandBatcher extends Batcher {
     const rest = calls.slice(results.length);
     this.#shouldRelease ||= reply[OkReplyAt.open]?.[0] === LEAVE[0];
     if (rest.length > 0) return this.#request({ calls: rest, firstSeq: firstSeq + results.length }, hasMore);
-    if (this.#shouldRelease && !hasMore) await this.leave();
+    if (this.#shouldRelease && !hasMore && this.#isAcknowledged) await this.leave();
     return true;
   }
+
+  get #mayHaveExpired(): boolean {
+    return this.options.clock.now() - this.#sessionUsedAt > this.#sessionIdleMs * IDLE_FRACTION;
+  }
+
+  #number(request: Request): void {
+    request.firstSeq = this.#nextSeq;
+    this.#nextSeq += request.calls.length;
+    this.#newest = request.calls.at(-1);
+    this.#requestsSinceOverlap++;
+    this.#noteOverlap(this.firstQueued);
+  }
+
+  #noteOverlap(next: Call | undefined): void {
+    if (this.#newest?.isOver === false && this.#newest.owner === next?.owner) this.#requestsSinceOverlap = 0;
+  }
+
+  get #paysToPipeline(): boolean {
+    return this.#requestsSinceOverlap < PIPELINED_REQUESTS && this.options.window.isLinkLong;
+  }
+
+  #shouldPipeline(request: Request): boolean {
+    if (request !== this.#fresh || this.#pipeline.session === null) return false;
+    return request.early !== undefined || this.hasLaterRequests || this.#paysToPipeline;
+  }
+
+  #sendAlone({ calls, firstSeq }: Request): Promise<Reply | null> {
+    return this.send(this.options.methods.request, [this.#session, this.#token, firstSeq, slotsToSend(calls)], calls);
+  }
+
+  async #awaitEarly({ calls }: Request, early: EarlyCopy): Promise<Reply | null> {
+    let reply: Reply | null = null;
+    try {
+      const replied = this.send(this.options.methods.request, null, calls, early);
+      this.#fillPipeline();
+      reply = await replied;
+      return reply;
+    } finally {
+      this.#pipeline.close(reply);
+    }
+  }
+
+  /** Sends queued commands behind the current request. Those that need a version check or a new session wait. */
+  readonly #fillPipeline = (): void => {
+    this.#isFillDue = false;
+    if (this.#shouldRelease || this.#mayHaveExpired || !this.#paysToPipeline) return;
+    const { isTooNew } = this.#versions;
+    for (let next = this.firstQueued; next !== undefined; next = this.firstQueued) {
+      if (!this.#pipeline.hasRoom(next, this.hasFullRequest) || isTooNew(next)) return;
+      const request = super.nextRequest(isTooNew);
+      if (hasEnded(request)) continue;
+      this.#sessionUsedAt = this.options.clock.now();
+      this.#number(request);
+      this.#pipeline.push(request);
+    }
+  };
 
   /**
    * Drops a session that has been idle long enough to have expired. If its last request got no reply, the session is
@@ -151,9 +246,15 @@ export class CommandBatcher extends Batcher {
 
   async #register(): Promise<boolean> {
     const token = (this.#nextToken ||= randomToken(this.#runtime));
-    const reply = await this.send(this.options.methods.register, [token], token);
+    const { clock, methods, window } = this.options;
+    const sentAt = clock.now();
+    const reply = await this.send(methods.register, [token], token);
     if (reply?.[0] !== Status.ok) return false;
-    [this.#session, this.#sessionIdleMs] = reply[OkReplyAt.answers] as [number, number];
+    window.sample(0, clock.now() - sentAt);
+    const [session, idleMs, mayPipeline] = reply[OkReplyAt.answers] as [number, number, boolean?];
+    this.#session = session;
+    this.#sessionIdleMs = idleMs;
+    this.#pipeline.session = mayPipeline === true ? [session, token] : null;
     this.#token = token;
     this.#nextToken = "";
     this.#nextSeq = 1;

@@ -19,6 +19,16 @@ export interface Servers {
   rules: number;
 }
 
+/** A copy of a request that a pipeline has sent, possibly before its batcher began to wait for the reply. */
+export interface EarlyCopy {
+  readonly end: ClientEnd;
+  readonly bytes: number;
+  readonly sentAt: number;
+  /** Whether the commands had been sent before. */
+  readonly isCopy: boolean;
+  readonly reply: Promise<Reply | null>;
+}
+
 /** The batcher that sends a copy of a request to a server. */
 export interface CopySender {
   readonly clock: Clock;

@@ -1,5 +1,6 @@
 // The RPC handlers of a replicated service. A request is parsed once, and then passes the steps that `serve` lists. A write ends
-// in the log (proposal-batcher.ts, proposer.ts), and a read in the local state, after a read barrier (queries.ts).
+// in the log (proposal-batcher.ts or sequencer.ts, then proposer.ts), and a read in the local state, after a read
+// barrier (queries.ts).
 
 import { Internal, RingMap, timeOfDay, type Runtime } from "../../runtime/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
@@ -15,6 +16,7 @@ import { QueryHandler, type Leader } from "./queries.js";
 import { authorize, refuseTooNew, replyToError } from "./refusals.js";
 import { Registrar } from "./registrar.js";
 import type { Rsm } from "./rsm.js";
+import { Sequencer } from "./sequencer.js";
 import type { Results, Sessions } from "./sessions.js";
 import { chain, parseRead, parseWrite } from "./steps.js";
 import type { NodeSteps, Read, SharedStep, Step, Write } from "./steps.js";
@@ -31,6 +33,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
   readonly proposer: Proposer<C, R>;
   readonly #registrar: Registrar<C, R>;
   readonly #batcher: ProposalBatcher<C, R>;
+  readonly #sequencer: Sequencer<C, R>;
   readonly #queries: QueryHandler<Q, A>;
   /** The request in flight for each session id. */
   readonly #inFlight = new RingMap<InFlightRequest>();
@@ -49,9 +52,11 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     this.#rsm = parts.rsm;
     this.#upgrader = parts.upgrader;
     this.proposer = proposer;
-    this.#registrar = new Registrar({ ...parts, proposer, maxSessions });
+    this.#registrar = new Registrar({ ...parts, proposer, maxSessions, mayPipeline: isBatching });
     parts.rsm.log.onStateChange(() => this.#registrar.queue.callAll());
     this.#batcher = new ProposalBatcher(proposer, isBatching ? runtime.atTurnEnd : undefined);
+    const hasSmallResult = (command: C): boolean => this.host.hasSmallResult?.(command) === true;
+    this.#sequencer = new Sequencer({ ...parts, log: parts.rsm.log, proposer, hasSmallResult });
     this.#queries = new QueryHandler<Q, A>(this);
   }
 
@@ -97,6 +102,8 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
   /** A retry of a request that is still in flight shares its reply, because it would only add to the load that delayed the first. */
   readonly #joinRetry: Step<Write<C>> = (write, proceed) => {
     const { session, token, firstSeq, calls: slots } = write;
+    // Only the oldest request of a pipeline is retried.
+    if ((write.oldestSeq ?? firstSeq) !== firstSeq) return proceed(write);
     const count = slots.length;
     let gaps = 0;
     for (const slot of slots) if (slot === null) gaps++;
@@ -150,10 +157,14 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     return this.#queries.handleEarly(read)?.then((reply) => reply ?? proceed(read)) ?? proceed(read);
   };
 
-  #propose({ session, token, firstSeq, calls: slots }: Write<C>): Promise<Reply> {
-    const entry = [EntryKind.batch, session, this.#proofOf(session, token), firstSeq, slots] as const;
+  #propose(write: Write<C>): Promise<Reply> {
+    const { session, token, firstSeq, calls: slots } = write;
+    const proposed =
+      write.oldestSeq === undefined
+        ? this.#batcher.add([EntryKind.batch, session, this.#proofOf(session, token), firstSeq, slots])
+        : this.#sequencer.add(write);
     // A new leader may have screened the request before it had applied the entry that makes the service refuse it.
-    return this.#batcher.add(entry).then((reply) => this.#screen(slots) ?? this.#registrar.withReleaseRequest(reply));
+    return proposed.then((reply) => this.#screen(slots) ?? this.#registrar.withReleaseRequest(reply));
   }
 
   /**

@@ -15,6 +15,8 @@ export interface Host<C, Q, A> {
   admit?(commands: readonly Slot<C>[]): Promise<unknown> | null;
   /** Rewrites a caller's authorized commands before they go into the log. */
   annotate?(commands: readonly Slot<C>[], caller: Caller | undefined): readonly Slot<C>[];
+  /** Returns whether a command's result is only a few numbers, in any state. See sequencer.ts. */
+  hasSmallResult?(command: C): boolean;
   /** Runs after the read barrier. If it returns a promise, the queries are retried after that. */
   prepare?(queries: readonly Q[]): Promise<unknown> | null;
   answer(query: Q, caller: Caller | undefined): A | Promise<A>;

@@ -71,6 +71,20 @@ export class Proposer<C, R> {
     return gate.isOpen ? this.propose(entry, onResults) : gate.hold(() => this.propose(entry, onResults));
   }
 
+  /** Like `proposeCommands`, but the entry is in the log when this returns. Returns null, and drops it, if it is not. */
+  appendNow<T>(entry: Entry<C>, onResults: (results: Results) => T): Promise<T | Reply> | null {
+    const rsm = this.#rsm;
+    if (this.refuseUnlessLeader() !== null || !rsm[Internal.gate].isOpen) return null;
+    if (this.#options.state.rules < FIRST_RULES || this.#mustCatchUp) return null;
+    this.#refreshSettings(true);
+    const before = rsm.pending.entries;
+    const applied = rsm.submit(entry);
+    if (rsm.pending.entries > before)
+      return applied.then(onResults, (error: unknown) => replyToError(this.#log, error));
+    applied.catch(() => {});
+    return null;
+  }
+
   readonly replyTo = (results: Results): Reply => {
     if (results === null) return [Status.expired, this.#log.id];
     return [Status.ok, this.#log.id, firstResults(results, (answer) => answer)];
@@ -81,18 +95,26 @@ export class Proposer<C, R> {
    * `isFirst` is false for an entry that has waited under backpressure: a periodic settings entry must not crowd it out again.
    */
   #submit(entry: Entry<C>, isFirst: boolean): Promise<Results> {
-    const { clock, idleMs, limits, state, upgrader } = this.#options;
+    const { state, upgrader } = this.#options;
     if (state.rules < FIRST_RULES) {
       // Wait until the version entry is applied: with Paxos, a later entry can be chosen even if an earlier one is not.
       return upgrader.begin().then(() => this.#submit(entry, isFirst));
     }
+    if (this.#mustCatchUp) return this.#catchUp().then(() => this.#submit(entry, isFirst));
+    this.#refreshSettings(isFirst);
+    return this.#rsm.submit(entry);
+  }
+
+  get #mustCatchUp(): boolean {
+    return this.limitPolicy !== undefined && this.#log.getState().term !== this.#caughtUpTerm;
+  }
+
+  #refreshSettings(isFirst: boolean): void {
+    const { clock, idleMs, limits, state } = this.#options;
     const { term } = this.#log.getState();
-    if (this.limitPolicy !== undefined && term !== this.#caughtUpTerm)
-      return this.#catchUp().then(() => this.#submit(entry, isFirst));
     const isLate = isFirst && clock.now() - this.#settingsAtMs >= idleMs * TIME_FRACTION;
     const hasNewLimits = state.clusterVersion !== this.#settingsVersion && limits.heapBytes !== undefined;
     if (term !== this.#settingsTerm || hasNewLimits || isLate) this.#submitSettings().catch(() => {});
-    return this.#rsm.submit(entry);
   }
 
   /** The limits that this server puts into force if it leads. */

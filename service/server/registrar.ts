@@ -13,6 +13,8 @@ interface RegistrarOptions<C, R> {
   readonly maxSessions: number;
   /** The session idle timeout, which each new client is told. */
   readonly idleMs: number;
+  /** Whether new clients are told that they may pipeline their requests. */
+  readonly mayPipeline: boolean;
 }
 
 /** Opens client sessions on the leader, and shares them out while more clients want one than `maxSessions` allows. */
@@ -57,7 +59,7 @@ export class Registrar<C, R> {
         if (reply[0] === Status.ok) {
           const [status, server, [session]] = reply;
           this.shares.note(session as number, token, user);
-          return [status, server, [session, idleMs]];
+          return [status, server, [session, idleMs, this.#options.mayPipeline]];
         }
         // "expired" means that another client took the free session first, so queue again.
         if (reply[0] !== Status.expired) return reply;

@@ -150,6 +150,11 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
     return this.#sessions.get(id)?.token === token;
   }
 
+  /** @internal */
+  [Internal.sessionOf](id: number): Readonly<Session> | undefined {
+    return this.#sessions.get(id);
+  }
+
   /** Returns whether a session could be opened at log time `timeMs`: fewer than `maxSessions` exist, or one can be evicted. */
   hasRoom(maxSessions: number, timeMs = this.#timeMs): boolean {
     if (this.#sessions.size < maxSessions) return true;
@@ -244,7 +249,6 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
         all.push(null);
         continue;
       }
-      this[Internal.newCommands] += slots.length;
       const results = new Array<Result>(slots.length);
       const maxBytes = isBounded ? Math.min(bytes + MAX_REPLY_BYTES, MAX_ENTRY_RESULT_BYTES) : Infinity;
       for (let i = 0; i < slots.length; i++) {
@@ -258,6 +262,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
         else if (command === null) results[i] = null;
         else {
           if (mustPause() && machine[Internal.stepsOf] !== undefined) yield;
+          this[Internal.newCommands]++;
           charge(COMMAND_WORK);
           const steps = machine[Internal.stepsOf]?.(command, context);
           results[i] = toCachedResult(steps === undefined ? machine.apply(command, context) : yield* steps);

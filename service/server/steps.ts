@@ -1,5 +1,14 @@
 import type { Caller } from "../../labrpc/internal.js";
-import { parseFields, parseList, REQUEST, type Check, type RequestArgs, type Slot } from "../entries.js";
+import {
+  parseFields,
+  parseList,
+  parseOldestSeq,
+  REQUEST,
+  RequestArgsAt,
+  type Check,
+  type RequestArgs,
+  type Slot,
+} from "../entries.js";
 import type { Reply } from "../messages.js";
 
 /** A validated request with commands. A command that the client has cancelled is null. */
@@ -10,6 +19,8 @@ export interface Write<C> {
   readonly session: number;
   readonly token: string;
   readonly firstSeq: number;
+  /** Set if the request is pipelined: the sequence number of the oldest command whose reply the client awaits. */
+  readonly oldestSeq?: number | undefined;
 }
 
 /** A validated request with queries. A long poll has a single query, whose result may take long. */
@@ -21,9 +32,12 @@ export interface Read<Q> {
 }
 
 export function parseWrite<C>(args: unknown, caller: Caller | undefined, isCommand: Check): Write<C> {
-  const [session, token, firstSeq, slots] = parseFields(args, REQUEST) as RequestArgs<unknown>;
+  const isPipelined = Array.isArray(args) && args.length === REQUEST.length + 1;
+  const fields = parseFields(isPipelined ? args.slice(0, -1) : args, REQUEST);
+  const [session, token, firstSeq, slots] = fields as RequestArgs<unknown>;
+  const oldestSeq = isPipelined ? parseOldestSeq(args[RequestArgsAt.oldestSeq], firstSeq) : undefined;
   const calls = parseList(slots, (slot) => slot === null || isCommand(slot)) as Slot<C>[];
-  return { kind: "write", calls, caller, session, token, firstSeq };
+  return { kind: "write", calls, caller, session, token, firstSeq, oldestSeq };
 }
 
 export function parseRead<Q>(args: unknown, caller: Caller | undefined, isQuery: Check): Read<Q> {

@@ -208,6 +208,10 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     });
   }
 
+  hasSmallResult(op: AnyOp): boolean {
+    return this.#plain.hasSmallResult((op?.[0] === ShardKind.routed ? op[RoutedAt.inner] : op) as WriteOp);
+  }
+
   /** Slows the writes that outrun the copy of their shard, and then those that outrun expiry. */
   throttle(ops: readonly AnyOp[]): Promise<Permit | null> | null {
     if (this.#exports.size === 0) return this.#throttleTtls(ops);

@@ -93,7 +93,10 @@ export function describeEntry(entry: KvEntry): string {
 }
 
 export function describeRequest(session: number, firstSeq: number, slots: readonly Slot<WriteOp>[]): string {
-  return `${slots.map(describeSlot).join("; ")} · session ${session} no. ${firstSeq}`;
+  // A pipelined request's entry begins with an empty slot for each earlier command in flight.
+  const first = slots.findIndex((slot) => slot !== null);
+  const skipped = Math.max(first, 0);
+  return `${slots.slice(skipped).map(describeSlot).join("; ")} · session ${session} no. ${firstSeq + skipped}`;
 }
 
 function describeSlot(slot: Slot<WriteOp | LeaderOp>): string {

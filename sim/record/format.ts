@@ -59,7 +59,7 @@ export const MESSAGE_FIELDS = {
   "InstallSnapshot reply": ["term", "seq", "lastIncludedIndex", "offset", "done"],
   TimeoutNow: ["term", "leader", "seq"],
   "TimeoutNow reply": ["term"],
-  Request: ["session", "token", "firstSeq", "operations"],
+  Request: ["session", "token", "firstSeq", "operations", "oldestSeq"],
   "Request reply": ["status", "server", "results"],
   Register: ["token"],
   "Register reply": ["status", "server", "results"],

@@ -64,7 +64,8 @@ describe("kv server: the RPCs", () => {
           {},
           [],
           [session, TOKEN, 1],
-          [session, TOKEN, 1, good, 1],
+          [session, TOKEN, 1, good, 1, 1],
+          ...[0, 1, 1e9 + 1, 1e9 - 0.5, "1", null].map((oldestSeq) => [session, TOKEN, 1e9, good, oldestSeq]),
           [String(session), TOKEN, 1, good],
 
           [session, TOKEN, 1.5, good],

@@ -9,11 +9,13 @@ const EXPIRED = "throw new SessionExpiredError();";
 const REFUSED =
   "    if (reply?.[0] !== Status.ok) return false;\n    const results = reply[OkReplyAt.answers] as readonly Result[];";
 const RSM = "service/server/rsm.ts";
+const SEQUENCER = "service/server/sequencer.ts";
 const SESSIONS = "service/server/sessions.ts";
 const STATE = "consensus/core/server-state.ts";
 const reads = ["test/raft/reads.test.ts", "test/stories/reads.test.ts"];
 const store = ["test/kvraft/store.test.ts", "test/kvraft/server.test.ts"];
 const clerks = ["test/kvraft/clerk-sessions.test.ts", "test/kvraft/clerk.test.ts"];
+const pipeline = ["test/service/pipeline.test.ts"];
 const machine = ["test/service/rsm.test.ts", "test/rsm.test.ts"];
 
 /** Bugs in linearizable reads that bypass the log: ReadIndex and leader leases. */
@@ -171,6 +173,26 @@ export const serviceMutants: readonly Mutant[] = [
     edits: [[COMMANDS, EXPIRED, "request.firstSeq = 0;\n      return false;"]],
     scripts: clerks,
     sweep: 1500,
+  },
+  {
+    name: "pipeline-overtakes",
+    bug: "a pipelined request is proposed although an earlier one is missing",
+    edits: [[SEQUENCER, "return firstSeq === oldestSeq ||", "return firstSeq >= oldestSeq ||"]],
+    scripts: pipeline,
+  },
+  {
+    name: "pipeline-ignores-large-results",
+    bug: "a pipelined request follows a batch that its results may end early",
+    edits: [
+      [SEQUENCER, "command !== null && hasSmallResult(command)", "command !== null || hasSmallResult(command as C)"],
+    ],
+    scripts: pipeline,
+  },
+  {
+    name: "pipeline-trusts-paxos",
+    bug: "a pipelined request follows an entry that Paxos may never choose",
+    edits: [[SEQUENCER, 'log.service.name !== "Raft"', 'log.service.name === ""']],
+    scripts: pipeline,
   },
   {
     name: "writes-of-one-client-go-apart",

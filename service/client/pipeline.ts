@@ -1,0 +1,143 @@
+// Go-back-N pipelining of one session's requests.
+//
+// The batcher still handles one request at a time, the head, with all its timeouts and retries. The pipeline only sends
+// the later requests early, so that their replies are there when each becomes the head. The leader keeps their order
+// (server/sequencer.ts). If the head's early copy fails, the batcher retries it as an ordinary request, and the later
+// ones are sent again once it has ended.
+
+import type { ClientEnd } from "../../labrpc/internal.js";
+import { MAX_COMMANDS, MAX_PIPELINED_COMMANDS } from "../entries.js";
+import { OkReplyAt, Status, type Reply } from "../messages.js";
+import type { BatcherOptions, Request } from "./batcher.js";
+import { bytesOf, slotsToSend, type Call } from "./call.js";
+import type { EarlyCopy } from "./copy.js";
+
+/** Beyond this many requests in flight, those that are not full are paced to this many per round trip. */
+const SMALL_REQUESTS = 16;
+
+export class Pipeline {
+  /** The session's id and token, or null if its leader takes no pipelined requests. */
+  session: readonly [id: number, token: string] | null = null;
+  readonly #options: BatcherOptions;
+  /** The numbered requests behind the head, oldest first. Those that have an early copy come first. */
+  #later: Request[] = [];
+  /** The head, while the batcher waits for its early copy. Later requests are sent only then. */
+  #head: Request | undefined;
+  #lastSentAt = 0;
+
+  constructor(options: BatcherOptions) {
+    this.#options = options;
+  }
+
+  /** The number of requests behind the head. */
+  get length(): number {
+    return this.#later.length;
+  }
+
+  get isOpen(): boolean {
+    return this.#head !== undefined && this.session !== null;
+  }
+
+  /** Removes the request that becomes the next head. */
+  shift(): Request | undefined {
+    const request = this.#later.shift();
+    if (request?.early !== undefined) this.#options.window.release(request.early.bytes);
+    return request;
+  }
+
+  /** Returns the head's early copy. It is sent now, unless the presumed leader has got one. */
+  open(head: Request): EarlyCopy {
+    this.#head = head;
+    if (head.early?.end !== this.#end) {
+      this.#goBack();
+      head.early = this.#send(head);
+    }
+    for (const request of this.#later) {
+      if (request.early !== undefined) continue;
+      if (!this.#options.window.hasRoom(bytesOf(request.calls))) break;
+      this.#sendLater(request);
+    }
+    return head.early;
+  }
+
+  /** Ends the wait for the head's early copy. `reply` is null if there is none. */
+  close(reply: Reply | null): void {
+    this.#head = undefined;
+    // After a denial the later requests have replies of their own, which tell that they were not applied.
+    if (!hasResults(reply) && reply?.[0] !== Status.denied) this.#goBack();
+  }
+
+  /** Whether a request that begins with `call` may be sent now. `isFull` means that waiting would not enlarge it. */
+  hasRoom(call: Call, isFull: boolean): boolean {
+    const { clock, window } = this.#options;
+    const head = this.#head;
+    if (head === undefined || this.session === null || !window.hasRoom(call.bytes)) return false;
+    const last = this.#later.at(-1) ?? head;
+    if (last.early?.end !== this.#end) return false;
+    if (last.firstSeq + last.calls.length - head.firstSeq > MAX_PIPELINED_COMMANDS) return false;
+    if (isFull || this.#later.length < SMALL_REQUESTS) return true;
+    return clock.now() - this.#lastSentAt >= window.rttMs / SMALL_REQUESTS;
+  }
+
+  /** Sends a request behind all others. `hasRoom` must have allowed it. */
+  push(request: Request): void {
+    this.#later.push(request);
+    this.#sendLater(request);
+  }
+
+  /** Forgets the later requests, and returns their calls in order. */
+  clear(): Call[] {
+    this.#head = undefined;
+    this.#goBack();
+    return this.#later.splice(0).flatMap(({ calls }) => calls);
+  }
+
+  get #end(): ClientEnd {
+    const { ends, route } = this.#options.servers;
+    return ends[route.target] as ClientEnd;
+  }
+
+  #sendLater(request: Request): void {
+    request.early = this.#send(request);
+    this.#options.window.acquire(request.early.bytes);
+  }
+
+  #send({ calls, firstSeq }: Request): EarlyCopy {
+    const { clock, methods, window } = this.#options;
+    const oldestSeq = (this.#head as Request).firstSeq;
+    const sentAt = (this.#lastSentAt = clock.now());
+    const isCopy = calls.some((call) => call.wasSent);
+    const args = [...(this.session ?? []), firstSeq, slotsToSend(calls), oldestSeq];
+    // An endpoint that throws must fail only this request.
+    const reply = new Promise<Reply | null>((resolve) => resolve(this.#end.call(methods.request, args)));
+    const early = { end: this.#end, bytes: bytesOf(calls), sentAt, isCopy, reply };
+    const measure = (arrived: Reply | null): void => {
+      if (!hasResults(arrived)) return;
+      if (firstSeq === oldestSeq) window.sample(early.bytes, clock.now() - sentAt);
+      window.onReply(early.bytes, clock.now() - sentAt);
+    };
+    // The batcher handles an error when the request becomes the head.
+    reply.then(measure, () => {});
+    return early;
+  }
+
+  /** Gives up the early copies. It merges small requests, or a lossy link would take a round trip for each. */
+  #goBack(): void {
+    const { maxBytes, window } = this.#options;
+    if (this.#later[0]?.early === undefined) return;
+    window.onLoss();
+    const merged: Request[] = [];
+    for (let request = this.shift(); request !== undefined; request = this.shift()) {
+      request.early = undefined;
+      const last = merged.at(-1);
+      const calls = [...(last?.calls ?? []), ...request.calls];
+      if (last !== undefined && calls.length <= MAX_COMMANDS && bytesOf(calls) <= maxBytes) last.calls = calls;
+      else merged.push(request);
+    }
+    this.#later = merged;
+  }
+}
+
+function hasResults(reply: Reply | null): boolean {
+  return reply?.[0] === Status.ok && reply[OkReplyAt.answers].length > 0;
+}

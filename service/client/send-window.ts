@@ -1,0 +1,69 @@
+/** Below this round trip, waiting for a reply costs less than the larger batches save. */
+const LONG_RTT_MS = 10;
+/** The smoothing factor with which a slower round trip raises the estimate. A faster one replaces it. */
+const RTT_RISE = 1 / 16;
+/** A reply that takes this much longer than two round trips has waited in a queue. */
+const QUEUED_MS = 100;
+
+const MIN_BYTES = 64 << 10;
+const INITIAL_BYTES = 512 << 10;
+const MAX_BYTES = 4 << 20;
+const MAX_REQUESTS = 256;
+/** A timely reply to a smaller request says nothing about the link's bandwidth. */
+const PROBE_BYTES = 16 << 10;
+
+/**
+ * A delay-based congestion window. It bounds what the sessions of one pool have in flight behind their oldest requests.
+ * It doubles in each round trip while replies are timely, and halves while they queue, so that a thin link or a busy
+ * leader gets no backlog for other calls to wait behind.
+ */
+export class SendWindow {
+  /** The recent minimum time from a write to its reply, or 0 before the first reply. */
+  rttMs = 0;
+  #hasSample = false;
+  #maxBytes = INITIAL_BYTES;
+  #bytes = 0;
+  #requests = 0;
+
+  get isLinkLong(): boolean {
+    return this.rttMs >= LONG_RTT_MS;
+  }
+
+  hasRoom(bytes: number): boolean {
+    return this.#requests < MAX_REQUESTS && this.#bytes + bytes <= this.#maxBytes;
+  }
+
+  acquire(bytes: number): void {
+    this.#requests++;
+    this.#bytes += bytes;
+  }
+
+  release(bytes: number): void {
+    this.#requests--;
+    this.#bytes -= bytes;
+  }
+
+  /** Records the round trip of a request that waited behind no other of its session. */
+  sample(bytes: number, rttMs: number): void {
+    // A large value takes long on any link.
+    if (bytes > MIN_BYTES && rttMs > this.rttMs) return;
+    this.rttMs = this.#hasSample ? Math.min(rttMs, this.rttMs + (rttMs - this.rttMs) * RTT_RISE) : rttMs;
+    this.#hasSample = true;
+  }
+
+  /** Records the reply to a pipelined request. */
+  onReply(bytes: number, rttMs: number): void {
+    this.rttMs = Math.min(this.rttMs, rttMs);
+    if (rttMs > 2 * this.rttMs + QUEUED_MS) this.#resize(-bytes / 2);
+    else if (bytes >= PROBE_BYTES) this.#resize(bytes);
+  }
+
+  /** Records that pipelined requests must be sent again. */
+  onLoss(): void {
+    this.#resize(-this.#maxBytes / 2);
+  }
+
+  #resize(bytes: number): void {
+    this.#maxBytes = Math.max(MIN_BYTES, Math.min(this.#maxBytes + bytes, MAX_BYTES));
+  }
+}

@@ -1,0 +1,192 @@
+// Puts a session's pipelined requests into the log in order, as ordinary batches that a replica of any release applies.
+//
+// A session caches only the results of its last batch. So a batch begins with a null slot for each earlier command
+// whose reply the client may still lack: as duplicates, those keep their results in the cache. But a null slot cancels
+// a command that has not been applied. A request is therefore proposed only once the commands before it are applied,
+// or are certain to be applied first. Until then it waits, and the requests that have waited share an entry.
+
+import { Internal, type Clock, type TimerHandle } from "../../runtime/index.js";
+import type { ReplicatedLog } from "../../consensus/index.js";
+import { sizeOf } from "../../storage/index.js";
+import { EntryKind, MAX_COMMANDS, type Batch, type Slot } from "../entries.js";
+import { Status, type Reply } from "../messages.js";
+import { bytesOf, MAX_REPLY_BYTES } from "../results.js";
+import type { Proposer } from "./proposer.js";
+import type { Results, Sessions } from "./sessions.js";
+import type { Write } from "./steps.js";
+
+/** Approximate maximum bytes of the requests that share an entry. */
+const MAX_ENTRY_BYTES = 1 << 20;
+/** A request that has overtaken an earlier one waits this long for it. */
+const REORDER_MS = 200;
+
+interface Waiter<C> {
+  readonly firstSeq: number;
+  readonly oldestSeq: number;
+  readonly calls: readonly Slot<C>[];
+  readonly resolve: (reply: Reply) => void;
+  readonly reject: (error: unknown) => void;
+}
+
+/** Requests of one session that have consecutive sequence numbers and no replies yet. */
+interface Run<C> {
+  readonly session: number;
+  readonly waiters: Waiter<C>[];
+  /** The sequence number that follows the newest request, and the highest `oldestSeq` so far. */
+  nextSeq: number;
+  oldestSeq: number;
+  /** The number of entries that are proposed and have no outcome yet. */
+  proposed: number;
+  /** An entry that is appended in this term is applied only after all commands that the run has proposed. */
+  safeTerm: number | null;
+}
+
+interface SequencerOptions<C, R> {
+  readonly clock: Clock;
+  readonly log: ReplicatedLog;
+  readonly state: Sessions<C, R>;
+  readonly proposer: Proposer<C, R>;
+  /** See `Host.hasSmallResult`. */
+  readonly hasSmallResult: (command: C) => boolean;
+}
+
+export class Sequencer<C, R> {
+  readonly #options: SequencerOptions<C, R>;
+  /** The newest run of each session. */
+  readonly #runs = new Map<number, Run<C>>();
+  /** The reorder buffer, by session and first sequence number. */
+  readonly #parked = new Map<string, { readonly waiter: Waiter<C>; readonly timer: TimerHandle }>();
+
+  constructor(options: SequencerOptions<C, R>) {
+    this.#options = options;
+  }
+
+  /** Resolves to the reply. It has no results if an earlier request is missing, so that the client sends both again. */
+  add({ session, token, firstSeq, oldestSeq = firstSeq, calls }: Write<C>): Promise<Reply> {
+    return new Promise((resolve, reject) => {
+      const waiter = { firstSeq, oldestSeq, calls, resolve, reject };
+      if (!this.#options.state.isOwner(session, token)) resolve(this.#sendAgain);
+      else if (!this.#join(session, waiter)) this.#park(session, waiter);
+    });
+  }
+
+  /** Adds a request to a run, with the parked ones that follow it. Returns false if an earlier request is missing. */
+  #join(session: number, first: Waiter<C>): boolean {
+    let run = this.#runs.get(session);
+    if (run?.nextSeq !== first.firstSeq) {
+      if (!this.#isNext(session, first)) return false;
+      run = { session, waiters: [], nextSeq: first.firstSeq, oldestSeq: first.oldestSeq, proposed: 0, safeTerm: null };
+      this.#runs.set(session, run);
+    }
+    for (let next: Waiter<C> | undefined = first; next !== undefined; next = this.#unpark(session, run.nextSeq)) {
+      run.nextSeq += next.calls.length;
+      run.oldestSeq = Math.max(run.oldestSeq, next.oldestSeq);
+      // A delayed copy must not bring back results that `#isAppliedWhole` has left out of its count.
+      run.waiters.push({ ...next, oldestSeq: run.oldestSeq });
+    }
+    this.#advance(run);
+    return true;
+  }
+
+  #park(session: number, waiter: Waiter<C>): void {
+    const giveUp = (): void => this.#unpark(session, waiter.firstSeq)?.resolve(this.#sendAgain);
+    // This copy replaces an earlier one.
+    giveUp();
+    const timer = this.#options.clock.setTimeout(giveUp, REORDER_MS);
+    this.#parked.set(`${session} ${waiter.firstSeq}`, { waiter, timer });
+  }
+
+  #unpark(session: number, firstSeq: number): Waiter<C> | undefined {
+    const key = `${session} ${firstSeq}`;
+    const parked = this.#parked.get(key);
+    if (parked === undefined) return undefined;
+    this.#parked.delete(key);
+    this.#options.clock.clearTimeout(parked.timer);
+    return parked.waiter;
+  }
+
+  get #sendAgain(): Reply {
+    return this.#options.proposer.replyTo([]);
+  }
+
+  /** Whether each command before a request is applied, or has ended for the client. */
+  #isNext(session: number, { firstSeq, oldestSeq }: Waiter<C>): boolean {
+    return firstSeq === oldestSeq || firstSeq <= (this.#options.state[Internal.sessionOf](session)?.last ?? 0) + 1;
+  }
+
+  #advance(run: Run<C>): void {
+    while (run.waiters.length > 0) {
+      if (!this.#proposeNext(run)) break;
+    }
+    if (run.proposed > 0) return;
+    for (const { resolve } of run.waiters.splice(0)) resolve(this.#sendAgain);
+    if (this.#runs.get(run.session) === run) this.#runs.delete(run.session);
+  }
+
+  /** Proposes the first waiting requests as one entry. Returns false if they must wait. */
+  #proposeNext(run: Run<C>): boolean {
+    const { log, proposer } = this.#options;
+    const first = run.waiters[0] as Waiter<C>;
+    const { term } = log.getState();
+    const isNext = this.#isNext(run.session, first);
+    if (!isNext && run.safeTerm !== term) return false;
+
+    const group = firstGroup(run.waiters);
+    const commands = group.flatMap(({ calls }) => calls);
+    const slots = new Array<Slot<C>>(first.firstSeq - first.oldestSeq).fill(null).concat(commands);
+    const batch: Batch<C> = [EntryKind.batch, run.session, null, first.oldestSeq, slots];
+    const answer = (results: Results): null => {
+      for (const { firstSeq, calls, resolve } of group) {
+        const from = firstSeq - first.oldestSeq;
+        resolve(proposer.replyTo(results?.slice(from, from + calls.length) ?? null));
+      }
+      return null;
+    };
+    const appended = proposer.appendNow(batch, answer);
+    run.safeTerm = appended !== null && this.#isAppliedWhole(run.session, commands) ? term : null;
+    // Under backpressure an entry may reach the log in a later term, when the entries before it are gone.
+    if (appended === null && !isNext) return false;
+    run.waiters.splice(0, group.length);
+    void this.#awaitOutcome(run, group, appended ?? proposer.proposeCommands(batch, answer));
+    return true;
+  }
+
+  async #awaitOutcome(run: Run<C>, group: readonly Waiter<C>[], outcome: Promise<Reply | null>): Promise<void> {
+    run.proposed++;
+    try {
+      const refusal = await outcome;
+      // If the log refuses the entry, it may still accept each request alone.
+      const reply = refusal?.[0] === Status.refused ? this.#sendAgain : refusal;
+      if (reply !== null) for (const { resolve } of group) resolve(reply);
+    } catch (error) {
+      for (const { reject } of group) reject(error);
+    }
+    run.proposed--;
+    this.#advance(run);
+  }
+
+  /** Whether all commands of an entry that is in the log are applied before any later entry of the same term. */
+  #isAppliedWhole(session: number, commands: readonly Slot<C>[]): boolean {
+    const { log, state, hasSmallResult } = this.#options;
+    // This is Raft's Log Matching Property. With Paxos, a later entry can be chosen even if an earlier one is not.
+    if (log.service.name !== "Raft") return false;
+    // A batch ends early once its results fill a reply. A cancelled command may have a result from an earlier copy.
+    if (bytesOf(state[Internal.sessionOf](session)?.results ?? []) > MAX_REPLY_BYTES / 4) return false;
+    return commands.every((command) => command !== null && hasSmallResult(command));
+  }
+}
+
+/** Returns as many of the first requests as fit into one entry, and at least one. */
+function firstGroup<C>(waiters: readonly Waiter<C>[]): Waiter<C>[] {
+  if (waiters.length === 1) return [...waiters];
+  const group: Waiter<C>[] = [];
+  let commands = 0;
+  let bytes = 0;
+  for (const waiter of waiters) {
+    commands += waiter.calls.length;
+    bytes += sizeOf(waiter.calls);
+    if (group.length > 0 && (commands > MAX_COMMANDS || bytes > MAX_ENTRY_BYTES)) break;
+    group.push(waiter);
+  }
+  return group;
+}
