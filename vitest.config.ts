@@ -55,7 +55,7 @@ const MODES: Readonly<Record<string, TestUserConfig>> = {
   // These need etcd's clients and programs that run on etcd. They often wait, but all at once would starve each other as they start.
   etcd: {
     include: ["test/**/*.judge.ts"],
-    globalSetup: compile,
+    globalSetup: [compile, fileURLToPath(new URL("./test/etcd/judges/setup.ts", import.meta.url))],
     maxWorkers: 4,
     provide: { limitMs: 600_000 },
   },

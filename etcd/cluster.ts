@@ -7,7 +7,8 @@ import { supports } from "../service/internal.js";
 import { etcdError, EtcdError, Status } from "./errors.js";
 import { AlarmAction, AlarmType, type Int64, type StatusResponse } from "./messages.js";
 import { REQUEST_TIMEOUT_MS, type Replica } from "./replica.js";
-import { ETCD_VERSION, MAX_REQUEST_BYTES, type ClusterService } from "./rpc.js";
+import { MAX_REQUEST_BYTES, type ClusterService } from "./rpc.js";
+import { versionsOf } from "./versions.js";
 
 /** A member of the cluster, as its node describes it. */
 export interface HostMember {
@@ -21,6 +22,8 @@ export interface HostMember {
 /** The facts that only the node knows. */
 export interface ClusterHost {
   readonly id: number;
+  /** The version of etcd that the node reports. */
+  readonly version: string;
   readonly members: () => Promise<readonly HostMember[]>;
   /** Whether the node as a whole is ready, as its /readyz says. */
   readonly isReady?: () => boolean;
@@ -81,13 +84,15 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
   const status = async (): Promise<StatusResponse> => {
     const errors = await troubles();
     if (isFull()) errors.push(`memberID:${memberId} alarm:NOSPACE `);
-    const { bytes, historyBytes, lastApplied } = server.status();
+    const store = server.status();
+    const { bytes, historyBytes, lastApplied } = store;
+    const { storage: storageVersion } = versionsOf(host.version);
     const dbSize = Math.max(bytes + historyBytes, MIN_DB_BYTES);
     const { commitIndex, term } = server.raft.status();
     const { leader } = replica;
     return {
       header: replica.header(),
-      version: ETCD_VERSION,
+      version: host.version,
       errors,
       leader: leader === null ? 0 : memberIdOf(leader),
       dbSize,
@@ -96,6 +101,12 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
       raftTerm: term,
       raftAppliedIndex: lastApplied,
       isLearner: (await host.members()).some(({ id, isVoter }) => id === host.id && !isVoter),
+      ...(storageVersion !== undefined && {
+        storageVersion,
+        // The history is part of `dbSize` but takes no room from the keys, so the quota includes it too.
+        dbSizeQuota: Math.min(Math.floor(maxBytesOf(store) + historyBytes), Number.MAX_SAFE_INTEGER),
+        downgradeInfo: { enabled: false },
+      }),
     };
   };
 

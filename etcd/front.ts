@@ -134,6 +134,7 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
     names,
     keyring,
     services,
+    version: options.cluster.version,
     memory,
     connectionBudget: options.connectionBudget,
     replacedBytes: replacedBytesOf(server.store),

@@ -264,6 +264,9 @@ export interface StatusResponse extends Response {
   readonly errors: readonly string[];
   readonly dbSizeInUse: number;
   readonly isLearner: boolean;
+  readonly storageVersion?: string;
+  readonly dbSizeQuota?: number;
+  readonly downgradeInfo?: { readonly enabled: boolean };
 }
 
 export const AlarmAction = { get: 0, activate: 1, deactivate: 2 } as const;

@@ -189,10 +189,5 @@ export type Services = KvService &
   ProbeService &
   AuthService;
 
-/**
- * The version of etcd that the API reports. kubeadm 1.34 refuses an external etcd below 3.5.24, and kube-apiserver asks for watch
- * progress only from 3.5.13 on.
- */
-export const ETCD_VERSION = "3.5.30";
 /** etcd's default limit for the encoded size of a request, and the size at which a watch response is fragmented. */
 export const MAX_REQUEST_BYTES = 1.5 * 2 ** 20;

@@ -9,6 +9,10 @@ import type { Exchange, Host } from "./exchange.js";
 import { callBytesOf } from "./limits.js";
 import type { Link } from "./links.js";
 
+const MALFORMED =
+  "Node refused an etcd request for a malformed HTTP/2 header, such as the :authority of etcd's Go client 3.5.0; " +
+  "upgrade that client to 3.5.1 or later";
+
 /** A client's connection and its open calls. */
 export class Connection implements Evictable {
   /** The TCP socket, also below TLS. */
@@ -40,6 +44,8 @@ export class Connection implements Evictable {
   #repliesSinceMs = 0;
   #drainingSinceMs: number | undefined;
   #hadLastRequest = false;
+  /** Whether a request has arrived, or has been reported as malformed. */
+  #hasSeenRequest = false;
 
   constructor(socket: Socket, isTls: boolean, host: Host) {
     this.socket = socket;
@@ -84,9 +90,17 @@ export class Connection implements Evictable {
 
   /** Returns whether a request that has just arrived may be served. */
   takeRequest(): boolean {
+    this.#hasSeenRequest = true;
     if (this.socket.destroyed || this.#hadLastRequest) return false;
     this.#hadLastRequest = this.isDraining;
     return true;
+  }
+
+  /** node:http2 resets a malformed request without an event. Its only trace is a stream that has never arrived. */
+  reportMalformed(): void {
+    if (this.#hasSeenRequest || !this.session?.state.lastProcStreamID) return;
+    this.#hasSeenRequest = true;
+    this.#host.logger.warn({ address: this.address }, MALFORMED);
   }
 
   readonly onCallClosed = (call: Exchange): void => {
@@ -130,6 +144,7 @@ export class Connection implements Evictable {
   /** Enforces the timeouts. An idle HTTP/2 connection stays open, as gRPC clients expect. */
   check(nowMs: number, isLeaderLost: boolean): void {
     const { handshakeMs, idleMs, stallMs, drainMs, closeGraceMs } = this.#host.limits;
+    this.reportMalformed();
     if (nowMs - (this.#drainingSinceMs ?? Infinity) >= drainMs) return this.destroy();
     // A stream that was waiting for its rights begins after `drain`.
     if (this.isDraining) this.endStreams();

@@ -26,6 +26,7 @@ export type OnCall = (method: MethodName | "unknown", status: number, durationMs
 /** The state that all calls of a port share. */
 export interface Host {
   readonly services: Services;
+  readonly version: string;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly limits: WireLimits;

@@ -47,6 +47,8 @@ export interface ListenOptions {
   /** The host names that JSON clients may use on loopback, besides IP addresses, localhost and `host`. */
   readonly names?: readonly string[] | undefined;
   readonly services: Services;
+  /** The version of etcd that `/version` reports. */
+  readonly version: string;
   readonly hasLeader: () => boolean;
   /** Streams with `hasleader: true` end after `hasLeader` has been false for this long. Default 3000. */
   readonly leaderLossMs?: number | undefined;
@@ -120,7 +122,7 @@ class Listener implements WireServer {
     const slicers = { decoding: makeWireSlicer(), encoding: makeWireSlicer() };
     const slowResponses = new SlowResponses<Exchange>(replacedBytes, memory.responses.limit);
     const requestLimits = { ...REQUEST_LIMITS, bytes: limits.maxRequestBytes };
-    this.#host = { services, clock, logger, limits, requestLimits, budget, onCall, calls, slowResponses, ...slicers };
+    this.#host = { services, version: options.version, clock, logger, limits, requestLimits, budget, onCall, calls, slowResponses, ...slicers };
     this.#connections = new Connections(this.#host, options.connectionBudget);
     this.#router = new Router(
       this.#host,
@@ -220,6 +222,8 @@ class Listener implements WireServer {
       connection.session = session;
       connection.isHttp2 = true;
       session.on("stream", (stream, headers) => this.#route(new Http2Link(stream, headers), connection));
+      // A client may leave before the next sweep, and a closed session has no state.
+      for (const event of ["localSettings", "goaway"]) session.once(event, () => connection.reportMalformed());
       session.once("remoteSettings", () => {
         connection.isEstablished = true;
         if (!session.destroyed) session.setLocalWindowSize(CONNECTION_WINDOW_BYTES);

@@ -4,7 +4,8 @@ import { isIP } from "node:net";
 
 import { heaviestGroup, Shares } from "../../runtime/index.js";
 import { cancelledError, etcdError, EtcdError, Status } from "../errors.js";
-import { ETCD_VERSION, type PendingRights, type Rights } from "../rpc.js";
+import type { PendingRights, Rights } from "../rpc.js";
+import { versionsOf } from "../versions.js";
 import type { Connection } from "./connection.js";
 import type { Connections } from "./connections.js";
 import { Exchange, publicError, type Admitted, type Host } from "./exchange.js";
@@ -15,8 +16,6 @@ import { UnidentifiedCalls } from "./unidentified-calls.js";
 import { BY_GRPC_PATH, BY_JSON_PATH, unimplemented, type Method } from "./methods.js";
 import { probePage, type MetricsSource } from "./pages.js";
 import { errorBody, GATEWAY, GRPC, JSON_HEADERS, timeoutMsOf, type Protocol } from "./protocols.js";
-
-const VERSIONS = { etcdserver: ETCD_VERSION, etcdcluster: ETCD_VERSION.replace(/\d+$/, "0") };
 
 const PROBE_PATH = /^\/(livez|readyz)(?:\/(\w+))?$/;
 const TEXT_HEADERS = { ...JSON_HEADERS, "content-type": "text/plain; charset=utf-8" };
@@ -101,7 +100,7 @@ export class Router {
   /** Returns the function that answers a GET request, or undefined if there is no such page. */
   #pageAt(path: string, link: Link, connection: Connection): (() => Promise<void>) | undefined {
     const metrics = this.#metrics;
-    if (path === "/version") return async () => replyJson(link, 200, VERSIONS);
+    if (path === "/version") return async () => replyJson(link, 200, versionsOf(this.#host.version));
     if (path === "/health") return () => this.#replyHealth(link);
     if (path === "/metrics") return metrics && (() => this.#replyMetrics(link, connection, metrics));
     const [, probe, only] = PROBE_PATH.exec(path) ?? [];

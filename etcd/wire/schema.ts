@@ -68,8 +68,9 @@ const MESSAGES = {
 
   Member: "ID:uid name:string peerURLs:string* clientURLs:string* isLearner:bool",
   MemberListResponse: "header:Header members:Member*",
+  DowngradeInfo: "enabled:bool targetVersion:string",
   StatusResponse: `header:Header version:string dbSize leader:uid raftIndex raftTerm raftAppliedIndex errors:string*
-    dbSizeInUse isLearner:bool`,
+    dbSizeInUse isLearner:bool storageVersion:string dbSizeQuota downgradeInfo:DowngradeInfo`,
   AlarmRequest: "action:AlarmAction memberID:uid alarm:AlarmType",
   AlarmMember: "memberID:uid alarm:AlarmType",
   AlarmResponse: "header:Header alarms:AlarmMember*",

@@ -6,7 +6,7 @@ import { UnsafeBindError, type Memory } from "../../transport/index.js";
 import { supports } from "../../service/internal.js";
 import { addressText } from "../config/address-text.js";
 import { LOOPBACK, type ResolvedNode } from "../config/config.js";
-import { isWildcard, type ResolvedEtcd } from "../config/etcd-config.js";
+import { ETCD_VERSION, isWildcard, type ResolvedEtcd } from "../config/etcd-config.js";
 import { awaitName } from "../peers/await-name.js";
 import { notReady } from "../protocol/status.js";
 import { authHostOf } from "./etcd-auth.js";
@@ -85,6 +85,7 @@ export async function loadEtcdPort(
       auth: authHostOf(parts),
       cluster: {
         id: parts.id,
+        version: etcd.version ?? ETCD_VERSION,
         members,
         isReady: () => notReady(nodeStatus(parts)).length === 0,
         isDiskFull: () => parts.files.space.keeper.state === "full",

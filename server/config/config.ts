@@ -103,6 +103,7 @@ export function resolveNode(values: object): ResolvedNode {
       etcdAllowPassword: _a,
       etcdMaxTxnOps: _o,
       etcdMaxRequestBytes: _b,
+      etcdVersion: _v,
       historyRetention: _r,
       ...config
     } = given;

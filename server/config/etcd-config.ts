@@ -12,6 +12,7 @@ export interface EtcdSettings {
   readonly etcdAllowPassword: boolean;
   readonly etcdMaxTxnOps: number;
   readonly etcdMaxRequestBytes: number;
+  readonly etcdVersion: string | undefined;
   readonly historyRetention: number | undefined;
 }
 
@@ -27,13 +28,15 @@ export interface ResolvedEtcd extends Address {
   readonly allowsPassword: boolean;
   readonly maxTxnOps: number;
   readonly maxRequestBytes: number;
+  /** The version of etcd to report, if it was given. */
+  readonly version?: string | undefined;
   /** The age at which the node compacts revisions, if it does. */
   readonly retentionMs: number | undefined;
   /** Whether the history lasts until it is compacted, because `maxHistoryBytes` is not set. */
   readonly keepsHistory: boolean;
 }
 
-const NEED_THE_PORT = ["etcdHost", "etcdUrl", "etcdGroup", "etcdTls", "etcdAllowPassword", "historyRetention"] as const;
+const NEED_THE_PORT = ["etcdHost", "etcdUrl", "etcdGroup", "etcdTls", "etcdAllowPassword", "etcdVersion", "historyRetention"] as const;
 
 export const isWildcard = (host: string): boolean => ["0.0.0.0", "::", "[::]"].includes(host);
 
@@ -46,6 +49,15 @@ export const clientUrl: Check<string> = (value, field) => {
   }
   if (isWildcard(host)) throw mustBe(field, "a URL with a host that clients can connect to", value);
   return url;
+};
+
+/** The version that the port reports by default. docs/reference/etcd.md says what clients decide by it. */
+export const ETCD_VERSION = "3.6.9";
+
+/** Patroni parses each part of a version as an integer, so there must be no prefix or suffix. */
+export const etcdVersion: Check<string> = (value, field) => {
+  if (typeof value === "string" && /^3(\.(0|[1-9]\d{0,3})){2}$/.test(value)) return value;
+  throw mustBe(field, "a version of etcd 3 with three numbers, such as 3.5.30", value);
 };
 
 /** Returns undefined if the port is not set. `others` are the node's other listeners, by name. @throws naming the field. */
@@ -76,6 +88,7 @@ export function resolveEtcd(
     allowsPassword: settings.etcdAllowPassword,
     maxTxnOps: settings.etcdMaxTxnOps,
     maxRequestBytes: settings.etcdMaxRequestBytes,
+    version: settings.etcdVersion,
     retentionMs: settings.historyRetention,
     keepsHistory: settings.maxHistoryBytes === undefined,
   };

@@ -17,7 +17,7 @@ import {
 } from "../../runtime/index.js";
 import type { Check, Checked, Settings } from "../../runtime/index.js";
 import { DEFAULT_MAX_PENDING_BYTES, DEFAULT_MAX_SESSIONS } from "../../service/internal.js";
-import { clientUrl } from "./etcd-config.js";
+import { clientUrl, ETCD_VERSION, etcdVersion } from "./etcd-config.js";
 import { etcdTlsSettings, tlsSettings } from "./tls-settings.js";
 
 // Every setting of a node is declared here or in tls-settings.ts, once. The types, validation, defaults, flags and environment variables derive from
@@ -390,6 +390,8 @@ export const nodeSettings = {
   etcdMaxTxnOps: setting(integer(1, MAX_TXN_STEPS), 128, "<count>", "maximum operations in an etcd transaction"),
   /** The maximum size of a request to etcd's API, up to 15 MiB. `maxValueBytes` also applies to each value in it. */
   etcdMaxRequestBytes: setting(payloadBytes, 1.5 * MIB, "<bytes>", "maximum size of an etcd request"),
+  /** The version of etcd that the port reports, for a client that demands another. It adds no feature. Default: 3.6.9. */
+  etcdVersion: setting(etcdVersion, undefined, "<x.y.z>", `version of etcd to report (default: ${ETCD_VERSION})`),
   /**
    * The pause between two scrubs, in which a node reads its files back to find damage, and between two comparisons of the
    * replicas' states. 0 turns both off.

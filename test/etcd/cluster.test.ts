@@ -9,7 +9,7 @@ import { callOf, etcdStory, type EtcdScene } from "../harness/sim/etcd-story.js"
 import { eventually } from "../harness/waiting.js";
 
 const MEMBERS: HostMember[] = [0, 1, 2, 3].map((id) => ({ id, isVoter: id < 3, peerUrl: "p", clientUrl: undefined }));
-const serviceOf = (replica: Replica, id: number) => clusterService(replica, { id, members: async () => MEMBERS });
+const serviceOf = (replica: Replica, id: number) => clusterService(replica, { id, version: "3.6.9", members: async () => MEMBERS });
 
 /** Waits until all servers know a leader and have cluster version 2. Returns the leader and a follower. */
 async function settled({ runtime, replica, clerk }: EtcdScene): Promise<[leader: number, follower: number]> {
@@ -35,7 +35,7 @@ describe("the Cluster and Maintenance services", () => {
       const service = serviceOf(replica(follower), follower);
       expect(await service.health()).toBe(true);
       expect(replica(leader).store.revision).toBe(0);
-      const expected = { header: { revision: 1 }, version: "3.5.30", leader: memberIdOf(leader), errors: [] };
+      const expected = { header: { revision: 1 }, version: "3.6.9", leader: memberIdOf(leader), errors: [] };
       expect(await service.status({}, callOf())).toMatchObject(expected);
       // etcdctl divides by the size, also by that of an empty store.
       expect(await service.status({}, callOf())).toMatchObject({ dbSize: 4096, dbSizeInUse: 4096 });

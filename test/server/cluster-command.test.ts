@@ -23,7 +23,7 @@ test("kvraft cluster serves etcd's API, and in a later run on the same port with
     const program = new Program([...args, ...flags]);
     const { etcd } = await program.event(({ event }) => event === "node");
     urls.add(etcd);
-    expect(await (await fetch(`${etcd as string}/version`)).json()).toMatchObject({ etcdserver: "3.5.30" });
+    expect(await (await fetch(`${etcd as string}/version`)).json()).toMatchObject({ etcdserver: "3.6.9" });
     program.signal("SIGINT");
     expect(await program.ended).toBe(0);
   }

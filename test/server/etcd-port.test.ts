@@ -47,6 +47,22 @@ describe("a node's port for etcd's API", () => {
     await cluster.start(1);
   });
 
+  test("reports etcd 3.6 with its Status fields, or the version that is set", async () => {
+    const cluster = await EtcdNodes.start(1, { maxStateBytes: 1e7 });
+    expect(await cluster.post(1, "maintenance/status")).toMatchObject({
+      version: "3.6.9",
+      storageVersion: "3.6.0",
+      dbSizeQuota: expect.toSatisfy((bytes: string) => Math.abs(Number(bytes) - 1e7) < 4096),
+      downgradeInfo: {},
+    });
+    await cluster.stop(1);
+    await cluster.start(1, { etcdVersion: "3.5.30" });
+    const status = await cluster.post(1, "maintenance/status");
+    expect([status["version"], status["storageVersion"]]).toEqual(["3.5.30", undefined]);
+    const versions = await fetch(`http://127.0.0.1:${cluster.port(1)}/version`);
+    expect(await versions.json()).toEqual({ etcdserver: "3.5.30", etcdcluster: "3.5.0" });
+  });
+
   test("has the alarm NOSPACE while the store is full", async () => {
     const cluster = await EtcdNodes.start(1, { maxKeys: 1 });
     await cluster.post(1, "kv/put", put("a"));

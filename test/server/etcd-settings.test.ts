@@ -32,6 +32,8 @@ describe("the settings of etcd's API", () => {
     [{ etcdPort: undefined, etcdGroup: "kv" }, "etcdPort", /because etcdGroup is given/],
     [{ etcdPort: undefined, historyRetention: "1h" }, "etcdPort", /because historyRetention is given/],
     [{ historyRetention: 1 }, "historyRetention", /1000/],
+    [{ etcdVersion: "3.6" }, "etcdVersion", /three numbers/],
+    [{ etcdVersion: "v3.6.9" }, "etcdVersion", /three numbers/],
     [{ etcdMaxTxnOps: 4097 }, "etcdMaxTxnOps", /from 1 to 4096/],
     [{ etcdMaxRequestBytes: "16MiB" }, "etcdMaxRequestBytes", /15728640/],
     [{ etcdHost: "localhost:2379" }, "etcdHost", /without a port/],

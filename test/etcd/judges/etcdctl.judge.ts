@@ -24,7 +24,7 @@ async function keysReach(prefix: string, count: number): Promise<void> {
 }
 
 beforeAll(async () => {
-  cluster = await Cluster.start();
+  cluster = await Cluster.start({ isMixed: true });
   client = connect({ nodes: cluster.nodes, connectTimeoutMs: 60_000 });
 });
 
@@ -184,6 +184,7 @@ describe.concurrent("etcdctl", () => {
       return cells.filter((row) => row[4] === "true").length === 1 && cells;
     });
     expect(rows.map(([endpoint]) => endpoint)).toEqual(cluster.urls);
+    expect(rows.map((row) => row[2])).toEqual(["3.5.30", "3.6.9", "3.6.9"]);
     expect(new Set(rows.map(([, id]) => id)).size).toBe(3);
     await etcdctl("endpoint", "health");
     expect((await etcdctl("endpoint", "status", "--cluster")).trim().split("\n")).toHaveLength(3);

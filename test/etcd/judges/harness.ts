@@ -3,11 +3,14 @@
 import { join } from "node:path";
 
 import type { NodeAddress, NodeConfig } from "../../../server/index.js";
-import { addresses, freePorts, LocalCluster, type Child as Server } from "../../../tools/launcher/index.js";
+import { addresses, freePorts, LocalCluster, releaseDirectory, type Child as Server } from "../../../tools/launcher/index.js";
+import { ROOT } from "../../harness/documents.js";
 import { NODE_PROGRAM } from "../../harness/process/processes.js";
+import { mainOf } from "../../releases/directories.js";
 import { adopt, Child, eventually, scratchDirectory, whileRunning } from "./children.js";
 import { gateway, type Identity } from "./gateway.js";
 import { program } from "./programs.js";
+import { RELEASE_0_5 } from "./setup.js";
 
 export { Child, eventually, run, scratchDirectory } from "./children.js";
 export { program } from "./programs.js";
@@ -19,6 +22,8 @@ export interface ClusterOptions {
   readonly engine?: Engine;
   /** The number of nodes. Default: 3. */
   readonly size?: number;
+  /** Whether node 1 runs release 0.5.0, which reports etcd 3.5, as during an upgrade. */
+  readonly isMixed?: boolean;
 }
 
 /** The election timeout is long, so that a busy machine causes no elections that a test has not asked for. */
@@ -55,7 +60,8 @@ export class Cluster extends LocalCluster {
     return { nodes: await addresses(size), etcdPorts: await freePorts(size) };
   }
 
-  protected async begin({ engine = "raft" }: ClusterOptions): Promise<this> {
+  protected async begin({ engine = "raft", isMixed = false }: ClusterOptions): Promise<this> {
+    if (isMixed) this.scripts.set(1, mainOf(releaseDirectory(ROOT, RELEASE_0_5)));
     for (const [i, etcdPort] of this.#etcdPorts.entries())
       this.configure(i + 1, { engine, etcdPort, electionTimeout: ELECTION_TIMEOUT, ...this.credentialsOf(i + 1) });
     await this.restart(...this.ids);

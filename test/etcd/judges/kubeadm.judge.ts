@@ -42,7 +42,7 @@ async function preflight(external: object): Promise<string[]> {
 }
 
 test("kubeadm accepts kvraft, as a restricted user over mutual TLS", async () => {
-  const cluster = await CertificateCluster.start();
+  const cluster = await CertificateCluster.start({ isMixed: true });
   const { ca, cert, key } = await cluster.addUserFiles("kube-apiserver-etcd-client", ["/registry/"]);
   expect(await preflight({ endpoints: cluster.urls, caFile: ca, certFile: cert, keyFile: key })).toEqual([]);
   await cluster.stop();

@@ -62,7 +62,8 @@ export function kubernetesStory(options: StoryOptions): void {
   let oldVersion: string;
 
   beforeAll(async () => {
-    cluster = await CertificateCluster.start({ engine: options.engine });
+    // Only the watch cache depends on the version numbers of the nodes.
+    cluster = await CertificateCluster.start({ engine: options.engine, isMixed: options.watchCache });
     const { ca, cert, key } = await cluster.addUserFiles(USER, PREFIXES);
     flags.push(`--etcd-cafile=${ca}`, `--etcd-certfile=${cert}`, `--etcd-keyfile=${key}`);
     // Compaction starts only in the last test. On a busy machine it would expire the pages and watches of the others.

@@ -114,7 +114,7 @@ async function leaderLock(): Promise<{ holder: string; since: string }> {
 }
 
 beforeAll(async () => {
-  cluster = await PasswordCluster.start();
+  cluster = await PasswordCluster.start({ isMixed: true });
   const { password } = await cluster.addUser("patroni", ["/service/"]);
   etcd3 = { hosts: cluster.urls.map((url) => new URL(url).host), username: "patroni", password, use_proxies: true };
 });

@@ -17,7 +17,7 @@ describe("the JSON gateway", () => {
       throw etcdError("userEmpty");
     };
     const etcd = (await serve({ identify, health: async () => isHealthy })).client();
-    expect((await etcd.http("/version")).text).toBe('{"etcdserver":"3.5.30","etcdcluster":"3.5.0"}');
+    expect((await etcd.http("/version")).text).toBe('{"etcdserver":"3.6.9","etcdcluster":"3.6.0","storage":"3.6.0"}');
     expect(await etcd.http("/health?serializable=true")).toMatchObject({ status: 200, text: '{"health":"true"}' });
     isHealthy = false;
     expect(await etcd.http("/health")).toMatchObject({ status: 503, text: '{"health":"false"}' });
@@ -53,6 +53,21 @@ describe("the JSON gateway", () => {
     expect((await put({ host: "site.example:2379" })).status).toBe(403);
     expect(calls).toEqual([]);
     for (const host of ["db.EXAMPLE:2379", "localhost", "[::1]:1"]) expect(await put({ host })).toMatchObject(OK);
+  });
+
+  test("logs once that Node has refused a client's :authority, and nothing for other clients", async () => {
+    const { port, logged, advance } = await serve();
+    const open = () => connect(`http://127.0.0.1:${port}`).on("error", () => {});
+    const [good, idle, old] = [open(), open(), open()];
+    await text(good.request({ ":path": "/version" }));
+    await advance(1);
+    expect(logged).toEqual([]);
+    for (let i = 0; i < 2; i++) {
+      await once(old.request({ ":authority": `#initially=[127.0.0.1:${port}]` }), "error");
+      await advance(1);
+    }
+    expect(logged).toEqual([expect.stringMatching(/:authority.*upgrade that client/)]);
+    for (const session of [good, idle, old]) session.destroy();
   });
 
   test("also works over HTTP/2, beside gRPC", async () => {

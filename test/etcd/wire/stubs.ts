@@ -57,6 +57,7 @@ export async function serve(stubs: Partial<Services> = {}, options: Partial<List
     host: "127.0.0.1",
     port: 0,
     services,
+    version: "3.6.9",
     hasLeader: () => true,
     memory,
     connectionBudget: budgetOf(2048),
