@@ -231,7 +231,7 @@ export class Assembly implements NodeParts {
       const admission = new AdmissionFilter(identity);
       try {
         await files.open(names);
-        for (const name of names) this.groups.set(name, this.#startGroup(name, admission));
+        for (const name of names) this.groups.set(name, this.#startGroup(name, admission, hasPort));
       } finally {
         await files.closeExcept(this.groups);
       }
@@ -397,7 +397,7 @@ export class Assembly implements NodeParts {
     );
   }
 
-  #startGroup(group: string, admission: AdmissionFilter): Group {
+  #startGroup(group: string, admission: AdmissionFilter, hasPort: boolean): Group {
     const { config, identity, peers, runtime } = this;
     const { guard, audit } = this.access;
     const stateMachine = this.#stateMachines[group];
@@ -415,7 +415,7 @@ export class Assembly implements NodeParts {
       watcher: isListed ? this.options.watch?.(group) : undefined,
       storage: this.files.storageOf(group),
       space: this.files.space,
-      consensus: engineOptionsOf(config, runtime, resolveLimits(this.options.limits).maxFrameBytes),
+      consensus: engineOptionsOf(config, runtime, resolveLimits(this.options.limits).maxFrameBytes, hasPort),
       peers: {
         ids: identity.founders,
         myid: this.id,
@@ -447,7 +447,10 @@ export class Assembly implements NodeParts {
           ? { kind: "kv", guard: this.users === null ? undefined : guard, audit, settings: config }
           : { kind: "custom", stateMachine, settings: this.options.groupSettings?.[group] ?? {} },
     });
-    return this.files.adopt(started, (this.options.groupSettings?.[group]?.maxRaftState ?? maxRaftState) !== -1);
+    const { options } = this;
+    const given = options.groupSettings?.[group]?.maxRaftState ?? options.maxRaftStates?.[group];
+    const isByDefault = (given ?? options.maxRaftState) === undefined;
+    return this.files.adopt(started, (given ?? maxRaftState) !== -1, isByDefault);
   }
 
   #onUserChange(name: string, dismissals: Dismissals): void {

@@ -28,6 +28,7 @@ import { timedDisk, type GroupObserver } from "../monitoring/observer.js";
 import type { Peers } from "../peers/peers.js";
 import { diskHangTimeoutMs } from "../protocol/status.js";
 import { compactBeforeClose } from "../space/closing-snapshot.js";
+import { EarlySnapshots } from "../space/early-snapshots.js";
 import { SpaceGate } from "../space/gate.js";
 import { GroupSpace } from "../space/group-space.js";
 import { KeptFiles } from "../space/kept-files.js";
@@ -67,6 +68,8 @@ export class NodeFiles {
   readonly #options: NodeFilesOptions;
   readonly #storages = new Map<string, GroupStorage>();
   readonly #groups: Group[] = [];
+  readonly #earlySnapshots: EarlySnapshots[] = [];
+  readonly #closed = new AbortController();
   readonly #shrinkers: Shrinker[] = [];
   readonly #memoryRelease: MemoryRelease;
 
@@ -117,15 +120,21 @@ export class NodeFiles {
   }
 
   /** Makes the node keep space for a group's snapshots, and give back what the group deletes. */
-  adopt(group: Group, takesSnapshots: boolean): Group {
+  adopt(group: Group, takesSnapshots: boolean, takesEarlySnapshots: boolean): Group {
     const { clock } = this.#options.runtime;
     const { logger } = this.#options;
     const storage = this.#storages.get(group.name);
     const files = storage && new GroupSpace(group, storage.durable, takesSnapshots, clock, logger);
     this.#groups.push(group);
     if (takesSnapshots && group.kv !== null) this.#shrinkers.push(new Shrinker(group, files, clock));
-    if (storage === undefined || files === undefined) return group;
     const { keeper } = this.space;
+    if (takesEarlySnapshots && group.kv !== null) {
+      const report = reportTo({ logger, group: group.name }, "an early snapshot has failed");
+      const early = new EarlySnapshots({ group, files, keeper, clock, report, signal: this.#closed.signal });
+      group.onWrite = early.onWrite;
+      this.#earlySnapshots.push(early);
+    }
+    if (storage === undefined || files === undefined) return group;
     const replica = { group, storage: storage.durable };
     keeper.groups.push(files);
     keeper.kept.push(new KeptFiles({ dir: storage.dir, disk: this.reserve.disk, replica, clock, logger }));
@@ -135,6 +144,7 @@ export class NodeFiles {
   /** Frees the memory and the disk space of deleted data. Call it periodically. @throws what a snapshot throws */
   async shrink(signal: AbortSignal): Promise<void> {
     this.#memoryRelease.check(this.#groups.reduce((sum, group) => sum + liveBytesOf(group), 0));
+    for (const early of this.#earlySnapshots) early.check();
     // A node that is short of space replaces its logs anyway, in the order that frees the most.
     for (const shrinker of this.#shrinkers) if (this.space.keeper.state === "ok") await shrinker.check(signal);
   }
@@ -269,6 +279,7 @@ export class NodeFiles {
 
   /** Closes node.json and the reserve after the groups, which may need both. @throws CloseTimeoutError */
   close(closingGroups: readonly Promise<unknown>[], timeoutMs: number): Promise<void> {
+    this.#closed.abort();
     this.watch.close();
     const close = async (): Promise<void> => {
       await Promise.allSettled(closingGroups);

@@ -286,7 +286,7 @@ export const nodeSettings = {
   groups: setting(groupNames, [DEFAULT_GROUP] as readonly string[], "<names>", "key/value groups"),
   /**
    * A group takes a snapshot when its log reaches about this size. At least 1000; -1 disables snapshots, so the log grows without
-   * bound.
+   * bound. If it is not set, a small store takes its snapshots earlier.
    */
   maxRaftState: setting(neverOrBytes, 64 * MIB, "<bytes>", "log size that triggers a snapshot; -1 for never"),
   /**

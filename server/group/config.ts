@@ -5,7 +5,7 @@ import { engines } from "./engines.js";
 import type { GroupEngineOptions } from "./options.js";
 
 /** Returns the options of a group's consensus engine, which follow from the node's settings. */
-export function engineOptionsOf(config: ResolvedNode, runtime: Runtime, maxFrameBytes: number): GroupEngineOptions {
+export function engineOptionsOf(config: ResolvedNode, runtime: Runtime, maxFrameBytes: number, hasPort: boolean): GroupEngineOptions {
   const { electionTimeout, heartbeatInterval } = config;
   return {
     engine: engines[config.engine],
@@ -15,7 +15,8 @@ export function engineOptionsOf(config: ResolvedNode, runtime: Runtime, maxFrame
       electionTimeoutMinMs: electionTimeout,
       electionTimeoutMaxMs: 2 * electionTimeout,
     },
-    logLimits: logLimitsOf(config, runtime),
+    // A node without a port never has a follower to keep entries for.
+    logLimits: { ...logLimitsOf(config, runtime), ...(!hasPort && { keptLogBytes: 0 }) },
     maxFrameBytes,
   };
 }

@@ -79,6 +79,8 @@ export class Group {
   readonly integrity: Integrity;
   /** @internal See `watchDisk`. */
   readonly checkDisk: () => void = () => {};
+  /** @internal Called after each write to the log. */
+  onWrite: (() => void) | undefined;
   failure: Error | null = null;
   readonly #options: GroupOptions;
   readonly #durable: DurableStorage | null;
@@ -321,6 +323,7 @@ export class Group {
     return withWrite(inner, (write, done) => {
       if (write.snapshot !== null) this.integrity.onSnapshot(write.snapshot);
       inner.write(write, this.resignation.track(write, done));
+      this.onWrite?.();
       if (write.snapshot === null) return;
       const { isForeign, snapshot } = write;
       listener.onSnapshot(this.name, snapshot.index, snapshot.data.length, isForeign);

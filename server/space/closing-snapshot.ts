@@ -2,18 +2,12 @@
 // data leaves the disk. A node of a cluster takes none, because a follower that lags would then need that snapshot in
 // place of a few entries.
 
-import { ITEM_BYTES, type KVServerStatus } from "../../kvraft/internal.js";
 import { Internal, poll, withDeadline, type CallOptions, type Clock } from "../../runtime/index.js";
 import type { GroupSpace } from "./group-space.js";
 import type { SpaceKeeper } from "./keeper.js";
 import type { Shrinker } from "./shrinker.js";
+import { loadNsOf, replayNsOf, type LogSize, type Sizes } from "./snapshot-costs.js";
 
-// Estimates of CPU time in nanoseconds. Only their ratios and the order of magnitude matter.
-const REPLAY_NS_PER_WRITE = 8000;
-const LOAD_NS_PER_KEY = 1000;
-const NS_PER_BYTE = 3;
-/** A write takes about this much of the log beside its key and value. */
-const WRITE_OVERHEAD_BYTES = 16;
 /** A replay that is shorter than this is not worth the snapshot's syncs. */
 const MIN_REPLAY_NS = 20e6;
 /** A slow disk can make a snapshot take far longer than the estimate, so it is given up after this. */
@@ -21,26 +15,9 @@ const MAX_WAIT_MS = 3000;
 /** A snapshot takes about this many times as long to write as to load. */
 const WRITE_FACTOR = 2;
 
-type Sizes = Pick<KVServerStatus, "keys" | "bytes" | "historyBytes">;
-
-/** The log since the last snapshot. */
-interface LogSize {
-  readonly bytes: number;
-  readonly commands: number;
-}
-
 /** Whether a log takes longer to replay than a snapshot would to load, and that snapshot can be written in time. */
 export function isWorthSnapshot(log: LogSize, sizes: Sizes, timeoutMs = MAX_WAIT_MS): boolean {
-  const { keys, bytes } = sizes;
-  // A command may be a transaction of many writes, so the log is also divided by the mean size of a key.
-  const itemBytes = keys === 0 ? 0 : bytes / keys - ITEM_BYTES;
-  const writes = Math.max(log.commands, log.bytes / (itemBytes + WRITE_OVERHEAD_BYTES));
-  const replayNs = writes * REPLAY_NS_PER_WRITE + log.bytes * NS_PER_BYTE;
-  return replayNs > Math.max(loadNsOf(sizes), MIN_REPLAY_NS) && canWriteWithin(timeoutMs, sizes);
-}
-
-function loadNsOf({ keys, bytes, historyBytes }: Sizes): number {
-  return keys * LOAD_NS_PER_KEY + (bytes + historyBytes) * NS_PER_BYTE;
+  return replayNsOf(log, sizes) > Math.max(loadNsOf(sizes), MIN_REPLAY_NS) && canWriteWithin(timeoutMs, sizes);
 }
 
 const canWriteWithin = (timeoutMs: number, sizes: Sizes): boolean => WRITE_FACTOR * loadNsOf(sizes) <= timeoutMs * 1e6;
@@ -77,6 +54,8 @@ async function snapshotIfWorth(store: ClosingStore, timeoutMs: number, signal: A
   const { files, keeper, shrinker, clock } = store;
   const { failure, kv, raft } = files.group;
   if (kv === null || failure !== null || kv.isRestoring || !files.takesSnapshots) return;
+  // An early snapshot in progress lacks the latest writes and deletes.
+  if (files.isCompacting) await files.compactEarly(signal);
   // A state that is still being replayed looks smaller than it is.
   const { appliedIndex, lastIndex } = raft.status();
   if (appliedIndex < lastIndex) return;

@@ -1,4 +1,4 @@
-import { ignoreExpected, poll, type Clock } from "../../runtime/index.js";
+import { ignoreExpected, Internal, poll, type Clock } from "../../runtime/index.js";
 import { MAP_SHARD } from "../../shards/internal.js";
 import { DiskFullError, type DurableStorage } from "../../storage/index.js";
 import { reportTo, type Logger } from "../../transport/index.js";
@@ -56,6 +56,15 @@ export class GroupSpace {
 
   get isSaving(): boolean {
     return this.#storage.stats().isSavingSnapshot;
+  }
+
+  get isCompacting(): boolean {
+    return this.#compacting !== null;
+  }
+
+  /** At most this much of the log's data is in memory. */
+  get maxResidentBytes(): number {
+    return this.#storage[Internal.paging]?.memoryBytes ?? Infinity;
   }
 
   get logBytes(): number {

@@ -37,7 +37,7 @@ interface Compacted {
 }
 
 export class Compaction {
-  /** Whether snapshots have no throttle, because the server is about to stop. */
+  /** Whether snapshots have no throttle, for example because the server is about to stop. */
   isInHurry = false;
   readonly #server: Compacted;
   readonly #machine: Replicated<never, unknown>;

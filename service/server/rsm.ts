@@ -234,8 +234,8 @@ export class Rsm<E, R> {
   }
 
   /** @internal See `Compaction.isInHurry`. */
-  [Internal.hurrySnapshots](): void {
-    this.#compaction.isInHurry = true;
+  [Internal.hurrySnapshots](isInHurry: boolean): void {
+    this.#compaction.isInHurry = isInHurry;
   }
 
   /**

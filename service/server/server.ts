@@ -175,8 +175,8 @@ export class ReplicatedService<C, R, Q, A> {
   }
 
   /** @internal See `Compaction.isInHurry`. */
-  [Internal.hurrySnapshots](): void {
-    this.#rsm[Internal.hurrySnapshots]();
+  [Internal.hurrySnapshots](isInHurry = true): void {
+    this.#rsm[Internal.hurrySnapshots](isInHurry);
   }
 
   /** Proposes a command of the server itself, if it is the leader. This is fire-and-forget: errors are ignored. */
