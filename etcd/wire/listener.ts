@@ -122,7 +122,19 @@ class Listener implements WireServer {
     const slicers = { decoding: makeWireSlicer(), encoding: makeWireSlicer() };
     const slowResponses = new SlowResponses<Exchange>(replacedBytes, memory.responses.limit);
     const requestLimits = { ...REQUEST_LIMITS, bytes: limits.maxRequestBytes };
-    this.#host = { services, version: options.version, clock, logger, limits, requestLimits, budget, onCall, calls, slowResponses, ...slicers };
+    this.#host = {
+      services,
+      version: options.version,
+      clock,
+      logger,
+      limits,
+      requestLimits,
+      budget,
+      onCall,
+      calls,
+      slowResponses,
+      ...slicers,
+    };
     this.#connections = new Connections(this.#host, options.connectionBudget);
     this.#router = new Router(
       this.#host,

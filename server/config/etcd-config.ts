@@ -36,7 +36,15 @@ export interface ResolvedEtcd extends Address {
   readonly keepsHistory: boolean;
 }
 
-const NEED_THE_PORT = ["etcdHost", "etcdUrl", "etcdGroup", "etcdTls", "etcdAllowPassword", "etcdVersion", "historyRetention"] as const;
+const NEED_THE_PORT = [
+  "etcdHost",
+  "etcdUrl",
+  "etcdGroup",
+  "etcdTls",
+  "etcdAllowPassword",
+  "etcdVersion",
+  "historyRetention",
+] as const;
 
 export const isWildcard = (host: string): boolean => ["0.0.0.0", "::", "[::]"].includes(host);
 

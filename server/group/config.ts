@@ -5,7 +5,12 @@ import { engines } from "./engines.js";
 import type { GroupEngineOptions } from "./options.js";
 
 /** Returns the options of a group's consensus engine, which follow from the node's settings. */
-export function engineOptionsOf(config: ResolvedNode, runtime: Runtime, maxFrameBytes: number, hasPort: boolean): GroupEngineOptions {
+export function engineOptionsOf(
+  config: ResolvedNode,
+  runtime: Runtime,
+  maxFrameBytes: number,
+  hasPort: boolean,
+): GroupEngineOptions {
   const { electionTimeout, heartbeatInterval } = config;
   return {
     engine: engines[config.engine],

@@ -3,7 +3,13 @@
 import { join } from "node:path";
 
 import type { NodeAddress, NodeConfig } from "../../../server/index.js";
-import { addresses, freePorts, LocalCluster, releaseDirectory, type Child as Server } from "../../../tools/launcher/index.js";
+import {
+  addresses,
+  freePorts,
+  LocalCluster,
+  releaseDirectory,
+  type Child as Server,
+} from "../../../tools/launcher/index.js";
 import { ROOT } from "../../harness/documents.js";
 import { NODE_PROGRAM } from "../../harness/process/processes.js";
 import { mainOf } from "../../releases/directories.js";
