@@ -58,7 +58,9 @@ describe("the JSON gateway", () => {
   test("logs once that Node has refused a client's :authority, and nothing for other clients", async () => {
     const { port, logged, advance } = await serve();
     const open = () => connect(`http://127.0.0.1:${port}`).on("error", () => {});
-    const [good, idle, old] = [open(), open(), open()];
+    const good = open();
+    const idle = open();
+    const old = open();
     await text(good.request({ ":path": "/version" }));
     await advance(1);
     expect(logged).toEqual([]);
