@@ -197,6 +197,23 @@ describe.each(ENGINES.flatMap((engine) => [false, true].map((knowsSizes) => ({ .
         }),
     );
 
+    test("if a leader crashes after the others have missed one entry, but not the later ones", SLOW, () =>
+      forSeeds(SEEDS, async (runtime) => {
+        const { peers, cluster, client, stream } = distantJournal(runtime);
+        const { deliver } = peers;
+        peers.deliver = (end, method, args) =>
+          Buffer.from(encode(args)).includes("missed") ? new Promise(() => {}) : deliver(end, method, args);
+        const submitAndCrash = async (id: number) => {
+          const result = client.submit([id, "missed"]);
+          await runtime.clock.sleep(TRIP_MS);
+          cluster.shutdown(await cluster.leader());
+          peers.deliver = deliver;
+          return result;
+        };
+        expect(await stream(80, (id) => (id === 50 ? submitAndCrash(id) : client.submit([id, ""])))).toEqual([]);
+      }),
+    );
+
     test("if some are cancelled", SLOW, () =>
       forSeeds(SEEDS, async (runtime) => {
         const { link, client, stream } = distantJournal(runtime);
@@ -224,8 +241,10 @@ describe.each(ENGINES.flatMap((engine) => [false, true].map((knowsSizes) => ({ .
     test("if large results end a batch early", SLOW, () =>
       forSeeds(1, async (runtime) => {
         const { client, stream } = distantJournal(runtime);
-        const noteOf = (id: number): Note => (id === 30 || id === 32 ? [id, "", 2_200_000] : [id, ""]);
-        expect(await stream(80, (id) => client.submit(noteOf(id)))).toEqual([]);
+        // Only two results together fill a reply.
+        const sizes = { 30: 900_000, 41: 3_500_000, 120: 2_200_000, 122: 2_200_000 };
+        const noteOf = (id: number): Note => (id in sizes ? [id, "", sizes[id]] : [id, ""]);
+        expect(await stream(160, (id) => client.submit(noteOf(id)))).toEqual([]);
       }),
     );
 

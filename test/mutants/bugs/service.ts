@@ -183,9 +183,7 @@ export const serviceMutants: readonly Mutant[] = [
   {
     name: "pipeline-ignores-large-results",
     bug: "a pipelined request follows a batch that its results may end early",
-    edits: [
-      [SEQUENCER, "command !== null && hasSmallResult(command)", "command !== null || hasSmallResult(command as C)"],
-    ],
+    edits: [[SEQUENCER, "command !== null && hasSmallResult(command)", "command !== null"]],
     scripts: pipeline,
   },
   {
