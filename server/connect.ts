@@ -29,6 +29,7 @@ import { Discovery } from "./client/discovery.js";
 import { CLIENT_OPTIONS, optionsForGroup, runningJobsIn, withFoundCluster } from "./client/options.js";
 import type { ClientOptions, ClientSettings, SeedOptions } from "./client/options.js";
 import { Router } from "./client/router.js";
+import { transfer, type TransferRoute } from "./client/transfer.js";
 import { verify, type Verification, type VerifyOptions, type VerifyRoute } from "./client/verification.js";
 import { nodeOf } from "./config/address-text.js";
 import { addressText } from "./config/address-text.js";
@@ -279,8 +280,15 @@ export class KvClient implements AsyncDisposable {
     const deadline = clock.now() + timeoutMs;
     const before = await this.#leader(deadline, null);
     if (target === before) return before;
-    const reply = await this.#call(before, "Transfer", [this.#group, target ?? null], deadline - clock.now());
-    statusOf(reply);
+    const args = [this.#group, target ?? null];
+    const isTarget = ({ id }: NodeAddress): boolean => (target === undefined ? id !== before : id === target);
+    const route: TransferRoute = {
+      clock,
+      group: this.#group,
+      request: async () => statusOf(await this.#call(before, "Transfer", args, deadline - clock.now())),
+      targets: (ms) => this.#statusOf(this.#discovery.members.filter(isTarget), ms),
+    };
+    await transfer(route, deadline);
     return this.#leader(deadline, before);
   }
 

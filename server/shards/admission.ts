@@ -163,6 +163,6 @@ export async function copyUsers(client: KvClient, { own, theirs }: Users, clock:
   const aligning = theirs.remembersRemoved ? alignRemoved(own.removed, theirs.removed) : null;
   if (aligning !== null) commands.push(aligning);
   const deadline = clock.now() + COPY_MS;
-  for (const command of commands) if (clock.now() < deadline) await client.users.apply(command, STEP_MS);
+  for (const command of commands) if (clock.now() < deadline) await client.users.apply(command, WRITE_MS);
   return commands.length > 0;
 }

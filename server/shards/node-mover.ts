@@ -11,7 +11,7 @@ export interface NodeMoverOptions {
   readonly group: Group;
   readonly routes: () => StoreRoutes;
   /** How to reach the users of all clusters, or null if the store has no authentication. */
-  readonly accounts: Pick<UserKeeperOptions, "connectTo" | "users" | "retiredKeys"> | null;
+  readonly accounts: Pick<UserKeeperOptions, "connectTo" | "users" | "usersLog" | "retiredKeys"> | null;
   readonly clock: Clock;
   readonly logger: Logger;
   /** Stops the mover for good. */

@@ -4,6 +4,7 @@ import type { ShardGroup } from "../../shards/internal.js";
 import type { NodeParts } from "../assembly/node-parts.js";
 import type { LinkOptions } from "../client/link.js";
 import { optionsForGroup } from "../client/options.js";
+import { USERS_GROUP } from "../config/settings.js";
 import { KvClient } from "../connect.js";
 import type { UserTable } from "../users/users.js";
 import { keepsIdentities } from "./identities.js";
@@ -27,13 +28,14 @@ export function clientOf(parts: LinkParts, group: ShardGroup): KvClient {
 
 /** Lets each key/value group run a mover whenever it holds a shard map and this node leads it. */
 export function startMovers(
-  parts: LinkParts & Pick<NodeParts, "runtime" | "logger" | "shutdown" | "listed" | "clients" | "users">,
+  parts: LinkParts & Pick<NodeParts, "runtime" | "logger" | "shutdown" | "groups" | "listed" | "clients" | "users">,
   users: () => Promise<UserTable>,
 ): void {
   const { runtime, logger, shutdown: signal } = parts;
   const connectTo = (group: ShardGroup): KvClient => clientOf(parts, group);
   const retiredKeys = (): readonly Uint8Array[] => parts.users?.retiredKeys ?? [];
-  const accounts = parts.users === null ? null : { connectTo, users, retiredKeys };
+  const usersLog = () => parts.groups.get(USERS_GROUP)?.raft.status();
+  const accounts = parts.users === null ? null : { connectTo, users, usersLog, retiredKeys };
   for (const group of parts.listed.values()) {
     if (group.kv === null) continue;
     const routes = (): StoreRoutes => parts.clients.routesOf(group);

@@ -1,15 +1,17 @@
 import { ignoreExpected, onAbort, poll, type Clock } from "../../runtime/index.js";
 import { groupsOf, type ShardGroup } from "../../shards/internal.js";
 import type { Logger } from "../../transport/index.js";
-import { DEFAULT_GROUP } from "../config/settings.js";
+import { DEFAULT_GROUP, USERS_GROUP } from "../config/settings.js";
 import type { KvClient } from "../connect.js";
-import { holdsMapOf, type NodeStatus } from "../protocol/status.js";
+import { allGroups, holdsMapOf, type NodeStatus } from "../protocol/status.js";
 import type { UserTable } from "../users/users.js";
 import { copyUsers } from "./admission.js";
 import type { StoreRoutes } from "./store-routes.js";
 
 const POLL_MS = 1000;
 const CALL_TIMEOUT_MS = 2000;
+/** A cluster that is slow to commit a change of its users holds up the repair of a difference for at most this long. */
+const MAX_CHANGE_MS = 30_000;
 
 export interface UserKeeperOptions {
   readonly routes: StoreRoutes;
@@ -19,14 +21,23 @@ export interface UserKeeperOptions {
   readonly users: () => Promise<UserTable>;
   /** Returns the sealed signing keys of the nodes' earlier secrets, on which the secrets of older users rest. */
   readonly retiredKeys: () => readonly Uint8Array[];
+  /** Returns the state of this node's log of the users. */
+  readonly usersLog: () => LogPositions | undefined;
   readonly clock: Clock;
   readonly logger: Logger;
 }
 
+interface LogPositions {
+  readonly lastIndex: number;
+  readonly appliedIndex: number;
+}
+
+const isWriting = (log: LogPositions | undefined): boolean => log !== undefined && log.lastIndex > log.appliedIndex;
+
 interface Followed {
   readonly client: KvClient;
-  /** The users of both clusters at the last comparison, as text. */
-  lastSeen?: string;
+  /** The users of both clusters at the last comparison, as text, and since when they have been so. */
+  lastSeen?: { readonly text: string; readonly sinceMs: number };
 }
 
 /** A reconciler that gives each shard group the users of the map's cluster, so that a group that was down misses no change. */
@@ -34,6 +45,8 @@ export class UserKeeper {
   readonly #options: UserKeeperOptions;
   /** The groups, by their JSON, which includes their addresses. */
   readonly #followed = new Map<string, Followed>();
+  /** When a cluster of the store was last seen with a change of its users in flight. */
+  #writingAtMs = -Infinity;
 
   constructor(options: UserKeeperOptions) {
     this.#options = options;
@@ -54,7 +67,7 @@ export class UserKeeper {
   }
 
   async #reconcile(group: ShardGroup, store: string): Promise<void> {
-    const { clock, logger, retiredKeys, users } = this.#options;
+    const { clock, logger, retiredKeys, users, usersLog } = this.#options;
     const followed = this.#followed.get(JSON.stringify(group)) as Followed;
     const theirs = await followed.client.users.read(CALL_TIMEOUT_MS);
     const { status } = theirs;
@@ -62,8 +75,11 @@ export class UserKeeper {
     const own = await users();
     const seen = JSON.stringify([own, theirs.users, theirs.removed]);
     // An operator's change reaches the clusters one after another, so a difference counts only if it lasts.
-    const isLasting = followed.lastSeen === seen;
-    followed.lastSeen = seen;
+    const now = clock.now();
+    if (isWriting(usersLog()) || isWriting(allGroups(status)[USERS_GROUP])) this.#writingAtMs = now;
+    if (followed.lastSeen?.text !== seen) followed.lastSeen = { text: seen, sinceMs: now };
+    const isQuiet = now - this.#writingAtMs > 2 * POLL_MS;
+    const isLasting = now - followed.lastSeen.sinceMs > (isQuiet ? 0 : MAX_CHANGE_MS);
     if (isLasting && (await copyUsers(followed.client, { own, theirs }, clock))) {
       logger.info({ audit: true, shardGroup: group.name }, `group ${group.name} has got the users of the store`);
     }

@@ -115,7 +115,7 @@ export const fleetMutants: readonly Mutant[] = [
   {
     name: "fleet-users-not-reconciled",
     bug: "a user that was removed while a shard group was down stays there",
-    edits: [["server/shards/user-keeper.ts", "    followed.lastSeen = seen;\n", ""]],
+    edits: [["server/shards/user-keeper.ts", "if (followed.lastSeen?.text !== seen) ", ""]],
     scenario: "fleet",
     steps: ["joinGroup", "removeUser"],
     sweep: 60,

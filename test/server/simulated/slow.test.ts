@@ -98,6 +98,12 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
     }),
   );
 
+  test("a transfer works in an idle cluster, whose leader does not know that the disks are slow", () =>
+    withCluster({ settings: { engine } }, async (world) => {
+      world.slowDown(3000, 1, 2, 3);
+      expect(await CALLS.transfer(world)).toBe(true);
+    }));
+
   test("a learner with a slow disk gets its vote in a busy cluster", () =>
     withCluster({ spares: 1, settings: { engine } }, async ({ cluster, client, slowDown, keepWriting }) => {
       slowDown(3000, 4);
@@ -119,6 +125,22 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
       expect(await client.clerk.get("f/k")).toBe("moved");
     }));
 });
+
+test("with syncs of 3 s, another cluster joins a sharded store, gets its users, and replaces a node", () =>
+  withCluster({ spares: 4 }, async ({ cluster, client, pool, slowDown }) => {
+    await pool.found(4, 5, 6);
+    await client.clerk.delete("k");
+    for (const name of ["ada", "bob"]) await client.users.set(name);
+    slowDown(3000, 1, 2, 3, 4, 5, 6, 7);
+    await client.shards.init({ count: 2, ...LONG });
+    await client.shards.join("a", [pool.at(4), pool.at(5), pool.at(6)], LONG);
+    await client.users.set("eve", {}, LONG);
+    await client.users.remove("ada", LONG);
+    const ofGroup = pool.connect(4, 5);
+    expect(await ofGroup.users.list()).toMatchObject([{ name: "bob" }, { name: "default" }, { name: "eve" }]);
+    await pool.join(7, 4);
+    expect((await ofGroup.members.replace(6, cluster.addressOf(7), LONG)).members.at(-1).id).toBe(7);
+  }));
 
 test("a lock's holder gives up with a tenth of its TTL left, however slow the disks are", () =>
   withCluster({}, async ({ cluster, client, clock, leader, others, slowDown }) => {
@@ -158,6 +180,21 @@ describe("a short stall", () => {
       });
     }),
   );
+
+  test.each([false, true])("of its target does not fail a transfer (under load: %s)", (isLoaded) =>
+    withCluster({}, async ({ cluster, client, clock, others: [target], keepWriting }) => {
+      if (isLoaded) void keepWriting();
+      cluster.machine(target).pause();
+      clock.setTimeout(() => cluster.machine(target).resume(), 3000);
+      expect(await client.transferLeadership(target)).toBe(target);
+    }),
+  );
+
+  test("of a target that stays silent fails the transfer, not with a timeout", () =>
+    withCluster({}, async ({ cluster, client, others: [target] }) => {
+      cluster.machine(target).pause();
+      await expect(client.transferLeadership(target)).rejects.toMatchObject({ code: "TRANSFER_FAILED" });
+    }));
 
   test("of one call does not make the next time out", () =>
     withCluster({ settings: { electionTimeout: 1500 } }, async ({ cluster, client, others: [dead, living] }) => {

@@ -1,0 +1,49 @@
+// An operator's transfer of leadership. The leader takes no writes during a transfer, so it gives up soon. The client
+// waits longer for a target that is only paused, or that is still syncing its vote.
+
+import { ignoreExpected, KvraftError, poll, type Clock } from "../../runtime/index.js";
+import type { Sample } from "../monitoring/rates.js";
+import { isSilence } from "../protocol/unavailable.js";
+
+const STALL_MS = 10_000;
+const STATUS_TIMEOUT_MS = 1000;
+const POLL_MS = 50;
+
+export interface TransferRoute {
+  readonly clock: Clock;
+  readonly group: string;
+  /** Asks the leader for the transfer. */
+  readonly request: () => Promise<unknown>;
+  /** Returns the statuses of the nodes that may take over. */
+  readonly targets: (timeoutMs: number) => Promise<readonly Sample[]>;
+}
+
+/** Resolves once the leader has given way. @throws the leader's first refusal, by `deadline` at the latest */
+export async function transfer(route: TransferRoute, deadline: number): Promise<void> {
+  try {
+    await route.request();
+  } catch (error) {
+    const hasGivenUp = error instanceof KvraftError && error.code === "TRANSFER_FAILED";
+    if (!hasGivenUp || !(await takesOverLate(route, deadline))) throw error;
+  }
+}
+
+async function takesOverLate({ clock, group, request, targets }: TransferRoute, deadline: number): Promise<boolean> {
+  const failedAtMs = clock.now();
+  const limits = { intervalMs: POLL_MS, timeoutMs: Math.min(deadline - failedAtMs, STALL_MS) };
+  let hasRetried = false;
+  const outcome = await poll(clock, limits, async (leftMs) => {
+    if (leftMs <= 0) return undefined;
+    const samples = await targets(Math.min(leftMs, STATUS_TIMEOUT_MS));
+    const roles = samples.map(({ status }) => status?.groups[group]?.role);
+    if (roles.includes("leader")) return "done";
+    if (roles.includes("candidate")) return undefined;
+    if (samples.every(({ status }) => status === null))
+      return samples.some(({ error }) => isSilence(error ?? "")) ? undefined : "failed";
+    // A target that answers at once was not paused, so another attempt would only stall the writes again.
+    if (hasRetried || clock.now() - failedAtMs < POLL_MS) return "failed";
+    hasRetried = true;
+    return await request().then(() => "done", ignoreExpected);
+  });
+  return outcome === "done";
+}
