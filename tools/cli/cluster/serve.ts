@@ -24,7 +24,7 @@ export interface ReadyMessage {
   readonly etcd?: string;
 }
 
-/** After `closeTimeout`, the disk gets `DISK_MS` to finish, and the process is forced to exit after `GRACE_MS`. */
+/** A slow disk gets `closeTimeout` plus `DISK_MS`. The process is forced to exit `GRACE_MS` after `closeTimeout`. */
 const DISK_MS = 1500;
 const GRACE_MS = 2000;
 /** How long a stopping process waits for work that cannot be cancelled: the start of its node, or a DNS lookup. */
@@ -140,7 +140,7 @@ async function untilStopped(
     logger.error({ closeTimeoutMs }, "graceful shutdown timed out; exiting");
     process.exit(isFinal ? exitCode : Exit.node);
   }, closeTimeoutMs + GRACE_MS).unref();
-  await node.close({ timeoutMs: closeTimeoutMs, diskTimeoutMs: DISK_MS }).catch((err: unknown) => {
+  await node.close({ timeoutMs: closeTimeoutMs, diskTimeoutMs: closeTimeoutMs + DISK_MS }).catch((err: unknown) => {
     if (!isFinal) throw err;
     logger.error({ err }, "closing has failed");
   });
