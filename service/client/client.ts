@@ -156,7 +156,8 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
 
   /** A query that may have to follow an earlier call of this client, or that must fail, takes the usual way. */
   #mayReadLocally(options: InternalCallOptions): boolean {
-    if (this.#readLocally === undefined || this.#commands > 0 || this.#closing !== undefined) return false;
+    if (this.#readLocally === undefined || this.#closing !== undefined) return false;
+    if (this.#commands > 0 && this.#order.mayFollowCommand(options)) return false;
     return options.claim === undefined && this.#barrier?.isOpen !== false && refusal("query", options) === undefined;
   }
 

@@ -71,6 +71,13 @@ export class KeyOrder {
     return false;
   }
 
+  /** Whether a new query may have to wait for a pending command. Any may, unless it names a single key. */
+  mayFollowCommand({ key, span }: Partial<Pick<Call, "key" | "span">>): boolean {
+    if (key === undefined || span !== undefined) return true;
+    this.#issueDeferred();
+    return this.#queries.find(key, false, Infinity) !== undefined;
+  }
+
   /** Removes a call that has ended or needs no ordering any more. Returns the calls that this unblocks, in order. */
   leave(call: Call): readonly Call[] {
     const ticket = call.ticket as Ticket | undefined;
