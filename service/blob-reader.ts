@@ -52,14 +52,15 @@ export class BlobReader {
     return copy;
   }
 
-  /** Like `peek`, but passes the bytes. */
-  take(length: number): Uint8Array {
-    const copy = this.peek(length);
+  /** Like `peek`, but passes the bytes. With `mayLend`, it copies them only if they lie in several buffers. */
+  take(length: number, mayLend = false): Uint8Array {
+    const view = mayLend ? this.#buffers.at(0)?.subarray(this.#skipped, this.#skipped + length) : undefined;
+    const bytes = view?.length === length ? view : this.peek(length);
     this.left -= length;
     this.#skipped += length;
     while (this.#skipped >= (this.#buffers.at(0)?.length ?? Infinity))
       this.#skipped -= (this.#buffers.shift() as Uint8Array).length;
-    return copy;
+    return bytes;
   }
 
   async #read(): Promise<Uint8Array> {

@@ -134,6 +134,10 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
   #sliceBegan: number;
   /** Whether the snapshot has the format of release 0.1: a single chunk without the magic number. */
   readonly isOld: boolean;
+  /** @internal Whether a server starts from this snapshot, which comes from its own storage. */
+  [Internal.isOwnSnapshot] = false;
+  /** @internal A reader that changes no chunk may set this. It then gets views in place of copies. */
+  [Internal.lendsChunks] = false;
 
   constructor(data: SnapshotBlob, runtime?: Pick<Runtime, "atTurnEnd" | "clock">);
   /** @internal The reader must have buffered the snapshot's first bytes. */
@@ -179,7 +183,7 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
     this.#isOver = this.isOld;
     if (this.isOld) return { done: false, value: bytes.take(bytes.length) };
     const size = sizeIn(bytes.take(LENGTH_BYTES));
-    if (size !== END) return { done: false, value: bytes.take(size) };
+    if (size !== END) return { done: false, value: bytes.take(size, this[Internal.lendsChunks]) };
     this.#isOver = true;
     if (bytes.left > 0) throw new InvariantError("the snapshot is damaged: there are bytes after its last chunk");
     return { done: true, value: undefined };

@@ -31,6 +31,8 @@ import { HAS_STREAMS, isForStream, type StreamQuery } from "../stream-protocol.j
 
 /** An idle long poll returns within twice this time, which must stay below LONG_POLL_TIMEOUT_MS in service/client/batcher.ts. */
 const IDLE_POLL_MS = 2000;
+/** The saved history is decoded this long after a start, by when a short program has ended. */
+const DECODE_DELAY_MS = 100;
 /** After a recall, the long polls of the diverged leader have this long to arrive. */
 const RECALL_MS = 3000;
 
@@ -55,6 +57,8 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   readonly log: HostLog;
   readonly #expiry: LeaseExpiry;
   #idleTimer: TimerHandle | undefined;
+  #decodeTimer: TimerHandle | undefined;
+  #isClosed = false;
   /** The store counts its own work, so each job here is a whole slice. */
   readonly #slicer: TimeSlicer;
   #indexing: Promise<void> | undefined;
@@ -74,6 +78,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     streams.replica = log.replica;
     store[Internal.hooks].onRestore = () => streams.reset();
     store[Internal.hooks].onWork = store.fanout.onBacklog = () => this.#slicer.defer(this.#work);
+    store[Internal.hooks].onSavedHistory = () => this.#decodeHistoryIn(DECODE_DELAY_MS);
   }
 
   get expiryLagMs(): number {
@@ -103,6 +108,8 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   close(): void {
     this.#expiry.close();
     if (this.#idleTimer !== undefined) this.log.clock.clearTimeout(this.#idleTimer);
+    if (this.#decodeTimer !== undefined) this.log.clock.clearTimeout(this.#decodeTimer);
+    this.#isClosed = true;
     this.#slicer.clear();
   }
 
@@ -266,6 +273,15 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     if (!this.log.replica.isReadable) return this.log.replica.whenReadable(this.#work);
     if (this.store.work()) this.#slicer.defer(this.#work);
   };
+
+  /** Decodes the saved history, one chunk in each turn of the event loop. */
+  #decodeHistoryIn(ms: number): void {
+    const decode = (): void => {
+      if (!this.log.replica.isReadable) return this.log.replica.whenReadable(decode);
+      if (this.store.history.decodeSaved()) this.#decodeHistoryIn(0);
+    };
+    if (!this.#isClosed) this.#decodeTimer = this.log.clock.setTimeout(decode, ms);
+  }
 
   /** Arms the timer that times out idle long polls, while there are any. It also frees the polls of clients that have disappeared. */
   #startIdleTimer(): void {

@@ -51,13 +51,18 @@ interface WholeText {
   readonly value: Item["value"];
 }
 
-/** The positions from `next` to `last` are reserved for the keys of a bulk delete, and have no records yet. */
+/** The positions from `next` to `last` are reserved for a bulk delete or a snapshot's chunk, and have no records yet. */
 interface Reserved {
-  readonly revision: number;
-  readonly items: Iterator<Item>;
+  /** The revision of a bulk delete. A chunk has many. */
+  readonly revision: number | undefined;
+  readonly takeNext: () => Past;
+  /** What these changes count in `bytes` until they all have records. */
+  readonly estimatedBytes: number;
   next: number;
   readonly last: number;
 }
+
+const isBulkDelete = ({ revision }: Reserved): boolean => revision !== undefined;
 
 /** A read of up to this many recent changes scans the undo log, which is faster than building the index by key. */
 const MAX_SCAN = 128;
@@ -73,7 +78,7 @@ const MAX_UNINDEXED = 4096;
 /** One write compacts at most this many changes. If the limit was lowered a lot, the following writes do the rest. */
 const MAX_COMPACTED = 65_536;
 /** A history with at most this limit, which is the default, keeps objects. They are too few to cause a pause, and make puts faster. */
-const MAX_UNPACKED_BYTES = 16 << 20;
+export const MAX_UNPACKED_BYTES = 16 << 20;
 
 export class History {
   readonly #changes = new ChangeLog();
@@ -91,7 +96,7 @@ export class History {
   steps = 0;
 
   get bytes(): number {
-    return this.#bytes;
+    return this.#reserved.reduce((sum, { estimatedBytes }) => sum + estimatedBytes, this.#bytes);
   }
 
   get offHeapBytes(): number {
@@ -113,8 +118,21 @@ export class History {
    * to them.
    */
   reserve(revision: number, items: Iterator<Item>, count: number, maxBytes: number): void {
+    const takeNext = (): Past => {
+      const item = items.next().value as Item;
+      return pastOf(revision, item.key, item);
+    };
+    this.#reserve({ revision, takeNext, estimatedBytes: 0 }, count, maxBytes);
+  }
+
+  /** Like `reserve`, for exactly `count` changes of a snapshot, which `pasts` decodes. */
+  reserveSaved(pasts: Iterator<Past>, count: number, estimatedBytes: number, maxBytes: number): void {
+    this.#reserve({ revision: undefined, takeNext: () => pasts.next().value as Past, estimatedBytes }, count, maxBytes);
+  }
+
+  #reserve(changes: Omit<Reserved, "next" | "last">, count: number, maxBytes: number): void {
     const { last } = this.#changes;
-    this.#reserved.push({ revision, items, next: last + 1, last: last + count });
+    this.#reserved.push({ ...changes, next: last + 1, last: last + count });
     this.#changes.last += count;
     this.#maxBytes = maxBytes;
   }
@@ -139,20 +157,28 @@ export class History {
     this.#offHeapBytes += sign * offHeapBytes;
   }
 
-  /** Builds up to `count` reserved records, and compacts to make room for them. Returns whether more are left. */
+  /** Builds up to `count` records of bulk deletes, and compacts to make room for them. Returns whether more are left. */
   fill(count: number): boolean {
-    const [first] = this.#reserved;
+    const first = this.#reserved.find(isBulkDelete);
     if (first !== undefined) this.#fillTo(first, first.next + count - 1);
     this.#compact();
-    return this.#reserved.length > 0;
+    return this.#reserved.some(isBulkDelete);
+  }
+
+  /** Decodes one chunk of `reserveSaved`, and compacts to make room for it. Returns false if none was left. */
+  decodeSaved(): boolean {
+    const first = this.#reserved.find((reserved) => !isBulkDelete(reserved));
+    if (first === undefined) return false;
+    this.#fillTo(first, first.last);
+    this.#compact();
+    return true;
   }
 
   #fillTo(reserved: Reserved, position: number): void {
     for (const end = Math.min(position, reserved.last); reserved.next <= end; reserved.next++) {
       charge(1);
-      const item = reserved.items.next().value as Item;
-      const past = pastOf(reserved.revision, item.key, item);
-      this.#changes.set(reserved.next, past, this.#maxBytes > MAX_UNPACKED_BYTES);
+      const past = reserved.takeNext();
+      this.#changes.set(reserved.next, past, isBulkDelete(reserved) && this.#maxBytes > MAX_UNPACKED_BYTES);
       this.#count(summaryOf(past), 1);
     }
     if (reserved.next > reserved.last) this.#reserved = this.#reserved.filter((other) => other !== reserved);
@@ -275,7 +301,8 @@ export class History {
   #positionOf(revision: number): number {
     const { base, last } = this.#changes;
     const revisionAt = (position: number): number =>
-      (this.#changes.has(position) ? this.#changes.summaryAt(position) : this.#reservationOf(position)).revision;
+      (this.#changes.has(position) ? this.#changes.summaryAt(position) : this.#reservationOf(position)).revision ??
+      this.#summaryAt(position).revision;
     return bisect(base + 1, last + 1, (position) => revisionAt(position) >= revision);
   }
 

@@ -48,6 +48,8 @@ export interface StoreListener {
 interface StoreHooks {
   /** Called when there is deferred work for `work`. */
   onWork?: () => void;
+  /** Called when a restore has left chunks for `History.decodeSaved`. */
+  onSavedHistory?: () => void;
   /** Called after a snapshot has replaced the state. */
   onRestore?: () => void;
   listener?: StoreListener | undefined;
@@ -423,9 +425,12 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     this.#history = new History();
     this.#writer = this.#writerAt(this.#revision);
     this.leases.listener = listener;
+    restored.mayDeferHistory = chunks[Internal.isOwnSnapshot];
+    chunks[Internal.lendsChunks] = true;
     for await (const chunk of chunks) restored.add(chunk);
     while (restored.finish()) await chunks[Internal.pauseIfLong]();
     this[Internal.adopt](restored);
+    if (restored.hasDeferredHistory) this.#hooks.onSavedHistory?.();
   }
 
   /** @internal Returns the reader of a snapshot. A subclass whose snapshots have further chunks returns its own. */

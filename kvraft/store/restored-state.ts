@@ -5,13 +5,13 @@ import { SINCE, supports } from "../../service/internal.js";
 import type { Value } from "../commands.js";
 import { toVersion1Key, utf8Of } from "../keys.js";
 import { pastOf, type Past } from "./change-log.js";
-import { History } from "./history.js";
+import { History, MAX_UNPACKED_BYTES } from "./history.js";
 import { sizeOf, type Item } from "./items.js";
 import { Keyspace } from "./keyspace.js";
 import type { Granted, LeaseRow, TimedLeaseRow } from "./leases.js";
 import { spareBytes, type Retention } from "./retention.js";
 import { ChunkKind, FORMAT, ITEM_CELLS, ItemAt, LEASE_CELLS, PAST_CELLS } from "./store-snapshot.js";
-import { TIMED_LEASE_CELLS, type Cell, type SnapshotHeader } from "./store-snapshot.js";
+import { CHUNK_BYTES, TIMED_LEASE_CELLS, type Cell, type SnapshotHeader } from "./store-snapshot.js";
 import { toStored } from "./stored-value.js";
 import { damagedPage } from "./tree/records.js";
 
@@ -62,6 +62,25 @@ function decodeChunk(bytes: Uint8Array): readonly Cell[] {
   return isPage && view.getUint32(3) === page.length ? [view.getInt8(1), page] : (decode(bytes) as readonly Cell[]);
 }
 
+/** In MessagePack, a chunk of 16 to 65,535 cells begins with "array 16", their number and the kind. */
+const ROWS_PREFIX = { array16: 0xdc, bytes: 4 } as const;
+const BASED_PAST_CELLS = PAST_CELLS + 1;
+/** A chunk with fewer changes is decoded too quickly to be worth deferring. */
+const MIN_DEFERRED_CHANGES = 256;
+
+/** Returns the number of changes in a chunk of the history without decoding it, or 0 if it is in any other form. */
+function countChanges(bytes: Uint8Array): number {
+  if (bytes.length < ROWS_PREFIX.bytes || bytes[0] !== ROWS_PREFIX.array16) return 0;
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+  const count = (view.getUint16(1) - 1) / BASED_PAST_CELLS;
+  return view.getInt8(3) === ChunkKind.basedHistory && Number.isInteger(count) ? count : 0;
+}
+
+function* changesIn(bytes: Uint8Array, clusterVersion: number): Generator<Past> {
+  const cells = decodeChunk(bytes);
+  for (let at = 1; at < cells.length; at += BASED_PAST_CELLS) yield pastAt(cells, at, true, clusterVersion);
+}
+
 /** The state of a store while it is read from a snapshot. */
 export class RestoredState {
   readonly keyspace = new Keyspace();
@@ -78,8 +97,12 @@ export class RestoredState {
   #seen = { revision: 0, keys: new KeySet() };
   #unchecked: Iterator<Granted, void> | undefined;
   #hasTtlPages = false;
+  /** Whether the history may be decoded after the restore. The server then calls `History.decodeSaved`. */
+  mayDeferHistory = false;
+  hasDeferredHistory = false;
 
   add(bytes: Uint8Array): void {
+    if (this.mayDeferHistory && this.#deferHistory(bytes)) return;
     const { clusterVersion, keyspace } = this;
     const chunk = decodeChunk(bytes);
     const rows = function* (cells: number): Generator<readonly Cell[]> {
@@ -134,6 +157,17 @@ export class RestoredState {
     history.oldest = revision + 1 - historyRevisions;
     Object.assign(keyspace.leases, { clockMs: clockMs ?? 0, term });
     keyspace.leases.ttlClock.set(ttlClockMs, wallMs, deadlines);
+  }
+
+  /** Defers at most a history of the default size, because a snapshot decodes all that is left in one step. */
+  #deferHistory(bytes: Uint8Array): boolean {
+    const { history, retention } = this;
+    const count = countChanges(bytes);
+    if (count < MIN_DEFERRED_CHANGES || retention?.lastsUntilCompacted !== false) return false;
+    if (history.bytes >= Math.min(retention.historyBytes, MAX_UNPACKED_BYTES)) return false;
+    history.reserveSaved(changesIn(bytes, this.clusterVersion), count, CHUNK_BYTES, this.#maxHistoryBytes);
+    this.hasDeferredHistory = true;
+    return true;
   }
 
   #addHistory(chunk: readonly Cell[], isBased: boolean): void {

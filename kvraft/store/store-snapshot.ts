@@ -59,7 +59,7 @@ export const ChunkKind = {
 } as const;
 
 /** The target size of a chunk. A single large item can exceed it. */
-const CHUNK_BYTES = 256 << 10;
+export const CHUNK_BYTES = 256 << 10;
 /** The encoder would allocate a new buffer for each page of more than this. */
 const PAGE_CHUNK_BYTES = 224 << 10;
 

@@ -350,8 +350,10 @@ export class Rsm<E, R> {
     this[Internal.access].endViews();
     this.#slices.beginLoad(index);
     this.#compaction.onRestore(index, data.length);
+    // The first restore begins before the log exists.
+    const isFirst = this.log === undefined;
     const restore = (chunks: SnapshotChunks): void | Promise<void> => {
-      // The first restore begins before the log exists.
+      chunks[Internal.isOwnSnapshot] = isFirst;
       chunks[Internal.guardHeap](this.#runtime[Internal.guardHeap], () => this.log?.stateSize() ?? 0);
       return this.#machine.restore(chunks, index);
     };

@@ -1,9 +1,10 @@
 // The clerk of `openStore` reads its node's store directly, and a remote one sends requests. A program must not notice the difference.
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 
 import { QueryKind, type Clerk, type Query } from "../../kvraft/index.js";
+import { History } from "../../kvraft/store/history.js";
 import { Internal, SeededRandom, type Runtime } from "../../runtime/index.js";
 import { openStore } from "../../server/index.js";
 import { LocalReads } from "../../server/local-reads.js";
@@ -111,6 +112,15 @@ test("both clerks give the same results for random calls", { tags: "slow" }, asy
   };
   expect(await CLERKS.embedded(story)).toStrictEqual(await CLERKS.remote(story));
 });
+
+test("a local get waits only for the pending writes of its own key", () =>
+  CLERKS.embedded(async (kv) => {
+    await kv.put("old/k", "v");
+    const writes = [kv.increment("visits/1"), kv.deleteRange("old/")];
+    for (const read of [kv.get("first"), kv.entry("first")]) expect(await settlesWithoutTick(read)).toBe(true);
+    expect(await Promise.all([kv.get("visits/1"), kv.get("old/k")])).toEqual(["1", ""]);
+    await Promise.all(writes);
+  }));
 
 test("a local read is left to the usual path while the state is half changed, not the store's own, or too old for it", () => {
   const readWith = (changes, query: Query = "k") => {
@@ -220,6 +230,40 @@ describe("a durable store", { tags: "slow" }, () => {
         await kv.deleteRange("page/");
       }
       expect(disk[Internal.usedBytes]).toBeLessThan((count * bytes) / 4);
+    }),
+  );
+
+  test.each(["a wait", "a read", "writes", "a snapshot"])("decodes its saved history only after the start: %s", (use) =>
+    story(async ({ clock, open }) => {
+      const valueOf = (i: number) => String(i).padEnd(300);
+      const write = (kv: Clerk, from: number, length = WRITES) =>
+        Promise.all(Array.from({ length }, (_, i) => kv.put(`k${i % 100}`, valueOf(from + i))));
+      const options = { maxHistoryBytes: 4 << 20 };
+      let kv = await open(options);
+      await write(kv, 1);
+      await kv.close();
+
+      using reserving = vi.spyOn(History.prototype, "reserveSaved");
+      kv = await open(options);
+      expect(await kv.get("k99")).toBe(valueOf(WRITES));
+      const history = reserving.mock.contexts[0] as History;
+      expect(history.decodeSaved()).toBe(true);
+      const added = { writes: 100, "a snapshot": 5000 }[use] ?? 0;
+      await write(kv, WRITES + 1, added);
+      if (use === "a wait") {
+        await clock.sleep(1000);
+        expect(history.decodeSaved()).toBe(false);
+      } else if (use === "a snapshot") {
+        await kv.close();
+        kv = await open(options);
+      }
+
+      let next = added + 1000;
+      for await (const { changes } of kv.watch("k", { from: next })) {
+        expect(changes[0].entry.value).toBe(valueOf(next));
+        if (next++ === WRITES + added) break;
+      }
+      await kv.close();
     }),
   );
 
