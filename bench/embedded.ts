@@ -5,10 +5,12 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 
+import { buildRelease, RELEASES, type Release } from "../tools/launcher/index.js";
 import { installLmdb, keyOf, KEYS, OPEN, VALUE, type Embedded } from "./lib/embedded.js";
 import { grouped, markdownTable, percentile, timed } from "./lib/figures.js";
 
 const START_ONCE = fileURLToPath(new URL("./lib/embedded-start.js", import.meta.url));
+const STORES = "kvraft,sqlite,lmdb";
 const WARM_UP_MS = 700;
 const TURN_MS = 300;
 
@@ -16,14 +18,14 @@ const HELP = `npm run bench -- embedded [options]
 
 It needs Node 22.13 or newer, for node:sqlite, and installs lmdb into the folder on first use.
 
-  --stores ${Object.keys(OPEN).join()}   the ratios compare the first with the second
+  --stores ${STORES}   the ratios compare the first with the second; "release" is kvraft's latest release
   --rounds 7                    turns of each store for each load; the table has the medians
   --dir build/bench             where the data are, on a disk; removed afterwards
 `;
 
 const { values: options } = parseArgs({
   options: {
-    stores: { type: "string", default: Object.keys(OPEN).join() },
+    stores: { type: "string", default: STORES },
     rounds: { type: "string", default: "7" },
     dir: { type: "string", default: "build/bench" },
     help: { type: "boolean", default: false },
@@ -72,13 +74,35 @@ function diskBytesOf(dir: string): number {
   return files.reduce((sum, file) => sum + statSync(join(dir, file)).blocks * 512, 0);
 }
 
+async function packageOf(name: string): Promise<string> {
+  if (name === "release") return buildRelease(process.cwd(), RELEASES.at(-1) as Release);
+  return name === "lmdb" ? installLmdb(options.dir) : "";
+}
+
+/** Returns the CPU time of the whole process for each get, which includes that of a writer. */
+async function cpuPerGet(store: Embedded): Promise<number> {
+  const before = process.cpuUsage();
+  let gets = 0;
+  for (const end = performance.now() + TURN_MS; performance.now() < end; gets++) await store.get(anyKey());
+  const { user, system } = process.cpuUsage(before);
+  return (user + system) / gets;
+}
+
+/** Returns the CPU time of a get beside one writer of another key, in percent of that of a get alone. */
+async function percentBesideWriter(store: Embedded): Promise<number> {
+  const alone = await cpuPerGet(store);
+  const writing = rateOf(store, [1, () => store.put("visits", VALUE)], TURN_MS);
+  const [beside] = await Promise.all([cpuPerGet(store), writing]);
+  return (100 * beside) / alone;
+}
+
 async function main(folder: string): Promise<void> {
-  const lmdb = names.includes("lmdb") ? installLmdb(options.dir) : "";
+  const paths = await Promise.all(names.map(packageOf));
   const dirOf = (store: number): string => join(folder, names[store] as string);
   const stores: Embedded[] = [];
   for (const [i, name] of names.entries()) {
     mkdirSync(dirOf(i));
-    const store = await OPEN[name](dirOf(i), lmdb);
+    const store = await OPEN[name](dirOf(i), paths[i] as string);
     await store.fill(keys);
     stores.push(store);
   }
@@ -87,9 +111,14 @@ async function main(folder: string): Promise<void> {
     for (const store of stores) await rateOf(store, load, WARM_UP_MS);
     rows.push(await compare(title, (store) => rateOf(stores[store] as Embedded, load, TURN_MS)));
   }
+  // The gets of the other stores never yield to the event loop, so no writer runs beside them in the same way.
+  if (names.every((name) => name === "kvraft" || name === "release")) {
+    const title = "CPU time of a get beside a writer, % of that alone";
+    rows.push(await compare(title, (store) => percentBesideWriter(stores[store] as Embedded)));
+  }
   const closeMs = async (store: number): Promise<number> => (await timed(1, () => stores[store]?.close()))[0] as number;
   const startMs = async (store: number): Promise<number> => {
-    const args = ["--no-warnings", START_ONCE, names[store] as string, dirOf(store), lmdb];
+    const args = ["--no-warnings", START_ONCE, names[store] as string, dirOf(store), paths[store] as string];
     return (await timed(1, () => execFileSync(process.execPath, args)))[0] as number;
   };
   rows.push(await compare("ms to close", closeMs, 1));

@@ -2,7 +2,7 @@
 
 import { keyOf, OPEN, VALUE } from "./embedded.js";
 
-const [name, dir, lmdb] = process.argv.slice(2) as [keyof typeof OPEN, string, string];
-const store = await OPEN[name](dir, lmdb);
+const [name, dir, path] = process.argv.slice(2) as [keyof typeof OPEN, string, string];
+const store = await OPEN[name](dir, path);
 if ((await store.get(keyOf(7))) !== VALUE) throw new Error(`${name} has lost a key`);
 await store.close();

@@ -5,6 +5,7 @@ import { execFileSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join, resolve } from "node:path";
+import { pathToFileURL } from "node:url";
 
 import type * as Server from "../../server/index.js";
 
@@ -43,18 +44,24 @@ async function putAll(store: Pick<Embedded, "put">, keys: readonly string[]): Pr
     await Promise.all(keys.slice(at, at + FILLED_AT_ONCE).map(async (key) => store.put(key, VALUE)));
 }
 
-/** `lmdb` is the result of `installLmdb`. */
+async function openKvraft(dataDir: string, module: string): Promise<Embedded> {
+  const { openStore } = (await import(module)) as typeof Server;
+  const kv = await openStore({ dataDir });
+  return {
+    fill: (keys) => putAll(kv, keys),
+    put: (key, value) => kv.put(key, value),
+    get: (key) => kv.get(key),
+    list: (after) => kv.list("session/", { after, limit: LIST_KEYS }),
+    close: () => kv.close(),
+  };
+}
+
+/** The second argument is the path of a package that this repository does not depend on. */
 export const OPEN = {
-  async kvraft(dataDir: string): Promise<Embedded> {
-    const { openStore } = (await import(KVRAFT)) as typeof Server;
-    const kv = await openStore({ dataDir });
-    return {
-      fill: (keys) => putAll(kv, keys),
-      put: (key, value) => kv.put(key, value),
-      get: (key) => kv.get(key),
-      list: (after) => kv.list("session/", { after, limit: LIST_KEYS }),
-      close: () => kv.close(),
-    };
+  kvraft: (dataDir: string): Promise<Embedded> => openKvraft(dataDir, KVRAFT),
+
+  release(dataDir: string, path: string): Promise<Embedded> {
+    return openKvraft(dataDir, pathToFileURL(join(path, "dist/bundle/esm/server.js")).href);
   },
 
   async sqlite(dir: string): Promise<Embedded> {
@@ -89,7 +96,7 @@ export const OPEN = {
       close: () => db.close(),
     };
   },
-} satisfies Record<string, (dir: string, lmdb: string) => Promise<Embedded>>;
+} satisfies Record<string, (dir: string, path: string) => Promise<Embedded>>;
 
 /** Installs lmdb below a folder unless it is there, and returns the path of the package. */
 export function installLmdb(folder: string): string {
