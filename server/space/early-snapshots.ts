@@ -13,6 +13,8 @@ const ENTRY_BYTES = 190;
 const MIN_MEMORY_BYTES = 8 << 20;
 /** A replay must cost this many loads, so that snapshots take only a small part of a busy node's time. */
 const REPLAY_FACTOR = 12;
+/** A cluster keeps serving while a node restarts, and every node pays for the snapshots. */
+const CLUSTER_REPLAY_FACTOR = 24;
 const MIN_REPLAY_NS = 400e6;
 /** Each snapshot on disk takes several syncs, however small it is. */
 const MIN_INTERVAL_MS = 200;
@@ -58,12 +60,16 @@ export class EarlySnapshots {
       .catch((error: unknown) => signal.aborted || report(error));
   }
 
+  get #isAlone(): boolean {
+    return this.#options.group.raft.members().latest.members.length === 1;
+  }
+
   async #take(): Promise<void> {
     const { clock, files, group, signal } = this.#options;
     this.#isTaking = true;
     if (files !== undefined) this.#notBeforeMs = clock.now() + MIN_INTERVAL_MS;
     // A lone node writes so fast that its log could double during a throttled snapshot.
-    group.kv?.[Internal.hurrySnapshots](group.raft.members().latest.members.length === 1);
+    group.kv?.[Internal.hurrySnapshots](this.#isAlone);
     try {
       await (files?.compactEarly(signal) ?? group.snapshot());
     } finally {
@@ -90,6 +96,7 @@ export class EarlySnapshots {
     if (files.isSaving || keeper.isTight || !keeper.fitsHistory(sizes.historyBytes)) return false;
     // Behind so large a snapshot, the files keep entries for followers, which an early one would remove.
     if (snapshotBytes > files.maxResidentBytes) return false;
-    return isLarge || replayNsOf(log, sizes) > Math.max(MIN_REPLAY_NS, REPLAY_FACTOR * loadNsOf(sizes));
+    const factor = this.#isAlone ? REPLAY_FACTOR : CLUSTER_REPLAY_FACTOR;
+    return isLarge || replayNsOf(log, sizes) > Math.max(MIN_REPLAY_NS, factor * loadNsOf(sizes));
   }
 }
