@@ -2,8 +2,8 @@
 const LONG_RTT_MS = 10;
 /** The smoothing factor with which a slower round trip raises the estimate. A faster one replaces it. */
 const RTT_RISE = 1 / 16;
-/** A reply that takes this much longer than two round trips has waited in a queue. */
-const QUEUED_MS = 100;
+/** A reply that takes more round trips than this has waited in a queue. Keeping the order may cost a second one. */
+const QUEUED_RTTS = 3;
 
 const MIN_BYTES = 64 << 10;
 const INITIAL_BYTES = 512 << 10;
@@ -54,7 +54,7 @@ export class SendWindow {
   /** Records the reply to a pipelined request. */
   onReply(bytes: number, rttMs: number): void {
     this.rttMs = Math.min(this.rttMs, rttMs);
-    if (rttMs > 2 * this.rttMs + QUEUED_MS) this.#resize(-bytes / 2);
+    if (rttMs > QUEUED_RTTS * this.rttMs) this.#resize(-bytes / 2);
     else if (bytes >= PROBE_BYTES) this.#resize(bytes);
   }
 
