@@ -86,3 +86,5 @@ export { DEFAULT_TTL_MS } from "./client/lease.js";
 export { SnapshotDigest } from "./store/snapshot-digest.js";
 export { RecalledError } from "./errors.js";
 export { wasAborted } from "./client/checked-signal.js";
+export type { RenewalRecord } from "./server/lease-expiry.js";
+export type { Granted } from "./store/leases.js";

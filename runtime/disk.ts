@@ -74,10 +74,10 @@ export class DirectoryLockedError extends KvraftError {
     super(
       "DIRECTORY_LOCKED",
       isThisProcess
-        ? `the data directory ${directory} is already open in this process; close that store first, or share it ` +
-            `(if hot reloading runs your module again, keep the store on globalThis; see ${RECIPE})`
+        ? `the data directory ${directory} is already open in this process; close that store first ` +
+            `(if hot reloading runs your module again, pass shared: true to every openStore; see ${RECIPE})`
         : `the data directory ${directory} is in use by process ${pid}; stop that process, or use another directory ` +
-            `(if the workers of a build load your module, open the store on first use; see ${RECIPE})`,
+            `(to use one store from several processes, pass shared: true to openStore in all of them; see ${RECIPE})`,
     );
     this.directory = directory;
     this.pid = pid;

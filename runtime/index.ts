@@ -47,6 +47,7 @@ export { Queue } from "./queue.js";
 export { ChunkedArray } from "./chunked-array.js";
 export { MICROTASK } from "./microtask.js";
 export {
+  backgroundRuntime,
   emitWarning,
   formatTimeOfDay,
   monotonicMs,
@@ -94,3 +95,4 @@ export {
 export { shell, shellVariables, shellWord } from "./shell.js";
 export { isFakeDate, isFakeTimer, MAX_TIMEOUT_MS, REAL_FUNCTION, realFunction } from "./fake-timers.js";
 export * as Internal from "./internal-keys.js";
+export { ProcessRef } from "./process-ref.js";

@@ -43,6 +43,8 @@ export const onDisconnected = Symbol.for("kvraft.key.onDisconnected");
 
 // Exported classes
 export const access = Symbol.for("kvraft.key.access");
+export const processRef = Symbol.for("kvraft.key.processRef");
+export const recordRenewals = Symbol.for("kvraft.key.recordRenewals");
 export const gate = Symbol.for("kvraft.key.gate");
 export const onApplied = Symbol.for("kvraft.key.onApplied");
 export const isRebuilding = Symbol.for("kvraft.key.isRebuilding");

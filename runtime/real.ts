@@ -36,20 +36,28 @@ export function realTimeOfDay(): number {
   return isFakeDate(Date) ? Math.floor(performance.timeOrigin + monotonicMs()) : realFunction(Date.now)();
 }
 
+/** The timers of Deno and of jsdom may be numbers. */
+function unrefTimer(timer: NodeJS.Timeout | number): void {
+  if (typeof timer === "object") timer.unref();
+  else (globalThis as { Deno?: { unrefTimer(id: number): void } }).Deno?.unrefTimer(timer);
+}
+
 class RealTimer {
   #timeout: NodeJS.Timeout | undefined;
   /** Timers may have become fake by the time that this one is cleared. */
   #clearTimeout = clearTimeout;
   #waiting: AbortController | undefined;
 
-  set(fn: () => void, ms: number): void {
+  set(fn: () => void, ms: number, ref: boolean): void {
     if (!isFakeTimer(setTimeout)) {
       this.#clearTimeout = clearTimeout;
       this.#timeout = realFunction(setTimeout)(fn, ms);
+      if (!ref) unrefTimer(this.#timeout);
       return;
     }
     const { signal } = (this.#waiting = new AbortController());
-    const elapsed = realScheduler().wait.call(scheduler, ms, { signal });
+    const options = { signal, ref };
+    const elapsed = realScheduler().wait.call(scheduler, ms, options);
     elapsed.then(
       () => signal.aborted || fn(),
       () => {},
@@ -63,6 +71,13 @@ class RealTimer {
 }
 
 class RealClock implements Clock {
+  /** Whether its timers keep the process alive. */
+  readonly #ref: boolean;
+
+  constructor(ref = true) {
+    this.#ref = ref;
+  }
+
   now(): number {
     return monotonicMs();
   }
@@ -70,8 +85,8 @@ class RealClock implements Clock {
   setTimeout(fn: () => void, ms: number): TimerHandle {
     const timer = new RealTimer();
     const arm = (left: number): void => {
-      if (left > MAX_TIMEOUT_MS) timer.set(() => arm(left - MAX_TIMEOUT_MS), MAX_TIMEOUT_MS);
-      else timer.set(fn, Math.max(left, 0));
+      if (left > MAX_TIMEOUT_MS) timer.set(() => arm(left - MAX_TIMEOUT_MS), MAX_TIMEOUT_MS, this.#ref);
+      else timer.set(fn, Math.max(left, 0), this.#ref);
     };
     arm(ms);
     return timer;
@@ -211,6 +226,11 @@ export function realRuntime(seed?: number): Runtime {
     [Internal.refuseSimulated]: () => simulatorFence.refusal?.(),
     memoryBytes: memoryBytesOfProcess(),
   };
+}
+
+/** Returns a real runtime whose timers do not keep the process alive. */
+export function backgroundRuntime(): Runtime {
+  return { ...realRuntime(), clock: new RealClock(false) };
 }
 
 /** Formats milliseconds since 1970 as ISO 8601. It reads no clock, so deterministic code may call it. */

@@ -92,6 +92,8 @@ export interface Runtime {
   readonly hostname?: string;
   /** @internal How many jobs of each name this process runs in the store, to warn of a second one. */
   readonly [Internal.runningJobs]?: Map<string, number>;
+  /** @internal Counts the calls, watches and jobs that keep the process alive, if this runtime's timers do not. */
+  readonly [Internal.processRef]?: { readonly count: number; ref(): void; unref(): void };
   /** Optional. The id of this process. */
   readonly pid?: number;
   /** Optional. The maximum heap size for this process's objects and strings, in bytes. */

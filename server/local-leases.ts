@@ -1,9 +1,12 @@
 // Ends the leases that an earlier `openStore` of the same directory has granted. Their only holder was in that store's process, and
 // the directory's lock shows that the store is closed. Without this, each short run would give a dead holder's lock its whole TTL.
 
-import { isLocalLeaseId, type KVServer } from "../kvraft/internal.js";
+import { isLocalLeaseId, type Granted, type KVServer } from "../kvraft/internal.js";
 import type { ClientEnd } from "../labrpc/internal.js";
 import { KvraftError } from "../runtime/index.js";
+
+/** A lease of etcd's API has an owner, whatever its id. A shared store uses ordinary ids, because its holders outlive it. */
+export const isOfClosedStore = ({ id, owner }: Granted): boolean => isLocalLeaseId(id) && owner === undefined;
 
 /** An endpoint that says whether it still holds calls back. */
 export type GatedEnd = ClientEnd & { readonly isOpen: () => boolean };
@@ -14,8 +17,7 @@ export function afterLocalLeases(end: ClientEnd, server: KVServer): GatedEnd {
   let attempt: Promise<void> | undefined;
   const run = async (): Promise<void> => {
     try {
-      // A lease of etcd's API has an owner, whatever its id.
-      await server.endLeases(({ id, owner }) => isLocalLeaseId(id) && owner === undefined);
+      await server.endLeases(isOfClosedStore);
       isDone = true;
     } catch (error) {
       // The node may not lead yet.

@@ -1,37 +1,32 @@
 // `openStore` runs a cluster of one node without a port, and returns a Clerk that owns the node.
 
-import { closeOptionsOf, facadeOf, KV_SERVICE, KVClerk, remainingOf, StoppedError } from "../kvraft/internal.js";
+import { facadeOf, KV_SERVICE, KVClerk } from "../kvraft/internal.js";
 import type { Clerk, KVServer } from "../kvraft/internal.js";
-import type { ClientEnd } from "../labrpc/internal.js";
 import {
   checkOptions,
   followingRuntime,
-  HeapTooSmallError,
   Internal,
   realRuntime,
-  type CallOptions,
+  refuseIfSimulated,
   type Runtime,
 } from "../runtime/index.js";
 import { resolveLimits } from "../transport/index.js";
 import type { NodeOptions } from "./assembly/node-options.js";
 import type { BackupOptions } from "./backup/options.js";
 import { defaultTimeoutOf, type DefaultTimeout } from "./client/default-timeout.js";
+import { resolveNode } from "./config/config.js";
 import { ConfigError, configured } from "./config/error.js";
 import { DEFAULT_GROUP, nodeSettings, type WithUnits } from "./config/settings.js";
-import { partOfMemory } from "./config/state-limits.js";
-import type { Group } from "./group/group.js";
 import { afterLocalLeases, type GatedEnd } from "./local-leases.js";
 import { LocalReads } from "./local-reads.js";
 import type { KvNode } from "./node.js";
 import { untilClosed } from "./peers/local-end.js";
+import { openShared } from "./shared/handle.js";
 import { makeNode } from "./start.js";
+import { stopAfterClosing, storeNodeOptions, untilFailed } from "./store-node.js";
 
-/** The store takes one of so many parts of the machine's memory, and leaves the others to its application. */
-const MEMORY_PARTS = 4;
-
-const NODE_OPTIONS: readonly (keyof StoreOptions)[] = [
-  "dataDir",
-  "engine",
+/** The options of which the owner's count in a shared store. */
+const LIMITS = [
   "maxValueBytes",
   "maxMemoryBytes",
   "maxStateBytes",
@@ -41,13 +36,11 @@ const NODE_OPTIONS: readonly (keyof StoreOptions)[] = [
   "ttlIgnoresDowntime",
   "maxRaftState",
   "maxClusterVersion",
-  "logger",
-  "runtime",
-  "disk",
-];
-const OPTIONS: readonly (keyof StoreOptions)[] = [...NODE_OPTIONS, "timeoutMs"];
+] as const;
+const NODE_OPTIONS: readonly (keyof StoreOptions)[] = ["dataDir", "engine", ...LIMITS, "logger", "runtime", "disk"];
+const OPTIONS: readonly (keyof StoreOptions)[] = [...NODE_OPTIONS, "timeoutMs", "shared"];
 
-/** The options of `openStore`. All but `dataDir` and `timeoutMs` mean the same as in `startNode`. */
+/** The options of `openStore`. All but `dataDir`, `shared` and `timeoutMs` mean the same as in `startNode`. */
 export interface StoreOptions
   extends
     DefaultTimeout,
@@ -56,6 +49,11 @@ export interface StoreOptions
     Pick<NodeOptions, "engine" | "maxRaftState" | "maxClusterVersion" | "logger" | "runtime" | "disk"> {
   /** The directory of a durable store. It is created if it is missing. Without it, the store is in memory. */
   readonly dataDir?: string | undefined;
+  /**
+   * Lets any number of processes on this machine open `dataDir` with this option. One of them owns the files, and if it
+   * ends, another takes over. An idle shared store does not keep its process alive. Default: false.
+   */
+  readonly shared?: boolean | undefined;
 }
 
 /** A store in this process: a Clerk that owns its node. */
@@ -71,6 +69,9 @@ export interface Store extends Clerk {
  *
  * TTLs also run while the directory is closed. The leases and locks of an earlier `openStore` of it end at once.
  *
+ * With `shared: true`, several processes use one directory. Closing is then optional, and ends only this handle. The locks of a
+ * process that has died end after their TTL.
+ *
  * A store in memory follows the fake timers of vitest, Jest and node:test: advancing them expires its keys and runs its jobs.
  *
  * To serve the directory to other processes later, run `kvraft serve --nodes 1=127.0.0.1:7001 --myid 1 --data-dir DIR`.
@@ -81,28 +82,20 @@ export interface Store extends Clerk {
  * await using kv = await openStore({ dataDir: "data" });
  * await kv.put("greeting", "hello");
  *
- * @throws ConfigError (CONFIG) naming the option; DirectoryLockedError (DIRECTORY_LOCKED) if the directory is already open; the
+ * @throws ConfigError (CONFIG) naming the option; DirectoryLockedError (DIRECTORY_LOCKED) if the directory is already open, unless both share it; the
  * other errors of `startNode` about a data directory.
  */
 export async function openStore(options: WithUnits<StoreOptions> = {}): Promise<Store> {
   checkStoreOptions(options);
   const timeoutMs = defaultTimeoutOf(options);
+  if (options.shared === true) return openSharedStore(options, timeoutMs);
   const { dataDir } = options;
   // A fake time must not reach a disk, where it would outlast the test.
   const runtime = options.runtime ?? {
     ...(dataDir === undefined ? followingRuntime() : realRuntime()),
     [Internal.runningJobs]: new Map(),
   };
-  const given = Object.fromEntries(NODE_OPTIONS.map((name) => [name, options[name]]));
-  given["maxMemoryBytes"] ??= partOfMemory(runtime, MEMORY_PARTS);
-  const nodes = [{ id: 1, host: "127.0.0.1", port: 0 }];
-  const node = makeNode({
-    ...given,
-    nodes,
-    myid: 1,
-    runtime,
-    enableDataPersistence: dataDir !== undefined,
-  });
+  const node = makeNode(nodeOptionsOf(options, runtime));
   // The caller cannot listen to the node, so a failure is reported by the clerk's calls instead of crashing the process.
   node.on("error", () => {});
   await node.start({ hasPort: false });
@@ -110,6 +103,30 @@ export async function openStore(options: WithUnits<StoreOptions> = {}): Promise<
   await runtime.clock.sleep(0);
   const clerk = facadeOf(owningClerk(node, runtime), timeoutMs, runtime.clock[Internal.fake]);
   return Object.assign(clerk, { backup: node.backup.bind(node) });
+}
+
+function nodeOptionsOf(options: WithUnits<StoreOptions>, runtime: Runtime): NodeOptions {
+  return storeNodeOptions(Object.fromEntries(NODE_OPTIONS.map((name) => [name, options[name]])), runtime);
+}
+
+async function openSharedStore(options: WithUnits<StoreOptions>, timeoutMs: number): Promise<Store> {
+  const { dataDir, logger } = options;
+  if (dataDir === undefined)
+    throw new ConfigError("dataDir", "shared: true needs a dataDir, in which the processes find each other");
+  for (const name of ["runtime", "disk"] as const) {
+    if (options[name] !== undefined)
+      throw new ConfigError(name, `a shared store needs the real ${name}; leave out either ${name} or shared`);
+  }
+  const runtime = realRuntime();
+  refuseIfSimulated(runtime);
+  const node = nodeOptionsOf(options, runtime);
+  // A guest checks its options now, and not only when it takes over.
+  const { logger: _logger, runtime: _runtime, disk: _disk, ...settings } = node;
+  const config = resolveNode({ ...settings, maxMemoryBytes: options.maxMemoryBytes });
+  const limits = Object.fromEntries(LIMITS.map((name) => [name, String(config[name] ?? "the default")]));
+  const warn = logger && ((message: string): void => logger.warn({ dir: dataDir }, message));
+  const { clerk, backup } = await openShared({ dataDir: config.dataDir, node, limits, warn, isCommand: false });
+  return Object.assign(facadeOf(clerk, timeoutMs), { backup });
 }
 
 function checkStoreOptions(options: WithUnits<StoreOptions>): void {
@@ -124,6 +141,9 @@ function checkStoreOptions(options: WithUnits<StoreOptions>): void {
     }
   }
   configured(() => checkOptions("openStore", options, OPTIONS));
+  const { shared = false } = options;
+  if (typeof shared !== "boolean")
+    throw new ConfigError("shared", `shared must be true or false, not ${JSON.stringify(shared)}`);
 }
 
 /** Returns a clerk of the node's store. Closing it closes the node too, even if its pending calls do not finish in time. */
@@ -141,43 +161,9 @@ function owningClerk(node: KvNode, runtime: Runtime): Clerk {
     [Internal.readLocally]: new LocalReads(group, runtime, end.isOpen).answer,
   });
   KVClerk.useLocalLeases(clerk);
-  const close = clerk.close.bind(clerk);
-  const dispose = clerk[Symbol.asyncDispose].bind(clerk);
-  let stopping: Promise<void> | undefined;
-  const stop = (limits: CallOptions): Promise<void> => {
+  stopAfterClosing(clerk, runtime.clock, (limits) => {
     owner.isClosed = true;
-    return (stopping ??= node[Internal.prepareToClose](limits).then(() => node.close()));
-  };
-  clerk.close = async (passed?: CallOptions, ...surplus: unknown[]) => {
-    const options = closeOptionsOf(passed, surplus) ?? {};
-    const beganAt = runtime.clock.now();
-    let timeLeft: CallOptions = { timeoutMs: 0 };
-    try {
-      await close(options).catch(ignoreStopped);
-      timeLeft = remainingOf(runtime.clock, beganAt, options);
-    } finally {
-      await stop(timeLeft);
-    }
-  };
-  clerk[Symbol.asyncDispose] = () => dispose().finally(() => stop({}));
+    return node[Internal.prepareToClose](limits).then(() => node.close());
+  });
   return clerk;
-}
-
-/** A store that has failed cannot end the clerk's session, which is no reason for `close` to fail. */
-function ignoreStopped(error: unknown): void {
-  if (!(error instanceof StoppedError)) throw error;
-}
-
-/** Returns the group's endpoint, whose calls fail once the group has stopped, because no other node can take over. */
-function untilFailed(group: Group, localEnd: ClientEnd): ClientEnd {
-  return {
-    ...localEnd,
-    call: (method, args, hint) => {
-      const failure = group.failure ?? group.suspension.cause;
-      if (failure === null) return localEnd.call(method, args, hint);
-      if (failure instanceof HeapTooSmallError) return Promise.reject(failure);
-      const error = new StoppedError(`the store has stopped: ${failure.message}`);
-      return Promise.reject(Object.assign(error, { cause: failure }));
-    },
-  };
 }

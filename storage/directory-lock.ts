@@ -4,9 +4,10 @@ import { connect, createServer, type Server } from "node:net";
 import { tmpdir } from "node:os";
 import { resolve as absolute } from "node:path";
 
-import { DirectoryLockedError, InvalidArgumentError, processWide, type DiskLock } from "../runtime/index.js";
+import { DirectoryLockedError, InvalidArgumentError, onAbort, processWide, type DiskLock } from "../runtime/index.js";
 import { diagnose } from "./diagnosis.js";
 import { diagnosisOf, DiskFullError, isDiskFull } from "./errors.js";
+import { inheritOwner } from "./file-owner.js";
 
 /**
  * An exclusive lock on a data directory, built on Unix sockets. Each contender listens on its own socket in the directory,
@@ -32,7 +33,7 @@ export async function lockDirectory(directory: string): Promise<DiskLock> {
   // The process may change its working directory before it releases the lock.
   const path = absolute(directory);
   const isPipe = process.platform === "win32";
-  const { prefix, close } = isPipe ? PIPES : await shortPathTo(path);
+  const { prefix, close } = await socketAddressesIn(path);
   try {
     const name = `lock-${process.pid}-${randomBytes(6).toString("hex")}.sock`;
     // The name appears in the directory only once the server listens. Before that, other processes would take it for stale.
@@ -44,6 +45,7 @@ export async function lockDirectory(directory: string): Promise<DiskLock> {
       ownNames().delete(name);
     };
     try {
+      inheritOwner(`${path}/${name}.new`);
       if (isPipe) await fs.writeFile(`${path}/${name}`, "");
       else await fs.rename(`${path}/${name}.new`, `${path}/${name}`);
       for (const other of await fs.readdir(path)) {
@@ -75,6 +77,11 @@ interface Addresses {
 }
 
 const PIPES: Addresses = { prefix: "\\\\.\\pipe\\kvraft-", close: () => Promise.resolve() };
+
+/** Returns the addresses of the sockets in a directory, whose path must be absolute. On Windows they are named pipes. */
+export function socketAddressesIn(directory: string): Promise<Addresses> {
+  return process.platform === "win32" ? Promise.resolve(PIPES) : shortPathTo(directory);
+}
 
 /** Returns a path to the directory that is short enough for sockets: its own, one through /proc, or a temporary symbolic link. */
 async function shortPathTo(directory: string): Promise<Addresses> {
@@ -143,7 +150,7 @@ function isAlive(path: string, isPipe: boolean): Promise<boolean> {
 export async function checkUnlocked(directory: string): Promise<void> {
   const path = absolute(directory);
   const isPipe = process.platform === "win32";
-  const { prefix, close } = isPipe ? PIPES : await shortPathTo(path);
+  const { prefix, close } = await socketAddressesIn(path);
   try {
     for (const name of await fs.readdir(path)) {
       const [, pid] = NAME.exec(name) ?? [];
@@ -154,4 +161,24 @@ export async function checkUnlocked(directory: string): Promise<void> {
   } finally {
     await close();
   }
+}
+
+/**
+ * Resolves once each holder of the lock has hung up on a probe, because its event loop runs or it has died. It also
+ * resolves after an error or an abort, and does not keep the process alive.
+ */
+export async function untilHoldersRun(directory: string, signal: AbortSignal): Promise<void> {
+  const addresses = await socketAddressesIn(directory).catch(() => undefined);
+  if (addresses === undefined) return;
+  const names = await fs.readdir(directory).catch(() => []);
+  const probe = async (name: string): Promise<void> => {
+    if (signal.aborted) return;
+    const socket = connect(addresses.prefix + name).unref();
+    const stopListening = onAbort(signal, () => socket.destroy());
+    socket.on("error", () => {}).resume();
+    await new Promise((resolve) => socket.once("close", resolve));
+    stopListening();
+  };
+  await Promise.all(names.filter((name) => NAME.test(name)).map(probe));
+  await addresses.close();
 }

@@ -18,7 +18,7 @@ export { formatInspection, inspect, type Describer, type Inspection } from "./in
 export { sizeOf, sizeOfRow } from "./contents.js";
 export { segmentLayoutOf, snapshotPaddingOf, type ByteRange, type SegmentLayout } from "./layout.js";
 export { storageLimits } from "./limits.js";
-export { nodeDisk } from "./node-disk.js";
+export { inheritingDisk, nodeDisk } from "./node-disk.js";
 export { openStorage, type StorageOptions } from "./open.js";
 export { PagedBytes, type ChunkWrite, type IncomingChunk } from "./paging.js";
 export { Reserve } from "./reserve.js";
@@ -30,3 +30,5 @@ export { openStored, readStored, type OpenedState } from "./read.js";
 export { hideClusterFromGit, hideNodeFromGit, IGNORE_FILE, storesIn } from "./git-ignore.js";
 export { absolutePath, joinPath } from "./paths.js";
 export { FILES_ARE_GONE, FilesGoneError, FileWatch } from "./file-watch.js";
+export { checkUnlocked, socketAddressesIn, untilHoldersRun } from "./directory-lock.js";
+export { inheritOwner, isOfOtherUser } from "./file-owner.js";

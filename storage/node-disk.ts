@@ -5,6 +5,7 @@ import { Internal, type Disk, type DiskFile, type DiskLock, type FileProbe } fro
 import { diagnose } from "./diagnosis.js";
 import { lockDirectory } from "./directory-lock.js";
 import { isDiskFull } from "./errors.js";
+import { inheritOwner } from "./file-owner.js";
 import { freeBytesOf } from "./free-space.js";
 
 type Callback<T> = (error: NodeJS.ErrnoException | null, value?: T) => void;
@@ -253,3 +254,22 @@ class NodeDisk implements Disk {
 
 /** The real file system. */
 export const nodeDisk: Disk = new NodeDisk();
+
+class InheritingDisk extends NodeDisk {
+  override async makeDirectory(path: string, isPrivate?: boolean): Promise<void> {
+    const isNew = !(await isDirectory(path));
+    await super.makeDirectory(path, isPrivate);
+    if (isNew) inheritOwner(path);
+  }
+
+  override async open(path: string, mode: keyof typeof FLAGS): Promise<DiskFile> {
+    // The directory's owner must not be able to lead root to another file.
+    const flags = FLAGS[mode] | fs.constants.O_NOFOLLOW;
+    const fd = await call<number>((callback) => fs.open(path, flags, 0o600, callback));
+    if (mode === "create") inheritOwner(path);
+    return new NodeFile(fd);
+  }
+}
+
+/** The real file system for root in another user's directory. Whatever it creates belongs to that user. */
+export const inheritingDisk: Disk = new InheritingDisk();

@@ -164,6 +164,7 @@ class Watch implements StreamListener {
     else {
       this.#removeAbortListener = signal && onAbort(signal, () => this.#abort(signal));
       owner.open.add(this);
+      owner.runtime[Internal.processRef]?.ref();
       if (this.#next === 0 || this.#stream.needsProbe) this.#probe();
       else this.#fill();
     }
@@ -360,7 +361,7 @@ class Watch implements StreamListener {
     if (this.#error !== undefined) return;
     this.#owner.streams.unreadBytes -= this.#unreadBytes;
     this.#error = error;
-    this.#owner.open.delete(this);
+    if (this.#owner.open.delete(this)) this.#owner.runtime[Internal.processRef]?.unref();
     this.#unsubscribe();
     if (this.#call?.isOver === false) endEarly(this.#call, () => error);
     if (this.#unread.length === 0) this.#removeAbortListener?.();

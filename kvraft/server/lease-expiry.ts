@@ -6,19 +6,30 @@ import type { WriteOp } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { withStamp } from "../stamps.js";
 import type { Granted, LeaseListener } from "../store/leases.js";
+import { isTtlLease } from "../store/ttl-leases.js";
 import { TermExpiry, type LeaseExpiryOptions } from "./term-expiry.js";
 
 export type { LeaseExpiryOptions };
+
+/** Carries the times of grants and keep-alives from one leader to the next, if both run on one machine. */
+export interface RenewalRecord {
+  /** Called before the holder gets its reply. */
+  onKept(lease: Granted): void;
+  onEnded(lease: Granted): void;
+  /** Returns Infinity for an unknown lease. */
+  remainingMs(lease: Granted): number;
+}
 
 const DEPOSED_PAUSE_MS = 5;
 
 /** Expires leases while this server leads. It forwards the store's lease events to the `TermExpiry` of the current term. */
 export class LeaseExpiry implements LeaseListener {
+  record: RenewalRecord | undefined;
   readonly #options: LeaseExpiryOptions;
   #expiry: TermExpiry | null = null;
 
   constructor(options: LeaseExpiryOptions) {
-    this.#options = options;
+    this.#options = { ...options, maxRemainingMs: (lease) => this.record?.remainingMs(lease) ?? Infinity };
   }
 
   /** See `TermExpiry.lagMs`. It is 0 unless this server leads. */
@@ -73,10 +84,12 @@ export class LeaseExpiry implements LeaseListener {
   onKept(_id: Int64, _ttlMs: number, lease?: Granted): void {
     if (this.#expiry === null) this.check();
     this.#expiry?.restart(lease as Granted);
+    if (this.record !== undefined && !isTtlLease(lease as Granted)) this.record.onKept(lease as Granted);
   }
 
   onEnded(_id: Int64, lease?: Granted): void {
     this.#expiry?.deadlines.delete(lease as Granted);
+    this.record?.onEnded(lease as Granted);
   }
 
   isEnding(id: Int64): boolean {

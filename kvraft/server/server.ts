@@ -27,6 +27,7 @@ import { DEFAULT_MAX_REPLY_BYTES } from "../store/reads.js";
 import type { Retention } from "../store/retention.js";
 import { StoreHost, type HostLog } from "./store-host.js";
 import { emptyTotals, StreamHub, withStreams } from "./stream-hub.js";
+import type { RenewalRecord } from "./lease-expiry.js";
 import { expiryWindowOf } from "./term-expiry.js";
 import { TtlThrottle } from "./ttl-throttle.js";
 import { isStreamQuery } from "../stream-protocol.js";
@@ -164,6 +165,11 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
       if (supports(this.versions.cluster, "leaseClock")) await propose([OpKind.expire, leadingTerm(), batch]);
       else await Promise.all(batch.map((id) => propose([OpKind.revoke, id as number])));
     }
+  }
+
+  /** @internal Call it before this server leads. */
+  [Internal.recordRenewals](record: RenewalRecord): void {
+    this.host.recordRenewals(record);
   }
 
   override kill(): void {

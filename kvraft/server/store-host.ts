@@ -20,7 +20,7 @@ import type { Int64 } from "../etcd-commands.js";
 import { dependsOnOrder } from "../keys.js";
 import type { KvStore } from "../store/kv-store.js";
 import { list, skipNewerKeys } from "../store/reads.js";
-import { LeaseExpiry, type LeaseExpiryOptions } from "./lease-expiry.js";
+import { LeaseExpiry, type LeaseExpiryOptions, type RenewalRecord } from "./lease-expiry.js";
 import { withOwners } from "./lease-guard.js";
 import { MAX_INDEXED_AT_ONCE } from "./server-stream.js";
 import type { StreamHub } from "./stream-hub.js";
@@ -83,6 +83,10 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
 
   get expiryLagMs(): number {
     return this.#expiry.lagMs;
+  }
+
+  recordRenewals(record: RenewalRecord): void {
+    this.#expiry.record = record;
   }
 
   /** Call it whenever this server may have gained or lost leadership. */

@@ -40,6 +40,8 @@ export interface LeaseExpiryOptions {
   /** Undefined if this server does not count downtime. */
   readonly wallClocks?: WallClocks | undefined;
   readonly throttle?: TtlThrottle;
+  /** Returns an upper bound for what an inherited lease has left, from a source outside the log. */
+  readonly maxRemainingMs?: (lease: Granted) => number;
 }
 
 /** One batch expires about this many keys. Cluster version 1 needs an entry for each lease, so its batches are smaller. */
@@ -148,7 +150,8 @@ export class TermExpiry {
   *#inherit(time: LeaderTime, ttlsWithLostClock: Iterable<Granted>): Generator<number> {
     for (const lease of this.#options.leases().objects.slice()) {
       if (this.#isRunning(lease) && this.deadlines.get(lease) === undefined) {
-        this.deadlines.set(lease, time.inheritedDeadlineOf(lease));
+        const latest = this.#options.clock.now() + (this.#options.maxRemainingMs?.(lease) ?? Infinity);
+        this.deadlines.set(lease, Math.min(time.inheritedDeadlineOf(lease), latest));
         if (time.hasLostClock(lease)) this.#renewals.add(lease.id);
       }
       yield 1;

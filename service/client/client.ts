@@ -246,6 +246,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
       const call = this.#newCall(isCommand, copy === null ? what : decode(copy), bytes, options, resolve, reject);
       if (options.signal !== undefined || options.timeoutMs !== undefined) this.#watchDeadline(call, name, options);
       if (this.#runtime.describeWaiting !== undefined) this.#listAsWaiting(call, name);
+      if (this.#runtime[Internal.processRef] !== undefined) this.#keepProcessAlive(call, options);
       options.onBegin?.(call);
       this.#pending++;
       if ((options.longPoll ?? options.waits) === true) this.#longPolls.add(call);
@@ -305,6 +306,18 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     call.release = watchDeadline(this.#clock, name, options, (error) =>
       endEarly(call, (maybeApplied) => error(maybeApplied, call.carrier.lastReplies?.() ?? lastReplies())),
     );
+  }
+
+  /** Keep-alives and long polls run in the background, and so do not count. */
+  #keepProcessAlive(call: Call, { isUrgent, longPoll }: ServiceCallOptions): void {
+    if (isUrgent === true || longPoll === true) return;
+    const { release } = call;
+    const processRef = this.#runtime[Internal.processRef];
+    processRef?.ref();
+    call.release = () => {
+      processRef?.unref();
+      release?.();
+    };
   }
 
   /** Lets a stuck simulation name the call, until it ends. */

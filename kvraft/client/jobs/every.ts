@@ -2,6 +2,7 @@ import {
   formatTimeOfDay,
   AbortError,
   Backoff,
+  Internal,
   InvalidArgumentError,
   isCount,
   KvraftError,
@@ -143,7 +144,11 @@ export class JobRunner implements Job {
     this.#poll = new ClockPoll(store, this.#clock);
     this.#startedAt = store.runtime.clock.now();
     countJob(store, this.#closing.signal);
-    this.#ended = this.#participate().finally(() => this.#closing.abort());
+    store.runtime[Internal.processRef]?.ref();
+    this.#ended = this.#participate().finally(() => {
+      this.#closing.abort();
+      store.runtime[Internal.processRef]?.unref();
+    });
     void this.#poll.serve(this.#closing.signal);
     void this.#watchClock();
   }

@@ -1,0 +1,70 @@
+// How a command reaches the store in a directory: it joins the processes that share it, or opens it for the moment.
+
+import { existsSync } from "node:fs";
+import { basename, dirname, join, resolve } from "node:path";
+
+import type { Clerk } from "../../kvraft/internal.js";
+import { DirectoryLockedError, poll, realRuntime, withDeadline, type CallOptions } from "../../runtime/index.js";
+import { nodeDisk, storesIn } from "../../storage/index.js";
+import { CLUSTER_FILE } from "../config/find-cluster.js";
+import { FILE, read, WrongDirectoryError } from "../identity/identity-file.js";
+import { storeNodeOptions } from "../store-node.js";
+import { openShared, type SharedHandle } from "./handle.js";
+import { OWNER_SERVICE, type OwnerStatus } from "./link.js";
+import { memberError } from "./owner.js";
+
+const RETRY_MS = 10;
+
+export interface DirectoryOptions {
+  readonly dataDir: string;
+  /** Whether a missing store is created. */
+  readonly mayCreate: boolean;
+  readonly warn: (message: string) => void;
+}
+
+export interface DirectoryClient extends AsyncDisposable {
+  readonly clerk: Clerk;
+  readonly backup: SharedHandle["backup"];
+  ownerStatus(options: CallOptions): Promise<OwnerStatus>;
+  /** Says which process does not answer. */
+  whyNot(): string;
+}
+
+/** @throws WrongDirectoryError if the directory has no store, or belongs to a cluster; the errors of `openStore` */
+export async function openDirectory({ dataDir, mayCreate, warn }: DirectoryOptions): Promise<DirectoryClient> {
+  await checkIsStore(dataDir, mayCreate);
+  const runtime = realRuntime();
+  const options = { dataDir, node: storeNodeOptions({ dataDir }, runtime), limits: {}, isCommand: true, warn };
+  const { clerk, backup, node } = await openShared(options).catch((error: unknown) => {
+    if (error instanceof DirectoryLockedError) {
+      error.message =
+        `process ${error.pid} has opened ${dataDir} and does not share it; ` +
+        "pass shared: true to its openStore, or if it is a server, reach it with --nodes";
+    }
+    throw error;
+  });
+  const askOwner = async (): Promise<OwnerStatus | undefined> =>
+    (await node.call<OwnerStatus>(`${OWNER_SERVICE}.Status`, [])) ?? undefined;
+  return {
+    clerk,
+    backup,
+    ownerStatus: (limits) =>
+      withDeadline(runtime.clock, "status", limits, poll(runtime.clock, { intervalMs: RETRY_MS }, askOwner)),
+    whyNot: () => {
+      const { name, trouble } = node.about?.() ?? {};
+      return `${name}: ${trouble ?? "its disk may be slow"}`;
+    },
+    [Symbol.asyncDispose]: () => clerk[Symbol.asyncDispose](),
+  };
+}
+
+async function checkIsStore(dataDir: string, mayCreate: boolean): Promise<void> {
+  if (existsSync(join(dataDir, FILE)))
+    throw new WrongDirectoryError(`${dataDir} is inside a data directory; name ${dirname(resolve(dataDir))} instead`);
+  const stored = await read(join(dataDir, "node-1"), nodeDisk);
+  const stores = storesIn(dataDir);
+  const hasOtherNodes = stores.some((path) => basename(path) !== "node-1") || (stored?.nodes.length ?? 1) > 1;
+  if (hasOtherNodes || existsSync(join(dataDir, CLUSTER_FILE))) throw memberError(dataDir);
+  if (stored === null && stores.length === 0 && !mayCreate)
+    throw new WrongDirectoryError(`${resolve(dataDir)} holds no store; name the dataDir that your program opens`);
+}

@@ -1,0 +1,94 @@
+import { existsSync } from "node:fs";
+import * as fs from "node:fs/promises";
+import { dirname, join, resolve } from "node:path";
+
+import { StoppedError } from "../../kvraft/internal.js";
+import { DiskFullError, FilesGoneError, inheritOwner, isDiskFull, nodeDisk } from "../../storage/index.js";
+import { FILE, makeDirectory, read, type StoredContent } from "../identity/identity-file.js";
+
+/** What an owner tells the other processes, in a file that only its user can read. */
+export interface Announcement {
+  /** The name of its socket, which no other owner uses. */
+  readonly socket: string;
+  /** A guest proves with this that it may read the directory, because a named pipe has no file mode. */
+  readonly secret: string;
+  readonly pid: number;
+  /** The incarnation in node.json. */
+  readonly incarnation: string;
+  readonly isCommand: boolean;
+  readonly heapBytes: number;
+  readonly limits: Readonly<Record<string, string>>;
+}
+
+const OF_OWNER = /^lock-\d+-[0-9a-f]{12}\.sock\.rpc/;
+const SUFFIX = ".json";
+
+/** The directory of a shared store's node. */
+export class SharedDirectory {
+  readonly dataDir: string;
+  readonly path: string;
+  /** The incarnation of the store that this process has opened. It never goes on with another one. */
+  incarnation: string | undefined;
+
+  private constructor(dataDir: string) {
+    this.dataDir = dataDir;
+    this.path = join(dataDir, "node-1");
+  }
+
+  /** Creates the directory if it is missing. @throws ConfigError, DiskFullError */
+  static async open(dataDir: string, isCommand: boolean): Promise<SharedDirectory> {
+    const path = resolve(dataDir, "node-1");
+    const missing: string[] = [];
+    for (let each = path; !existsSync(each) && each !== dirname(each); each = dirname(each)) missing.unshift(each);
+    await makeDirectory(path, nodeDisk);
+    if (isCommand) missing.forEach(inheritOwner);
+    // A deployment may point a symbolic link elsewhere, and the process may change its working directory.
+    return new SharedDirectory(await fs.realpath(dirname(path)));
+  }
+
+  /** Returns the content of node.json, or null. @throws ConfigError if this user may not read it */
+  identity(): Promise<StoredContent | null> {
+    return read(this.path, nodeDisk);
+  }
+
+  /** Returns the error for calls if the store that this process has opened is no longer in the directory. */
+  async goneError(): Promise<Error | undefined> {
+    if (this.incarnation === undefined || this.incarnation === (await this.identity())?.incarnation) return undefined;
+    const cause = new FilesGoneError(join(this.path, FILE), "put the directory back, or open the store again");
+    return Object.assign(new StoppedError(`the store has stopped: ${cause.message}`), { cause });
+  }
+
+  /** Returns the announcement of the last owner, which may have died since. */
+  async announcement(): Promise<Announcement | undefined> {
+    try {
+      const name = (await this.filesOfOwners()).find((each) => each.endsWith(SUFFIX));
+      if (name === undefined) return undefined;
+      return JSON.parse(await fs.readFile(join(this.path, name), "utf8")) as Announcement;
+    } catch {
+      // The owner is writing the file, or has just removed it.
+      return undefined;
+    }
+  }
+
+  async announce(owner: Announcement): Promise<void> {
+    const file = join(this.path, owner.socket + SUFFIX);
+    await fs.writeFile(file, JSON.stringify(owner), { flag: "wx", mode: 0o600 }).catch((error: unknown) => {
+      throw isDiskFull(error) ? new DiskFullError(this.path, error) : error;
+    });
+    inheritOwner(file);
+    inheritOwner(join(this.path, owner.socket));
+  }
+
+  withdraw({ socket }: Announcement): Promise<void> {
+    return this.remove([socket + SUFFIX, socket]);
+  }
+
+  /** Returns the names of the sockets and announcements of owners. */
+  async filesOfOwners(): Promise<string[]> {
+    return (await fs.readdir(this.path)).filter((name) => OF_OWNER.test(name));
+  }
+
+  async remove(names: readonly string[]): Promise<void> {
+    await Promise.allSettled(names.map((name) => fs.unlink(join(this.path, name))));
+  }
+}

@@ -1,0 +1,163 @@
+// A handle of a shared store is a Clerk with a session of its own. It has no socket, and no timer while it is idle.
+
+import { KV_SERVICE, KVClerk, StoppedError, type Clerk, type Query } from "../../kvraft/internal.js";
+import type { ClientEnd } from "../../labrpc/internal.js";
+import { backgroundRuntime, emitWarning, getOrMake, Internal, ProcessRef, processWide } from "../../runtime/index.js";
+import { realRuntime, type CallOptions } from "../../runtime/index.js";
+import { resolveLimits } from "../../transport/index.js";
+import { onlineBackup } from "../backup/online.js";
+import type { BackupOptions } from "../backup/options.js";
+import { RELEASE } from "../config/release.js";
+import { WrongDirectoryError } from "../identity/identity.js";
+import { untilClosed } from "../peers/local-end.js";
+import { stopAfterClosing } from "../store-node.js";
+import { SharedDirectory } from "./directory.js";
+import type { Link, Sharing } from "./link.js";
+import { Participant, type Handle } from "./participant.js";
+
+/** If another process stalls the opening for this long, the handle is returned, and its calls wait within their timeouts. */
+const OPEN_WAIT_MS = 2000;
+const WAITING_WARNING_MS = 30_000;
+
+/** The calls that also wait between their requests. The client itself keeps the process alive during a request. */
+const COMPOSITE_CALLS = ["lock", "withLock", "tryLock", "semaphore", "elect", "lease", "transaction"] as const;
+
+export interface SharedOptions extends Pick<Sharing, "node" | "limits" | "isCommand"> {
+  readonly dataDir: string;
+  readonly warn?: ((message: string) => void) | undefined;
+}
+
+export interface SharedHandle {
+  readonly clerk: Clerk;
+  /** The services of the owner's node. */
+  readonly node: ClientEnd;
+  readonly backup: (options?: BackupOptions) => AsyncIterable<Uint8Array>;
+}
+
+/** All copies of one release in a thread share these, by directory. Another release is a guest like another process. */
+const participants = (): Map<string, Participant> =>
+  processWide(`sharedStores.${RELEASE}`, () => {
+    const all = new Map<string, Participant>();
+    process.on("beforeExit", () => all.forEach((each) => each.beforeExit()));
+    return all;
+  });
+
+/** @throws the errors of `openStore` */
+export async function openShared(options: SharedOptions): Promise<SharedHandle> {
+  const directory = await SharedDirectory.open(options.dataDir, options.isCommand);
+  const stored = await directory.identity();
+  const { engine } = options.node;
+  if (stored !== null && engine !== undefined && engine !== (stored.engine ?? "raft"))
+    throw new WrongDirectoryError(
+      `${directory.dataDir} was not written by the engine "${engine}"; leave that option out`,
+    );
+  const key = `${options.isCommand ? "command" : "application"} ${directory.path}`;
+  const earlier = participants().get(key);
+  const forget = (old?: Participant): boolean => participants().get(key) === old && participants().delete(key);
+  if ((await earlier?.sharing.directory.goneError()) !== undefined || earlier?.isClosing === true) forget(earlier);
+  const participant = getOrMake(participants(), key, () => new Participant(sharingOf(options, directory)));
+
+  const warn = warnerOf(participant, options.warn ?? emitWarning);
+  const handle: Handle = { isClosing: false, onLink: (link) => warnOfLimits(options, link, warn) };
+  const leave = async ({ timeoutMs }: CallOptions): Promise<void> => {
+    participant.handles.delete(handle);
+    if (participant.handles.size > 0) return;
+    forget(participant);
+    await participant.detach(timeoutMs);
+  };
+  participant.handles.add(handle);
+  participant.attach();
+  if (participant.link !== undefined) handle.onLink(participant.link);
+  await participant.processRef.during(untilOpen(participant));
+  const { failure } = participant;
+  if (failure === undefined) return handleOf(participant, handle, leave, warn);
+  await leave({});
+  throw failure;
+}
+
+function sharingOf({ node, limits, isCommand }: SharedOptions, directory: SharedDirectory): Sharing {
+  const runtime = {
+    ...backgroundRuntime(),
+    [Internal.runningJobs]: new Map(),
+    [Internal.processRef]: new ProcessRef(realRuntime()),
+  };
+  return { directory, runtime, node, limits, isCommand };
+}
+
+async function untilOpen(participant: Participant): Promise<void> {
+  const { runtime, isCommand } = participant.sharing;
+  while (participant.link === undefined && participant.failure === undefined) {
+    // A command has a timeout to keep.
+    await Promise.race([participant.nextChange(), runtime.clock.sleep(isCommand ? OPEN_WAIT_MS / 4 : OPEN_WAIT_MS)]);
+    if (!participant.isLoading) return;
+  }
+}
+
+/** Emits a warning, unless a handle of the same participant has emitted it within `quietMs`. */
+type Warn = (message: string, quietMs: number) => void;
+
+function warnerOf({ sharing, warnedAtMs }: Participant, emit: (message: string) => void): Warn {
+  return (message, quietMs) => {
+    const nowMs = sharing.runtime.clock.now();
+    const kind = message.replaceAll(/process \d+|\d+ ms/g, "");
+    if (nowMs - (warnedAtMs.get(kind) ?? -Infinity) < quietMs) return;
+    warnedAtMs.set(kind, nowMs);
+    emit(message);
+  };
+}
+
+function warnOfLimits({ dataDir, limits, isCommand }: SharedOptions, { owner }: Link, warn: Warn): void {
+  if (isCommand || owner.isCommand) return;
+  const differences = Object.entries(limits).flatMap(([name, own]) => {
+    const inForce = owner.limits[name] ?? own;
+    return inForce === own ? [] : `${name} is ${inForce}, not ${own}`;
+  });
+  if (differences.length === 0) return;
+  const what = `process ${owner.pid} owns ${dataDir}, so its options count: ${differences.join("; ")}`;
+  warn(`${what}. Pass the same options wherever you open this store`, Infinity);
+}
+
+function handleOf(
+  participant: Participant,
+  handle: Handle,
+  leave: (limits: CallOptions) => Promise<void>,
+  warn: Warn,
+): SharedHandle {
+  const { runtime } = participant.sharing;
+  const calls = runtime[Internal.processRef] as ProcessRef;
+  const state = { name: "the store", isClosed: false };
+  const clerk = new KVClerk({
+    name: KV_SERVICE,
+    servers: [untilClosed(participant.endOf("store"), state)],
+    runtime,
+    maxBytes: resolveLimits().maxClientFrameBytes,
+    onWaiting: ({ reason }) => warn(`calls of a shared store have no reply yet. ${reason}`, WAITING_WARNING_MS),
+    [Internal.readLocally]: (query: Query) => participant.link?.readLocally?.(query),
+  });
+  stopAfterClosing(clerk, runtime.clock, (limits) => {
+    state.isClosed = true;
+    return leave(limits);
+  });
+  for (const name of COMPOSITE_CALLS) wrapResult(clerk, name, (result) => calls.during(result));
+  for (const name of ["close", Symbol.asyncDispose] as const) {
+    wrapResult(clerk, name, (result) => {
+      handle.isClosing = true;
+      // A listener of "beforeExit" may close the store each time. That must not revive the event loop forever.
+      return state.isClosed ? result : participant.processRef.during(result);
+    });
+  }
+  const node = untilClosed(participant.endOf("node"), state);
+  const route = {
+    // The timers of this runtime keep the process alive while the backup waits.
+    runtime: { ...runtime, clock: realRuntime().clock },
+    ids: () => [1],
+    call: <R>(_id: number, method: string, args: unknown) => node.call<R>(method, args),
+    fatalError: () => (state.isClosed ? new StoppedError("the store was closed before the backup completed") : null),
+  };
+  return { clerk, node, backup: (options) => onlineBackup(route, options) };
+}
+
+function wrapResult(clerk: KVClerk, name: keyof KVClerk, wrap: (result: Promise<unknown>) => Promise<unknown>): void {
+  const method = clerk[name].bind(clerk) as (...args: unknown[]) => Promise<unknown>;
+  Object.assign(clerk, { [name]: (...args: unknown[]) => wrap(method(...args)) });
+}

@@ -1,0 +1,143 @@
+// Keep-alives are not in the log, so a new leader must give each lease its whole TTL. With owners that live for a moment,
+// a dead holder's lock would then never end. The owner therefore notes the time of each grant and renewal in a file,
+// before it replies, and the next owner counts from there.
+//
+// The file is never synced. It survives a killed process, and no holder survives a crash of the machine. A lease that
+// the file lacks gets its whole TTL, so the file may be deleted at any time.
+
+import { closeSync, openSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { uptime } from "node:os";
+import { join } from "node:path";
+
+import { JOBS, LOCKS, type Granted, type RenewalRecord } from "../../kvraft/internal.js";
+import { timeOfDay, type Runtime } from "../../runtime/index.js";
+import { inheritOwner } from "../../storage/index.js";
+
+const FILE = "lock-0-leases.sock.log";
+/** The file is rewritten when it has this many lines more than twice its leases. */
+const SPARE_LINES = 4096;
+const LINE = /^(\d+) (\d+) (\d+)\n/gm;
+
+/** A moment by two clocks that all processes share. */
+interface Moment {
+  readonly wallMs: number;
+  readonly uptimeMs: number;
+}
+
+export class LeaseLedger implements RenewalRecord {
+  readonly #path: string;
+  readonly #runtime: Runtime;
+  #renewedAt = new Map<Granted["id"], Moment>();
+  #lastMoment: Moment = { wallMs: 0, uptimeMs: 0 };
+  /** False while the log is replayed, whose grants are not new. */
+  #isRecording = false;
+  #fd: number | undefined;
+  #lines = 0;
+
+  constructor(directory: string, runtime: Runtime) {
+    this.#path = join(directory, FILE);
+    this.#runtime = runtime;
+    for (const [, id, wallMs, uptimeMs] of textOf(this.#path).matchAll(LINE))
+      this.#renewedAt.set(Number(id), { wallMs: Number(wallMs), uptimeMs: Number(uptimeMs) });
+  }
+
+  /**
+   * Begins to record, once the log is replayed. An owner that was killed may not have noted its last grants. Otherwise
+   * an unknown lease is one of `kvraft serve`, which may renew it again without noting that.
+   */
+  begin(leases: readonly Granted[], wasKilled: boolean): void {
+    const known = this.#renewedAt;
+    this.#renewedAt = new Map();
+    for (const { id } of leases) if (wasKilled || known.has(id)) this.#renewedAt.set(id, known.get(id) ?? this.#now());
+    this.#isRecording = true;
+    this.#write(() => this.#rewrite());
+  }
+
+  remainingMs(lease: Granted): number {
+    const then = this.#renewedAt.get(lease.id);
+    if (then === undefined || !hasHolder(lease)) return Infinity;
+    const now = this.#now();
+    // The wall clock can be set, so it counts alone only after a reboot.
+    const byUptime = now.uptimeMs < then.uptimeMs ? Infinity : now.uptimeMs - then.uptimeMs;
+    return lease.ttlMs - Math.min(now.wallMs - then.wallMs, byUptime);
+  }
+
+  onKept({ id }: Granted): void {
+    if (!this.#isRecording) return;
+    const now = this.#now();
+    this.#renewedAt.set(id, now);
+    this.#write(() => {
+      if (this.#fd === undefined || ++this.#lines > 2 * this.#renewedAt.size + SPARE_LINES) this.#rewrite();
+      else writeFileSync(this.#fd, lineOf([id, now]));
+    });
+  }
+
+  onEnded({ id }: Granted): void {
+    if (this.#isRecording) this.#renewedAt.delete(id);
+  }
+
+  close(): void {
+    if (this.#fd !== undefined && this.#renewedAt.size === 0) discard(this.#path);
+    this.#isRecording = false;
+    this.#closeFile();
+  }
+
+  #now(): Moment {
+    const wallMs = timeOfDay(this.#runtime);
+    if (wallMs !== this.#lastMoment.wallMs) this.#lastMoment = { wallMs, uptimeMs: Math.round(uptime() * 1000) };
+    return this.#lastMoment;
+  }
+
+  /** A file that misses a renewal would end a lease early, so it is given up after any error. */
+  #write(write: () => void): void {
+    try {
+      write();
+    } catch {
+      this.#renewedAt.clear();
+      this.#closeFile();
+      discard(this.#path);
+    }
+  }
+
+  #rewrite(): void {
+    this.#closeFile();
+    this.#lines = this.#renewedAt.size;
+    if (this.#lines === 0) return discard(this.#path);
+    const temporary = `${this.#path}.tmp`;
+    discard(temporary);
+    this.#fd = openSync(temporary, "ax", 0o600);
+    inheritOwner(temporary);
+    writeFileSync(this.#fd, Array.from(this.#renewedAt, lineOf).join(""));
+    renameSync(temporary, this.#path);
+  }
+
+  #closeFile(): void {
+    if (this.#fd !== undefined) closeSync(this.#fd);
+    this.#fd = undefined;
+  }
+}
+
+/** The TTL of a key is a lease too, but has its own rules for downtime. */
+function hasHolder(lease: Granted): boolean {
+  return !lease.isOwn || [LOCKS, JOBS].some((prefix) => lease.keyFrom("")?.startsWith(prefix));
+}
+
+function lineOf([id, { wallMs, uptimeMs }]: readonly [Granted["id"], Moment]): string {
+  return `${id} ${wallMs} ${uptimeMs}\n`;
+}
+
+function textOf(path: string): string {
+  try {
+    return readFileSync(path, "utf8");
+  } catch {
+    return "";
+  }
+}
+
+function discard(path: string): void {
+  try {
+    rmSync(path, { force: true });
+  } catch {
+    // The node reports a failing disk when it writes its log.
+  }
+}

@@ -1,0 +1,42 @@
+import type { ClientEnd } from "../../labrpc/internal.js";
+import type { Runtime } from "../../runtime/index.js";
+import type { NodeOptions } from "../assembly/node-options.js";
+import type { LocalReads } from "../local-reads.js";
+import type { Announcement, SharedDirectory } from "./directory.js";
+
+/** The service that an owner offers in the group "node", beside backups. */
+export const OWNER_SERVICE = "Owner";
+/** The cluster id in the handshakes on an owner's socket. */
+export const SOCKET_CLUSTER_ID = "shared-store";
+
+/** The reply to `Owner.Status`. */
+export interface OwnerStatus {
+  readonly clusterVersion: number;
+  readonly historyBytes: number;
+}
+
+/** What a process brings to a shared store. */
+export interface Sharing {
+  readonly directory: SharedDirectory;
+  /** The timers of this runtime do not keep the process alive. */
+  readonly runtime: Runtime;
+  /** The options of the node, if this process becomes the owner. */
+  readonly node: NodeOptions;
+  /** The settings that only the owner applies, by name. */
+  readonly limits: Readonly<Record<string, string>>;
+  /** A command keeps the store's limits and version, and owns it only while no application does. */
+  readonly isCommand: boolean;
+}
+
+/** The way to one owner, in this process or another. */
+export interface Link {
+  readonly owner: Announcement;
+  /** The services of the store, and those of its node. */
+  readonly store: ClientEnd;
+  readonly node: ClientEnd;
+  readonly readLocally?: LocalReads["answer"];
+  /** Resolves when the link should be closed. An error means that this process has failed as the owner. */
+  readonly ended: Promise<Error | undefined>;
+  /** An owner may take `snapshotMs` to shorten the next start. */
+  close(snapshotMs?: number): Promise<void>;
+}

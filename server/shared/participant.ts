@@ -1,0 +1,271 @@
+// A participant is one thread's part in a shared store, which all its handles use.
+//
+// It runs one loop: join the announced owner, or else take the directory and become the owner; use that link until it
+// ends; begin again. The closed socket of an owner wakes the loop. While there is no link, requests wait, and then count
+// as lost, so the Clerks repeat them in their sessions.
+
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+
+import { StoppedError } from "../../kvraft/internal.js";
+import type { ClientEnd } from "../../labrpc/internal.js";
+import { Backoff, DirectoryLockedError, HeapTooSmallError, Internal, onAbort } from "../../runtime/index.js";
+import { ProcessRef, realRuntime, type Clock, type DiskLock } from "../../runtime/index.js";
+import { Status, type Reply } from "../../service/internal.js";
+import { checkUnlocked, nodeDisk, untilHoldersRun } from "../../storage/index.js";
+import { DEFAULT_GROUP } from "../config/settings.js";
+import { joinOwner } from "./guest.js";
+import type { Link, Sharing } from "./link.js";
+import { becomeOwner } from "./owner.js";
+
+const MIN_BACKOFF_MS = 4;
+const MAX_BACKOFF_MS = 80;
+/** A process that would be a poor owner leaves a free directory to the others for this long. */
+const RELUCTANCE_MS = 300;
+/** The same for a command that has handed over, and for a process that has failed as the owner. */
+const ABSTENTION_MS = 2000;
+/** The two locks of a killed owner do not end at the same instant. A holder that does not share outlasts this. */
+const UNSHARED_MS = 200;
+const RETRY_MS = 1000;
+
+/** What a participant knows of one `Store`. */
+export interface Handle {
+  isClosing: boolean;
+  /** Called with each new link. */
+  onLink(link: Link): void;
+}
+
+export class Participant {
+  readonly sharing: Sharing;
+  readonly handles = new Set<Handle>();
+  /** Keeps the process alive while the store opens, closes or changes its owner. */
+  readonly processRef: ProcessRef = new ProcessRef(realRuntime());
+  /** When each warning was last emitted, so that hundreds of handles do not repeat it. */
+  readonly warnedAtMs = new Map<string, number>();
+  link: Link | undefined;
+  /** The error of all calls, for as long as waiting does not help. */
+  failure: Error | undefined;
+  /** Whether this process is starting the node. */
+  isLoading = false;
+  readonly #clock: Clock;
+  /** The process that holds the directory, as far as this one knows. */
+  #holder: { readonly pid: number; readonly isSharing: boolean } | undefined;
+  /** Why this process has failed as the owner. It never tries again. */
+  #unfitness: Error | undefined;
+  /** How long the directory must be free before this process takes it, and since when it is. */
+  #reluctanceMs = 0;
+  #freeSinceMs: number | undefined;
+  #unsharedSinceMs: number | undefined;
+  #isProbing = false;
+  #stop = new AbortController();
+  #snapshotMs: number | undefined;
+  #running: Promise<void> = Promise.resolve();
+  #change: Promise<null> | undefined;
+  #onChange: (value: null) => void = () => {};
+
+  constructor(sharing: Sharing) {
+    this.sharing = sharing;
+    this.#clock = sharing.runtime.clock;
+    this.#stop.abort();
+  }
+
+  get isClosing(): boolean {
+    for (const handle of this.handles) if (!handle.isClosing) return false;
+    return true;
+  }
+
+  /** Starts the loop, unless it runs. */
+  attach(): void {
+    if (!this.#stop.signal.aborted || this.handles.size === 0) return;
+    const { signal } = (this.#stop = new AbortController());
+    this.failure = undefined;
+    this.#running = this.#running.catch(() => {}).then(() => this.#run(signal));
+  }
+
+  /** Ends the loop, and gives up the directory. @throws CloseTimeoutError */
+  detach(snapshotMs?: number): Promise<void> {
+    this.#snapshotMs = snapshotMs;
+    this.#stop.abort();
+    return this.processRef.during(this.#running).finally(() => this.#changed());
+  }
+
+  /** Closes the files of a process that is about to end. If it goes on after all, so does the store. */
+  beforeExit(): void {
+    if (this.#stop.signal.aborted) return;
+    void this.detach()
+      .catch(() => {})
+      .then(() => this.#clock.setTimeout(() => this.attach(), MAX_BACKOFF_MS));
+  }
+
+  /** Resolves when there is a new link or a failure. */
+  nextChange(): Promise<null> {
+    return (this.#change ??= new Promise((resolve) => (this.#onChange = resolve)));
+  }
+
+  /** Returns an endpoint that leads to whichever process is the owner. */
+  endOf(part: "store" | "node"): ClientEnd {
+    return {
+      about: () => this.#about(),
+      call: <R>(...call: Parameters<ClientEnd["call"]>): Promise<R | null> => {
+        const { link, failure } = this;
+        if (link?.readLocally !== undefined) return link[part].call<R>(...call);
+        if (link !== undefined) return link[part].call<R>(...call).then(this.#failIfGone);
+        // The client notes on each error whether its write may have been applied, so calls cannot share one.
+        return failure === undefined ? this.nextChange() : Promise.reject(copyOf(failure));
+      },
+    };
+  }
+
+  /** An owner whose files are gone answers as a node that knows no leader. */
+  readonly #failIfGone = <R>(reply: R): R | Promise<R> => {
+    if ((reply as Reply | null)?.[0] !== Status.notLeader) return reply;
+    return this.sharing.directory.goneError().then((error) => (error === undefined ? reply : Promise.reject(error)));
+  };
+
+  #about(): { name: string; trouble: string | null } {
+    const { dataDir } = this.sharing.directory;
+    if (this.#holder === undefined) return { name: dataDir, trouble: "no process has taken it over yet" };
+    const name = `process ${this.#holder.pid}, which owns ${dataDir}`;
+    if (!this.#holder.isSharing) return { name, trouble: "has opened it without shared: true; end that process" };
+    if (this.link?.readLocally !== undefined) return { name, trouble: null };
+    if (this.isLoading) return { name, trouble: "is loading the store" };
+    return { name, trouble: "does not answer; it may be stopped, loading the store, or blocking its event loop" };
+  }
+
+  #changed(): void {
+    this.#change = undefined;
+    this.#onChange(null);
+  }
+
+  async #run(signal: AbortSignal): Promise<void> {
+    const backoff = new Backoff(this.sharing.runtime.random, MIN_BACKOFF_MS, MAX_BACKOFF_MS);
+    while (!signal.aborted) {
+      let link: Link | undefined;
+      try {
+        link = await this.#findLink(signal);
+      } catch (error) {
+        if (signal.aborted) return;
+        this.failure = error as Error;
+        this.#changed();
+      }
+      if (link === undefined) {
+        await this.#clock.sleep(this.failure === undefined ? backoff.next() : RETRY_MS, signal).catch(() => {});
+        continue;
+      }
+      await this.#use(link, signal);
+      backoff.reset();
+    }
+  }
+
+  async #use(link: Link, signal: AbortSignal): Promise<void> {
+    const { directory, isCommand, runtime } = this.sharing;
+    directory.incarnation ??= link.owner.incarnation;
+    this.link = link;
+    this.failure = this.#freeSinceMs = this.#unsharedSinceMs = undefined;
+    for (const handle of this.handles) handle.onLink(link);
+    this.#changed();
+    const unfitness = await untilEnded(link, signal);
+    this.link = this.#holder = undefined;
+    if (signal.aborted) return link.close(this.#snapshotMs);
+
+    this.#unfitness ??= unfitness;
+    const hasSmallHeap = !link.owner.isCommand && (runtime.heapBytes ?? 0) < link.owner.heapBytes;
+    if (link.readLocally !== undefined) this.#reluctanceMs = ABSTENTION_MS;
+    else this.#reluctanceMs = isCommand || hasSmallHeap ? RELUCTANCE_MS : 0;
+    await this.processRef.during(link.close(0)).catch((error: Error) => (this.#unfitness ??= error));
+  }
+
+  /** Makes one attempt. Resolves to undefined if another process is in the way for now. */
+  async #findLink(signal: AbortSignal): Promise<Link | undefined> {
+    const { directory, isCommand } = this.sharing;
+    const owner = await directory.announcement();
+    const gone = await directory.goneError();
+    if (gone !== undefined) throw gone;
+    if (owner !== undefined) {
+      this.#holder ??= { pid: owner.pid, isSharing: true };
+      const link = await joinOwner(this.sharing, owner, !isCommand && this.#unfitness === undefined, signal);
+      if (link !== undefined) {
+        this.#holder = { pid: owner.pid, isSharing: true };
+        return link;
+      }
+    }
+    if (this.#isProbing || signal.aborted) return this.#failIfUnshared();
+    const lock = await this.#tryLock(signal);
+    return lock === undefined ? this.#failIfUnshared() : this.#takeOver(lock, signal);
+  }
+
+  /** Test and test-and-set, because two contenders for the lock may both give up. */
+  async #tryLock(signal: AbortSignal): Promise<DiskLock | undefined> {
+    const { path } = this.sharing.directory;
+    let lock: DiskLock | undefined;
+    try {
+      await checkUnlocked(path);
+      if (!this.#wantsToOwn()) return undefined;
+      lock = await nodeDisk.lock(path);
+      if (existsSync(join(path, DEFAULT_GROUP))) await checkUnlocked(join(path, DEFAULT_GROUP));
+      this.#unsharedSinceMs = undefined;
+      return lock;
+    } catch (error) {
+      await lock?.release();
+      if (!(error instanceof DirectoryLockedError)) throw error;
+      this.#holder = { pid: error.pid, isSharing: lock === undefined };
+      if (lock === undefined) this.#freeSinceMs = undefined;
+      else this.#unsharedSinceMs ??= this.#clock.now();
+      // Probes of a stopped holder would fill its backlog, after which macOS refuses connections as for a dead one.
+      this.#isProbing = true;
+      void untilHoldersRun(error.directory, signal).then(() => (this.#isProbing = false));
+      return undefined;
+    }
+  }
+
+  /** A store that is open waits for a holder that does not share, but one that is opening does not. */
+  #failIfUnshared(): undefined {
+    const { directory } = this.sharing;
+    const isLasting = this.#clock.now() - (this.#unsharedSinceMs ?? Infinity) >= UNSHARED_MS;
+    if (!isLasting || this.#holder?.isSharing !== false || directory.incarnation !== undefined) return undefined;
+    throw new DirectoryLockedError(directory.dataDir, this.#holder.pid, this.#holder.pid === process.pid);
+  }
+
+  /** Call it while the directory is free. @throws if this process will not take it, and no other has done so in time */
+  #wantsToOwn(): boolean {
+    const nowMs = this.#clock.now();
+    const freeMs = nowMs - (this.#freeSinceMs ??= nowMs);
+    const { isClosing } = this;
+    if (this.#unfitness !== undefined) {
+      if (freeMs < ABSTENTION_MS) return false;
+      throw this.#unfitness;
+    }
+    if (freeMs < (isClosing ? RELUCTANCE_MS : this.#reluctanceMs)) return false;
+    const hasCalls = (this.sharing.runtime[Internal.processRef]?.count ?? 0) > 0;
+    if (isClosing && !hasCalls) throw new StoppedError("the store was closed while it had no owner");
+    return true;
+  }
+
+  async #takeOver(lock: DiskLock, signal: AbortSignal): Promise<Link | undefined> {
+    this.#holder = { pid: process.pid, isSharing: true };
+    this.#freeSinceMs = undefined;
+    this.isLoading = true;
+    try {
+      return await becomeOwner(this.sharing, lock, signal);
+    } catch (error) {
+      if (error instanceof HeapTooSmallError) this.#unfitness = error;
+      else if (!(error instanceof DirectoryLockedError)) throw error;
+      return undefined;
+    } finally {
+      this.isLoading = false;
+    }
+  }
+}
+
+function untilEnded({ ended }: Link, signal: AbortSignal): Promise<Error | undefined> {
+  if (signal.aborted) return Promise.resolve(undefined);
+  return new Promise((resolve) => {
+    const stopListening = onAbort(signal, () => resolve(undefined));
+    void ended.then(resolve).finally(stopListening);
+  });
+}
+
+function copyOf(error: Error): Error {
+  const copy = Object.setPrototypeOf(new Error(error.message), Object.getPrototypeOf(error) as object) as Error;
+  return Object.assign(copy, error, error.cause !== undefined && { cause: error.cause });
+}

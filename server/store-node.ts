@@ -1,0 +1,65 @@
+// What every `openStore` does with its node, whether it shares the directory or not.
+
+import { closeOptionsOf, remainingOf, StoppedError, type KVClerk } from "../kvraft/internal.js";
+import type { ClientEnd } from "../labrpc/internal.js";
+import { HeapTooSmallError, type CallOptions, type Clock, type Runtime } from "../runtime/index.js";
+import type { NodeOptions } from "./assembly/node-options.js";
+import { partOfMemory } from "./config/state-limits.js";
+import type { Group } from "./group/group.js";
+
+/** The store takes one of so many parts of the machine's memory, and leaves the others to its application. */
+const MEMORY_PARTS = 4;
+
+/** Returns the options of a store's only node. */
+export function storeNodeOptions(given: Readonly<Record<string, unknown>>, runtime: Runtime): NodeOptions {
+  const settings = { ...given };
+  settings["maxMemoryBytes"] ??= partOfMemory(runtime, MEMORY_PARTS);
+  return {
+    ...settings,
+    nodes: [{ id: 1, host: "127.0.0.1", port: 0 }],
+    myid: 1,
+    runtime,
+    enableDataPersistence: given["dataDir"] !== undefined,
+  };
+}
+
+/** Makes a clerk call `stop` once, after it has closed, even if its pending calls do not finish in time. */
+export function stopAfterClosing(clerk: KVClerk, clock: Clock, stop: (limits: CallOptions) => Promise<void>): void {
+  const close = clerk.close.bind(clerk);
+  const dispose = clerk[Symbol.asyncDispose].bind(clerk);
+  let stopping: Promise<void> | undefined;
+  clerk.close = async (passed?: CallOptions, ...surplus: unknown[]) => {
+    const options = closeOptionsOf(passed, surplus) ?? {};
+    const beganAt = clock.now();
+    let timeLeft: CallOptions = { timeoutMs: 0 };
+    try {
+      await close(options).catch(ignoreStopped);
+      timeLeft = remainingOf(clock, beganAt, options);
+    } finally {
+      await (stopping ??= stop(timeLeft));
+    }
+  };
+  clerk[Symbol.asyncDispose] = () => dispose().finally(() => (stopping ??= stop({})));
+}
+
+/** A store that has failed cannot end the clerk's session, which is no reason for `close` to fail. */
+function ignoreStopped(error: unknown): void {
+  if (!(error instanceof StoppedError)) throw error;
+}
+
+/** Returns the group's endpoint, whose calls fail once the group has stopped, because no other node can take over. */
+export function untilFailed(group: Group, localEnd: ClientEnd): ClientEnd {
+  return {
+    ...localEnd,
+    call: (method, args, hint) => {
+      const failure = group.failure ?? group.suspension.cause;
+      return failure === null ? localEnd.call(method, args, hint) : Promise.reject(errorOfFailed(failure));
+    },
+  };
+}
+
+/** Returns the error for a call of a store whose node has failed. */
+export function errorOfFailed(failure: Error): Error {
+  if (failure instanceof HeapTooSmallError) return failure;
+  return Object.assign(new StoppedError(`the store has stopped: ${failure.message}`), { cause: failure });
+}
