@@ -63,10 +63,18 @@ export interface ClientContext {
   readonly slowLimits: { readonly timeoutMs: number };
 }
 
-interface ClientUse {
+export interface ClientUse {
   readonly unreachableAdvice?: string | undefined;
   /** False for a command of which many may wait for long, because they would fill the operators' reserve of connections. */
   readonly useReserve?: boolean;
+}
+
+/** Reads --group and --timeout. */
+export function readCallFlags(texts: Texts, outside: Pick<Outside, "err">): Omit<ClientContext, "client"> {
+  const { group, timeout: timeoutMs } = readFlags(ownFlags, texts);
+  const typed = texts["timeout"]?.trim() ?? "";
+  if (/^\d\d?$/.test(typed)) warn(outside, bareNumber("timeout", typed));
+  return { group, limits: { timeoutMs }, slowLimits: { timeoutMs: typed === "" ? MAX_TIMEOUT_MS : timeoutMs } };
 }
 
 /** Connects to the cluster that the flags name, calls `use`, and closes the connections. */
@@ -76,9 +84,7 @@ export async function withClient(
   use: (context: ClientContext) => Promise<number>,
   { unreachableAdvice, useReserve = true }: ClientUse = {},
 ): Promise<number> {
-  const { group, timeout: timeoutMs } = readFlags(ownFlags, texts);
-  const typed = texts["timeout"]?.trim() ?? "";
-  if (/^\d\d?$/.test(typed)) warn({ err }, bareNumber("timeout", typed));
+  const { group, limits, slowLimits } = readCallFlags(texts, { err });
   const cluster = findCluster({ environment, flags: texts, warn: (message) => warn({ err }, message) });
   let hasWarned = false;
   const onWaiting = ({ waitedMs, reason }: Waiting): void => {
@@ -90,16 +96,11 @@ export async function withClient(
   };
   const client = connect({ ...cluster, group, onWaiting, useReserve, ...(runtime && { runtime }) });
   try {
-    await client.ready(typed === "" ? {} : { timeoutMs }).catch((error: KvraftError) => {
+    await client.ready(texts["timeout"] === undefined ? {} : limits).catch((error: KvraftError) => {
       if (unreachableAdvice !== undefined && error.code === "UNAVAILABLE") error.message += `; ${unreachableAdvice}`;
       throw error;
     });
-    return await use({
-      client,
-      group,
-      limits: { timeoutMs },
-      slowLimits: { timeoutMs: typed === "" ? MAX_TIMEOUT_MS : timeoutMs },
-    });
+    return await use({ client, group, limits, slowLimits });
   } catch (error) {
     if (error instanceof KvraftError) error.message = forThisCluster(error.message, texts);
     throw error;
@@ -128,13 +129,13 @@ export interface CommandResult {
   readonly bytes?: Uint8Array;
 }
 
-type Action<A> = (context: ClientContext, args: A, texts: Texts) => Promise<CommandResult>;
+type Action<C, A> = (context: C, args: A, texts: Texts) => Promise<CommandResult>;
 /** Validates and completes the arguments before connecting. */
 type Prepare<A> = (args: readonly string[], texts: Texts) => Promise<A>;
-type AddAction = <A = readonly string[]>(
+export type AddAction<C = ClientContext> = <A = readonly string[]>(
   usage: string,
   description: string,
-  action: Action<A>,
+  action: Action<C, A>,
   own?: Settings,
   prepare?: Prepare<A>,
   footer?: string,
@@ -144,12 +145,30 @@ type AddAction = <A = readonly string[]>(
 
 /** Returns a function that adds commands which call a cluster and print the result. `no` prints the text of a negative result. */
 export function addActions(program: Command, outside: Outside, no: (text: string) => void): AddAction {
+  return addActionsOn(program, outside, no, {
+    flags: clientFlags,
+    reach: (texts, use, options) => withClient(texts, outside, use, options),
+  });
+}
+
+/** How a kind of commands gets its context, and the flags that it needs for that. */
+interface Target<C> {
+  readonly flags: Settings;
+  reach(texts: Texts, use: (context: C) => Promise<number>, options: ClientUse, args: unknown): Promise<number>;
+}
+
+export function addActionsOn<C>(
+  program: Command,
+  outside: Outside,
+  no: (text: string) => void,
+  target: Target<C>,
+): AddAction<C> {
   return (usage, description, action, own = {}, prepare, footer = "", ifUnreachable) => {
-    const spec = { usage, description, flags: { ...own, ...clientFlags }, footer: footer + EXIT_CODES_HELP };
+    const spec = { usage, description, flags: { ...own, ...target.flags }, footer: footer + EXIT_CODES_HELP };
     addCommand(program, outside, spec, async (texts, given) => {
       readFlags(own, texts);
       const args = prepare === undefined ? (given as never) : await prepare(given, texts);
-      const use = async (context: ClientContext): Promise<number> => {
+      const use = async (context: C): Promise<number> => {
         const { json, text, bytes, isNo = false, isExact = false } = await action(context, args, texts);
         if (texts["json"]) outside.out(visible(`${JSON.stringify(json)}\n`));
         else if (bytes !== undefined && !outside.isTerminal) outside.outBytes(bytes);
@@ -157,7 +176,7 @@ export function addActions(program: Command, outside: Outside, no: (text: string
         else (isNo ? no : outside.out)(visible(`${text}\n`));
         return isNo ? Exit.no : Exit.ok;
       };
-      return withClient(texts, outside, use, { unreachableAdvice: ifUnreachable?.(texts) });
+      return target.reach(texts, use, { unreachableAdvice: ifUnreachable?.(texts) }, args);
     });
   };
 }

@@ -32,7 +32,8 @@ export function separateTrailingCommand(
     }
     const [flag = ""] = word.split("=");
     const option = command.options.find((each) => each.long === (each.isBoolean() ? word : flag));
-    if (option !== undefined) {
+    // Many programs have a --data-dir, and theirs must never choose where the lock is.
+    if (option !== undefined && (flag !== "--data-dir" || trailing.length === 0)) {
       warnIfTaken(flag);
       own.push(word);
       if (!option.required || word !== flag) continue;

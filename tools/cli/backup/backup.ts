@@ -9,7 +9,7 @@ import { FORMATS, type BackupProgress, type CommonBackupOptions } from "../../..
 import { DEFAULT_GROUP } from "../../../server/config/settings.js";
 import { addCommand, readFlags, warn, type Texts } from "../command.js";
 import { interruptible } from "../interruption.js";
-import { clientFlags, withClient } from "../options.js";
+import { storeFlags, withStore } from "../store-options.js";
 import { Exit, type Outside } from "../outside.js";
 import { ProgressBar } from "../progress.js";
 import { bytes } from "../table.js";
@@ -46,7 +46,7 @@ const etcdHoldsOnly = (group: string): string =>
 
 /** Adds `kvraft backup`. */
 export function backupCommand(program: Command, outside: Outside): void {
-  const { group: _, ...connection } = clientFlags;
+  const { group: _, ...connection } = storeFlags;
   const description =
     'save all groups, or a whole sharded store, to a file while the cluster runs; "-" writes to a pipe';
   const spec = { usage: "backup <file>", description, flags: { ...ownFlags, ...connection } };
@@ -65,6 +65,8 @@ export function backupCommand(program: Command, outside: Outside): void {
     const onLoss = (loss: string): void => warn(outside, loss);
     if (fromDir !== undefined) {
       if (texts["nodes"] !== undefined) throw new InvalidArgumentError("give either --from-dir or --nodes, not both");
+      if (texts["dataDir"] !== undefined)
+        throw new InvalidArgumentError("give either --from-dir or --data-dir, not both");
       await write((options) => {
         const backup = backupFromDirectory(fromDir, { ...options, ...stored, onLoss });
         return isEtcd ? toEtcdFormat(backup, group, Date.now(), options.signal) : backup;
@@ -78,7 +80,7 @@ export function backupCommand(program: Command, outside: Outside): void {
     if (stored.salvage) throw new InvalidArgumentError("--salvage needs --from-dir; an online backup reads no files");
     if (stored.shardDirs !== undefined)
       throw new InvalidArgumentError("--shard-dirs needs --from-dir; an online backup finds the groups in the map");
-    return withClient(texts, outside, async ({ client, limits }) => {
+    return withStore(texts, outside, async ({ client, limits }) => {
       await write((options) => client.backup({ ...options, format, onLoss, requestTimeoutMs: limits.timeoutMs }));
       return Exit.ok;
     });

@@ -15,7 +15,8 @@ import { supports } from "../../../service/features.js";
 import { counted, writeBackupFile, writeBackupOut } from "../backup/files.js";
 import { addCommand, readFlags, warn } from "../command.js";
 import { interruptible } from "../interruption.js";
-import { blame, clientFlags, withClient, type ClientContext } from "../options.js";
+import { blame } from "../options.js";
+import { isOfDirectory, storeFlags, withStore, type StoreContext } from "../store-options.js";
 import { isClosedPipe } from "../output.js";
 import { Exit, EXIT_CODES_HELP, type Outside } from "../outside.js";
 import type { ProgressBar } from "../progress.js";
@@ -38,7 +39,7 @@ Locks are left out, and without --leased so are the keys of leases, because thei
 /** Adds `kvraft export`. */
 export function exportCommand(program: Command, outside: Outside): void {
   const description = "write keys, values and TTLs as JSON lines to a file, or to standard output";
-  const flags = { ...exportFlags, ...clientFlags };
+  const flags = { ...exportFlags, ...storeFlags };
   const spec = { usage: "export [file]", description, flags, footer: FOOTER + EXIT_CODES_HELP };
   addCommand(program, outside, spec, async (texts, [file = "-"]) => {
     const { prefix = "", leased } = readFlags(exportFlags, texts);
@@ -46,7 +47,7 @@ export function exportCommand(program: Command, outside: Outside): void {
     nonEmpty(file, "[file]");
     if (file === "-" && texts["json"])
       throw new InvalidArgumentError("the export is JSON already; leave out --json, or name a file to get a summary");
-    return withClient(texts, outside, async (context) => {
+    return withStore(texts, outside, async (context) => {
       const readable = await readableParts(context, [prefix], outside);
       const exporter = new Exporter(context, leased, outside);
       const writing = withProgress(outside, (bar) =>
@@ -97,11 +98,11 @@ interface Summary {
 
 class Exporter {
   readonly summary: Summary = { keys: 0, bytes: 0, lockKeys: 0, leasedKeys: 0, wasResumed: false, hasFullTtls: false };
-  readonly #context: ClientContext;
+  readonly #context: StoreContext;
   readonly #includesLeased: boolean;
   readonly #now: () => number;
 
-  constructor(context: ClientContext, includesLeased: boolean, { runtime = realRuntime() }: Outside) {
+  constructor(context: StoreContext, includesLeased: boolean, { runtime = realRuntime() }: Outside) {
     this.#context = context;
     this.#includesLeased = includesLeased;
     this.#now = () => timeOfDay(runtime);
@@ -140,7 +141,9 @@ class Exporter {
     } catch (error) {
       if (!isUnknownRequest(error) && (error as KvraftError).code !== "VERSION_TOO_LOW") throw error;
     }
-    const statuses = (await client.status(limits)).flatMap(({ status }) => status ?? []);
+    const statuses = isOfDirectory(client)
+      ? [await client.ownerStatus(limits)]
+      : (await client.status(limits)).flatMap(({ status }) => status ?? []);
     if (statuses.some(({ clusterVersion = 1 }) => supports(clusterVersion, "streams"))) return false;
     throw new KvraftError(
       "VERSION_TOO_LOW",

@@ -8,7 +8,7 @@ import { count } from "../../../server/monitoring/figures.js";
 import { counted, fileBytes } from "../backup/files.js";
 import { addCommand, readFlags } from "../command.js";
 import { isSame } from "../keys/cells.js";
-import { clientFlags, withClient, type ClientContext } from "../options.js";
+import { storeFlags, withStore, type StoreContext } from "../store-options.js";
 import { Exit, EXIT_CODES_HELP, type Outside } from "../outside.js";
 import { withProgress } from "../survey/reading.js";
 import { visible } from "../visible.js";
@@ -34,7 +34,7 @@ interface Summary extends Record<Outcome, number> {
 /** Adds `kvraft import`. */
 export function importCommand(program: Command, outside: Outside): void {
   const description = "add the keys of an export from a file, or from standard input";
-  const flags = { ...importFlags, ...clientFlags };
+  const flags = { ...importFlags, ...storeFlags };
   const spec = { usage: "import [file]", description, flags, footer: FOOTER + EXIT_CODES_HELP };
   addCommand(program, outside, spec, async (texts, [file = "-"]) => {
     const { overwrite } = readFlags(importFlags, texts);
@@ -43,7 +43,7 @@ export function importCommand(program: Command, outside: Outside): void {
     const read = (): AsyncIterable<NumberedRecord> => recordsOf(fileBytes(file, outside), name);
     const summary: Summary = { imported: 0, unchanged: 0, expired: 0, skipped: 0, kept: 0, firstKeptLine: null };
     const runtime = outside.runtime ?? realRuntime();
-    return withClient(texts, outside, async (context) => {
+    const use = async (context: StoreContext): Promise<number> => {
       await withProgress(outside, async (bar) => {
         let total = 0;
         // A file can be read twice, so a bad line in it is found before the first write.
@@ -67,7 +67,8 @@ export function importCommand(program: Command, outside: Outside): void {
       });
       outside.out(visible(`${texts["json"] ? JSON.stringify({ file, ...summary }) : describe(summary)}\n`));
       return summary.kept > 0 ? Exit.no : Exit.ok;
-    });
+    };
+    return withStore(texts, outside, use, { mayCreate: true });
   });
 }
 
@@ -83,7 +84,7 @@ function putInOrder(batch: readonly KeyRecord[], write: (record: KeyRecord) => P
 
 /** A `putIf` that finds its key changes nothing, so it wakes no watcher and restarts no TTL. */
 async function put(
-  { client: { clerk }, limits }: ClientContext,
+  { client: { clerk }, limits }: StoreContext,
   { key, value, expiresAtMs, ttlMs: given, isHeld }: KeyRecord,
   overwrites: boolean,
   nowMs: number,

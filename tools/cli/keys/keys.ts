@@ -4,7 +4,8 @@ import { CrossFolderError, type Change, type Entry, type ListOptions } from "../
 import { InvalidArgumentError, TimeoutError, setting, integer, boolean } from "../../../runtime/index.js";
 import { decodeText } from "../../../server/config/typed-files.js";
 import { addCommand, readFlags, type Texts } from "../command.js";
-import { addActions, blame, clientFlags, withClient, type CommandResult, type ClientContext } from "../options.js";
+import { blame, type CommandResult } from "../options.js";
+import { addStoreActions, storeFlags, withStore, type StoreContext } from "../store-options.js";
 import { Exit, type Outside } from "../outside.js";
 import { onLeave } from "../signals.js";
 import { checkArguments } from "../value.js";
@@ -40,14 +41,14 @@ Without arguments the lines are read from standard input. The exit code is 1 if 
 
 /** Adds the commands that work on several keys: list, watch and txn. */
 export function keyCommands(program: Command, outside: Outside): void {
-  const add = addActions(program, outside, outside.err);
+  const add = addStoreActions(program, outside, outside.err);
   const checked = (args: readonly string[]): Promise<readonly string[]> => {
     checkArguments(args);
     return Promise.resolve(args);
   };
 
   const list = async (
-    context: ClientContext,
+    context: StoreContext,
     [prefix = ""]: readonly string[],
     texts: Texts,
   ): Promise<CommandResult> => {
@@ -75,19 +76,19 @@ export function keyCommands(program: Command, outside: Outside): void {
     {
       usage: "watch [prefix]",
       description: "print each change to keys with this prefix, until Ctrl-C",
-      flags: { ...watchFlags, ...clientFlags },
+      flags: { ...watchFlags, ...storeFlags },
     },
     async (texts, args) => {
       const [prefix = ""] = await checked(args);
       const { from } = readFlags(watchFlags, texts);
-      const use = (reached: ClientContext): Promise<number> =>
+      const use = (reached: StoreContext): Promise<number> =>
         watch(reached, prefix, from, texts["json"] !== undefined, outside);
-      return withClient(texts, outside, use, { useReserve: false });
+      return withStore(texts, outside, use, { useReserve: false });
     },
   );
 
   const transact = async (
-    { client, limits }: ClientContext,
+    { client, limits }: StoreContext,
     { comparisons, steps, otherwise }: Parsed,
   ): Promise<CommandResult> => {
     const { ok, revision, results } = await client.clerk
@@ -107,7 +108,9 @@ export function keyCommands(program: Command, outside: Outside): void {
       isNo: !ok,
     };
   };
-  addActions(program, outside, outside.out)(
+  const addsKeys = ({ steps, otherwise }: Parsed): boolean =>
+    [...steps, ...otherwise].some(([kind]) => kind === "put" || kind === "append");
+  addStoreActions(program, outside, outside.out, addsKeys)(
     "txn [line...]",
     "run an atomic transaction: compare keys, then read and write",
     transact,
@@ -132,7 +135,7 @@ interface Listing {
 }
 
 async function listPages(
-  { client, limits }: ClientContext,
+  { client, limits }: StoreContext,
   prefix: string,
   limit: number,
   form: ListOptions,
@@ -155,7 +158,7 @@ async function listPages(
 
 /** Lists a prefix that spans the folders of a sharded store. One key beyond the limit shows whether there are more. */
 async function scanShards(
-  { client, limits }: ClientContext,
+  { client, limits }: StoreContext,
   prefix: string,
   limit: number,
   form: ListOptions,
@@ -167,7 +170,7 @@ async function scanShards(
 }
 
 async function watch(
-  { client, limits }: ClientContext,
+  { client, limits }: StoreContext,
   prefix: string,
   from: number | undefined,
   json: boolean,

@@ -6,7 +6,7 @@ import type { Command } from "commander";
 import type { Holder, Lock } from "../../../kvraft/internal.js";
 import { InvalidArgumentError, KvraftError, nonEmpty, setting, TimeoutError, integer } from "../../../runtime/index.js";
 import { addCommand, readFlags, type Texts } from "../command.js";
-import { clientFlags, withClient, type ClientContext } from "../options.js";
+import { storeFlags, withStore, type StoreContext } from "../store-options.js";
 import { Exit, EXIT_CODES_HELP, type Outside } from "../outside.js";
 import { checkArguments } from "../value.js";
 import { visible } from "../visible.js";
@@ -66,14 +66,14 @@ export function lockCommands(program: Command, outside: Outside): void {
     addCommand(
       program,
       outside,
-      { usage: `${name} <name> [command...]`, description, flags: { ...flags, ...clientFlags }, footer: footer(name) },
+      { usage: `${name} <name> [command...]`, description, flags: { ...flags, ...storeFlags }, footer: footer(name) },
       (texts, args) => {
         checkArguments(args);
         const [lock = "", ...command] = args;
         if (command[0] === "") throw new InvalidArgumentError('the command is empty; name a program after "--"');
-        const use = (reached: ClientContext): Promise<number> =>
+        const use = (reached: StoreContext): Promise<number> =>
           command.length === 0 ? show(reached, lock, texts, outside) : hold(reached, lock, command, texts, outside);
-        return withClient(texts, outside, use, { useReserve: false });
+        return withStore(texts, outside, use, { useReserve: false, mayCreate: command.length > 0 });
       },
     );
   add("lock", "run a command while holding a distributed lock", lockFlags);
@@ -81,11 +81,11 @@ export function lockCommands(program: Command, outside: Outside): void {
 }
 
 /** Says why the cluster does not reply. All nodes may be connected and still have no leader. */
-const reasonOf = (client: ClientContext["client"]): string =>
+const reasonOf = (client: StoreContext["client"]): string =>
   client.whyNot() || 'no leader replied; see "kvraft status"';
 
 /** Returns the lock's holder. @throws TimeoutError if the cluster does not reply within --timeout. */
-async function holderOf({ client, limits }: ClientContext, name: string, signal?: AbortSignal): Promise<Holder | null> {
+async function holderOf({ client, limits }: StoreContext, name: string, signal?: AbortSignal): Promise<Holder | null> {
   const over = AbortSignal.timeout(limits.timeoutMs);
   const stop = signal === undefined ? over : AbortSignal.any([over, signal]);
   try {
@@ -96,7 +96,7 @@ async function holderOf({ client, limits }: ClientContext, name: string, signal?
   throw new TimeoutError(`no answer within ${limits.timeoutMs} ms. ${reasonOf(client)}`, false);
 }
 
-async function show(context: ClientContext, name: string, texts: Texts, outside: Outside): Promise<number> {
+async function show(context: StoreContext, name: string, texts: Texts, outside: Outside): Promise<number> {
   const holder = await holderOf(context, name);
   if (texts["json"]) outside.out(visible(`${JSON.stringify(holder)}\n`));
   else if (holder === null) outside.err(visible(`the lock "${name}" is not held\n`));
@@ -105,7 +105,7 @@ async function show(context: ClientContext, name: string, texts: Texts, outside:
 }
 
 async function hold(
-  context: ClientContext,
+  context: StoreContext,
   name: string,
   command: readonly string[],
   texts: Texts,
@@ -138,7 +138,7 @@ async function hold(
  * @throws TimeoutError if the cluster does not reply within --timeout, at the start or at the end of the wait.
  */
 async function acquire(
-  context: ClientContext,
+  context: StoreContext,
   name: string,
   { value, ...options }: { readonly value: string; readonly ttlMs: number; readonly signal: AbortSignal },
   waitMs: number,

@@ -4,7 +4,8 @@ import { MAX_TTL_MS } from "../../../kvraft/commands.js";
 import { VersionError, type Value } from "../../../kvraft/internal.js";
 import { InvalidArgumentError, readText, setting, integer, boolean, TimeoutError } from "../../../runtime/index.js";
 import { readFlags, type Texts } from "../command.js";
-import { addActions, blame, duration, type CommandResult, type ClientContext } from "../options.js";
+import { blame, duration, type CommandResult } from "../options.js";
+import { addStoreActions, type StoreContext } from "../store-options.js";
 import type { Outside } from "../outside.js";
 import { checkArguments, readValue, textFlags, valueFlags, valueOf } from "../value.js";
 import { cellOf, fieldOf, timeLeftOf, isSame } from "./cells.js";
@@ -34,7 +35,8 @@ const deleteFlags = {
 
 /** Adds the commands that work on one key: get, put, append, increment, touch, ttl, del and cas. */
 export function storeCommands(program: Command, outside: Outside): void {
-  const add = addActions(program, outside, outside.err);
+  const add = addStoreActions(program, outside, outside.err);
+  const addWrite = addStoreActions(program, outside, outside.err, () => true);
   const checked = async (args: readonly string[]): Promise<readonly string[]> => {
     checkArguments(args);
     return args;
@@ -61,7 +63,7 @@ export function storeCommands(program: Command, outside: Outside): void {
     return [key, duration(1, MAX_TTL_MS)(ttl, "<ttl>")];
   };
   const put = async (
-    { client, limits }: ClientContext,
+    { client, limits }: StoreContext,
     [key, value]: [string, Value],
     texts: Texts,
   ): Promise<CommandResult> => {
@@ -70,12 +72,12 @@ export function storeCommands(program: Command, outside: Outside): void {
     await client.clerk.put(key, value, { ...limits, ttlMs, keepTtl });
     return { json: { key, ok: true }, text: "ok" };
   };
-  const append = async ({ client, limits }: ClientContext, [key, text]: [string, string]): Promise<CommandResult> => {
+  const append = async ({ client, limits }: StoreContext, [key, text]: [string, string]): Promise<CommandResult> => {
     await client.clerk.append(key, text, limits);
     return { json: { key, ok: true }, text: "ok" };
   };
   const get = async (
-    { client, limits }: ClientContext,
+    { client, limits }: StoreContext,
     [key = ""]: readonly string[],
     texts: Texts,
   ): Promise<CommandResult> => {
@@ -89,7 +91,7 @@ export function storeCommands(program: Command, outside: Outside): void {
     return { json, text: cellOf(value), bytes: value };
   };
   const remove = async (
-    { client, limits }: ClientContext,
+    { client, limits }: StoreContext,
     [key = ""]: readonly string[],
     texts: Texts,
   ): Promise<CommandResult> => {
@@ -102,18 +104,24 @@ export function storeCommands(program: Command, outside: Outside): void {
     return { json: { key, existed }, text: existed ? "deleted" : `no key "${key}"`, isNo: !existed };
   };
   add("get <key>", "print the value of a key (byte for byte if the output is a file or pipe)", get, {}, checked);
-  add("put|set <key> [value]", 'set a key; the value "-" is read from standard input', put, putFlags, withValue);
-  add("append <key> [value]", "append to a value, or create the key", append, textFlags, withText);
-  add("increment|incr <key>", "add to a counter, and print the sum", increment, incrementFlags, checked);
+  addWrite("put|set <key> [value]", 'set a key; the value "-" is read from standard input', put, putFlags, withValue);
+  addWrite("append <key> [value]", "append to a value, or create the key", append, textFlags, withText);
+  addWrite("increment|incr <key>", "add to a counter, and print the sum", increment, incrementFlags, checked);
   add("touch <key> <ttl>", "give a key a new TTL, such as 30m, and keep its value", touch, {}, withTtl);
   add("ttl <key>", "print the time until a key expires", timeLeft, {}, checked);
   add("del|delete|rm <key>", "delete a key", remove, deleteFlags, checked);
   const casOwn = { ...casFlags, ...valueFlags };
-  add("cas <key> <expected> [value]", "set a key if it has the expected value", compareAndSet, casOwn, withExpected);
+  addWrite(
+    "cas <key> <expected> [value]",
+    "set a key if it has the expected value",
+    compareAndSet,
+    casOwn,
+    withExpected,
+  );
 }
 
 async function increment(
-  { client, limits }: ClientContext,
+  { client, limits }: StoreContext,
   [key = ""]: readonly string[],
   texts: Texts,
 ): Promise<CommandResult> {
@@ -122,12 +130,12 @@ async function increment(
   return { json: { key, value }, text: String(value) };
 }
 
-async function touch({ client, limits }: ClientContext, [key, ttlMs]: [string, number]): Promise<CommandResult> {
+async function touch({ client, limits }: StoreContext, [key, ttlMs]: [string, number]): Promise<CommandResult> {
   const existed = await client.clerk.touch(key, ttlMs, limits);
   return { json: { key, existed }, text: existed ? "ok" : `no key "${key}"`, isNo: !existed };
 }
 
-async function timeLeft({ client, limits }: ClientContext, [key = ""]: readonly string[]): Promise<CommandResult> {
+async function timeLeft({ client, limits }: StoreContext, [key = ""]: readonly string[]): Promise<CommandResult> {
   const found = await client.clerk.entry(key, limits).catch(blame("ttl"));
   if (found === null) return { json: { key, exists: false }, text: `no key "${key}"`, isNo: true };
   const { remainingMs = null, ttlMs = null, lease } = found;
@@ -142,7 +150,7 @@ async function timeLeft({ client, limits }: ClientContext, [key = ""]: readonly 
 type Swap = readonly [key: string, expected: Value | number, value: Value];
 
 async function compareAndSet(
-  { client: { clerk }, limits }: ClientContext,
+  { client: { clerk }, limits }: StoreContext,
   [key, expected, value]: Swap,
   texts: Texts,
 ): Promise<CommandResult> {

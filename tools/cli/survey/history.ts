@@ -5,7 +5,7 @@ import { bytes } from "../../../server/monitoring/figures.js";
 import { historyBytesOf, historyFindings, type Finding } from "../../../server/monitoring/findings.js";
 import { healthOf } from "../../../server/monitoring/health.js";
 import { Diagnoser, linesOf } from "../cluster/status-report.js";
-import type { ClientContext } from "../options.js";
+import { isOfDirectory, type StoreContext } from "../store-options.js";
 
 /** A node that is down must not hold up the command for its whole timeout. */
 const STATUS_TIMEOUT_MS = 2000;
@@ -16,8 +16,9 @@ export interface HistoryUsage {
   readonly findings: readonly Finding[];
 }
 
-export async function historyUsage(context: ClientContext, clock: Clock): Promise<HistoryUsage> {
+export async function historyUsage(context: StoreContext, clock: Clock): Promise<HistoryUsage> {
   const { client, group, limits } = context;
+  if (isOfDirectory(client)) return { historyBytes: (await client.ownerStatus(limits)).historyBytes, findings: [] };
   const timeoutMs = Math.min(limits.timeoutMs, STATUS_TIMEOUT_MS);
   const samples = await client.statusOfAll(timeoutMs).catch((error: unknown) => {
     if (error instanceof KvraftError) return [];
@@ -27,7 +28,7 @@ export async function historyUsage(context: ClientContext, clock: Clock): Promis
     return { historyBytes: historyBytesOf(samples, group), findings: historyFindings(samples, group) };
 
   // A sharded store has no etcd port, so its history is always limited.
-  const diagnoser = new Diagnoser(context, clock);
+  const diagnoser = new Diagnoser({ ...context, client }, clock);
   const { shardGroups } = await diagnoser.diagnose(healthOf(samples), timeoutMs, 0).finally(() => diagnoser.close());
   const sizes = shardGroups.flatMap(({ historyBytes }) => historyBytes ?? []);
   const isComplete = sizes.length > 0 && sizes.length === shardGroups.length;

@@ -5,7 +5,8 @@ import type { SharedLeaseRow } from "../../../kvraft/survey.js";
 import { integer, InvalidArgumentError, KvraftError, setting } from "../../../runtime/index.js";
 import { count } from "../../../server/monitoring/figures.js";
 import { readFlags, type Texts } from "../command.js";
-import { addActions, type ClientContext, type CommandResult } from "../options.js";
+import type { CommandResult } from "../options.js";
+import { addStoreActions, type StoreContext } from "../store-options.js";
 import type { Outside } from "../outside.js";
 import { table } from "../table.js";
 import { checkArguments } from "../value.js";
@@ -36,11 +37,11 @@ interface ListedLease {
 
 /** Adds `kvraft leases`. */
 export function leasesCommand(program: Command, outside: Outside): void {
-  const action = (context: ClientContext, request: Request, texts: Texts): Promise<CommandResult> =>
+  const action = (context: StoreContext, request: Request, texts: Texts): Promise<CommandResult> =>
     "revoke" in request
       ? revoke(context, request.revoke)
       : list(context, request.prefix, readFlags(leasesFlags, texts).limit, outside);
-  const add = addActions(program, outside, outside.err);
+  const add = addStoreActions(program, outside, outside.err);
   add("leases [action] [operand]", "list the leases, or revoke one", action, leasesFlags, parse, FOOTER);
 }
 
@@ -55,7 +56,7 @@ async function parse(args: readonly string[]): Promise<Request> {
   return { revoke: Number.isSafeInteger(Number(id)) ? Number(id) : id };
 }
 
-async function revoke(context: ClientContext, id: Int64): Promise<CommandResult> {
+async function revoke(context: StoreContext, id: Int64): Promise<CommandResult> {
   const revoked = await surveyorOf(context).revoke(id);
   return {
     json: { id: String(id), revoked },
@@ -64,7 +65,7 @@ async function revoke(context: ClientContext, id: Int64): Promise<CommandResult>
   };
 }
 
-async function list(context: ClientContext, prefix: string, limit: number, outside: Outside): Promise<CommandResult> {
+async function list(context: StoreContext, prefix: string, limit: number, outside: Outside): Promise<CommandResult> {
   const readable = await readableParts(context, [prefix], outside);
   const surveyor = surveyorOf(context);
   const walks = [

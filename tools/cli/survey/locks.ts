@@ -6,7 +6,8 @@ import type { Entry } from "../../../kvraft/internal.js";
 import { integer, realRuntime, setting, timeOfDay, type KvraftError } from "../../../runtime/index.js";
 import { readFlags, type Texts } from "../command.js";
 import { fieldOf } from "../keys/cells.js";
-import { addActions, blame, type ClientContext, type CommandResult } from "../options.js";
+import { blame, type CommandResult } from "../options.js";
+import { addStoreActions, type StoreContext } from "../store-options.js";
 import type { Outside } from "../outside.js";
 import { table } from "../table.js";
 import { checkArguments } from "../value.js";
@@ -45,7 +46,7 @@ const permitsOf = ({ key }: Entry): number => claimOf(key)?.permits ?? 1;
 
 /** Adds `kvraft locks`. */
 export function locksCommand(program: Command, outside: Outside): void {
-  const action = async (context: ClientContext, args: readonly string[], texts: Texts): Promise<CommandResult> => {
+  const action = async (context: StoreContext, args: readonly string[], texts: Texts): Promise<CommandResult> => {
     checkArguments(args);
     const [name = ""] = args;
     const { limit } = readFlags(locksFlags, texts);
@@ -70,13 +71,13 @@ export function locksCommand(program: Command, outside: Outside): void {
     const listed = locks.map((lock) => ({ ...lock, holders: lock.holders.map((entry) => holderOf(entry, nowMs)) }));
     return { json: { readable, locks: listed, more }, text: rows.length === 0 ? "no locks" : lines.join("\n") };
   };
-  const add = addActions(program, outside, outside.err);
+  const add = addStoreActions(program, outside, outside.err);
   add("locks [prefix]", "show who holds each lock, and how many wait", action, locksFlags, undefined, FOOTER);
 }
 
 /** Reads the first `limit` queues. The keys of a nested lock lie between those of the outer one. */
 async function readQueues(
-  context: ClientContext,
+  context: StoreContext,
   prefixes: readonly string[],
   limit: number,
 ): Promise<{ queues: Map<string, Queue>; more: boolean }> {

@@ -10,7 +10,7 @@ import {
 } from "../../../kvraft/internal.js";
 import { RemoteError } from "../../../labrpc/internal.js";
 import { warn } from "../command.js";
-import type { ClientContext } from "../options.js";
+import { isOfDirectory, type StoreContext } from "../store-options.js";
 import type { Outside } from "../outside.js";
 import { ProgressBar } from "../progress.js";
 
@@ -18,7 +18,7 @@ import { ProgressBar } from "../progress.js";
 export const isUnknownRequest = (error: unknown): boolean =>
   error instanceof RemoteError && (error.code === "HANDLER_FAILED" || error.code === "UNKNOWN_METHOD");
 
-export function surveyorOf({ client, limits }: ClientContext): Surveyor {
+export function surveyorOf({ client, limits }: StoreContext): Surveyor {
   return new Surveyor(KVClerk.clientOf(client.clerk as KVClerk), limits);
 }
 
@@ -27,11 +27,12 @@ export function surveyorOf({ client, limits }: ClientContext): Surveyor {
  * tell a caller its rights, so it gets the wanted prefixes, and may refuse them.
  */
 export async function readableParts(
-  { client, limits }: ClientContext,
+  { client, limits }: StoreContext,
   wanted: readonly string[],
   outside: Outside,
 ): Promise<string[]> {
-  const rights = await client.users.readable(limits.timeoutMs).catch((error: unknown) => {
+  const reading = isOfDirectory(client) ? Promise.resolve([""]) : client.users.readable(limits.timeoutMs);
+  const rights = await reading.catch((error: unknown) => {
     if (isUnknownRequest(error)) return [""];
     throw error;
   });
@@ -53,7 +54,7 @@ export async function readableParts(
  * revision. The first page of a scan cannot be compacted, so each attempt makes progress.
  */
 export async function* resumingScan(
-  { client, limits }: ClientContext,
+  { client, limits }: StoreContext,
   prefix: string,
   options: Pick<ListOptions, "keysOnly" | "withTtl" | "signal">,
   onResumed?: () => void,

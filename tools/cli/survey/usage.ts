@@ -5,7 +5,8 @@ import type { SizeRow } from "../../../kvraft/survey.js";
 import { integer, realRuntime, setting } from "../../../runtime/index.js";
 import { bytes, count, percent } from "../../../server/monitoring/figures.js";
 import { readFlags, warn, type Texts } from "../command.js";
-import { addActions, blame, type ClientContext, type CommandResult } from "../options.js";
+import { blame, type CommandResult } from "../options.js";
+import { addStoreActions, type StoreContext } from "../store-options.js";
 import type { Outside } from "../outside.js";
 import { table } from "../table.js";
 import { checkArguments } from "../value.js";
@@ -26,7 +27,7 @@ The history holds earlier values. It takes memory too, but makes no write fail.
 
 /** Adds `kvraft usage`. */
 export function usageCommand(program: Command, outside: Outside): void {
-  const usage = async (context: ClientContext, args: readonly string[], texts: Texts): Promise<CommandResult> => {
+  const usage = async (context: StoreContext, args: readonly string[], texts: Texts): Promise<CommandResult> => {
     checkArguments(args);
     const [prefix = ""] = args;
     const { depth, limit } = readFlags(usageFlags, texts);
@@ -41,12 +42,12 @@ export function usageCommand(program: Command, outside: Outside): void {
       text: [describe(tally, prefix), ...historyLines(history)].join("\n"),
     };
   };
-  const add = addActions(program, outside, outside.err);
+  const add = addStoreActions(program, outside, outside.err);
   add("usage [prefix]", "show keys and bytes by prefix, and the largest keys", usage, usageFlags, undefined, FOOTER);
 }
 
 async function tallyOf(
-  context: ClientContext,
+  context: StoreContext,
   prefixes: readonly string[],
   makeTally: () => Tally,
   outside: Outside,
@@ -73,7 +74,7 @@ async function tallyOf(
 
 const PAGE_KEYS = 1000;
 
-async function* sizesOfValues(context: ClientContext, prefix: string): AsyncGenerator<readonly SizeRow[]> {
+async function* sizesOfValues(context: StoreContext, prefix: string): AsyncGenerator<readonly SizeRow[]> {
   const rows: SizeRow[] = [];
   for await (const { key, value } of resumingScan(context, prefix, {})) {
     const size = toByteString(key).length + Buffer.byteLength(value);

@@ -1,0 +1,64 @@
+// The commands for keys reach their store in a cluster, or with --data-dir in a directory.
+
+import type { Command } from "commander";
+
+import { InvalidArgumentError, nonEmpty, setting, sourcesOf } from "../../runtime/index.js";
+import { DEFAULT_GROUP } from "../../server/config/settings.js";
+import type { KvClient } from "../../server/connect.js";
+import type { DirectoryClient } from "../../server/shared/directory-client.js";
+import { readFlags, warn, type Texts } from "./command.js";
+import { addActionsOn, clientFlags, readCallFlags, withClient } from "./options.js";
+import type { AddAction, ClientContext, ClientUse } from "./options.js";
+import type { Outside } from "./outside.js";
+
+/** Only the typed flag counts. On a server, a variable or a file names the directory of a node. */
+const directoryFlags = {
+  dataDir: setting(nonEmpty, undefined, "<dir>", "use the shared or closed store in this directory, and no cluster"),
+};
+export const storeFlags = { ...directoryFlags, ...clientFlags };
+
+export interface StoreContext extends Omit<ClientContext, "client"> {
+  readonly client: KvClient | DirectoryClient;
+}
+
+export const isOfDirectory = (client: StoreContext["client"]): client is DirectoryClient => "ownerStatus" in client;
+
+/** Like `withClient`, but also takes --data-dir. With `mayCreate`, a directory without a store gets one. */
+export async function withStore(
+  texts: Texts,
+  outside: Outside,
+  use: (context: StoreContext) => Promise<number>,
+  { mayCreate = false, ...ofCluster }: ClientUse & { readonly mayCreate?: boolean } = {},
+): Promise<number> {
+  const { dataDir } = readFlags(directoryFlags, texts);
+  if (dataDir === undefined) return withClient(texts, outside, use, ofCluster);
+  const { timeout: _timeout, group: _group, ...connection } = clientFlags;
+  const other = sourcesOf(connection).find(({ path }) => texts[path] !== undefined);
+  if (other !== undefined) throw new InvalidArgumentError(`give either --data-dir or ${other.flag}, not both`);
+  const ofCalls = readCallFlags(texts, outside);
+  if (ofCalls.group !== DEFAULT_GROUP)
+    throw new InvalidArgumentError(`--data-dir opens only the group "${DEFAULT_GROUP}"; leave out --group`);
+
+  // A command that calls a cluster must not pay for loading a node.
+  const { openDirectory } = await import("../../server/shared/directory-client.js");
+  const client = await openDirectory({ dataDir, mayCreate, warn: (message) => warn(outside, message) });
+  try {
+    return await use({ ...ofCalls, client });
+  } finally {
+    await client[Symbol.asyncDispose]();
+  }
+}
+
+/** Like `addActions`. `addsKeys` says whether a command with these prepared arguments may create a store. */
+export function addStoreActions(
+  program: Command,
+  outside: Outside,
+  no: (text: string) => void,
+  addsKeys: (args: never) => boolean = () => false,
+): AddAction<StoreContext> {
+  return addActionsOn(program, outside, no, {
+    flags: storeFlags,
+    reach: (texts, use, options, args) =>
+      withStore(texts, outside, use, { ...options, mayCreate: addsKeys(args as never) }),
+  });
+}
