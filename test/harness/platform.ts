@@ -11,6 +11,7 @@ const LACKS = {
   modes: isWindows && "Windows has access control lists instead of file modes",
   sockets: isWindows && "Windows has no Unix sockets",
   openFiles: isWindows && "Windows cannot move or delete a folder with open files",
+  root: process.geteuid?.() !== 0 && "only root can act as another user",
   linux: process.platform !== "linux" && "only Linux has /proc, /dev/full, prlimit and mount namespaces",
 } as const;
 
