@@ -64,6 +64,10 @@ export class Compaction {
     this.#begin = begin;
   }
 
+  get isSaving(): boolean {
+    return this.#saving !== null;
+  }
+
   get #log(): ReplicatedLog {
     return this.#server.log;
   }

@@ -233,6 +233,11 @@ export class Rsm<E, R> {
     await this.#compaction.snapshot();
   }
 
+  /** @internal */
+  get [Internal.isTakingSnapshot](): boolean {
+    return this.#compaction.isSaving;
+  }
+
   /** @internal See `Compaction.isInHurry`. */
   [Internal.hurrySnapshots](isInHurry: boolean): void {
     this.#compaction.isInHurry = isInHurry;

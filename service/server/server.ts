@@ -174,6 +174,11 @@ export class ReplicatedService<C, R, Q, A> {
     return this.#state[Internal.newCommands];
   }
 
+  /** @internal */
+  get [Internal.isTakingSnapshot](): boolean {
+    return this.#rsm[Internal.isTakingSnapshot];
+  }
+
   /** @internal See `Compaction.isInHurry`. */
   [Internal.hurrySnapshots](isInHurry = true): void {
     this.#rsm[Internal.hurrySnapshots](isInHurry);

@@ -2,7 +2,7 @@
 
 // A small store replaces its log long before `maxRaftState`.
 
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 
 import type { Clerk } from "../../../kvraft/index.js";
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
@@ -71,6 +71,31 @@ test.each<[string, { settings?: object; keys?: number; capacityBytes?: number }]
     { nodes: 1, settings: { ...SHORT_HISTORY, ...settings } },
   ),
 );
+
+test("none queues up behind a slow snapshot", () =>
+  withNodes(
+    async (net) => {
+      await net.startAll();
+      const { clerk } = net.connect();
+      const { clock } = net.runtime;
+      const group = net.node(1).groupOf("kv");
+      const snapshots = snapshotsOf(net, 1);
+      await write(clerk, 1000);
+      const save = group.raft.saveSnapshot.bind(group.raft);
+      vi.spyOn(group.raft, "saveSnapshot").mockImplementationOnce(async (...args) => {
+        await clock.sleep(20_000);
+        return save(...args);
+      });
+      const slow = group.snapshot();
+      await write(clerk);
+      const { segments } = kvOf(net, 1).disk!;
+      await slow;
+      await net.until(() => snapshots.length > 0);
+      // An early snapshot would have begun a second segment.
+      expect([segments, snapshots.length]).toEqual([1, 1]);
+    },
+    { nodes: 1, settings: SHORT_HISTORY },
+  ));
 
 test("snapshots with a full history write no more than the log does", () =>
   withNodes(
