@@ -117,12 +117,14 @@ async function main(folder: string): Promise<void> {
     rows.push(await compare(title, (store) => percentBesideWriter(stores[store] as Embedded)));
   }
   const closeMs = async (store: number): Promise<number> => (await timed(1, () => stores[store]?.close()))[0] as number;
-  const startMs = async (store: number): Promise<number> => {
+  const startCpuMs = async (store: number): Promise<number> => {
     const args = ["--no-warnings", START_ONCE, names[store] as string, dirOf(store), paths[store] as string];
-    return (await timed(1, () => execFileSync(process.execPath, args)))[0] as number;
+    return Number(execFileSync(process.execPath, args, { encoding: "utf8" }));
   };
+  const startMs = async (store: number): Promise<number> => (await timed(1, () => startCpuMs(store)))[0] as number;
   rows.push(await compare("ms to close", closeMs, 1));
   rows.push(await compare("ms to start, get one key and exit", startMs));
+  rows.push(await compare("CPU ms of that start", startCpuMs));
   rows.push(await compare("MB of disk", async (store) => diskBytesOf(dirOf(store)) / 1e6, 1));
   console.log(markdownTable(rows));
 }

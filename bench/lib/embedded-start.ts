@@ -1,4 +1,7 @@
 // The program whose run the benchmark "embedded" times: it opens a store, reads one key, and closes the store.
+// It prints its CPU time in milliseconds.
+
+import { writeSync } from "node:fs";
 
 import { keyOf, OPEN, VALUE } from "./embedded.js";
 
@@ -6,3 +9,5 @@ const [name, dir, path] = process.argv.slice(2) as [keyof typeof OPEN, string, s
 const store = await OPEN[name](dir, path);
 if ((await store.get(keyOf(7))) !== VALUE) throw new Error(`${name} has lost a key`);
 await store.close();
+const { user, system } = process.cpuUsage();
+writeSync(1, String((user + system) / 1000));
