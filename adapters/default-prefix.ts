@@ -6,20 +6,28 @@ import type { PrefixedKeys } from "./prefixed-keys.js";
 /** For each Clerk, the number of adapters that have taken each default prefix. */
 const claims = new WeakMap<object, Map<string, number>>();
 
-/** Counts an adapter that has no prefix of its own, and returns whether it is the first with these keys. The second causes a warning. */
+/**
+ * Counts an adapter that has no prefix of its own, before its first call. The second with these keys causes a warning,
+ * and for all but the first `onTaken` is called.
+ */
 export function claimDefaultPrefix(
   name: string,
-  { clerk, prefix }: PrefixedKeys,
+  { source, prefix }: PrefixedKeys,
   consequence = "each reads, overwrites and clears the other's entries",
-): boolean {
-  const counts = getOrMake(claims, clerk, () => new Map<string, number>());
-  const count = (counts.get(prefix) ?? 0) + 1;
-  counts.set(prefix, count);
-  if (count === 2) {
-    emitWarning(
-      `${name}: two stores on one Clerk have the default prefix ${JSON.stringify(prefix)}, so ${consequence}. ` +
-        "Give each its own prefix, because only prefixes are safe across processes",
-    );
-  }
-  return count === 1;
+  onTaken?: () => void,
+): void {
+  const claim = async (clerk: object): Promise<void> => {
+    const counts = getOrMake(claims, clerk, () => new Map<string, number>());
+    const count = (counts.get(prefix) ?? 0) + 1;
+    counts.set(prefix, count);
+    if (count === 2) {
+      emitWarning(
+        `${name}: two stores on one Clerk have the default prefix ${JSON.stringify(prefix)}, so ${consequence}. ` +
+          "Give each its own prefix, because only prefixes are safe across processes",
+      );
+    }
+    if (count > 1) onTaken?.();
+  };
+  // If the Clerk never arrives, the adapter's calls report why.
+  source.use(claim).catch(() => {});
 }

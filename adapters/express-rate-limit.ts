@@ -5,6 +5,7 @@
 
 import type { Clerk } from "../kvraft/internal.js";
 import { getOrMake } from "../runtime/index.js";
+import { clerkSource } from "./clerk-source.js";
 import { claimDefaultPrefix } from "./default-prefix.js";
 import { prefixedKeys, wallClock, type AdapterOptions, type PrefixedKeys } from "./prefixed-keys.js";
 
@@ -28,30 +29,42 @@ export class RateLimitStore {
   /** express-rate-limit uses this to notice two limiters that would count the same request twice. */
   prefix: string;
   readonly #root: PrefixedKeys;
+  /** These are final only once the Clerk is there, so calls read them inside `use`. */
   #keys: PrefixedKeys;
-  readonly #addsWindow: boolean;
+  #addsWindow = false;
+  #isInitialized = false;
   #windowMs = 60_000;
   /** The reads in flight. A caller's concurrent requests share one, because each read holds up the next writes of its key. */
   readonly #reads = new Map<string, Promise<number>>();
 
   /** @throws InvalidArgumentError */
-  constructor(clerk: Clerk, options: AdapterOptions = {}) {
-    this.#root = prefixedKeys("RateLimitStore", clerk, options, { defaultPrefix: "rate-limit/" });
+  constructor(clerk: Clerk | PromiseLike<Clerk>, options: AdapterOptions = {}) {
+    const source = clerkSource("RateLimitStore", clerk);
+    this.#root = prefixedKeys("RateLimitStore", source, options, { defaultPrefix: "rate-limit/" });
     this.#keys = this.#root;
-    const consequence = "all but the first add their window's length to it, and share counters if that is equal";
-    this.#addsWindow = options.prefix === undefined && !claimDefaultPrefix("RateLimitStore", this.#root, consequence);
     this.prefix = this.#keys.prefix;
+    if (options.prefix !== undefined) return;
+    const consequence = "all but the first add their window's length to it, and share counters if that is equal";
+    claimDefaultPrefix("RateLimitStore", this.#root, consequence, () => {
+      this.#addsWindow = true;
+      this.#chooseKeys();
+    });
   }
 
   init({ windowMs }: { readonly windowMs: number }): void {
     this.#windowMs = Math.ceil(windowMs);
+    this.#isInitialized = true;
+    this.#chooseKeys();
+  }
+
+  #chooseKeys(): void {
     // A store that no limiter initializes keeps the default keys, so a program can use one to read or reset a counter.
-    if (this.#addsWindow) this.#keys = this.#root.within(String(this.#windowMs));
+    if (this.#addsWindow && this.#isInitialized) this.#keys = this.#root.within(String(this.#windowMs));
     this.prefix = this.#keys.prefix;
   }
 
   async get(caller: string | number): Promise<Hits | undefined> {
-    const entry = await this.#keys.entry(String(caller));
+    const entry = await this.#root.use(() => this.#keys.entry(String(caller)));
     return entry === null ? undefined : hitsOf(Math.max(0, Number(entry.value)), entry.remainingMs ?? this.#windowMs);
   }
 
@@ -67,17 +80,17 @@ export class RateLimitStore {
   }
 
   async resetKey(caller: string | number): Promise<void> {
-    await this.#keys.delete(String(caller));
+    await this.#root.use(() => this.#keys.delete(String(caller)));
   }
 
   async resetAll(): Promise<void> {
-    await this.#keys.clear();
+    await this.#root.use(() => this.#keys.clear());
   }
 
   /** A `keyGenerator` often returns a user's number, so each method converts its caller to text. */
   #add(caller: string | number, by: number): Promise<number> {
-    const { clerk, limits } = this.#keys;
-    return clerk.increment(this.#keys.keyOf(String(caller)), by, { ...limits, ttlMs: this.#windowMs });
+    const options = { ...this.#root.limits, ttlMs: this.#windowMs };
+    return this.#root.use((clerk) => clerk.increment(this.#keys.keyOf(String(caller)), by, options));
   }
 
   #remainingMs(caller: string): Promise<number> {
@@ -89,7 +102,7 @@ export class RateLimitStore {
     const entry = await this.#keys.entry(caller);
     if (entry === null) return 0;
     if (entry.remainingMs !== undefined) return entry.remainingMs;
-    await this.#keys.clerk.touch(entry.key, this.#windowMs, this.#keys.limits);
+    await this.#keys.use((clerk) => clerk.touch(entry.key, this.#windowMs, this.#keys.limits));
     return this.#windowMs;
   }
 }

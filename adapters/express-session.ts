@@ -7,6 +7,7 @@ import { callbackify, isDeepStrictEqual } from "node:util";
 
 import { fromJson, MAX_TTL_MS, type Clerk, type Entry } from "../kvraft/internal.js";
 import { integer, InvalidArgumentError, KvraftError } from "../runtime/index.js";
+import { clerkSource } from "./clerk-source.js";
 import { claimDefaultPrefix } from "./default-prefix.js";
 import { ADAPTER_OPTIONS, prefixedKeys, wallClock, type AdapterOptions, type PrefixedKeys } from "./prefixed-keys.js";
 
@@ -51,7 +52,7 @@ const MAX_LAG_FRACTION = 0.1;
  */
 export function sessionStore<Store extends object>(
   expressSession: { readonly Store: abstract new () => Store },
-  clerk: Clerk,
+  clerk: Clerk | PromiseLike<Clerk>,
   options: SessionStoreOptions = {},
 ): Store & OptionalMethods {
   const Base = (expressSession as Partial<typeof expressSession> | undefined)?.Store as (new () => Store) | undefined;
@@ -61,7 +62,8 @@ export function sessionStore<Store extends object>(
     );
   }
   const known = [...ADAPTER_OPTIONS, "ttlMs"];
-  const keys = prefixedKeys("sessionStore", clerk, options, { defaultPrefix: "sessions/", known });
+  const source = clerkSource("sessionStore", clerk);
+  const keys = prefixedKeys("sessionStore", source, options, { defaultPrefix: "sessions/", known });
   const { ttlMs = DAY_MS } = options;
   integer(1, MAX_TTL_MS, "milliseconds")(ttlMs, "ttlMs");
   if (options.prefix === undefined) claimDefaultPrefix("sessionStore", keys);
@@ -74,14 +76,14 @@ export function sessionStore<Store extends object>(
     await keys.put(id, JSON.stringify(session), ttlOf(session, ttlMs));
   const destroy = async (id: string): Promise<void> => void (await keys.delete(id));
   /** Renews only the TTL and the cookie. A slow request therefore cannot undo a later change of the session's data, or a logout. */
-  const touch = async (id: string, session: StoredSession): Promise<void> => {
+  const touch = async (kv: Clerk, id: string, session: StoredSession): Promise<void> => {
     const leftMs = ttlOf(session, ttlMs);
     if (leftMs <= 0) return await destroy(id);
-    const [entry] = await Promise.all([keys.entry(id), clerk.touch(keys.keyOf(id), leftMs, keys.limits)]);
+    const [entry] = await Promise.all([keys.entry(id), kv.touch(keys.keyOf(id), leftMs, keys.limits)]);
     if (entry === null || !session.cookie) return;
     const stored = sessionOf(entry);
     if (isDeepStrictEqual(settingsOf(stored), settingsOf(session))) return;
-    await clerk.transaction(async (tx) => {
+    await kv.transaction(async (tx) => {
       if ((await tx.get(entry.key)) !== entry.value) return;
       tx.put(entry.key, JSON.stringify({ ...stored, cookie: session.cookie }), { ttlMs: leftMs });
     }, keys.limits);
@@ -89,7 +91,11 @@ export function sessionStore<Store extends object>(
   return Object.assign(new Base(), {
     get: (id: string, done: Callback<StoredSession | null>) => reply(get(id), done),
     set: (id: string, session: StoredSession, done?: Callback<void>) => reply(set(id, session), done),
-    touch: (id: string, session: StoredSession, done?: Callback<void>) => reply(touch(id, session), done),
+    touch: (id: string, session: StoredSession, done?: Callback<void>) =>
+      reply(
+        keys.use((kv) => touch(kv, id, session)),
+        done,
+      ),
     destroy: (id: string, done?: Callback<void>) => reply(destroy(id), done),
     length: (done: Callback<number>) => reply(countSessions(keys), done),
     all: (done: Callback<Record<string, StoredSession>>) => reply(allSessions(keys), done),

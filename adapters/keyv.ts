@@ -7,6 +7,7 @@ import { EventEmitter } from "node:events";
 
 import type { Clerk } from "../kvraft/internal.js";
 import { abortingOnReturn, emitWarning } from "../runtime/index.js";
+import { clerkSource } from "./clerk-source.js";
 import { claimDefaultPrefix } from "./default-prefix.js";
 import { prefixedKeys, textOf, type AdapterOptions, type PrefixedKeys } from "./prefixed-keys.js";
 
@@ -29,9 +30,9 @@ export class KeyvKvraft extends EventEmitter {
   #mustClaim: boolean;
 
   /** @throws InvalidArgumentError */
-  constructor(clerk: Clerk, options: AdapterOptions = {}) {
+  constructor(clerk: Clerk | PromiseLike<Clerk>, options: AdapterOptions = {}) {
     super();
-    this.#root = prefixedKeys("KeyvKvraft", clerk, options, { defaultPrefix: "keyv/" });
+    this.#root = prefixedKeys("KeyvKvraft", clerkSource("KeyvKvraft", clerk), options, { defaultPrefix: "keyv/" });
     this.#mustClaim = options.prefix === undefined;
     this.#warnOfSecondNamespace();
   }

@@ -6,12 +6,13 @@
 
 import { JOBS, LOCKS, MAX_TTL_MS, type Clerk, type Entry, type ListOptions, type Value } from "../kvraft/internal.js";
 import { checkOptions, InvalidArgumentError, KvraftError, mustBe, type CallOptions } from "../runtime/index.js";
+import type { ClerkSource } from "./clerk-source.js";
 
 /** The options that all adapters take. */
 export interface AdapterOptions {
   /** The start of the adapter's keys. It ends with "/", or has no "/" and ends with ":", which spreads the keys over shards. */
   readonly prefix?: string;
-  /** Limits each call. Default: the clerk's own limit. */
+  /** Limits each call, and its wait for a promised Clerk. Default: the clerk's own limit. */
   readonly timeoutMs?: number;
 }
 
@@ -28,13 +29,13 @@ interface ScanOptions extends Pick<ListOptions, "keysOnly" | "signal" | "withTtl
 }
 
 export class PrefixedKeys {
-  readonly clerk: Clerk;
+  readonly source: ClerkSource;
   readonly prefix: string;
   readonly limits: CallOptions;
   readonly #separator: string;
 
-  constructor(clerk: Clerk, prefix: string, limits: CallOptions) {
-    this.clerk = clerk;
+  constructor(source: ClerkSource, prefix: string, limits: CallOptions) {
+    this.source = source;
     this.prefix = prefix;
     this.limits = limits;
     this.#separator = prefix.slice(-1);
@@ -42,7 +43,11 @@ export class PrefixedKeys {
 
   /** Returns the keys of a namespace, which are separate from these. */
   within(namespace: string): PrefixedKeys {
-    return new PrefixedKeys(this.clerk, this.keyOf(namespace) + this.#separator, this.limits);
+    return new PrefixedKeys(this.source, this.keyOf(namespace) + this.#separator, this.limits);
+  }
+
+  use<T>(work: (clerk: Clerk) => Promise<T>): Promise<T> {
+    return this.source.use(work, this.limits);
   }
 
   keyOf(name: string): string {
@@ -58,27 +63,29 @@ export class PrefixedKeys {
   }
 
   async entry(name: string): Promise<Entry | null> {
-    return await this.clerk.entry(this.keyOf(name), this.limits);
+    return await this.use((clerk) => clerk.entry(this.keyOf(name), this.limits));
   }
 
   /** Sets a value. A TTL that has run out deletes it instead, and one beyond the store's longest never runs out. */
   async put(name: string, value: Value, ttlMs = Infinity): Promise<void> {
-    if (ttlMs <= 0) await this.delete(name);
-    else if (ttlMs > MAX_TTL_MS) await this.clerk.put(this.keyOf(name), value, this.limits);
-    else await this.clerk.put(this.keyOf(name), value, { ...this.limits, ttlMs: Math.ceil(ttlMs) });
+    if (ttlMs <= 0) return void (await this.delete(name));
+    const options = ttlMs > MAX_TTL_MS ? this.limits : { ...this.limits, ttlMs: Math.ceil(ttlMs) };
+    await this.use((clerk) => clerk.put(this.keyOf(name), value, options));
   }
 
   async delete(name: string): Promise<boolean> {
-    return await this.clerk.delete(this.keyOf(name), this.limits);
+    return await this.use((clerk) => clerk.delete(this.keyOf(name), this.limits));
   }
 
   /** Yields the names that begin with `start`, and their entries. If the history ends during a long scan, it goes on at a later revision. */
   async *scan(options: ScanOptions = {}): AsyncGenerator<readonly [name: string, entry: Entry], void> {
     const { start = "", ...rest } = options;
+    const limits = { ...this.limits, ...(rest.signal && { signal: rest.signal }) };
+    const clerk = this.source.clerk ?? (await this.source.use(async (arrived) => arrived, limits));
     let position: { after?: string } = {};
     for (;;) {
       try {
-        for await (const entry of this.clerk.scan(this.keyOf(start), { ...this.limits, ...position, ...rest })) {
+        for await (const entry of clerk.scan(this.keyOf(start), { ...this.limits, ...position, ...rest })) {
           position = { after: entry.key };
           const name = this.nameOf(entry.key);
           if (name !== null) yield [name, entry];
@@ -105,18 +112,13 @@ export const isCompacted = (error: unknown): boolean => error instanceof KvraftE
 
 export const textOf = (value: Value): string => (typeof value === "string" ? value : new TextDecoder().decode(value));
 
-/** Checks the arguments of the adapter `name`, and returns its keys. @throws InvalidArgumentError */
+/** Checks the options of the adapter `name`, and returns its keys. @throws InvalidArgumentError */
 export function prefixedKeys(
   name: string,
-  clerk: Clerk,
+  source: ClerkSource,
   options: AdapterOptions,
   { defaultPrefix, known = ADAPTER_OPTIONS }: { readonly defaultPrefix: string; readonly known?: readonly string[] },
 ): PrefixedKeys {
-  if (typeof (clerk as Partial<Clerk> | null | undefined)?.scan !== "function") {
-    throw new InvalidArgumentError(
-      `${name} needs a Clerk; pass the result of "await openStore()", or "connect().clerk"`,
-    );
-  }
   checkOptions(name, options, known);
   const { prefix = defaultPrefix, timeoutMs } = options;
   if (typeof prefix !== "string" || !/[/:]$/.test(prefix)) {
@@ -133,5 +135,5 @@ export function prefixedKeys(
     );
   }
   if (timeoutMs !== undefined && !(timeoutMs >= 0)) throw mustBe("timeoutMs", "a number of milliseconds", timeoutMs);
-  return new PrefixedKeys(clerk, prefix, timeoutMs === undefined ? {} : { timeoutMs });
+  return new PrefixedKeys(source, prefix, timeoutMs === undefined ? {} : { timeoutMs });
 }

@@ -1,3 +1,5 @@
 // The entry point for other modules of this repository. Unlike index.ts, it is not published.
 
 export * from "./index.js";
+export { CLIENT_OPTIONS } from "./client/options.js";
+export { STORE_OPTIONS } from "./open-store.js";

@@ -38,7 +38,7 @@ const LIMITS = [
   "maxClusterVersion",
 ] as const;
 const NODE_OPTIONS: readonly (keyof StoreOptions)[] = ["dataDir", "engine", ...LIMITS, "logger", "runtime", "disk"];
-const OPTIONS: readonly (keyof StoreOptions)[] = [...NODE_OPTIONS, "timeoutMs", "shared"];
+export const STORE_OPTIONS: readonly (keyof StoreOptions)[] = [...NODE_OPTIONS, "timeoutMs", "shared"];
 
 /** The options of `openStore`. All but `dataDir`, `shared` and `timeoutMs` mean the same as in `startNode`. */
 export interface StoreOptions
@@ -135,12 +135,12 @@ function checkStoreOptions(options: WithUnits<StoreOptions>): void {
   }
   for (const [name, value] of Object.entries(options ?? {})) {
     const isOfNode = Object.hasOwn(nodeSettings, name) || ["host", "port", "stateMachines"].includes(name);
-    if (isOfNode && value !== undefined && !OPTIONS.includes(name as keyof StoreOptions)) {
+    if (isOfNode && value !== undefined && !STORE_OPTIONS.includes(name as keyof StoreOptions)) {
       const instead = "use startNode for a node of a cluster, or connect for a client";
       throw new ConfigError(name, `openStore has no option ${name}; ${instead}`);
     }
   }
-  configured(() => checkOptions("openStore", options, OPTIONS));
+  configured(() => checkOptions("openStore", options, STORE_OPTIONS));
   const { shared = false } = options;
   if (typeof shared !== "boolean")
     throw new ConfigError("shared", `shared must be true or false, not ${JSON.stringify(shared)}`);

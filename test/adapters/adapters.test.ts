@@ -9,9 +9,11 @@ import { RateLimitStore } from "../../adapters/express-rate-limit.js";
 import { sessionStore } from "../../adapters/express-session.js";
 import { KeyvKvraft } from "../../adapters/keyv.js";
 import { wallClock } from "../../adapters/prefixed-keys.js";
-import { kvraftDriver } from "../../adapters/unstorage.js";
+import configuredDriver, { kvraftDriver } from "../../adapters/unstorage.js";
 import type { Clerk } from "../../kvraft/index.js";
+import { KvClient } from "../../server/index.js";
 import { shardOf } from "../../shards/index.js";
+import { socketsOf } from "../../sim/internal.js";
 import type { NodeCluster } from "../../tools/sweep/nodes/index.js";
 import { withNodes } from "../harness/sim/node-story.js";
 import { shardedStory, SHARDS } from "../harness/sim/sharded-nodes.js";
@@ -106,7 +108,7 @@ describe("every adapter", () => {
         // Its keys would also be names under "app/".
         expect(() => make(clerk, { prefix: "app/login:" })).toThrow('write "app/login/"');
         expect(() => make(clerk, { prefix: "locks/" })).toThrow("choose another prefix");
-        expect(() => make(Promise.resolve(clerk), {})).toThrow("await openStore()");
+        expect(() => make({ clerk }, {})).toThrow("needs a Clerk or a promise of one");
       }
       expect(() => sessionStore(clerk as never, clerk)).toThrow("write sessionStore(session, clerk)");
     }),
@@ -123,7 +125,90 @@ describe("every adapter", () => {
     }));
 });
 
+describe.each(Object.entries(ADAPTERS))("%s with a promise of a Clerk", (_, make) => {
+  test(
+    "holds the calls until it is there, in their order",
+    story(async (clerk, sleep) => {
+      const promised = sleep(1000).then(() => clerk);
+      const { add, has, clear } = make(promised, {});
+      const onArrival = promised.then(() => has("a"));
+      const [before, , after] = await Promise.all([has("a"), add("a"), has("a")]);
+      expect([before, after, await onArrival]).toEqual([false, true, true]);
+      await clear();
+      expect(await has("a")).toBe(false);
+    }),
+  );
+
+  test("fails each call if none comes", async () => {
+    const cases = [
+      [() => Promise.reject(new Error("no store")), { message: "no store" }],
+      [() => Promise.resolve({}), { code: "INVALID_ARGUMENT" }],
+      [() => new Promise(() => {}), { code: "TIMEOUT", maybeApplied: false }],
+    ] as const;
+    for (const [promise, error] of cases) {
+      const { add, has, clear } = make(promise(), { timeoutMs: 1 });
+      for (const call of [() => add("a"), () => has("a"), clear]) await expect(call()).rejects.toMatchObject(error);
+    }
+  });
+});
+
+describe("unstorage's options", () => {
+  test(
+    "give the default TTL to the items that name none",
+    story(async (clerk, sleep) => {
+      const driver = kvraftDriver(clerk, { prefix: "pages/", ttl: 2 });
+      await driver.setItem("text", "v", {});
+      await driver.setItemRaw("bytes", new Uint8Array(1));
+      await driver.setItem("longer", "v", { ttl: 60 });
+      await driver.setItem("permanent", "v", { ttl: 0 });
+      await kvraftDriver(clerk, { prefix: "pages/" }).setItem("without a default", "v");
+      await sleep(3000);
+      expect(await driver.getKeys()).toEqual(["longer", "permanent", "without a default"]);
+    }),
+  );
+
+  test.each([{}, { nodes: undefined }, { dataDir: "data", nodes: "127.0.0.1:7001" }])(
+    "%j name no one store",
+    (options) => {
+      expect(() => configuredDriver(options as never)).toThrow("needs either dataDir or nodes");
+    },
+  );
+
+  test("name a cluster, to which the driver stays connected only while it is used or watches", () =>
+    withNodes(async (cluster) => {
+      await cluster.startAll();
+      const { addresses: nodes, runtime, secret } = cluster;
+      using closing = vi.spyOn(KvClient.prototype, Symbol.asyncDispose);
+      const driver = configuredDriver({ nodes, secret, runtime, sockets: socketsOf(cluster.cluster.client(9)) });
+      await driver.setItem("a", "v");
+      await runtime.clock.sleep(10_000);
+      expect(closing).toHaveBeenCalledTimes(1);
+
+      const listener = vi.fn<(event: string, key: string) => void>();
+      await driver.watch(listener);
+      await runtime.clock.sleep(10_000);
+      await cluster.connect().clerk.delete("unstorage/a");
+      await cluster.until(() => listener.mock.calls.length > 0);
+      expect(listener.mock.calls).toEqual([["remove", "a"]]);
+      await driver.dispose();
+      expect(closing).toHaveBeenCalledTimes(2);
+    }));
+});
+
 describe("the rate limit", () => {
+  test(
+    "keeps two windows apart if their stores have different promises of one Clerk",
+    story(async (clerk) => {
+      using _ = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+      const hits = [1000, 60_000].map((windowMs) => {
+        const store = new RateLimitStore(Promise.resolve(clerk));
+        store.init({ windowMs });
+        return store.increment("ada");
+      });
+      expect(await Promise.all(hits)).toMatchObject([{ totalHits: 1 }, { totalHits: 1 }]);
+    }),
+  );
+
   test(
     "counts concurrent requests exactly, and begins a new window when the first has ended",
     story(async (clerk, sleep) => {

@@ -5,7 +5,7 @@ import { EventEmitter } from "node:events";
 import { RateLimitStore } from "../../adapters/express-rate-limit.js";
 import { sessionStore } from "../../adapters/express-session.js";
 import { KeyvKvraft } from "../../adapters/keyv.js";
-import { kvraftDriver } from "../../adapters/unstorage.js";
+import configuredDriver, { kvraftDriver } from "../../adapters/unstorage.js";
 import * as kv from "../../kvraft/index.js";
 import { Network, Server } from "../../labrpc/index.js";
 import * as paxos from "../../paxos/index.js";
@@ -278,6 +278,9 @@ export const TABLE: Record<string, Row> = {
 
   "new KeyvKvraft": (runtime) => (options) => new KeyvKvraft(idleClerk(runtime), options),
   kvraftDriver: (runtime) => (options) => kvraftDriver(idleClerk(runtime), options),
+  // This is the default export of kvraft/unstorage, with a dataDir and with nodes.
+  default: () => configuredDriver,
+  "default 2": () => configuredDriver,
   sessionStore: (runtime) => (options) => sessionStore({ Store: EventEmitter }, idleClerk(runtime), options),
   "new RateLimitStore": (runtime) => (options) => new RateLimitStore(idleClerk(runtime), options),
 

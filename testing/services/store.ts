@@ -24,7 +24,6 @@ const MODULES: Readonly<Record<string, object>> = {
   "kvraft/express-rate-limit": rateLimit,
   "kvraft/express-session": session,
   "kvraft/keyv": keyv,
-  "kvraft/unstorage": unstorage,
 };
 
 const READY_TIMEOUT_MS = 5000;
@@ -34,6 +33,11 @@ const USE_CONNECT = "use connect(), which leads to the simulated cluster, or ope
 
 /** Returns undefined for a module that programs cannot use. */
 export function kvraftView(id: string, endpoint: Endpoint, access: StoreAccess): object | undefined {
+  if (id === "kvraft/unstorage") {
+    const refused = (): never =>
+      endpoint.refuse(`the default export of ${id}`, id, "use kvraftDriver(connect().clerk)");
+    return { __esModule: true, ...unstorage, default: refused };
+  }
   if (id !== "kvraft/server") return MODULES[id] && { __esModule: true, ...MODULES[id] };
   const refuse = (what: string): never => endpoint.refuse(`${what} of kvraft/server`, id, USE_CONNECT);
   const connect = (...args: unknown[]): object => clientOf(endpoint, access, args);

@@ -7,10 +7,10 @@ import { RateLimitStore } from "kvraft/express-rate-limit";
 import { sessionStore } from "kvraft/express-session";
 import { KeyvKvraft } from "kvraft/keyv";
 import type { Clerk } from "kvraft/server";
-import { kvraftDriver } from "kvraft/unstorage";
+import configuredDriver, { kvraftDriver } from "kvraft/unstorage";
 import { createStorage } from "unstorage";
 
-export function useAll(clerk: Clerk): unknown[] {
+export function useAll(clerk: Clerk | Promise<Clerk>): unknown[] {
   return [
     rateLimit({ store: new RateLimitStore(clerk) }),
     session({ secret: "for cookies", store: sessionStore(session, clerk) }),
@@ -18,5 +18,6 @@ export function useAll(clerk: Clerk): unknown[] {
     new Keyv(new KeyvKvraft(clerk)),
     new Keyv6({ store: new KeyvKvraft(clerk) }),
     createStorage({ driver: kvraftDriver(clerk) }),
+    createStorage({ driver: configuredDriver({ dataDir: "data", ttl: 60 }) }),
   ];
 }

@@ -22,7 +22,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   service: ["runtime", "labrpc", "storage", "consensus", "raft"],
   kvraft: ["runtime", "labrpc", "consensus", "service"],
   shards: ["runtime", "labrpc", "service", "kvraft"],
-  adapters: ["runtime", "kvraft"],
+  adapters: ["runtime", "kvraft", "server"],
   sim: ["runtime", "labrpc", "storage", "consensus", "raft", "service", "kvraft", "shards"],
   "sim/output": ["runtime"],
   "tools/sweep": [
