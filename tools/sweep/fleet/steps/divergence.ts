@@ -79,7 +79,7 @@ async function misapply(site: Site, context: StepContext, canary: Canary, wrong:
   }
   if (away !== undefined && !returnsFirst) await bringBack(fleet, away);
   await backup;
-  if (joins) await add.run(site, context);
+  if (joins) await addDespiteConflict(site, context, canary);
   const hadConflict = await settle(fleet, site, canary);
   if (target !== undefined) await move(fleet, canary, target);
 
@@ -91,6 +91,20 @@ async function misapply(site: Site, context: StepContext, canary: Canary, wrong:
     );
   }
   follower.close();
+}
+
+/** A new node that has copied a wrong leader may tie the votes. It catches up once the operator lets a right one lead. */
+async function addDespiteConflict(site: Site, context: StepContext, canary: Canary): Promise<void> {
+  const { fleet } = context;
+  const added = new AbortController();
+  const mend = async (): Promise<void> => {
+    const [right] = canary.rightVoters;
+    const replicas = site.voters.map((voter) => fleet.pool.machineOf(voter).node?.groupOf("kv").integrity.status());
+    if (right !== undefined && replicas.some((each) => each?.comparison?.verdict === "conflict"))
+      await lead(fleet, right);
+  };
+  poll(fleet.clock, { intervalMs: BRIEFLY.timeoutMs, signal: added.signal }, mend).catch(ignore);
+  await add.run(site, context).finally(() => added.abort());
 }
 
 const isQuiet = ({ calmAtMs, clock, reconnectMs }: Fleet): boolean =>
