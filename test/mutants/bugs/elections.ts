@@ -151,8 +151,8 @@ export const electionMutants: readonly Mutant[] = [
     edits: [
       [
         STATE,
-        "this.electionDeadline = this.now + min + this.random.next() * (max - min);",
-        "this.electionDeadline = this.now + min;",
+        "this.electionDeadline = this.now + min + allowance + this.random.next() * (max - min + allowance);",
+        "this.electionDeadline = this.now + min + allowance;",
       ],
     ],
     scripts: elections,

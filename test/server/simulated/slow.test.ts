@@ -223,7 +223,7 @@ test.each([
       await clock.sleep(20_000);
       const findings = findingsOf(await checkReadiness(() => client.status(), clock));
       const finding = { severity: "warning", text: expect.stringMatching(text), advice: expect.any(String) };
-      expect(findings).toMatchObject(Array(part === "disk" ? 1 : 3).fill(finding));
+      expect(findings).toMatchObject(Array.from({ length: part === "disk" ? 1 : 3 }, () => finding));
       expect(warnings.filter((line) => text.test(line))).toHaveLength(part === "disk" ? 1 : 6);
       expect(await cluster.node(leader).metrics()).toMatch(metric);
     },

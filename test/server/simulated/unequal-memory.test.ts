@@ -58,7 +58,7 @@ test.each(["raft", "paxos"] as const)("%s: the store is full at what the leader 
   ),
 );
 
-test("the default limit falls while a lease holds copies of long keys, and rises again without them", () =>
+test("the default limit falls while the store holds long texts, and rises again without them", () =>
   withNodes(
     async (cluster) => {
       await restart(cluster, [LARGE, LARGE, LARGE]);
@@ -66,8 +66,10 @@ test("the default limit falls while a lease holds copies of long keys, and rises
       const limitSoon = () => cluster.runtime.clock.sleep(SETTLE_MS).then(() => storeOf(cluster).maxBytes);
       const lease = await clerk.lease({ ttlMs: 60_000 });
       const usual = await limitSoon();
-      await Promise.all(Array.from({ length: 40 }, (_, i) => clerk.put(`${i}`.padEnd(500), "", { lease })));
-      expect((await limitSoon()) / usual).toBeCloseTo(860 / (860 + 372), 1);
+      await Promise.all(Array.from({ length: 40 }, (_, i) => clerk.put(`${i}`, "v".repeat(1024), { lease })));
+      const lowered = await limitSoon();
+      const { bytes } = storeOf(cluster);
+      expect(lowered / usual).toBeCloseTo(bytes / (bytes + 40 * 384), 1);
       await lease.release();
       expect(await limitSoon()).toBe(usual);
     },
