@@ -84,6 +84,13 @@ explains_missing_build() {
     in_project unbuilt exits_with 1 "${quoted//\/my-project/$scratch/projects/unbuilt}" node runtimes.mjs
 }
 
+install_workers() {
+  cp -R "$top/test/package/workers" "$scratch/projects/" && add_package projects/workers && install_debian iproute2 util-linux
+}
+
+# Runs a command with loopback as its only network.
+on_loopback() { unshare --net bash -c 'ip link set lo up && exec "$@"' on_loopback "$@"; }
+
 install_next() {
   mkdir -p "$scratch/projects" && cp -R "$scratch/app/node_modules/kvraft/examples/next" "$scratch/projects/" || return
   add_package projects/next

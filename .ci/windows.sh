@@ -54,4 +54,5 @@ stage_windows() {
   count_tests "Wine: lab 2A under vitest" wine_vitest -t 2A
   step "Wine: kvraft lab" exits_with 0 "2A is done" wine_lab
   step "Wine: a durable store and a cluster" in_wine node test/package/smoke/runtimes.mjs
+  step "Wine: takeovers of a shared store" in_wine node test/package/smoke/takeovers.mjs 5 "$TEST_SEED"
 }

@@ -92,8 +92,8 @@ async function develop() {
 }
 
 async function buildAndStart() {
-  // The store is open meanwhile, so a worker that opened it too would fail, whatever the timing.
-  const store = await openStore({ dataDir: "data" });
+  // The store is open meanwhile, as it is while the last release of a site still runs.
+  const store = await openStore({ dataDir: "data", shared: true });
   await store.put("votes/Raft", "40");
   const build = spawn(process.execPath, [NEXT, "build"], { env, stdio: ["ignore", "pipe", "pipe"] });
   let output = "";
@@ -104,6 +104,7 @@ async function buildAndStart() {
   assert.equal(code, 0);
   assert.match(output, /using 3 workers/);
   assert.doesNotMatch(output, /warning/i);
+  assert.match(readFileSync(".next/server/app/results.html", "utf8"), /40 votes so far/);
   await serving("start", (url) => checkPoll(url, 40));
 }
 

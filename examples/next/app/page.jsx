@@ -5,7 +5,7 @@ import { getStore } from "../lib/store.js";
 import { Poll } from "./poll.jsx";
 
 export default async function Page() {
-  // Without this, `next build` would open the store, and render the page only once.
+  // Without this, `next build` would render the page only once.
   await connection();
   const store = await getStore();
   const { entries } = await store.list(PREFIX);
