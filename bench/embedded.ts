@@ -6,8 +6,9 @@ import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 
 import { buildRelease, RELEASES, type Release } from "../tools/launcher/index.js";
-import { installLmdb, keyOf, KEYS, OPEN, VALUE, type Embedded } from "./lib/embedded.js";
+import { install, IOREDIS, keyOf, KEYS, LMDB, OPEN, VALUE, type Embedded } from "./lib/embedded.js";
 import { grouped, markdownTable, percentile, timed } from "./lib/figures.js";
+import { compareShared } from "./lib/shared.js";
 
 const START_ONCE = fileURLToPath(new URL("./lib/embedded-start.js", import.meta.url));
 const STORES = "kvraft,sqlite,lmdb";
@@ -19,6 +20,7 @@ const HELP = `npm run bench -- embedded [options]
 It needs Node 22.13 or newer, for node:sqlite, and installs lmdb into the folder on first use.
 
   --stores ${STORES}   the ratios compare the first with the second; "release" is kvraft's latest release
+  --shared                      measure a store that several processes share; it needs redis-server
   --rounds 7                    turns of each store for each load; the table has the medians
   --dir build/bench             where the data are, on a disk; removed afterwards
 `;
@@ -26,6 +28,7 @@ It needs Node 22.13 or newer, for node:sqlite, and installs lmdb into the folder
 const { values: options } = parseArgs({
   options: {
     stores: { type: "string", default: STORES },
+    shared: { type: "boolean", default: false },
     rounds: { type: "string", default: "7" },
     dir: { type: "string", default: "build/bench" },
     help: { type: "boolean", default: false },
@@ -76,7 +79,7 @@ function diskBytesOf(dir: string): number {
 
 async function packageOf(name: string): Promise<string> {
   if (name === "release") return buildRelease(process.cwd(), RELEASES.at(-1) as Release);
-  return name === "lmdb" ? installLmdb(options.dir) : "";
+  return name === "lmdb" ? install(options.dir, LMDB) : "";
 }
 
 /** Returns the CPU time of the whole process for each get, which includes that of a writer. */
@@ -134,5 +137,6 @@ else {
   mkdirSync(options.dir, { recursive: true });
   const folder = mkdtempSync(join(options.dir, "embedded-"));
   process.once("exit", () => rmSync(folder, { recursive: true, force: true }));
-  await main(folder);
+  if (options.shared) console.log(markdownTable(await compareShared(folder, install(options.dir, IOREDIS), rounds)));
+  else await main(folder);
 }

@@ -16,10 +16,11 @@ export const keyOf = (i: number): string =>
 
 const LIST_KEYS = 100;
 const FILLED_AT_ONCE = 1000;
-const LMDB = "lmdb@3.5.9";
+export const LMDB = "lmdb@3.5.9";
+export const IOREDIS = "ioredis@6.2.0";
 /** The package's own name leads to its bundle, which is what a user's program loads. */
-const KVRAFT = "kvraft/server";
-const SQLITE = "node:sqlite";
+export const KVRAFT = "kvraft/server";
+export const SQLITE = "node:sqlite";
 
 export interface Embedded {
   fill(keys: readonly string[]): unknown;
@@ -29,7 +30,7 @@ export interface Embedded {
   close(): unknown;
 }
 
-interface Sqlite {
+export interface Sqlite {
   exec(sql: string): void;
   prepare(sql: string): Record<"run" | "get" | "all", (...parameters: string[]) => unknown>;
   close(): void;
@@ -98,10 +99,10 @@ export const OPEN = {
   },
 } satisfies Record<string, (dir: string, path: string) => Promise<Embedded>>;
 
-/** Installs lmdb below a folder unless it is there, and returns the path of the package. */
-export function installLmdb(folder: string): string {
-  const prefix = resolve(folder, LMDB);
-  const path = join(prefix, "node_modules", "lmdb");
-  if (!existsSync(path)) execFileSync("npm", ["install", "--silent", "--ignore-scripts", "--prefix", prefix, LMDB]);
+/** Installs "name@version" below a folder unless it is there, and returns the path of the package. */
+export function install(folder: string, spec: string): string {
+  const prefix = resolve(folder, spec);
+  const path = join(prefix, "node_modules", spec.slice(0, spec.indexOf("@")));
+  if (!existsSync(path)) execFileSync("npm", ["install", "--silent", "--ignore-scripts", "--prefix", prefix, spec]);
   return path;
 }
