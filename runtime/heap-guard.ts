@@ -43,6 +43,8 @@ export function heapBytesOfProcess(): number {
  * `followingBytes` returns the size of the log that is still to be replayed, whose next step must fit too.
  */
 export function guardHeap(progress?: () => number, followingBytes?: () => number): () => void {
+  // Bun has no V8, and imitates its statistics by walking the whole heap.
+  if (process.versions["bun"] !== undefined) return () => {};
   let leastUsed = Infinity;
   const expectedGrowth = (): number => {
     if (progress === undefined) return Infinity;
