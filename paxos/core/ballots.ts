@@ -11,6 +11,11 @@ export function ballotOf(n: number, proposerId: number): number {
   return n * IDS_PER_ROUND + proposerId;
 }
 
+/** Returns the `n` of a ballot. */
+export function roundOf(ballot: number): number {
+  return Math.floor(ballot / IDS_PER_ROUND);
+}
+
 /** Returns the id of the server that owns a ballot. */
 export function proposerOf(ballot: number): number {
   return ballot % IDS_PER_ROUND;

@@ -1,4 +1,4 @@
-export { ballotOf, proposerOf } from "./ballots.js";
+export { ballotOf, proposerOf, roundOf } from "./ballots.js";
 export { PaxosCore } from "./core.js";
 export { votesIn } from "./rows.js";
 export type { PaxosState } from "./state.js";

@@ -7,6 +7,7 @@ import type { Clerk } from "../../kvraft/internal.js";
 import { DirectoryLockedError, poll, realRuntime, withDeadline, type CallOptions } from "../../runtime/index.js";
 import { nodeDisk, storesIn } from "../../storage/index.js";
 import { CLUSTER_FILE } from "../config/find-cluster.js";
+import { DEFAULT_GROUP } from "../config/settings.js";
 import { FILE, read, WrongDirectoryError } from "../identity/identity-file.js";
 import { storeNodeOptions } from "../store-node.js";
 import { openShared, type SharedHandle } from "./handle.js";
@@ -59,8 +60,11 @@ export async function openDirectory({ dataDir, mayCreate, warn }: DirectoryOptio
 }
 
 async function checkIsStore(dataDir: string, mayCreate: boolean): Promise<void> {
-  if (existsSync(join(dataDir, FILE)))
-    throw new WrongDirectoryError(`${dataDir} is inside a data directory; name ${dirname(resolve(dataDir))} instead`);
+  const ofNode = [resolve(dataDir), resolve(dataDir, "..")].find(
+    (path) => existsSync(join(path, FILE)) && existsSync(join(path, DEFAULT_GROUP)),
+  );
+  if (ofNode !== undefined)
+    throw new WrongDirectoryError(`${dataDir} is inside a data directory; name ${dirname(ofNode)} instead`);
   const stored = await read(join(dataDir, "node-1"), nodeDisk);
   const stores = storesIn(dataDir);
   const hasOtherNodes = stores.some((path) => basename(path) !== "node-1") || (stored?.nodes.length ?? 1) > 1;

@@ -16,7 +16,7 @@ import { inheritOwner } from "../../storage/index.js";
 const FILE = "lock-0-leases.sock.log";
 /** The file is rewritten when it has this many lines more than twice its leases. */
 const SPARE_LINES = 4096;
-const LINE = /^(\d+) (\d+) (\d+)\n/gm;
+const LINE = /^(\d+) (\d+) (\d+)(?: (\d+))?\n/gm;
 
 /** A moment by two clocks that all processes share. */
 interface Moment {
@@ -24,10 +24,15 @@ interface Moment {
   readonly uptimeMs: number;
 }
 
+interface Renewal extends Moment {
+  /** Set if no owner has seen a renewal: there was none from this moment to the end of that term. */
+  readonly idleThroughTerm?: number | undefined;
+}
+
 export class LeaseLedger implements RenewalRecord {
   readonly #path: string;
   readonly #runtime: Runtime;
-  #renewedAt = new Map<Granted["id"], Moment>();
+  #renewedAt = new Map<Granted["id"], Renewal>();
   #lastMoment: Moment = { wallMs: 0, uptimeMs: 0 };
   /** False while the log is replayed, whose grants are not new. */
   #isRecording = false;
@@ -37,18 +42,28 @@ export class LeaseLedger implements RenewalRecord {
   constructor(directory: string, runtime: Runtime) {
     this.#path = join(directory, FILE);
     this.#runtime = runtime;
-    for (const [, id, wallMs, uptimeMs] of textOf(this.#path).matchAll(LINE))
-      this.#renewedAt.set(Number(id), { wallMs: Number(wallMs), uptimeMs: Number(uptimeMs) });
+    for (const [, id, wallMs, uptimeMs, term] of textOf(this.#path).matchAll(LINE)) {
+      const idleThroughTerm = term === undefined ? undefined : Number(term);
+      this.#renewedAt.set(Number(id), { wallMs: Number(wallMs), uptimeMs: Number(uptimeMs), idleThroughTerm });
+    }
   }
 
   /**
-   * Begins to record, once the log is replayed. An owner that was killed may not have noted its last grants. Otherwise
-   * an unknown lease is one of `kvraft serve`, which may renew it again without noting that.
+   * Begins to record, once the log is replayed. An unknown lease, such as a restored one, counts from now. Its holder may
+   * be a client of `kvraft serve`, which notes no renewals, so that count starts again after a term of another leader.
+   * `term` rises by one with each election.
    */
-  begin(leases: readonly Granted[], wasKilled: boolean): void {
+  begin(leases: readonly Granted[], term: number): void {
     const known = this.#renewedAt;
     this.#renewedAt = new Map();
-    for (const { id } of leases) if (wasKilled || known.has(id)) this.#renewedAt.set(id, known.get(id) ?? this.#now());
+    for (const lease of leases) {
+      const noted = known.get(lease.id);
+      if (noted !== undefined && noted.idleThroughTerm === undefined) this.#renewedAt.set(lease.id, noted);
+      else if (hasHolder(lease)) {
+        const since = noted?.idleThroughTerm === term - 1 ? noted : this.#now();
+        this.#renewedAt.set(lease.id, { ...since, idleThroughTerm: term });
+      }
+    }
     this.#isRecording = true;
     this.#write(() => this.#rewrite());
   }
@@ -56,6 +71,8 @@ export class LeaseLedger implements RenewalRecord {
   remainingMs(lease: Granted): number {
     const then = this.#renewedAt.get(lease.id);
     if (then === undefined || !hasHolder(lease)) return Infinity;
+    // Only `begin` can tell whether another leader came between.
+    if (then.idleThroughTerm !== undefined && !this.#isRecording) return Infinity;
     const now = this.#now();
     // The wall clock can be set, so it counts alone only after a reboot.
     const byUptime = now.uptimeMs < then.uptimeMs ? Infinity : now.uptimeMs - then.uptimeMs;
@@ -122,8 +139,8 @@ function hasHolder(lease: Granted): boolean {
   return !lease.isOwn || [LOCKS, JOBS].some((prefix) => lease.keyFrom("")?.startsWith(prefix));
 }
 
-function lineOf([id, { wallMs, uptimeMs }]: readonly [Granted["id"], Moment]): string {
-  return `${id} ${wallMs} ${uptimeMs}\n`;
+function lineOf([id, { wallMs, uptimeMs, idleThroughTerm }]: readonly [Granted["id"], Renewal]): string {
+  return `${id} ${wallMs} ${uptimeMs}${idleThroughTerm === undefined ? "" : ` ${idleThroughTerm}`}\n`;
 }
 
 function textOf(path: string): string {

@@ -3,6 +3,7 @@ import { join } from "node:path";
 
 import type { KVServer } from "../../kvraft/internal.js";
 import { makeService, Server } from "../../labrpc/internal.js";
+import { roundOf } from "../../paxos/internal.js";
 import { ignoreExpected, Internal, poll, type DiskLock } from "../../runtime/index.js";
 import { HANDLERS } from "../../service/internal.js";
 import { hideNodeFromGit, IGNORE_FILE, inheritingDisk, inheritOwner, isOfOtherUser } from "../../storage/index.js";
@@ -107,9 +108,10 @@ async function catchUp(sharing: Sharing, group: Group, ledger: LeaseLedger, sign
   server[Internal.recordRenewals](ledger);
   if (isCommand) keepLimits(server);
   if (group.raft.members().latest.members.length > 1) throw memberError(directory.dataDir);
-  const leftovers = await directory.filesOfOwners();
+  const isPaxos = (await directory.identity())?.engine === "paxos";
+  const elections = (): number => (isPaxos ? roundOf(group.raft.getState().term) : group.raft.getState().term);
   const begin = async (): Promise<boolean> => {
-    await server.read(() => ledger.begin(server.store.leases.objects, leftovers.length > 0), { signal });
+    await server.read(() => ledger.begin(server.store.leases.objects, elections()), { signal });
     await server.endLeases((lease) => isOfClosedStore(lease) || ledger.remainingMs(lease) <= 0);
     return true;
   };
@@ -119,7 +121,7 @@ async function catchUp(sharing: Sharing, group: Group, ledger: LeaseLedger, sign
     return group.raft.getState().isLeader && begin().catch(ignoreExpected);
   });
   if (group.kv?.group.isSharded === true) throw memberError(directory.dataDir);
-  await directory.remove(leftovers);
+  await directory.remove(await directory.filesOfOwners());
 }
 
 export function memberError(dataDir: string): WrongDirectoryError {

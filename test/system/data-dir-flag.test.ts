@@ -86,7 +86,8 @@ test("a cluster's directory, a node's own, and that of a store that does not sha
   expect((await on(nodes.dataDir, "put a 1")).err).toMatch(/belongs to a cluster.*--nodes/);
   const dataDir = scratch();
   await share(dataDir, { shared: false });
-  expect((await on(join(dataDir, "node-1"), "put a 1")).err).toContain(`name ${dataDir} instead`);
+  for (const inside of ["node-1", "node-1/kv"])
+    expect((await on(join(dataDir, inside), "put a 1")).err).toContain(`name ${dataDir} instead`);
   expect((await on(dataDir, "get a")).err).toContain("pass shared: true");
 });
 

@@ -228,6 +228,28 @@ describe("locks", () => {
     },
   );
 
+  test.each([
+    { engine: "raft", shared: true },
+    { engine: "paxos", shared: true },
+    { engine: "raft", shared: false },
+    { engine: "paxos", shared: false },
+  ])("a lock without a noted renewal, as after a restore, ages only while all owners share: %o", async (between) => {
+    const dataDir = scratch();
+    const store = { engine: between.engine };
+    await (
+      await sharer(dataDir, 'await kv.lock("a", { ttlMs: 3000 })', { store })
+    ).ended;
+    rmSync(join(dataDir, "node-1/lock-0-leases.sock.log"));
+    for (const options of [store, between]) {
+      const kv = await share(dataDir, options);
+      await kv.increment("n");
+      await kv.close();
+    }
+    await sleep(3050);
+    const isFree = (await (await share(dataDir)).tryLock("a")) !== null;
+    expect(isFree).toBe(between.shared);
+  });
+
   test("the locks of a store that was not shared end at once", async () => {
     const dataDir = scratch();
     await (await sharer(dataDir, 'await kv.lock("a", { ttlMs: 600_000 })', { store: { shared: false } })).kill();
