@@ -36,7 +36,8 @@ async function holdLock(dataDir) {
 }
 
 test.each(["closed", "running"])("the commands work on a %s store", async (state) => {
-  const [dataDir, files] = [scratch(), scratch()];
+  const dataDir = scratch();
+  const files = scratch();
   if (state === "running") await sharer(dataDir);
   const steps = [
     ["put a 1"],

@@ -182,7 +182,8 @@ describe("the life of a process", () => {
 
   test("closing a handle releases its locks, and the others go on", async () => {
     const dataDir = scratch();
-    const [first, second] = [await share(dataDir), await share(dataDir)];
+    const first = await share(dataDir);
+    const second = await share(dataDir);
     await first.lock("a", { ttlMs: 600_000 });
     await first.close();
     await expect(first.get("k")).rejects.toMatchObject({ code: "CLOSED" });
