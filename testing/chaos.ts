@@ -124,13 +124,14 @@ export class Chaos {
     const { kind, random, period } = fault;
     const moment = pick(random, AIMS);
     if (moment === null) return this.#hitAnyProgram(fault);
-    const holders = moment === "lock" ? this.#awakePrograms().filter(({ calls }) => calls.holdsLock) : [];
+    const holders = moment === "lock" ? this.#awakeTargets(kind).filter(({ calls }) => calls.holdsLock) : [];
     if (holders.length > 0) return this.#hitProgram(fault, pick(random, holders), moment);
     const trigger: Trigger = {
       moment,
       dropsReply: kind === "isolateApp",
       // Otherwise a program that works in bursts would be hit only in the first call of each.
       skips: moment === "lock" ? 0 : Math.floor(sample(random, [1, 5])) - 1,
+      canHit: (program) => canHit(kind, program),
       // The timer lets the code that is running reach its next wait, and fires before the reply arrives.
       fire: (program) => clock.setTimeout(() => this.#hitProgram(fault, program, moment), 0),
     };
@@ -143,12 +144,12 @@ export class Chaos {
     }, waitMs);
   }
 
-  #awakePrograms(): Program[] {
-    return this.#context.programs.filter(({ machine }) => machine.isOn && !machine.isPaused);
+  #awakeTargets(kind: FaultKind): Program[] {
+    return this.#context.programs.filter((each) => canHit(kind, each) && each.machine.isOn && !each.machine.isPaused);
   }
 
   #hitAnyProgram(fault: Fault): void {
-    const programs = this.#awakePrograms();
+    const programs = this.#awakeTargets(fault.kind);
     if (programs.length > 0) this.#hitProgram(fault, pick(fault.random, programs), null);
   }
 
@@ -213,6 +214,10 @@ export class Chaos {
     period.undos.add(once);
     this.#context.clock.setTimeout(once, durationMs);
   }
+}
+
+export function canHit(kind: FaultKind, program: Program): boolean {
+  return kind !== "crashApp" || program.mayCrash;
 }
 
 /** One fault in four ignores the known deadlines, because a program may have others, such as `AbortSignal.timeout`. */

@@ -32,6 +32,16 @@ export interface RunOptions {
    * cluster.run("./server.js", { modules: { pg: fakePg, "./mailer.js": "./test/fake-mailer.js" } });
    */
   readonly modules?: Readonly<Record<string, object | string>> | undefined;
+  /**
+   * Whether `chaos` may crash the machine. Pass false for a fake server that keeps its data in memory. It is still
+   * paused and cut off. Default: true.
+   */
+  readonly crashes?: boolean | undefined;
+  /**
+   * Whether the service starts again 100 ms after an exit or a fatal signal, as under a supervisor. After `crash()` it
+   * stays down. Default: false, and an exit with an error code causes a warning.
+   */
+  readonly restart?: boolean | undefined;
 }
 
 /** The machine of a server or of a program. */
@@ -69,7 +79,7 @@ export interface SimulatedService extends SimulatedMachine {
   kill(signal?: string | number): void;
   /** Waits for the end of the present boot, and resolves to `exitCode`. @throws TimeoutError, AbortError */
   exited(options?: CallOptions): Promise<number | null>;
-  /** Waits until the program listens on a port. @throws KvraftError (PROCESS_EXITED) if it exits; TimeoutError, AbortError */
+  /** Waits until the program listens on a port. @throws KvraftError (PROCESS_EXITED) if it exits for good; TimeoutError, AbortError */
   listening(options?: CallOptions): Promise<void>;
 }
 

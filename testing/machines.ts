@@ -25,6 +25,8 @@ export interface Program extends MachineMember {
   earlyReads: number;
   /** Whether `run` has started it, so that other programs can reach it. */
   readonly isService: boolean;
+  /** Whether `chaos` may crash it. */
+  readonly mayCrash: boolean;
 }
 
 export interface ProgramMain {

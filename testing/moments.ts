@@ -19,6 +19,7 @@ export interface Trigger {
   readonly dropsReply: boolean;
   /** How many such moments pass first. */
   skips: number;
+  readonly canHit: (program: Program) => boolean;
   readonly fire: (program: Program) => void;
 }
 
@@ -67,7 +68,7 @@ export class Moments {
   #reach(moment: Moment, program: Program): Trigger | undefined {
     const trigger = this.#triggers.get(moment);
     if (trigger === undefined || !program.machine.isOn || program.machine.isPaused) return undefined;
-    if (trigger.skips-- > 0) return undefined;
+    if (!trigger.canHit(program) || trigger.skips-- > 0) return undefined;
     this.#triggers.delete(moment);
     trigger.fire(program);
     return trigger;

@@ -34,6 +34,7 @@ export interface Run {
   readonly plan: RunPlan;
   readonly counts: { calls: number; successfulCalls: number };
   readonly clientNames: string[];
+  readonly warnings: Set<string>;
   report: SimReport;
   faults: readonly LoggedFault[];
   /** What the test and its programs were waiting for at the end. */
@@ -70,6 +71,7 @@ export async function runOnce(
     plan,
     counts: { calls: 0, successfulCalls: 0 },
     clientNames: [],
+    warnings: new Set(),
     report: { traceHash: "", events: 0, virtualMs: 0 },
     faults: [],
     waiting: [],
@@ -107,6 +109,7 @@ export async function runOnce(
         sent,
         onSpawnSends: (data) => void hash.update(data),
         journal: getOrMake(journals, plan, () => []),
+        warn: (message) => void run.warnings.add(message),
         onBorrowedClerk: () => void (run.hasBorrowedClerk = true),
         onProgramError: (program, error) => {
           run.failure ??= { error, program };

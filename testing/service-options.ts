@@ -5,7 +5,7 @@ import { isBuiltin } from "node:module";
 import { isAbsolute, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 
-import { checkIsOptions, InvalidArgumentError, listOf, mustBe, someOf } from "../runtime/index.js";
+import { boolean, checkIsOptions, InvalidArgumentError, listOf, mustBe, someOf } from "../runtime/index.js";
 import type { RunOptions } from "./contract.js";
 import type { ServiceSpec } from "./services/index.js";
 
@@ -23,13 +23,27 @@ const CHECKS = {
   args: listOf(textOf, "strings"),
   modules: (value: unknown, field: string): ServiceSpec["fakes"] =>
     new Map(entriesOf(value, field).map(([name, fake]) => [moduleId(name), fakeOf(fake, `${field}["${name}"]`)])),
+  crashes: boolean,
+  restart: boolean,
 };
 
+export interface RunSpec extends ServiceSpec {
+  readonly crashes: boolean;
+  readonly restart: boolean;
+}
+
 /** @throws InvalidArgumentError */
-export function specOf(file: unknown, options: RunOptions, defaultName: string): ServiceSpec {
+export function specOf(file: unknown, options: RunOptions, defaultName: string): RunSpec {
   checkIsOptions("run", options, Object.keys(CHECKS));
-  const { name = defaultName, env = {}, args = [], modules = new Map() } = someOf(CHECKS)(options, "");
-  return { name, file: existingFile(file, "the entry file of run"), env, args, fakes: modules };
+  const {
+    name = defaultName,
+    env = {},
+    args = [],
+    modules = new Map(),
+    crashes = true,
+    restart = false,
+  } = someOf(CHECKS)(options, "");
+  return { name, file: existingFile(file, "the entry file of run"), env, args, fakes: modules, crashes, restart };
 }
 
 function entriesOf(value: unknown, field: string): [string, unknown][] {

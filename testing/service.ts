@@ -13,12 +13,18 @@ import type { Boot, BootContext } from "./services/index.js";
 /** A test can read this many of the last characters, or up to twice as many. */
 const MAX_OUTPUT_LENGTH = 1_000_000;
 const LISTEN_POLL_MS = 5;
+/** The default of systemd. */
+const RESTART_DELAY_MS = 100;
 
 export interface ServiceContext {
   readonly clock: Clock;
   readonly log: FaultLog;
   readonly output: Output;
   readonly recorder: RunRecorder | undefined;
+  /** Whether the service starts again after an exit or a fatal signal. */
+  readonly restarts: boolean;
+  /** Warns the tester. Each text is shown once, with the first seed that causes it. */
+  readonly warn: (message: string) => void;
   /** Lets the test wait for something, and names that if the seed times out. */
   readonly wait: <T>(what: string, options: CallOptions, promise: Promise<T>) => Promise<T>;
   /** Both are called as code of the machine. */
@@ -60,6 +66,11 @@ export class Service implements ProgramMain {
   onExit(code: number): void {
     this.exitCode = code;
     this.#hangUp(`exits with code ${code}`);
+    if (this.#context.restarts) this.#scheduleRestart();
+    else if (code !== 0) {
+      const remedy = "if a supervisor would start it again, pass restart: true to cluster.run";
+      this.#context.warn(`${this.#program().name} has exited with code ${code}; ${remedy}`);
+    }
   }
 
   onEnd(): void {
@@ -80,6 +91,16 @@ export class Service implements ProgramMain {
     this.signalCode = signal;
     this.#hangUp(`is killed by ${signal}`);
     this.#program().machine.crash(false);
+    if (this.#context.restarts) this.#scheduleRestart();
+  }
+
+  #scheduleRestart(): void {
+    const { ended } = this;
+    this.#context.clock.setTimeout(() => {
+      const { machine, isKeptDown } = this.#program();
+      const hasStartedSince = this.ended !== ended;
+      if (!hasStartedSince && !isKeptDown) machine.start();
+    }, RESTART_DELAY_MS);
   }
 
   #hangUp(why: string): void {
@@ -125,7 +146,7 @@ export class ServiceHandle extends MachineHandle implements SimulatedService {
   kill(signal: string | number = "SIGTERM"): void {
     const name = signalName(signal);
     if (!this.isOn) return;
-    if (name === "SIGKILL") return this.crash();
+    if (name === "SIGKILL" && !this.#context.restarts) return this.crash();
     if (name === "SIGSTOP") return this.isPaused ? undefined : this.pause();
     if (name === "SIGCONT") this.resume();
     this.#context.log.note(`${this.name} gets ${name}`);
@@ -141,7 +162,8 @@ export class ServiceHandle extends MachineHandle implements SimulatedService {
     checkOptions("listening", options, CALL_OPTIONS);
     let isAbandoned = false;
     const listens = poll(this.#context.clock, { intervalMs: LISTEN_POLL_MS }, () => {
-      if (isAbandoned || this.exitCode === null) return isAbandoned || Boolean(this.#service.endpoint?.ports.size);
+      if (isAbandoned) return true;
+      if (this.exitCode === null || this.#context.restarts) return Boolean(this.#service.endpoint?.ports.size);
       const message = `${this.name} has exited with code ${this.exitCode} instead of listening; its output may say why`;
       throw new KvraftError("PROCESS_EXITED", message);
     });

@@ -35,9 +35,14 @@ export async function simulateStore(
   let undecidedSeeds = 0;
   let faultlessSeeds = 0;
   let hasBorrowedClerk = false;
+  const warned = new Set<string>();
   for (let i = 0; i < settings.seeds; i++) {
     const plan = { seed: settings.firstSeed + i, onlyFaults: settings.onlyFaults, isCompared: i === 0 };
     const run = await runOnce(settings, body, plan);
+    for (const warning of run.warnings) {
+      if (!warned.has(warning)) emitWarning(`seed ${plan.seed}: ${warning}`);
+      warned.add(warning);
+    }
     if (run.failure !== undefined) throw await investigate(settings, body, run);
     if (plan.isCompared) {
       const again = await runOnce(settings, body, plan);

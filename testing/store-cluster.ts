@@ -6,7 +6,7 @@ import type { CallOptions, Clock, Random, Runtime, Sockets } from "../runtime/in
 import { clientActor, clientName, exitError, runningScopes, socketsOf } from "../sim/internal.js";
 import type { NetObserver, Process, Scopes } from "../sim/internal.js";
 import { CallObserver, type CallContext } from "./calls.js";
-import { APP_FAULTS, Chaos, SERVER_FAULTS } from "./chaos.js";
+import { APP_FAULTS, canHit, Chaos, SERVER_FAULTS } from "./chaos.js";
 import type { ChaosOptions, FaultKind, PartitionSide, RunOptions, SimulatedCluster } from "./contract.js";
 import type { SimulatedMachine, SimulatedProgram, SimulatedService, SpawnOptions } from "./contract.js";
 import type { FaultLog } from "./fault-log.js";
@@ -42,6 +42,7 @@ export interface RunContext extends CallContext {
   /** The names of the programs and of the test's Clerks, by client number. */
   readonly clientNames: string[];
   readonly onSpawnSends: (data: Uint8Array | string) => void;
+  readonly warn: ServiceContext["warn"];
   readonly onBorrowedClerk: () => void;
   readonly onProgramError: (name: string, error: unknown) => void;
 }
@@ -175,7 +176,7 @@ export class StoreCluster implements SimulatedCluster {
   }
 
   run(file: string | URL, options: RunOptions = {}): SimulatedService {
-    const { log, output, recorder } = this.#context;
+    const { log, output, recorder, warn } = this.#context;
     const spec = specOf(file, options, `service${this.#services.length + 1}`);
     const host = (this.#serviceHost ??= this.#makeServiceHost());
     host.reserve(spec.name);
@@ -184,6 +185,8 @@ export class StoreCluster implements SimulatedCluster {
       log,
       output,
       recorder,
+      warn,
+      restarts: spec.restart,
       wait: (what, limits, promise) => this.#wait(what, limits, promise),
       endpoint: () => host.network.current(),
       boot: (process, own) => {
@@ -193,7 +196,7 @@ export class StoreCluster implements SimulatedCluster {
       },
     };
     const service: Service = new Service(() => program, context);
-    const program = this.#addProgram(spec.name, service);
+    const program = this.#addProgram(spec.name, service, spec.crashes);
     const handle = new ServiceHandle(program, service, context);
     this.#services.push(service);
     this.#members.set(handle, program);
@@ -264,7 +267,7 @@ export class StoreCluster implements SimulatedCluster {
   }
 
   #hasTarget(kind: FaultKind): boolean {
-    if (APP_FAULTS.includes(kind)) return this.#programs.length > 0;
+    if (APP_FAULTS.includes(kind)) return this.#programs.some((program) => canHit(kind, program));
     return kind !== "partition" || this.#handles.length > 1;
   }
 
@@ -275,7 +278,7 @@ export class StoreCluster implements SimulatedCluster {
     return limited.finally(() => this.#waits.delete(wait));
   }
 
-  #addProgram(name: string, main: ProgramMain): Program {
+  #addProgram(name: string, main: ProgramMain, mayCrash = true): Program {
     const { runtime, clientNames, recorder } = this.#context;
     const client = clientNames.length;
     const member = this.#addClient(name);
@@ -293,7 +296,7 @@ export class StoreCluster implements SimulatedCluster {
       onEnd: () => main.onEnd?.(),
     });
     const isService = main instanceof Service;
-    const program: Program = { ...member, machine, calls, isKeptDown: false, earlyReads: 0, isService };
+    const program: Program = { ...member, machine, calls, isKeptDown: false, earlyReads: 0, isService, mayCrash };
     this.#programs.push(program);
     this.#observers.set(program, calls);
     this.#partitions.addProgram(program);
