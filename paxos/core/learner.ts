@@ -13,6 +13,8 @@ const MAX_SCALE = 1024;
 
 /** On a lossy network, a Learn request counts as lost after this fraction of the election timeout. */
 const LEARN_TIMEOUT_FRACTION = 0.5;
+/** Each reply that comes after that doubles the time, up to this factor, until the learner has caught up. */
+const MAX_TIMEOUT_FACTOR = 8;
 /** On a reliable network, its source counts as stalled after this many election timeouts. */
 const STALLED_TIMEOUTS = 5;
 
@@ -72,7 +74,7 @@ export function requestChosen(state: PaxosState): void {
 function isOverdue(state: PaxosState): boolean {
   const { config, learnAsked, learnFrom, learnRequests, now } = state;
   const timeouts = (now - learnRequests.oldestSentAt) / config.electionTimeoutMinMs;
-  if (config.lossyNetwork) return timeouts >= LEARN_TIMEOUT_FRACTION;
+  if (config.lossyNetwork) return timeouts >= LEARN_TIMEOUT_FRACTION * state.learnTimeoutFactor;
   return timeouts >= STALLED_TIMEOUTS * 2 ** state.learnTimeouts && (state.isLeader() || learnFrom !== learnAsked);
 }
 
@@ -152,7 +154,7 @@ function chunkFor(
 }
 
 export function handleLearnReply(state: PaxosState, from: number, message: LearnReply): void {
-  if (!state.learnRequests.isInflight(message.seq)) return;
+  if (!state.learnRequests.isInflight(message.seq)) return noteLateReply(state);
   const before = state.commitIndex;
   if (message.snapshot !== null) {
     if (!receiveChunk(state, from, message, message.snapshot)) return tryNextSource(state);
@@ -162,10 +164,15 @@ export function handleLearnReply(state: PaxosState, from: number, message: Learn
     if (state.commitIndex === before) return tryNextSource(state);
   }
   state.learnTimeouts = 0;
+  if (state.commitIndex >= state.knownCommit) state.learnTimeoutFactor = 1;
   state.learnScale = Math.min(state.learnScale * 2, MAX_SCALE);
   if (message.commitIndex > state.knownCommit) noteChosen(state, message.commitIndex, from);
   if (state.isLeader()) maybeCommit(state);
   requestChosen(state);
+}
+
+function noteLateReply(state: PaxosState): void {
+  if (state.learnTimeouts > 0) state.learnTimeoutFactor = Math.min(2 * state.learnTimeoutFactor, MAX_TIMEOUT_FACTOR);
 }
 
 export function handleLearnUnanswered(state: PaxosState, seq: number): void {

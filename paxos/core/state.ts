@@ -37,6 +37,8 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
   learnFailures = 0;
   /** The Learn requests that have timed out since the last useful reply. */
   learnTimeouts = 0;
+  /** @internal Stretches the timeout of Learn requests on a lossy network whose replies come late. */
+  learnTimeoutFactor = 1;
   /** The `scale` of the next Learn request. */
   learnScale = 1;
   /** For each learner, the snapshot being sent to it, which may not be the newest, and the time of its last request. */
