@@ -47,8 +47,8 @@ const OPEN = {
   },
 
   async redis(socket: string, ioredis: string): Promise<Calls> {
-    const Client = createRequire(import.meta.url)(ioredis) as new (path: string) => Redis;
-    const redis = new Client(socket);
+    const Client = createRequire(import.meta.url)(ioredis) as new (options: { path: string }) => Redis;
+    const redis = new Client({ path: socket });
     await redis.mset(keys.flatMap((key) => [key, VALUE]));
     return { get: (key) => redis.get(key) };
   },

@@ -1,5 +1,6 @@
 // `embedded --shared`: a store that several processes share, beside SQLite, Redis and a store that is not shared.
 
+import assert from "node:assert";
 import { fork, spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { cpSync, mkdirSync } from "node:fs";
@@ -15,6 +16,7 @@ const TURN_MS = 500;
 
 async function start(kind: Kind, place: string, library = ""): Promise<ChildProcess> {
   const worker = fork(WORKER, [kind, place, library], { execArgv: ["--no-warnings"] });
+  worker.once("exit", (code) => assert(!code, `the process for ${kind} has failed`));
   await once(worker, "message");
   return worker;
 }
