@@ -29,7 +29,7 @@ export interface RunOptions {
    * Replaces modules, by package name, built-in name or path. An object is the module's exports, and outlives the program's
    * crashes. A path or URL names a file that each boot loads instead.
    * @example
-   * cluster.run("./server.js", { modules: { pg: fakePg, "./mailer.js": "./test/fake-mailer.js" } });
+   * cluster.run("./server.js", { modules: { "./mailer.js": "./test/fake-mailer.js" } });
    */
   readonly modules?: Readonly<Record<string, object | string>> | undefined;
   /**
