@@ -45,6 +45,6 @@ const server = createServer(async (request, response) => {
 server.listen(PORT, HOST, () => console.log(`listening on port ${server.address().port}`));
 
 for (;;) {
-  await clerk.withLock("statement", { ttlMs: 1000 }, ({ token }) => publishStatement(pool, token)).catch(report);
+  await clerk.withLock("statement", { ttlMs: 2000 }, ({ token }) => publishStatement(pool, token)).catch(report);
   await sleep(200);
 }

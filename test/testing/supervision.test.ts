@@ -15,7 +15,8 @@ const EXITS = `console.log("up"); setTimeout(() => process.exit(Number(process.a
 test("chaos crashes only the machines that allow it", async () => {
   const file = writeProgram(SERVER);
   await simulateStore({ seeds: 5 }, async (cluster) => {
-    const [fake, web] = [cluster.run(file, { crashes: false }), cluster.run(file)];
+    const fake = cluster.run(file, { crashes: false });
+    const web = cluster.run(file);
     await cluster.chaos(15_000, { faults: ["crashApp"] });
     await web.listening();
     expect(fake.output).toBe("up\n");
