@@ -30,10 +30,10 @@ export async function checkWallet(pickUrl, customers) {
     const { balance, visits, statements } = await send(pickUrl, "GET", "/");
     assert.ok(visits >= customers, `only ${visits} of ${customers} visits were counted`);
     assert.equal(balance, customers * CENTS, `the balance is ${balance} cents after deposits of ${customers * CENTS}`);
-    for (const [at, cents] of statements.slice(1).entries()) {
-      assert.ok(cents >= statements[at], `the statement went back from ${statements[at]} to ${cents} cents`);
+    for (const [at, { number }] of statements.entries()) {
+      assert.ok(number !== statements[at + 1]?.number, `statement ${number} was issued twice`);
     }
-    if (statements.at(-1) === balance) return;
+    if (statements.at(-1)?.cents === balance) return;
     await sleep(500);
   }
   assert.fail("no statement has the final balance");

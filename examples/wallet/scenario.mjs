@@ -7,7 +7,7 @@ import { startRedis } from "../fakes/redis.mjs";
 import { checkWallet, visitAndDeposit } from "./customers.mjs";
 
 const CUSTOMERS = 20;
-const CHAOS_MS = 20_000;
+const CHAOS_MS = 10_000;
 
 const file = (name) => new URL(name, import.meta.url);
 

@@ -1,5 +1,5 @@
 // A wallet, of which any number of instances may run. It books deposits in Postgres, counts visits in Redis, and
-// publishes statements under a kvraft lock. It knows nothing of the simulator.
+// issues numbered statements under a kvraft lock. It knows nothing of the simulator.
 // Its settings are HOST, PORT, DATABASE_URL, REDIS_URL, and the KVRAFT_* variables that `connect` reads.
 import { createServer } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -21,7 +21,7 @@ const pool = new Pool({ connectionString: DATABASE_URL, connectionTimeoutMillis:
 pool.on("error", report);
 
 async function summary() {
-  const sql = "SELECT balance, ARRAY(SELECT cents FROM statements ORDER BY number) AS statements FROM wallet";
+  const sql = "SELECT balance, ARRAY(SELECT to_json(s) FROM statements s ORDER BY number) AS statements FROM wallet";
   const { rows } = await pool.query(sql);
   return { ...rows[0], visits: Number(await redis.get("visits")) };
 }
@@ -45,6 +45,6 @@ const server = createServer(async (request, response) => {
 server.listen(PORT, HOST, () => console.log(`listening on port ${server.address().port}`));
 
 for (;;) {
-  await clerk.withLock("statement", { ttlMs: 2000 }, ({ token }) => publishStatement(pool, token)).catch(report);
+  await clerk.withLock("statement", { ttlMs: 1000 }, ({ token }) => publishStatement(pool, token)).catch(report);
   await sleep(200);
 }
