@@ -3,7 +3,7 @@
 import { KV_SERVICE, KVClerk, StoppedError, type Clerk, type Query } from "../../kvraft/internal.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { backgroundRuntime, emitWarning, getOrMake, Internal, ProcessRef, processWide } from "../../runtime/index.js";
-import { realRuntime, type CallOptions } from "../../runtime/index.js";
+import { realRuntime, TimeoutError, type CallOptions } from "../../runtime/index.js";
 import { resolveLimits } from "../../transport/index.js";
 import { onlineBackup } from "../backup/online.js";
 import type { BackupOptions } from "../backup/options.js";
@@ -134,16 +134,22 @@ function handleOf(
     onWaiting: ({ reason }) => warn(`calls of a shared store have no reply yet. ${reason}`, WAITING_WARNING_MS),
     [Internal.readLocally]: (query: Query) => participant.link?.readLocally?.(query),
   });
+  let ownerAtClose: string | undefined;
   stopAfterClosing(clerk, runtime.clock, (limits) => {
+    ownerAtClose = participant.endOf("store").about?.().name;
     state.isClosed = true;
     return leave(limits);
   });
+  const nameOwner = (error: unknown): never => {
+    if (error instanceof TimeoutError && ownerAtClose !== undefined) error.message += `; it waited for ${ownerAtClose}`;
+    throw error;
+  };
   for (const name of COMPOSITE_CALLS) wrapResult(clerk, name, (result) => calls.during(result));
   for (const name of ["close", Symbol.asyncDispose] as const) {
     wrapResult(clerk, name, (result) => {
       handle.isClosing = true;
       // A listener of "beforeExit" may close the store each time. That must not revive the event loop forever.
-      return state.isClosed ? result : participant.processRef.during(result);
+      return state.isClosed ? result : participant.processRef.during(result).catch(nameOwner);
     });
   }
   const node = untilClosed(participant.endOf("node"), state);

@@ -270,6 +270,9 @@ describe("trouble", () => {
     const waiting = kv.increment("n");
     await expect(kv.get("k", { timeoutMs: 100 })).rejects.toMatchObject({ code: "TIMEOUT", message: named });
     await expect.poll(warned).toEqual([named]);
+    const closing = await share(dataDir);
+    closing.get("k").catch(() => {});
+    await expect(closing.close({ timeoutMs: 100 })).rejects.toMatchObject({ code: "TIMEOUT", message: named });
     owner.child.kill("SIGCONT");
     expect([await waiting, ownerOf(dataDir).pid]).toEqual([1, owner.pid]);
   });
