@@ -66,6 +66,7 @@ export const callEnds = Symbol.for("kvraft.key.callEnds");
 export const output = Symbol.for("kvraft.key.output");
 export const programEvent = Symbol.for("kvraft.key.programEvent");
 export const request = Symbol.for("kvraft.key.request");
+export const tcpMessage = Symbol.for("kvraft.key.tcpMessage");
 export const callYields = Symbol.for("kvraft.key.callYields");
 export const router = Symbol.for("kvraft.key.router");
 export const isBatching = Symbol.for("kvraft.key.isBatching");

@@ -8,7 +8,7 @@ export type { Scope, ScopeProgram, Scopes, StandIns, WrappedCall } from "./globa
 export { callingFiles, HARMLESS_SIGNALS, installStubsEarly, intercept, runningScopes, keepGuard } from "./guard.js";
 export type { MachineContext } from "./cluster/machine.js";
 export { entryIn, HOLE, logChanges, storedLog } from "./record/logs.js";
-export { checkConditions, NameServer, socketsOf } from "./net/index.js";
+export { checkConditions, NameServer, socketsOf, type TcpSocket, type WriteObserver } from "./net/index.js";
 export {
   EventKind,
   type KvEntry,
@@ -23,6 +23,7 @@ export {
   findIllegal,
   pageWith,
 } from "./record/index.js";
+export { actorOf } from "./record/messages.js";
 export { PROGRAM_EVENTS } from "./record/format.js";
 export { HistoryStepAt } from "./history.js";
 export { SIGNALS } from "./globals/signals.js";

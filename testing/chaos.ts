@@ -43,6 +43,7 @@ const AIMS: readonly (Moment | null)[] = [
   "startup",
   null,
 ];
+const AIMS_WITH_REQUESTS: readonly (Moment | null)[] = [...AIMS, "request", "request", "request"];
 /** If its moment has not come by then, a fault hits any program. */
 const MAX_WAIT_MS = 3000;
 
@@ -122,7 +123,7 @@ export class Chaos {
   #aim(fault: Fault): void {
     const { clock, moments } = this.#context;
     const { kind, random, period } = fault;
-    const moment = pick(random, AIMS);
+    const moment = pick(random, this.#aims());
     if (moment === null) return this.#hitAnyProgram(fault);
     const holders = moment === "lock" ? this.#awakeTargets(kind).filter(({ calls }) => calls.holdsLock) : [];
     if (holders.length > 0) return this.#hitProgram(fault, pick(random, holders), moment);
@@ -142,6 +143,13 @@ export class Chaos {
     clock.setTimeout(() => {
       if (moments.disarm(trigger)) this.#hitAnyProgram(fault);
     }, waitMs);
+  }
+
+  /** Programs that call other machines may use little of the store, so no fault waits for a moment that they lack. */
+  #aims(): readonly (Moment | null)[] {
+    const { moments } = this.#context;
+    if (!moments.hasSeen("request")) return AIMS;
+    return AIMS_WITH_REQUESTS.filter((moment) => moment === null || moments.hasSeen(moment));
   }
 
   #awakeTargets(kind: FaultKind): Program[] {

@@ -9,6 +9,7 @@ export const MOMENTS = {
   commit: "between a commit and its reply",
   read: "between a read and its reply",
   startup: "during its first reads",
+  request: "between a request to another machine and its reply",
 } as const;
 export type Moment = keyof typeof MOMENTS;
 
@@ -32,10 +33,21 @@ export class Moments {
   /** The waiting trigger of each moment. A later one replaces it, so that faults do not pile up while a moment is rare. */
   readonly #triggers = new Map<Moment, Trigger>();
   readonly #programsByHost = new Map<string, Program>();
+  readonly #seen = new Set<Moment>();
 
   addProgram(program: Program): void {
     this.#programsByHost.set(program.host.name, program);
     program.calls.onLock = () => void this.#reach("lock", program);
+  }
+
+  /** Whether a program of this run has done what leads to the moment. */
+  hasSeen(moment: Moment): boolean {
+    return this.#seen.has(moment);
+  }
+
+  /** Must be called when a program writes to a connection that it has opened to another machine. */
+  requested(program: Program): void {
+    this.#reach("request", program);
   }
 
   arm(trigger: Trigger): void {
@@ -51,6 +63,8 @@ export class Moments {
   sent(message: NetMessage): Diversion | undefined {
     const program = this.#programsByHost.get(message.to);
     if (program === undefined) return undefined;
+    if (message.method === WRITE) this.#seen.add("commit");
+    else if (message.method === READ) this.#seen.add("read");
     const isEarly = program.earlyReads < STARTUP_READS;
     let fired: Trigger | undefined;
     if (message.method === WRITE && this.#triggers.has("commit") && isSuccess(message)) {
@@ -66,6 +80,7 @@ export class Moments {
   }
 
   #reach(moment: Moment, program: Program): Trigger | undefined {
+    this.#seen.add(moment);
     const trigger = this.#triggers.get(moment);
     if (trigger === undefined || !program.machine.isOn || program.machine.isPaused) return undefined;
     if (!trigger.canHit(program) || trigger.skips-- > 0) return undefined;

@@ -3,7 +3,7 @@ import type { ClientEnd } from "../labrpc/internal.js";
 import { checkIsOptions, forkRandom, integer, Internal, InvalidArgumentError, listOf } from "../runtime/index.js";
 import { mustBe, nonEmpty, oneOf, positive, someOf, timeOfDay, withDeadline } from "../runtime/index.js";
 import type { CallOptions, Clock, Random, Runtime, Sockets } from "../runtime/index.js";
-import { clientActor, clientName, exitError, runningScopes, socketsOf } from "../sim/internal.js";
+import { actorOf, clientActor, clientName, exitError, runningScopes, socketsOf } from "../sim/internal.js";
 import type { NetObserver, Process, Scopes } from "../sim/internal.js";
 import { CallObserver, type CallContext } from "./calls.js";
 import { APP_FAULTS, canHit, Chaos, SERVER_FAULTS } from "./chaos.js";
@@ -22,6 +22,7 @@ import { Servers } from "./servers.js";
 import { ServiceHost } from "./service-host.js";
 import { specOf } from "./service-options.js";
 import { Service, ServiceHandle, type ServiceContext } from "./service.js";
+import { TcpRecorder } from "./tcp-recorder.js";
 
 const ALL_FAULTS = [...SERVER_FAULTS, ...APP_FAULTS];
 const LEADER_POLL_MS = 10;
@@ -306,13 +307,13 @@ export class StoreCluster implements SimulatedCluster {
 
   /** The test's body gets a host of its own. Like the test's Clerks, it is on no side of a partition. */
   #makeServiceHost(): ServiceHost {
-    const { journal, sent, onProgramError, onSpawnSends } = this.#context;
+    const { journal, recorder, sent, onProgramError, onSpawnSends } = this.#context;
     const test = this.#addClient("test");
     const testCalls = new CallObserver(this.#context, test.actor);
     this.#observers.set(test, testCalls);
     const serviceHost = new ServiceHost(this.#scopes, journal, ({ clock }) => {
       const { program, sockets } = this.#boots.get(clock) ?? { sockets: socketsOf(test.host) };
-      const { name, host } = program ?? test;
+      const { name, host, actor } = program ?? test;
       const calls = program?.calls ?? testCalls;
       return {
         host,
@@ -321,6 +322,10 @@ export class StoreCluster implements SimulatedCluster {
         // The test's own libraries keep their state, such as a pool of random bytes, from run to run.
         note: (data) => (program?.isService ? sent.add(name, data) : program && onSpawnSends(data)),
         beginRequest: (side, text) => calls.beginRequest(side, text),
+        onRequestData: () => program && this.#moments.requested(program),
+        // The body is not under test, so it may take each read for a whole message.
+        chunking: program && forkRandom(this.random, "chunking"),
+        tapTo: (other) => recorder && new TcpRecorder(recorder, actor, actorOf(other)),
       };
     });
     serviceHost.announce(test);

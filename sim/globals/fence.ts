@@ -184,8 +184,17 @@ function usesNetwork([input, options]: readonly unknown[]): boolean {
 }
 
 /** Node would take the header from the real clock, and cache it with a real timer. That would fail HTTP in memory. */
-const withVirtualDate = ifSimulated<ServerResponse>(callingRun, ({ self, proceed }, scopes) => {
-  if (self.sendDate && !self.headersSent && !self.hasHeader("date"))
-    self.setHeader("Date", new Date(scopes.current.timeOfDay()).toUTCString());
+const withVirtualDate = ifSimulated<ServerResponse>(callingRun, ({ self, args, proceed }, scopes) => {
+  if (!self.sendDate || self.headersSent || self.hasHeader("date")) return proceed();
+  const date = new Date(scopes.current.timeOfDay()).toUTCString();
+  const listAt = args.findIndex(Array.isArray);
+  if (listAt < 0 || self.getHeaderNames().length > 0) self.setHeader("Date", date);
+  else {
+    // After any `setHeader`, Node 20 keeps only the last value of a name that the list repeats, such as Set-Cookie.
+    const given = args[listAt] as unknown[];
+    const list = Array.isArray(given[0]) ? given.flat() : given;
+    const hasDate = list.some((each, i) => i % 2 === 0 && /^date$/i.test(String(each)));
+    if (!hasDate) args[listAt] = [...list, "Date", date];
+  }
   return proceed();
 });

@@ -1,6 +1,6 @@
 import { EventEmitter } from "node:events";
 
-import { Internal, type Listener, type Resolver, type Socket, type Sockets } from "../../runtime/index.js";
+import { Internal, type Listener, type Random, type Resolver, type Socket, type Sockets } from "../../runtime/index.js";
 import type { Host, Stack } from "./host.js";
 import { DirectedLink } from "./directed-link.js";
 import { nameServerOf, SimResolver } from "./names.js";
@@ -11,10 +11,22 @@ const WINDOW_BYTES = 1 << 20;
 const SEND_BUFFER_BYTES = 1 << 20;
 const SEGMENT_BYTES = 64 << 10;
 const FIRST_FREE_PORT = 49_152;
+/** The maximum segment size on Ethernet. Longer data is far more likely to arrive in pieces. */
+const MSS_BYTES = 1460;
+const SPLIT_CHANCE = { short: 0.2, long: 0.7 };
+const JOIN_CHANCE = 0.5;
 
 /** The end-of-stream marker, like TCP's FIN. */
 const END = Buffer.alloc(0);
 const SETTLED = Promise.resolve();
+
+/** Observes what becomes of the data that a socket has written. */
+export interface WriteObserver {
+  /** The peer's program reads this many more bytes. */
+  read(bytes: number): void;
+  /** The rest of what has been written will never be read. */
+  lost(): void;
+}
 
 /**
  * The simulated TCP stack of one boot of a host. Connections share the bandwidth of their links, and suffer the same cuts and
@@ -133,12 +145,15 @@ class TcpListener extends EventEmitter implements Listener {
   }
 }
 
-class TcpSocket extends EventEmitter implements Socket {
+export class TcpSocket extends EventEmitter implements Socket {
   readonly remoteAddress: string;
   readonly remotePort: number;
   writableNeedDrain = false;
   /** Whether the socket stays writable after the other side has ended. */
   allowHalfOpen = false;
+  /** If present, it splits and joins the data that this socket receives. Otherwise a short write arrives as one read. */
+  chunking: Random | undefined;
+  observer: WriteObserver | undefined;
   readonly #stack: TcpStack;
   readonly #way: DirectedLink;
   #other: TcpSocket | null = null;
@@ -150,6 +165,8 @@ class TcpSocket extends EventEmitter implements Socket {
   #queuedBytes = 0;
   /** The bytes sent that the peer's program has not read yet, as far as this side knows. */
   #unreadBytes = 0;
+  /** The number of segments that are on their way to this socket, and certain to arrive. */
+  #incoming = 0;
   #isSending = false;
   #corks = 0;
   #isEnding = false;
@@ -240,7 +257,7 @@ class TcpSocket extends EventEmitter implements Socket {
     if (this.#queuedBytes === 0) return this.#sendEnd();
     const freeBytes = WINDOW_BYTES - this.#unreadBytes;
     if (freeBytes <= 0) return;
-    const segment = this.#take(Math.min(freeBytes, SEGMENT_BYTES));
+    const segment = this.#take(this.#other.#split(Math.min(freeBytes, SEGMENT_BYTES, this.#queuedBytes)));
     const { link } = this.#way;
     link.from.network.note(segment.length);
     this.#unreadBytes += segment.length;
@@ -256,6 +273,7 @@ class TcpSocket extends EventEmitter implements Socket {
     this.#way.carry(
       () => other.#receive(segment),
       () => {
+        other.#incoming++;
         this.#isSending = false;
         if (this.writableLength === 0) this.#drain();
         this.#pump();
@@ -306,11 +324,28 @@ class TcpSocket extends EventEmitter implements Socket {
     void SETTLED.then(() => this.#announce());
   }
 
+  /** Returns how many of the bytes that the peer can send go into its next segment. */
+  #split(bytes: number): number {
+    const chance = bytes > MSS_BYTES ? SPLIT_CHANCE.long : SPLIT_CHANCE.short;
+    return this.chunking !== undefined && this.chunking.next() < chance ? this.chunking.int(1, bytes) : bytes;
+  }
+
   #receive(segment: Buffer): void {
-    if (!this.#isClosed) {
+    if (segment !== END) this.#incoming--;
+    if (this.#isClosed) {
+      if (segment !== END) this.#refuse(this.#other as TcpSocket);
+    } else if (this.chunking === undefined || segment === END) {
       this.#arrived.push(segment);
       this.#announce();
-    } else if (segment !== END) this.#refuse(this.#other as TcpSocket);
+    } else this.#join(segment, this.chunking);
+  }
+
+  /** Appends a segment to the unread data, and may delay the read until the next segment has arrived too. */
+  #join(segment: Buffer, random: Random): void {
+    const unread = this.#arrived.at(-1);
+    if (unread === undefined || unread.length + segment.length > SEGMENT_BYTES) this.#arrived.push(segment);
+    else this.#arrived.splice(-1, 1, Buffer.concat([unread, segment]));
+    if (this.#incoming === 0 || random.next() >= JOIN_CHANCE) this.#announce();
   }
 
   /** Schedules one read, however much data arrives meanwhile, so that a busy program serves its sockets and timers fairly. */
@@ -332,6 +367,7 @@ class TcpSocket extends EventEmitter implements Socket {
       } else {
         this.#stack.host.computer?.code(segment.length);
         this.#confirm(this.#other as TcpSocket, segment.length);
+        this.#other?.observer?.read(segment.length);
         this.emit("data", segment);
       }
     }
@@ -354,6 +390,7 @@ class TcpSocket extends EventEmitter implements Socket {
   destroy(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
+    this.#other?.observer?.lost();
     while (this.writableLength > 0) {
       const last = this.#queue.pop() as Uint8Array;
       const left = Math.max(0, last.length - this.writableLength);
@@ -365,6 +402,14 @@ class TcpSocket extends EventEmitter implements Socket {
     if (this.#other === null) this.#way.forget();
     if (this.#other === null || this.#hasSentEnd) this.#stack.sockets.delete(this);
     this.#pump();
+    this.#stack.tellLater(() => this.emit("close"));
+  }
+
+  /** Closes the socket with a reset, and discards the data that it has not sent. */
+  reset(): void {
+    if (this.#isClosed) return;
+    this.die(false);
+    this.#stack.sockets.delete(this);
     this.#stack.tellLater(() => this.emit("close"));
   }
 
@@ -380,6 +425,7 @@ class TcpSocket extends EventEmitter implements Socket {
 
   /** Resets the peer, because this host does not know the connection. */
   #refuse(other: TcpSocket): void {
+    other.observer?.lost();
     if (!this.#stack.host.isDark) this.#way.carry(() => other.#fail("read", "ECONNRESET"));
   }
 
@@ -389,6 +435,8 @@ class TcpSocket extends EventEmitter implements Socket {
     this.#isDead = true;
     this.#way.forget();
     this.#stack.sockets.delete(this);
+    this.observer?.lost();
+    this.#other?.observer?.lost();
     if (wasClosed) return;
     this.#stack.tell(() => {
       this.emit("error", failure(what, code, this.remoteAddress, this.remotePort));

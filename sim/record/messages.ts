@@ -37,7 +37,7 @@ export class MessageRecorder {
 }
 
 /** "s2" is server 2, "c0" client 0. */
-function actorOf(name: string): number {
+export function actorOf(name: string): number {
   const number = Number(name.slice(1));
   return name.startsWith("s") ? number : clientActor(number);
 }

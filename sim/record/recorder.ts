@@ -288,6 +288,12 @@ export class RunRecorder {
     return this.#add(EventKind.invoke, actor, -1 - actor, words);
   }
 
+  /** @internal Records a write to a TCP connection between two programs. Returns the message's number. */
+  [Internal.tcpMessage](from: number, to: number, text: string): number {
+    const content = [text, "TCP"].map((word) => this.#interner.text(word));
+    return this.#add(EventKind.send, from, to, [MESSAGE_KINDS.indexOf("other"), -1, ...content]);
+  }
+
   /** @internal Records a line that a program has written to stdout or stderr. */
   [Internal.output](actor: number, line: string): void {
     const shown = line.length > MAX_OUTPUT_LINE_LENGTH ? `${line.slice(0, MAX_OUTPUT_LINE_LENGTH)}…` : line;

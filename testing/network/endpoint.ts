@@ -3,12 +3,17 @@
 import { AsyncResource } from "node:async_hooks";
 import type { Agent } from "node:http";
 
-import type { Sockets } from "../../runtime/index.js";
-import { asUnwinding, type Host, type Scope, type Scopes } from "../../sim/internal.js";
+import type { Random, Sockets } from "../../runtime/index.js";
+import { asUnwinding, type Host, type Scope, type Scopes, type WriteObserver } from "../../sim/internal.js";
 import type { Names } from "./names.js";
 import { notSimulated } from "./refusal.js";
 
 export type EndRequest = (type: "ok" | "fail" | "info", text: string) => void;
+
+/** Observes the writes to one connection. */
+export interface Tap extends WriteObserver {
+  written(bytes: Buffer, isHttp: boolean): void;
+}
 
 /** What an endpoint needs of its machine. */
 export interface Place {
@@ -20,6 +25,12 @@ export interface Place {
   readonly note: (data: Uint8Array | string) => void;
   /** Notes the start of an HTTP request, for the report of a failure. */
   readonly beginRequest: (side: "sent" | "served", text: string) => EndRequest;
+  /** Called for each write to a connection that this machine has opened to another. */
+  readonly onRequestData: () => void;
+  /** If present, it decides how data from other machines is split and joined. */
+  readonly chunking: Random | undefined;
+  /** Returns the observer for a new connection with that host, if the run is recorded. */
+  readonly tapTo: (host: string) => Tap | undefined;
 }
 
 /** An open socket. */

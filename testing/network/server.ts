@@ -3,7 +3,8 @@
 import http from "node:http";
 import net from "node:net";
 
-import type { Listener, Socket as TcpSocket } from "../../runtime/index.js";
+import type { Listener } from "../../runtime/index.js";
+import type { TcpSocket } from "../../sim/internal.js";
 import { systemError, type Endpoint } from "./endpoint.js";
 import { HttpConnections } from "./http-server.js";
 import { LOOPBACK } from "./names.js";
@@ -57,7 +58,7 @@ export class ServerDriver {
       inContext(() => this.#listener === listener && server.emit("listening")),
     );
     const { port } = listener.address() as { port: number };
-    listener.on("connection", (tcp) => inContext(() => this.#accept(tcp, port)));
+    listener.on("connection", (tcp) => inContext(() => this.#accept(tcp as TcpSocket, port)));
     this.#listener = listener;
     this.address = { address, port, family: address.includes(":") ? "IPv6" : "IPv4" };
     endpoint.ports.add(port);

@@ -3,8 +3,8 @@
 
 import { isIP, type Socket as NetSocket } from "node:net";
 
-import type { Socket as TcpSocket } from "../../runtime/index.js";
-import { systemError, type Connection, type Endpoint } from "./endpoint.js";
+import type { TcpSocket } from "../../sim/internal.js";
+import { systemError, type Connection, type Endpoint, type Tap } from "./endpoint.js";
 import { callingFile, packageOf } from "./refusal.js";
 
 type Callback = (error?: Error | null) => void;
@@ -66,7 +66,7 @@ export function connect(socket: NetSocket, args: readonly unknown[], endpoint: E
   const onConnect = callbackIn(args);
   if (onConnect !== undefined) socket.once("connect", onConnect);
   const driver = new SocketDriver(socket, endpoint);
-  if (target !== undefined) driver.dial(sockets.connect({ host: target.name, port }));
+  if (target !== undefined) driver.dial(sockets.connect({ host: target.name, port }) as TcpSocket);
   else if (isIP(name) === 0) driver.fail(systemError("getaddrinfo", "ENOTFOUND", name, { hostname: name }));
   else driver.fail(systemError("connect", "EHOSTUNREACH", `${name}:${port}`, { address: name, port }));
   return socket;
@@ -94,9 +94,12 @@ export class SocketDriver implements Connection {
   readonly #endpoint: Endpoint;
   readonly #inContext: (act: () => void) => void;
   #tcp: TcpSocket | undefined;
+  #tap: Tap | undefined;
   #onDrain: Callback | undefined;
   #hasRef = true;
   #isReading = true;
+  /** Whether this side has opened the connection, to another machine. Its writes then count as requests. */
+  #isClient = false;
 
   constructor(socket: NetSocket, endpoint: Endpoint) {
     this.#socket = socket;
@@ -108,7 +111,7 @@ export class SocketDriver implements Connection {
       pending: true,
       bytesRead: 0,
       bytesWritten: 0,
-      resetAndDestroy: () => socket.destroy(),
+      resetAndDestroy: () => this.#reset(),
       _read: () => this.#tcp?.resume(),
       _write: (chunk: Buffer | string, encoding: BufferEncoding, done: Callback) =>
         this.#write(bytesOf({ chunk, encoding }), done),
@@ -123,6 +126,7 @@ export class SocketDriver implements Connection {
   dial(tcp: TcpSocket): void {
     const socket = this.#socket;
     this.#attach(tcp);
+    this.#isClient = !this.#isLocal(tcp);
     tcp.once("connect", () =>
       this.#inContext(() => {
         this.#onConnected(tcp, FIRST_CLIENT_PORT + this.#endpoint.connections.size);
@@ -143,7 +147,7 @@ export class SocketDriver implements Connection {
 
   setRef(hasRef: boolean): void {
     this.#hasRef = hasRef;
-    this.#endpoint.keepAlive(this, hasRef && this.#isReading);
+    this.#updateKeepAlive();
   }
 
   hangUp(): void {
@@ -157,6 +161,16 @@ export class SocketDriver implements Connection {
     Object.assign(socket, { parser: null, destroyed: true });
   }
 
+  /** As in Node, a pending connect or write keeps the program alive, even after `unref`. */
+  #updateKeepAlive(): void {
+    const isBusy = this.#socket.connecting || this.#onDrain !== undefined;
+    this.#endpoint.keepAlive(this, isBusy || (this.#hasRef && this.#isReading));
+  }
+
+  #isLocal(tcp: TcpSocket): boolean {
+    return tcp.remoteAddress === this.#endpoint.place.host.name;
+  }
+
   #define(properties: Record<string, unknown>): void {
     Object.defineProperties(this.#socket, Object.getOwnPropertyDescriptors(properties));
   }
@@ -165,6 +179,9 @@ export class SocketDriver implements Connection {
     const socket = this.#socket;
     // The stream decides whether to end its own side.
     this.#tcp = Object.assign(tcp, { allowHalfOpen: true });
+    if (!this.#isLocal(tcp)) tcp.chunking = this.#endpoint.place.chunking;
+    this.#tap = this.#endpoint.place.tapTo(tcp.remoteAddress);
+    tcp.observer = this.#tap;
     tcp.on("data", (bytes) => this.#inContext(() => this.#receive(bytes)));
     tcp.on("drain", () => this.#inContext(() => this.#drain()));
     tcp.once("end", () =>
@@ -189,8 +206,7 @@ export class SocketDriver implements Connection {
 
   #onConnected(tcp: TcpSocket, localPort: number): void {
     const { names, place } = this.#endpoint;
-    const isLocal = tcp.remoteAddress === place.host.name;
-    const localAddress = names.addressOf(place.host.name, isLocal ? place.host : undefined);
+    const localAddress = names.addressOf(place.host.name, this.#isLocal(tcp) ? place.host : undefined);
     this.#define({
       connecting: false,
       pending: false,
@@ -202,6 +218,7 @@ export class SocketDriver implements Connection {
       localFamily: "IPv4",
       address: () => ({ address: localAddress, family: "IPv4", port: localPort }),
     });
+    this.#updateKeepAlive();
     idleTimers.get(this.#socket)?.refresh();
   }
 
@@ -223,12 +240,17 @@ export class SocketDriver implements Connection {
     socket.bytesWritten += bytes.length;
     idleTimers.get(this.#socket)?.refresh();
     this.#endpoint.note(bytes);
+    // A socket has a parser for as long as `node:http` uses it, so not after an upgrade.
+    this.#tap?.written(bytes, Boolean(Reflect.get(socket, "parser")));
+    if (this.#isClient && bytes.length > 0) this.#endpoint.place.onRequestData();
     if (this.#tcp?.write(bytes) === true) this.#drain();
+    else this.#updateKeepAlive();
   }
 
   #drain(error?: Error): void {
     const done = this.#onDrain;
     this.#onDrain = undefined;
+    this.#updateKeepAlive();
     done?.(error);
   }
 
@@ -243,7 +265,14 @@ export class SocketDriver implements Connection {
 
   #stopReading(): void {
     this.#isReading = false;
-    this.setRef(this.#hasRef);
+    this.#updateKeepAlive();
+  }
+
+  #reset(): NetSocket {
+    const socket = this.#socket;
+    if (socket.connecting) return socket.once("connect", () => this.#reset());
+    this.#tcp?.reset();
+    return socket.destroy();
   }
 
   #destroy(error: Error | null, done: Callback): void {

@@ -6,6 +6,7 @@ import zlib from "node:zlib";
 
 import { getOrMake } from "../../runtime/index.js";
 import type { Endpoint, RealWork } from "../network/index.js";
+import { bodyOf, checkedChunks, refusalOf, withoutSignal } from "./fetch-request.js";
 import { ZlibStream } from "./zlib.js";
 
 // These are the defaults of Node's fetch.
@@ -29,6 +30,7 @@ const DECODERS: Readonly<Record<string, string>> = { gzip: "Unzip", deflate: "Un
 const BUFFER_BYTES = 65_536;
 
 const agents = new WeakMap<Endpoint, http.Agent>();
+const bodiesBySignal = new WeakMap<AbortSignal, ReadableStreamDefaultController[]>();
 
 /** One request of a chain of redirects. */
 interface Hop {
@@ -40,24 +42,23 @@ interface Hop {
 
 export async function fetchOver(endpoint: Endpoint, realWork: RealWork, args: readonly unknown[]): Promise<Response> {
   const [input, init] = args as [string | URL | Request, RequestInit | undefined];
-  const signal = init?.signal ?? (input as Partial<Request>).signal;
-  const request = new Request(input, { ...init, signal: null });
-  const isStream = Symbol.asyncIterator in Object(init?.body);
+  const signal = (init?.signal === undefined ? (input as Partial<Request>).signal : init.signal) ?? undefined;
+  const request = new Request(input, withoutSignal(init));
   const ownHeaders = new Headers(request.headers);
-  const body =
-    request.body === null || isStream
-      ? request.body
-      : withSeededBoundary(Buffer.from(await request.arrayBuffer()), ownHeaders);
+  const body = await bodyOf(request, init, ownHeaders);
   const agent = getOrMake(agents, endpoint, () => new http.Agent({ keepAlive: true, timeout: KEEP_ALIVE_MS }));
   let hop: Hop = { url: new URL(request.url), method: request.method, headers: ownHeaders, body };
   for (let redirects = 0; ; redirects++) {
     signal?.throwIfAborted();
+    const refusal = refusalOf(hop.url, hop.headers, hop.body);
+    if (refusal !== undefined) throw failed(refusal);
+    if (hop.body === null) hop.headers.delete("content-length");
     const reply = await send(hop, agent, signal);
     const { statusCode: status = 0, headers } = reply;
     if (!REDIRECTS.has(status) || headers.location === undefined || request.redirect === "manual") {
       const response = responseOf(hop, reply, realWork, signal);
       const url = hop.url.href.replace(/#.*/, "");
-      return Object.defineProperties(response, { url: { value: url }, redirected: { value: redirects > 0 } });
+      return asFetched(response, url, redirects > 0);
     }
     reply.on("error", () => {}).resume();
     if (request.redirect === "error") throw failed(new Error("unexpected redirect"));
@@ -66,14 +67,22 @@ export async function fetchOver(endpoint: Endpoint, realWork: RealWork, args: re
   }
 }
 
-/** Node may have taken the boundary of a form from the real random source. */
-function withSeededBoundary(body: Buffer, headers: Headers): Buffer {
-  const type = headers.get("content-type") ?? "";
-  const [boundary] = /formdata-undici-\d+/.exec(type) ?? [];
-  if (boundary === undefined) return body;
-  const seeded = `formdata-${crypto.randomUUID()}`;
-  headers.set("content-type", type.replace(boundary, seeded));
-  return Buffer.from(body.toString("latin1").replaceAll(boundary, seeded), "latin1");
+/** Gives a response what its constructor cannot: a URL, a type and immutable headers. */
+function asFetched(response: Response, url: string, isRedirected: boolean): Response {
+  const method = { writable: true, configurable: true };
+  for (const name of ["append", "delete", "set"]) {
+    Object.defineProperty(response.headers, name, { ...method, value: refuseChange });
+  }
+  return Object.defineProperties(response, {
+    url: { value: url },
+    redirected: { value: isRedirected },
+    type: { value: "basic" },
+    clone: { ...method, value: () => asFetched(Response.prototype.clone.call(response), url, isRedirected) },
+  });
+}
+
+function refuseChange(): never {
+  throw new TypeError("immutable");
 }
 
 function failed(cause: unknown): TypeError {
@@ -126,7 +135,7 @@ function send(
     request.on("error", (cause) => (reply ? reply.destroy(cause) : reject(failed(asUndici(cause)))));
     request.on("close", () => signal?.removeEventListener("abort", abort));
     if (body === null || Buffer.isBuffer(body)) request.end(body ?? undefined);
-    else pipeline(Readable.from(body), request, (error) => error && reject(failed(error)));
+    else pipeline(Readable.from(checkedChunks(body, headers)), request, (error) => error && reject(failed(error)));
   });
 }
 
@@ -147,14 +156,27 @@ function responseOf({ method }: Hop, reply: http.IncomingMessage, realWork: Real
   return new Response(webStreamOf(source, signal), { status, statusText, headers });
 }
 
+/** An abort fails an unread body even if it has arrived. Bodies share one listener, because Node warns of many. */
+function failOnAbort(body: ReadableStreamDefaultController, signal: AbortSignal): void {
+  if (signal.aborted) return body.error(signal.reason);
+  const listen = (): ReadableStreamDefaultController[] => {
+    const bodies: ReadableStreamDefaultController[] = [];
+    signal.addEventListener("abort", () => bodies.forEach((each) => each.error(signal.reason)));
+    return bodies;
+  };
+  getOrMake(bodiesBySignal, signal, listen).push(body);
+}
+
 function webStreamOf(source: Readable, signal: AbortSignal | undefined): ReadableStream {
   let isCancelled = false;
+  const isOpen = (): boolean => !isCancelled && signal?.aborted !== true;
   const start = (controller: ReadableStreamDefaultController<Uint8Array>): void => {
+    if (signal !== undefined) failOnAbort(controller, signal);
     source.on("data", (chunk: Buffer) => {
-      if (!isCancelled) controller.enqueue(new Uint8Array(chunk));
+      if (isOpen()) controller.enqueue(new Uint8Array(chunk));
       if ((controller.desiredSize ?? 0) <= 0) source.pause();
     });
-    source.on("end", () => isCancelled || controller.close());
+    source.on("end", () => isOpen() && controller.close());
     source.on("error", (cause) =>
       controller.error(signal?.aborted ? signal.reason : new TypeError("terminated", { cause: asUndici(cause) })),
     );

@@ -9,7 +9,7 @@ import { settingsOf } from "../../../testing/options.js";
 import { runOnce } from "../../../testing/run.js";
 import { Run } from "../../../tools/inspector/page/run.js";
 import { Visible } from "../../../tools/inspector/page/visible.js";
-import { failureOf, recordOf, sleep } from "../../testing/helpers.js";
+import { failureOf, recordOf, sleep, writeProgram } from "../../testing/helpers.js";
 import { Chromium, drawn, press } from "./browser.js";
 import { buildPage } from "./bundles.js";
 import { smallRecord } from "./records.js";
@@ -139,6 +139,41 @@ test("overlapping requests get a row each, an exit lasts until the next start, a
   await page.locator("#query").fill("line 54321");
   await press(page, "Shift+Enter");
   expect(await page.locator("#status").textContent()).toBe("web  prints: line 54321");
+  expect([...errors, ...requests]).toEqual([]);
+});
+
+test("plain TCP is shown with its text and its fate, and an unused store is left out", async () => {
+  const db = writeProgram(`import net from "node:net"; import { createInterface } from "node:readline";
+    net.createServer((socket) => createInterface(socket).on("line", (line) =>
+      line === "COMMIT" ? socket.destroy() : socket.write(Buffer.from([0, 1, 255])))).listen(5432);`);
+  const web = writeProgram(`import http from "node:http"; import net from "node:net";
+    import { setTimeout as sleep } from "node:timers/promises";
+    http.createServer(async (_, response) => {
+      const socket = net.connect(5432, "db").on("error", () => {});
+      for (const line of ["Q\\0\\0SELECT 'é'", "${MARKUP}", "COMMIT", "too late"]) {
+        socket.write(line + "\\r\\n");
+        await sleep(20);
+      }
+      console.log("done");
+      response.end();
+    }).listen(80);`);
+  const failure = await failureOf({ seed: 1 }, async (cluster) => {
+    await cluster.run(db, { name: "db" }).listening();
+    await cluster.run(web, { name: "web" }).listening();
+    await fetch("http://web/pay");
+    throw new Error("wrong");
+  });
+  const { page, errors, requests } = await chromium.open(inspectorHtml(recordOf(failure), template));
+  expect(await rows(page)).toEqual(
+    expect.arrayContaining([
+      "web → db  TCP Q·SELECT 'é'",
+      `web → db  received: TCP ${MARKUP}`,
+      "db → web  TCP (3 bytes)",
+      "web → db  lost (connection closed): TCP too late",
+    ]),
+  );
+  expect((await rows(page)).join()).not.toContain("HTTP/1.1");
+  expect(await page.locator("#inspector").innerText()).not.toMatch(/store|servers|Clerk/i);
   expect([...errors, ...requests]).toEqual([]);
 });
 

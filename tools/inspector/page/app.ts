@@ -130,7 +130,8 @@ export class App {
 
   /** Moves the cursor to an event, and unfolds the servers if it is one of theirs. */
   #reveal(event: number): void {
-    if (this.areServersFolded && !this.listed.includes(event)) this.foldServers(false);
+    if (this.areServersFolded && this.loaded.visible.showsStore && !this.listed.includes(event))
+      this.foldServers(false);
     this.go(event);
   }
 
@@ -312,11 +313,11 @@ export function showHeader(loaded: Loaded): void {
   const { record } = loaded.run;
   document.title = `${record.title} · kvraft run inspector`;
   byId("title").textContent = record.title;
+  const { showsStore, programEvents } = loaded.visible;
   const facts = [
-    `${record.servers} servers`,
-    `${record.clients} clients`,
+    showsStore ? `${record.servers} servers · ${record.clients} clients` : `${record.clients} machines`,
     `${seconds(loaded.run.endMs, 2)} s`,
-    `${loaded.run.length.toLocaleString("en")} events`,
+    `${(showsStore ? loaded.run : programEvents).length.toLocaleString("en")} events`,
   ];
   byId("facts").textContent = facts.join(" · ");
   const verdict = byId("verdict");
@@ -328,4 +329,5 @@ export function showHeader(loaded: Loaded): void {
   fill(byId("hints"), el("p", { class: "bad" }, text), ...(hints ?? []).map((hint) => el("p", {}, hint)));
   byId("inspector").classList.toggle("from-outside", record.isFromOutside === true);
   byId("inspector").classList.toggle("programs", loaded.run.hasPrograms);
+  byId("inspector").classList.toggle("without-store", !showsStore);
 }

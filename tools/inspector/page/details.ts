@@ -61,7 +61,7 @@ function showMessage(box: HTMLElement, run: Run, message: Message, { go, pick }:
       ...ends.slice(0, 3).map((event) => button("to its end", () => go(event))),
       other
         ? button(request === null ? "its reply" : "its request", () => pick({ type: "message", message: other }))
-        : el("span", { class: "hint" }, request === null ? "It was never answered." : ""),
+        : el("span", { class: "hint" }, request === null && !run.isTcp(message) ? "It was never answered." : ""),
     ),
   );
 }

@@ -1,4 +1,4 @@
-import { GUTTER, LIFE_ROW, OUTPUT_ROW } from "./lanes.js";
+import { GUTTER, LIFE_ROW, OUTPUT_ROW, TCP_ROW } from "./lanes.js";
 import type { Message, Operation } from "./run.js";
 import type { Scene } from "./scene.js";
 import { arrowsOf } from "./timeline-messages.js";
@@ -17,7 +17,7 @@ export function hitTest(x: number, y: number, scene: Scene): Hit | null {
   if (x < GUTTER) return null;
   const operation = operationAt(x, y, scene);
   if (operation) return { type: "operation", operation };
-  const message = scene.lanes.areServersFolded ? null : messageAt(x, y, scene);
+  const message = messageAt(x, y, scene) ?? writeAt(x, y, scene);
   return message && { type: "message", message };
 }
 
@@ -39,16 +39,25 @@ function operationAt(x: number, y: number, { viewport, loaded, lanes }: Scene): 
   return found.at(-1) ?? null;
 }
 
+/** Returns the TCP message whose text is at a point. */
+function writeAt(x: number, y: number, { viewport, loaded: { run, visible }, lanes }: Scene): Message | null {
+  const writes = lanes.rowAt(y) === TCP_ROW ? visible.programs[-1 - (lanes.clientAt(y) ?? 0)]?.writes : null;
+  const event = writes?.findLast((each) => run.timeAt(each) <= viewport.ms(x + 2));
+  return event !== undefined && run.timeAt(event) >= viewport.ms(x - LABEL_PX) ? run.messageOf(event) : null;
+}
+
 function messageAt(x: number, y: number, scene: Scene): Message | null {
   const { viewport, loaded, lanes } = scene;
-  const picked = scene.selection?.type === "operation" ? [...scene.selection.chain.messages] : [];
+  const picked =
+    scene.selection?.type === "operation" && !lanes.areServersFolded ? [...scene.selection.chain.messages] : [];
   let best: Message | null = null;
   let bestDistance = NEAR_PX;
   for (const message of [...(arrowsOf(scene) ?? []), ...picked]) {
     const x1 = viewport.x(loaded.run.timeAt(message.sent));
     const x2 = viewport.x(loaded.run.endAt(message.ends[0]));
     if (x < Math.min(x1, x2) - NEAR_PX || x > Math.max(x1, x2) + NEAR_PX) continue;
-    const distance = distanceTo(x, y, x1, lanes.y(message.from), x2, lanes.y(message.to));
+    const [y1, y2] = lanes.arrowYs(message);
+    const distance = distanceTo(x, y, x1, y1, x2, y2);
     if (distance < bestDistance) {
       best = message;
       bestDistance = distance;

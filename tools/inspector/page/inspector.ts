@@ -12,7 +12,7 @@ const ADDRESS_MS = 250;
 /** The time shown before and after the current moment when the user switches from the visualizer. */
 const AROUND_MS = 1000;
 
-/** A run of programs opens on the time of about this many of their last operations. */
+/** A run of programs opens on the time of about this many of their last operations and TCP messages. */
 const OPENING_OPERATIONS = 20;
 
 /** The timeline view. It shows one run, which the user can fork. */
@@ -48,7 +48,7 @@ export class Inspector {
         action("k", "fork: change the run from here and run it again", () => comparison.open()),
         action("t", "switch between the original and the fork", () => comparison.toggle()),
         action("p", "the same moment as a moving picture", () => toStage(app.loaded, app.cursor)),
-        ...(loaded.run.hasPrograms ? [fold] : []),
+        ...(loaded.run.hasPrograms && loaded.visible.showsStore ? [fold] : []),
         action("?", "this page", () => help.showModal()),
       ],
     ]);
@@ -58,8 +58,10 @@ export class Inspector {
   #focusOnPrograms(): void {
     const { run, viewport } = this.#app;
     this.#app.foldServers(true);
-    const first = run.operations.at(-OPENING_OPERATIONS) ?? run.operations[0];
-    const spanMs = Math.max(10, run.endMs - run.timeAt(first?.invoked ?? 0));
+    const writes = this.#app.loaded.visible.programs.flatMap((lane) => lane.writes ?? []);
+    const starts = [...run.operations.map(({ invoked }) => invoked), ...writes].toSorted((a, b) => a - b);
+    const first = starts.at(-OPENING_OPERATIONS) ?? starts[0];
+    const spanMs = Math.max(10, run.endMs - run.timeAt(first ?? 0));
     viewport.overrun = 0.2;
     viewport.show(run.endMs - spanMs * 1.05, run.endMs + spanMs * 0.25);
   }

@@ -19,7 +19,8 @@ export function action(keys: string, text: string, run: () => void, button: stri
 /** Returns the actions that navigate a run, grouped as their buttons are. */
 export function movesOf(app: App): Action[][] {
   const step = (by: number) => (): void => app.step(by);
-  const jumps = (["election", "commit", "fault", "violation"] as const).map((kind) => [
+  const ofStore = app.loaded.visible.showsStore ? (["election", "commit"] as const) : [];
+  const jumps = ([...ofStore, "fault", "violation"] as const).map((kind) => [
     action(kind.charAt(0).toUpperCase(), `previous ${kind}`, () => app.jump(kind, -1), "‹"),
     action(kind.charAt(0), `next ${kind}`, () => app.jump(kind, 1), `${kind} ›`),
   ]);

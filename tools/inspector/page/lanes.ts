@@ -1,5 +1,5 @@
 import { clientActor } from "../../../sim/internal.js";
-import type { Run } from "./run.js";
+import type { Message, Run } from "./run.js";
 import type { Viewport } from "./viewport.js";
 import type { Visible } from "./visible.js";
 
@@ -7,8 +7,9 @@ export const GUTTER = 64;
 export const AXIS_HEIGHT = 22;
 export const FAULT_ROW = 15;
 
-/** A program's lane has a row for its name, starts and exits, one for its output if it has any, and then the rows of its operations. */
-export const LIFE_ROW = -2;
+/** A program's lane has a row for its name, starts and exits, then for its TCP and output if any, and then for its operations. */
+export const LIFE_ROW = -3;
+export const TCP_ROW = -2;
 export const OUTPUT_ROW = -1;
 const PROGRAM_ROW_HEIGHT = 18;
 const LEAST_SERVER_HEIGHT = 36;
@@ -24,8 +25,8 @@ export class SwimLanes {
   readonly serverHeight: number;
   readonly areServersFolded: boolean;
   readonly #run: Run;
-  /** The number of rows above the operations, by client. */
-  readonly #headRows: readonly number[];
+  /** The rows above the operations, by client. */
+  readonly #headRows: readonly (readonly number[])[];
   /** The top of each client's lane, and then the bottom of the last. */
   readonly #tops: number[];
   readonly #serverTop: number;
@@ -43,13 +44,17 @@ export class SwimLanes {
     this.areServersFolded = areServersFolded;
     const room = Math.max(40, height - this.top - 4);
     this.rowHeight = run.hasPrograms ? PROGRAM_ROW_HEIGHT : Math.max(3, Math.min(18, (room * 0.34) / clients));
-    this.#headRows = visible.programs.map(({ output }) => (output.length > 0 ? 2 : 1));
+    this.#headRows = visible.programs.map(({ output, writes }) => [
+      LIFE_ROW,
+      ...(writes === null ? [] : [TCP_ROW]),
+      ...(output.length > 0 ? [OUTPUT_ROW] : []),
+    ]);
     let bottom = this.top;
     this.#tops = [bottom];
     for (const [client, rows] of visible.operations.entries()) {
       // A lane has only the rows that are in use in the visible range, so that one burst does not make it tall everywhere.
       const last = run.hasPrograms ? rows.findLastIndex((row) => row.within(fromMs, toMs, 0) === null) : 0;
-      bottom += (last + 1 + (this.#headRows[client] ?? 0)) * this.rowHeight + (run.hasPrograms ? 6 : 0);
+      bottom += (last + 1 + (this.#headRows[client]?.length ?? 0)) * this.rowHeight + (run.hasPrograms ? 6 : 0);
       this.#tops.push(bottom);
     }
     this.#serverTop = bottom + (clients === 0 ? 0 : 8);
@@ -72,15 +77,26 @@ export class SwimLanes {
 
   /** Returns the vertical centre of a row in a client's lane. */
   rowY(client: number, row: number): number {
-    const place = row === LIFE_ROW ? 0 : row + (this.#headRows[client] ?? 0);
+    const head = this.#headRows[client] ?? [];
+    const place = row < 0 ? head.indexOf(row) : head.length + row;
     return (this.#tops[client] as number) + (place + 0.5) * this.rowHeight;
+  }
+
+  /** Returns the heights at which a message's arrow starts and ends. */
+  arrowYs(message: Message): [from: number, to: number] {
+    const { from, to } = message;
+    if (!this.#run.isTcp(message)) return [this.y(from), this.y(to)];
+    // The arrow joins the edges of the rows, so that it does not cover their texts.
+    const edge = (Math.sign(from - to) * this.rowHeight) / 3;
+    return [this.rowY(-1 - from, TCP_ROW) + edge, this.rowY(-1 - to, TCP_ROW) - edge];
   }
 
   /** Returns the row that contains `y`, within a client's lane. */
   rowAt(y: number): number {
     const client = this.#tops.findLastIndex((top) => top <= y);
     const place = Math.floor((y - (this.#tops[client] ?? 0)) / this.rowHeight);
-    return this.#run.hasPrograms && place === 0 ? LIFE_ROW : place - (this.#headRows[client] ?? 0);
+    const head = this.#headRows[client] ?? [];
+    return head[place] ?? place - head.length;
   }
 
   /** Returns the server whose lane contains `y`, or null. */

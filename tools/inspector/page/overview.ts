@@ -18,7 +18,7 @@ export function drawOverview(surface: Surface, scene: Scene): void {
   drawActivity(surface, scene, width);
   for (const { fromMs, toMs } of loaded.visible.faults) stretch(theme.fault, fromMs, toMs, height - 5, 0.55);
   for (const { role, isUp, term, fromMs, toMs } of states.spans.flat()) {
-    if (role === 3 && isUp) stretch(termColor(theme, term), fromMs, toMs, 3);
+    if (role === 3 && isUp && loaded.visible.showsStore) stretch(termColor(theme, term), fromMs, toMs, 3);
   }
   for (const event of run.marks.violation) surface.box(theme.bad, x(run.timeAt(event)) - 1, 2, 2.5, height - 4);
   const from = x(Math.max(0, viewport.fromMs));
@@ -32,9 +32,11 @@ export function drawOverview(surface: Surface, scene: Scene): void {
 function drawActivity(surface: Surface, { theme, loaded }: Scene, width: number): void {
   const { run } = loaded;
   const columns = Math.max(1, Math.floor(width / 2));
+  const { showsStore, programEvents } = loaded.visible;
   const ends = Array.from({ length: columns }, (_, i) => lowerBound(run.time, ((i + 1) / columns) * run.endMs));
   ends[columns - 1] = run.length;
-  const counts = ends.map((end, i) => end - (ends[i - 1] ?? 0));
+  const totals = showsStore ? ends : ends.map((end) => lowerBound(programEvents, end));
+  const counts = totals.map((total, i) => total - (totals[i - 1] ?? 0));
   const most = Math.max(1, ...counts);
   for (const [i, count] of counts.entries()) {
     const height = Math.sqrt(count / most) * (surface.height - 16);

@@ -102,6 +102,11 @@ export class Run {
     return (this.record.clientNames?.length ?? 0) > 0;
   }
 
+  /** Whether the message is a write to a TCP connection between two programs. */
+  isTcp(message: Message | null): boolean {
+    return this.hasPrograms && message !== null && message.from < 0 && message.to < 0;
+  }
+
   timeAt(event: number): number {
     return this.time[event] as number;
   }

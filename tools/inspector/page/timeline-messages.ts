@@ -8,8 +8,9 @@ const MOST_ARROWS = 1000;
 const COLUMN_PX = 3;
 
 /** Returns the messages to draw as arrows, or null if too many are in view. */
-export function arrowsOf({ loaded, viewport }: Scene): Message[] | null {
-  return loaded.visible.messages.within(viewport.fromMs, viewport.toMs, MOST_ARROWS);
+export function arrowsOf({ loaded, viewport, lanes }: Scene): Message[] | null {
+  const messages = lanes.areServersFolded ? loaded.visible.tcpMessages : loaded.visible.messages;
+  return messages.within(viewport.fromMs, viewport.toMs, MOST_ARROWS);
 }
 
 export function drawMessages(surface: Surface, scene: Scene): void {
@@ -17,7 +18,7 @@ export function drawMessages(surface: Surface, scene: Scene): void {
   const chain = scene.selection?.type === "operation" ? scene.selection.chain.messages : null;
   const picked = scene.selection?.type === "message" ? scene.selection.message : null;
   if (arrows === null) {
-    drawColumns(surface, scene);
+    if (!scene.lanes.areServersFolded) drawColumns(surface, scene);
   } else {
     const alpha = chain || picked ? 0.18 : arrows.length > 500 ? 0.5 : arrows.length > 150 ? 0.7 : 0.9;
     for (const message of arrows) if (!chain?.has(message)) drawArrow(surface, scene, message, 1.1, alpha);
@@ -33,14 +34,15 @@ export function drawMessages(surface: Surface, scene: Scene): void {
 function drawArrow(surface: Surface, scene: Scene, message: Message, thickness: number, alpha = 1): void {
   const { loaded, viewport, theme, lanes } = scene;
   const { run } = loaded;
-  const { from, to, sent, isLost, ends } = message;
-  const color = isLost ? theme.bad : theme[classOf(run, message)];
+  const { sent, isLost, ends } = message;
+  if (lanes.areServersFolded && !run.isTcp(message)) return;
+  const color = isLost ? theme.bad : theme[run.isTcp(message) ? "vote" : classOf(run, message)];
   const x1 = viewport.x(run.timeAt(sent));
-  const y1 = lanes.y(from);
+  const [y1, toY] = lanes.arrowYs(message);
   // A lost message ends in a cross partway along its path.
   const part = isLost ? 0.55 : 1;
   const dx = (viewport.x(run.endAt(message.ends[0])) - x1) * part;
-  const dy = (lanes.y(to) - y1) * part;
+  const dy = (toY - y1) * part;
   const x2 = x1 + dx;
   const y2 = y1 + dy;
   surface.line(color, thickness, [x1, y1, x2, y2], alpha, message.request === null ? [] : [4, 3]);

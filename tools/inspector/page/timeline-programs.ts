@@ -1,10 +1,10 @@
-// The lanes of a test's programs: their starts and exits, output, HTTP requests, Clerk calls and watches.
+// The lanes of a test's programs: their starts and exits, plain TCP, output, HTTP requests, Clerk calls and watches.
 
 import { clientActor } from "../../../sim/internal.js";
 import type { Surface } from "./draw.js";
-import { nameOf, operationGist, VERBS } from "./format.js";
-import { GUTTER, LIFE_ROW, OUTPUT_ROW } from "./lanes.js";
-import type { Operation } from "./run.js";
+import { fieldOf, nameOf, operationGist, VERBS } from "./format.js";
+import { GUTTER, LIFE_ROW, OUTPUT_ROW, TCP_ROW } from "./lanes.js";
+import type { Operation, Run } from "./run.js";
 import type { Scene } from "./scene.js";
 
 const BAR_HEIGHT = 15;
@@ -12,13 +12,14 @@ const COLORS = { call: "client", watch: "snapshot", sent: "append", served: "app
 
 export function drawPrograms(surface: Surface, scene: Scene): void {
   const { loaded, viewport, lanes, theme } = scene;
-  for (const [client, { life, output, down }] of loaded.visible.programs.entries()) {
+  for (const [client, { life, output, writes, down }] of loaded.visible.programs.entries()) {
     const [top, height] = lanes.band(clientActor(client));
     for (const range of down) {
       const [x, right] = viewport.clip(...range);
       if (right > x) surface.box(theme.compacted, x, top, right - x, height, 0.45);
     }
     drawTicks(surface, scene, life, lanes.rowY(client, LIFE_ROW), theme.fault);
+    drawTicks(surface, scene, writes ?? [], lanes.rowY(client, TCP_ROW), theme.vote);
     drawTicks(surface, scene, output, lanes.rowY(client, OUTPUT_ROW), theme.dim);
     for (const [row, index] of (loaded.visible.operations[client] ?? []).entries()) {
       drawBars(surface, scene, index.within(viewport.fromMs, viewport.toMs) ?? [], lanes.rowY(client, row));
@@ -28,10 +29,11 @@ export function drawPrograms(surface: Surface, scene: Scene): void {
 
 /** Draws each program's name, which may be wider than the gutter, and a line below its lane. */
 export function drawProgramNames(surface: Surface, { loaded, lanes, theme }: Scene): void {
-  for (const [client, { output }] of loaded.visible.programs.entries()) {
+  for (const [client, { output, writes }] of loaded.visible.programs.entries()) {
     const [top, height] = lanes.band(clientActor(client));
     surface.box(theme.dim, 0, top + height - 1, surface.width, 1, 0.4);
     surface.tag(theme.raised, theme.text, nameOf(loaded.run, clientActor(client)), 0, top + 1, 4);
+    if (writes !== null) surface.text(theme.dim, "11px", "TCP", GUTTER - 6, lanes.rowY(client, TCP_ROW), "right");
     if (output.length > 0)
       surface.text(theme.dim, "11px", "output", GUTTER - 6, lanes.rowY(client, OUTPUT_ROW), "right");
   }
@@ -52,16 +54,14 @@ function drawTicks(
     if (x < GUTTER) break;
     if (x > limit - 1) continue;
     surface.box(color, x - 1, y - BAR_HEIGHT / 2, 2, BAR_HEIGHT);
-    if (hasTexts)
-      surface.text(
-        theme.text,
-        "11px",
-        surface.fit("11px", run.text(run.data[event] as number), limit - x - 8),
-        x + 4,
-        y,
-      );
+    if (hasTexts) surface.text(theme.text, "11px", surface.fit("11px", tickText(run, event), limit - x - 8), x + 4, y);
     limit = x;
   }
+}
+
+function tickText(run: Run, event: number): string {
+  const message = run.messageOf(event);
+  return run.text((message === null ? run.data[event] : fieldOf(message, "content")) as number);
 }
 
 /** Draws one row of operations. A label may run past the end of its bar, up to the next one, because most bars are short. */

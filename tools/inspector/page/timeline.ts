@@ -24,7 +24,7 @@ export function drawTimeline(surface: Surface, scene: Scene): void {
   if (!lanes.areServersFolded) drawServers(surface, scene);
   if (scene.loaded.run.hasPrograms) drawPrograms(surface, scene);
   else drawClients(surface, scene);
-  if (!lanes.areServersFolded) drawMessages(surface, scene);
+  drawMessages(surface, scene);
   drawMarks(surface, scene);
   drawFaultLabels(surface, scene);
   context.restore();

@@ -58,6 +58,8 @@ export interface ProgramLane {
   /** The events of its starts, signals and exits. */
   readonly life: readonly number[];
   readonly output: readonly number[];
+  /** The events of its writes to plain TCP. It is null if the program neither sends nor receives any. */
+  readonly writes: readonly number[] | null;
   /** The ranges of time in which it is down. */
   readonly down: readonly (readonly [fromMs: number, toMs: number])[];
 }
@@ -72,6 +74,10 @@ const OF_PROGRAMS: ReadonlySet<number | undefined> = new Set(
 /** Indexes the messages, operations and faults of a run by time. */
 export class Visible {
   readonly messages: IntervalIndex<Message>;
+  /** The messages between programs, which stay in view while the servers are folded. */
+  readonly tcpMessages: IntervalIndex<Message>;
+  /** It is false for a run of programs in which none has used the store. */
+  readonly showsStore: boolean;
   /** The operations of each client, in rows. Calls that overlap, such as those inside `withLock`, have separate rows. */
   readonly operations: readonly (readonly IntervalIndex<Operation>[])[];
   /** The lane of each client, or none if the clients are not programs. */
@@ -86,16 +92,20 @@ export class Visible {
 
   constructor(run: Run) {
     const { servers, clients } = run.record;
-    this.messages = new IntervalIndex(
-      run.messages,
-      (message) => run.timeAt(message.sent),
-      (message) => run.endAt(message.ends[0]),
-    );
+    this.messages = indexMessages(run, run.messages);
+    const tcpMessages = run.messages.filter((message) => run.isTcp(message));
+    this.tcpMessages = indexMessages(run, tcpMessages);
+    this.showsStore =
+      !run.hasPrograms ||
+      run.operations.some(({ type }) => type === "call" || type === "watch") ||
+      run.messages.some(({ from, to }) => from < 0 && to >= 0);
     const lanes = Array.from({ length: clients }, (): Operation[] => []);
     for (const operation of run.operations) lanes[-1 - operation.client]?.push(operation);
     this.operations = lanes.map((lane) => placeOperations(run, lane));
     this.allEvents = new Int32Array(run.length).map((_, event) => event);
-    this.programEvents = this.allEvents.filter((event) => OF_PROGRAMS.has(run.kind[event]));
+    this.programEvents = this.allEvents.filter(
+      (event) => OF_PROGRAMS.has(run.kind[event]) || run.isTcp(run.messageOf(event)),
+    );
     this.programs = (run.record.clientNames ?? []).map((_, client) =>
       programLane(run, this.programEvents, -1 - client),
     );
@@ -122,6 +132,14 @@ export class Visible {
   }
 }
 
+function indexMessages(run: Run, messages: readonly Message[]): IntervalIndex<Message> {
+  return new IntervalIndex(
+    messages,
+    (message) => run.timeAt(message.sent),
+    (message) => run.endAt(message.ends[0]),
+  );
+}
+
 function programLane(run: Run, events: Int32Array, actor: number): ProgramLane {
   const own = (kind: EventKind): number[] => [
     ...events.filter((event) => run.kind[event] === kind && run.a[event] === actor),
@@ -135,7 +153,8 @@ function programLane(run: Run, events: Int32Array, actor: number): ProgramLane {
     ...exits.map((exit) => [run.timeAt(exit), run.endAt(starts[lowerBound(starts, exit)])] as const),
     ...crashes.map(({ began, ended }) => [run.timeAt(began), run.endAt(ended)] as const),
   ];
-  return { life, output: own(EventKind.output), down };
+  const usesTcp = run.messages.some((message) => run.isTcp(message) && [message.from, message.to].includes(actor));
+  return { life, output: own(EventKind.output), writes: usesTcp ? own(EventKind.send) : null, down };
 }
 
 /** Further overlapping operations share the last row, because the height of a canvas is limited. */
