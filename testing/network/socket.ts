@@ -200,7 +200,7 @@ export class SocketDriver implements Connection {
     return systemError(this.#socket.connecting ? "connect" : "read", code, `${address}:${port}`, { address, port });
   }
 
-  #remoteAddress({ remoteAddress = "" }: TcpSocket): string {
+  #remoteAddress({ remoteAddress }: TcpSocket): string {
     return this.#endpoint.names.addressOf(remoteAddress, this.#endpoint.place.host);
   }
 
