@@ -47,7 +47,7 @@ export class ServiceHost {
   }
 
   /** Call it as code of the service's machine. */
-  boot(spec: ServiceSpec, store: StoreAccess, context: Pick<BootContext, "print" | "kill">): Boot {
+  boot(spec: ServiceSpec, store: StoreAccess, context: Pick<BootContext, "print" | "kill" | "warn">): Boot {
     const { network } = this;
     return new (loaded as Services).Boot(spec, {
       ...context,

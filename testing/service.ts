@@ -29,7 +29,7 @@ export interface ServiceContext {
   readonly wait: <T>(what: string, options: CallOptions, promise: Promise<T>) => Promise<T>;
   /** Both are called as code of the machine. */
   readonly endpoint: () => Endpoint;
-  readonly boot: (process: Process, context: Pick<BootContext, "print" | "kill">) => Boot;
+  readonly boot: (process: Process, context: Pick<BootContext, "print" | "kill" | "warn">) => Boot;
 }
 
 /** The state of a service's present or last boot. */
@@ -58,7 +58,7 @@ export class Service implements ProgramMain {
     process.clock.setTimeout(() => {
       const kill = (signal: unknown): void =>
         void process.clock.setTimeout(this.kill.bind(this, signalName(signal)), 0);
-      this.#boot = this.#context.boot(process, { print: (text) => this.#print(text), kill });
+      this.#boot = this.#context.boot(process, { print: (text) => this.#print(text), kill, warn: this.#context.warn });
       this.#boot.start();
     }, 0);
   }

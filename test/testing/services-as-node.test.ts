@@ -1,7 +1,8 @@
 // @module-tag slow
 // Each program must print the same, and end the same way, on this Node and under `cluster.run`. CI runs this on the oldest and the
 // newest Node.
-import { execFile } from "node:child_process";
+import { execFile, execFileSync } from "node:child_process";
+import { basename, dirname, join } from "node:path";
 
 import { expect, test } from "vitest";
 
@@ -14,7 +15,9 @@ const SERVE = `
   const { port } = server.address();
   const url = "http://127.0.0.1:" + port;`;
 
-/** A string is the file main.mjs. Otherwise the first file is the entry. */
+const tsconfig = (compilerOptions: object): string => JSON.stringify({ compilerOptions });
+
+/** A string is the file main.mjs. Otherwise the first file is the entry. Node gets TypeScript as tsc compiles it. */
 const PROGRAMS: Record<string, string | Record<string, string>> = {
   "live bindings, cycles, stars and defaults": {
     "main.mjs": `import answer, * as all from "./all.mjs"; import { count, bump } from "./all.mjs";
@@ -56,6 +59,75 @@ const PROGRAMS: Record<string, string | Record<string, string>> = {
     "index.cjs": `module.exports = require("./names.cjs");`,
     "names.cjs": `exports.plain = 1; Object.assign(exports, { hidden: 2 });`,
     "data.json": "1",
+  },
+  "names and formats that Node lacks": {
+    "main.mjs": `for (const name of ["./json.mjs", "./builtin.mjs", "./again.mjs", "./old/a.js", "#/kept.mjs"])
+      console.log(await import(name).then(() => "ok", (error) => error.name));`,
+    "json.mjs": `import { imports } from "./package.json" with { type: "json" };`,
+    "builtin.mjs": `import { exists } from "node:fs/promises";`,
+    "again.mjs": `export { gone } from "./kept.mjs";`,
+    "kept.mjs": `export const kept = 1;`,
+    "old/a.js": `import "node:os";`,
+    "old/package.json": `{ "type": "commonjs" }`,
+    "package.json": `{ "imports": { "#/*": "./*" } }`,
+  },
+  "import copies the exports of CommonJS": {
+    "main.mjs": `import * as all from "./settings.cjs"; import whole, { db, open } from "./db.cjs";
+      open(); console.log(all.port, db, whole.db);`,
+    "settings.cjs": `module.exports = { port: 3000 };`,
+    "db.cjs": `exports.db = null; exports.open = () => { exports.db = "open" };`,
+  },
+  "a module runs up to its await before the next one starts": {
+    "main.mjs": `import "./a.mjs"; import "./b.mjs"; await import("./later.mjs");`,
+    "later.mjs": `import "./a.mjs?2"; import "./b.mjs?2";`,
+    "a.mjs": `console.log("a"); await 0; console.log("a goes on");`,
+    "b.mjs": `console.log("b", new URL(import.meta.url).search);`,
+  },
+  "an imported function has no this": {
+    "main.mjs": `import { self, swap } from "./a.mjs"; console.log(self(), self.call(1)); swap(); console.log(self());`,
+    "a.mjs": `export function self() { return this } export const swap = () => { self = function () { return [this] } };`,
+  },
+  "TypeScript that becomes CommonJS": {
+    "main.ts": `process.env.DB = "set"; import { url, early } from "./config"; import { port } from "./config.json";
+      import library from "./library"; import * as all from "./all"; import path = require("node:path");
+      export function hoisted() { return "hoisted" }
+      export namespace Types { export interface Row { id: number } export type Id = Row["id"] }
+      declare global { namespace Express { const user: string } }
+      console.log(url, early, port, library(), all.url, path.extname("a.b"), require.main === module, "namespace A { b }");
+      import("./config").then((config) => console.log(config.url));`,
+    "config.ts": `import { hoisted } from "./main"; export const url = process.env.DB, early = hoisted();`,
+    "all.ts": `export * from "./config"; export const url = "own";`,
+    "config.json": `{ "port": 80 }`,
+    "library.js": `Object.defineProperty(exports, "__esModule", { value: true }); exports.default = () => "called";`,
+    "tsconfig.json": `{ /* A comment. */ "extends": "./base", "include": ["./**/*"], }`,
+    "base.json": tsconfig({ module: "commonjs", allowJs: true, resolveJsonModule: true }),
+  },
+  "TypeScript's forms of export in CommonJS": {
+    "main.ts": `import Store, { a, b, count, bump, Size, inner, renamed, over, Later, late } from "./all"; import whole from "./whole";
+      bump(); console.log(new Store().id, a, b, count, Size.Large, inner.one, renamed, over(1), Later.id, whole(), late);`,
+    "all.ts": `export const { a, b: [b] } = { a: 1, b: [2] }; export let count = 0; export const bump = () => count++;
+      export enum Size { Small, Large } export * as inner from "./one"; import { one, Shape } from "./one";
+      export { one as renamed, Shape }; export function over(n: number): number; export function over(n: any) { return n }
+      export default class Store { id = 3 } class Later { static id = 4 } export { Later }; export let late: number; late ??= 5;`,
+    "one.ts": `export const one = 1; export interface Shape {}`,
+    "whole.ts": `import { one } from "./one"; export = () => one;`,
+    "tsconfig.json": tsconfig({ module: "nodenext", target: "es2021" }),
+  },
+  "TypeScript that stays an ES module": {
+    "main.ts": `import { unused } from "./a.js"; import * as all from "./b.cjs"; class Row { id!: number } console.log(new Row(), all.port);`,
+    "a.ts": `console.log("loaded"); export const unused = 1;`,
+    "b.cjs": `module.exports = { port: 80 };`,
+    "package.json": `{ "type": "module" }`,
+    "tsconfig.json": tsconfig({ module: "nodenext", target: "es2022", allowJs: true, verbatimModuleSyntax: true }),
+  },
+  "TypeScript's fields before ES2022": {
+    "main.ts": `import "./private";
+      class Row { constructor(row: object) { Object.assign(this, row) } set role(name: string) { console.log(name) } }
+      class User extends Row { id!: number; role = "guest"; copy = this.row; constructor(private row: object) { super(row) } }
+      console.log(new User({ id: 7 }));`,
+    "private.ts": `export class Pool { name?: string; size = 2; #free = this.size; free() { return this.#free } }
+      console.log(new Pool(), new Pool().free());`,
+    "tsconfig.json": tsconfig({ module: "commonjs", target: "es2020" }),
   },
   "the environment holds text": `process.env.RETRIES ??= 3; console.log(process.env.RETRIES + 1);`,
   "positions in a stack": `import path from "node:path";\nexport default 1; export const at = new Error().stack.match(/main.mjs:\\d+:\\d+/)[0];
@@ -168,6 +240,14 @@ interface Outcome {
   readonly signalCode: string | null;
 }
 
+/** Compiles a TypeScript project, and returns its new entry file. */
+function built(entry: string): string {
+  const root = dirname(entry);
+  const outDir = join(root, "out");
+  execFileSync(process.execPath, ["node_modules/typescript/bin/tsc", "-p", root, "--noCheck", "--outDir", outDir]);
+  return join(outDir, `${basename(entry, ".ts")}.js`);
+}
+
 function onNode(file: string): Promise<Outcome> {
   return new Promise((resolve) => {
     const child = execFile(process.execPath, [file], (_, output) =>
@@ -178,7 +258,7 @@ function onNode(file: string): Promise<Outcome> {
 
 test.each(Object.entries(PROGRAMS))("%s", async (_, files) => {
   const file = writeProgram(files);
-  const real = await onNode(file);
+  const real = await onNode(file.endsWith(".ts") ? built(file) : file);
   expect(real.exitCode, "the program fails on Node itself").not.toBe(1);
   await simulateStore({ servers: 1, pageDir: temporaryDirectory() }, async (cluster) => {
     const machine = cluster.run(file);

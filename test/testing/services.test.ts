@@ -8,7 +8,7 @@ import { dirname, join } from "node:path";
 import { json, text } from "node:stream/consumers";
 import { pathToFileURL } from "node:url";
 
-import { describe, expect, onTestFinished, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 
 import { simulateStore, type RunOptions, type SimulatedCluster } from "../../testing/index.js";
 import { failureOf, recordOf, sleep, writeProgram } from "./helpers.js";
@@ -150,6 +150,26 @@ describe("a machine", () => {
     expect(output).toBe("2 string main.ts:3\n");
   });
 
+  test("TypeScript that becomes CommonJS gets the default export of each kind of fake", async () => {
+    const files = {
+      "main.ts": 'import a from "a"; import b from "b"; import c from "c"; console.log(a, b.id, c);',
+      "tsconfig.json": '{ "compilerOptions": { "module": "CommonJS" } }',
+    };
+    const modules = { a: { default: 1 }, b: { id: 2 }, c: writeProgram("export default await 3;") };
+    expect(await outputOf(files, { modules })).toBe("1 2 3\n");
+  });
+
+  test("the home folder comes from the service's environment", async () => {
+    const program = 'import os from "node:os"; console.log(os.homedir());';
+    expect(await outputOf(program)).toBe("/nonexistent\n");
+    expect(await outputOf(program, { env: { HOME: "/srv/shop" } })).toBe("/srv/shop\n");
+  });
+
+  test("what a boot adds to Reflect does not outlive it", async () => {
+    expect(await outputOf("globalThis.Reflect.boots ??= []; console.log(Reflect.boots.push(1));")).toBe("1\n");
+    expect(Reflect).not.toHaveProperty("boots");
+  });
+
   test("a file that the test has rewritten is compiled again", async () => {
     const file = writeProgram("");
     for (const code of [2, 3]) {
@@ -239,13 +259,53 @@ describe("kvraft in a program", () => {
 
 describe("what is not simulated", () => {
   test.each([
-    ['fs.writeFileSync(FILE, "")', "a write to the file"],
-    ['await fs.promises.appendFile(FILE, "")', "a write to the file"],
-    ['await once(fs.createWriteStream(FILE), "open")', "a write to the file"],
-    ['await fs.promises.open(FILE, "w")', "a write to the file"],
-    ['fs.readFileSync(FILE, { flag: "a+" })', "a write to the file"],
-    ['process.getBuiltinModule("fs").rmSync(FILE)', "rmSync of node:fs"],
-    ["fs.mkdirSync(FILE, { recursive: true })", "a write to the file"],
+    'fs.writeFileSync(FILE, "")',
+    'await fs.promises.appendFile(FILE, "")',
+    'await once(fs.createWriteStream(FILE), "open")',
+    'await fs.promises.open(FILE, "w")',
+    'fs.readFileSync(FILE, { flag: "a+" })',
+    'process.getBuiltinModule("fs").rmSync(FILE)',
+    "await fs.promises.copyFile(process.argv[1], FILE)",
+    "fs.mkdirSync(FILE, { recursive: true })",
+  ])("%s is a warning if it is caught, fails the seed if not, and does not happen", async (code) => {
+    const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+    onTestFinished(() => warn.mockRestore());
+    const head = 'import fs from "node:fs"; import { once } from "node:events"; const { FILE } = process.env;';
+    const file = writeProgram(`${head} process.on("uncaughtException", () => {}); ${code}`);
+    const env = { FILE: join(dirname(file), "written") };
+    expect(await outputOf(`${head} try { ${code} } catch ({ code }) { console.log(code) }`, { env })).toBe("EROFS\n");
+    expect(String(warn.mock.calls)).toContain(`service1 got EROFS for a write in the folder ${dirname(file)}`);
+    const failure = await failureOf({}, (cluster) => cluster.run(file, { env }).exited());
+    expect(failure.cause).toMatchObject({ code: "NOT_SIMULATED" });
+    expect(failure.message).toContain(`a write to the file ${env.FILE}`);
+    expect(existsSync(env.FILE)).toBe(false);
+  });
+
+  test.each([
+    ["a decorator", "const marked = () => {}; @marked export class Service {}"],
+    ["a decorator", "export class Service { constructor(@Inject() db: object) {} }"],
+    ["a namespace with values", "export namespace Limits { export const max = 3 }"],
+    ["a parameter property", "class Pool { #free = this.size; constructor(private size: number) {} }"],
+    ['the alias "@/word"', 'import "@/word";'],
+    ['the alias "word"', 'import "word";'],
+    ["JSX", 'import "./page";'],
+    ["a tracing agent", 'require("module").prototype.require = () => {};'],
+    ["a tracing agent", 'require("module").Module.prototype.require = () => {};'],
+    ["a tracing agent", 'require("module").register("./word.js");'],
+    ["the hook _resolveFilename", 'require("module")._resolveFilename = () => "./word"; require("~/word");'],
+  ])("%s gets the advice to run the build: %s", async (what, code) => {
+    const file = writeProgram({
+      "main.ts": code,
+      "word.js": "",
+      "page.tsx": "export default <p />;",
+      "tsconfig.json": '{ "compilerOptions": { "target": "ES2020", "baseUrl": ".", "paths": { "@/*": ["./*"] } } }',
+    });
+    const { cause, message } = await failureOf({}, (cluster) => cluster.run(file).exited());
+    expect(cause).toMatchObject({ code: "NOT_SIMULATED", message: expect.stringContaining(what) });
+    expect(message).toContain("run your build");
+  });
+
+  test.each([
     ['require("child_process").execFileSync("touch", [FILE])', '"node:child_process": fake'],
     ['new (require("worker_threads").Worker)("", { eval: true })', "Worker of node:worker_threads"],
     ['require("net").createServer().listen(FILE)', "the Unix socket"],

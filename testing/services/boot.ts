@@ -31,6 +31,7 @@ export interface BootContext {
   readonly realWork: RealWork;
   readonly store: StoreAccess;
   readonly print: (text: string) => void;
+  readonly warn: (message: string) => void;
   /** Sends a signal to this boot, as the test would. */
   readonly kill: (signal: unknown) => void;
 }
@@ -49,6 +50,8 @@ export class Boot implements ScopeProgram {
   /** What keeps the event loop from ending. */
   readonly #handles = new Set<object>();
   readonly #cleanUps: (() => void)[] = [];
+  /** The refusal of a hook on `require` that the program has installed. */
+  #ignoredHook: Error | undefined;
   #isCheckDue = false;
   #isEvaluating = true;
   #isExiting = false;
@@ -82,7 +85,11 @@ export class Boot implements ScopeProgram {
       process: this.#process,
       console,
       provide,
-      files: () => (files ??= new Files(endpoint, system.print)),
+      files: () => (files ??= new Files(endpoint, system.print, (text) => this.#warn(`${spec.name} ${text}`))),
+      onHook: (refusal) => {
+        this.#ignoredHook = refusal;
+        this.#warn(refusal.message);
+      },
       createRequire: (file) => this.#loader.requireFor(file),
       onEnd: (cleanUp) => this.#cleanUps.push(cleanUp),
     };
@@ -124,14 +131,26 @@ export class Boot implements ScopeProgram {
     if (isUnwinding(error) || !this.#scope.isAlive()) return;
     const origin = promise === undefined ? "uncaughtException" : "unhandledRejection";
     try {
+      const refusal = this.#refusalBehind(error);
       if (promise !== undefined && this.#process.emit("unhandledRejection", error, promise)) return;
       this.#process.emit("uncaughtExceptionMonitor", error, origin);
       // A refusal means that the simulation cannot judge the program, so no listener may hide it.
-      const isRefusal = (error as NodeJS.ErrnoException | null)?.code === "NOT_SIMULATED";
-      if (isRefusal || !this.#process.emit("uncaughtException", error, origin)) this.#fail(error);
+      if (refusal || !this.#process.emit("uncaughtException", error, origin)) this.#fail(refusal ?? error);
     } catch (thrown) {
       if (!isUnwinding(thrown)) this.#fail(thrown);
     }
+  }
+
+  /** Returns the limit of the simulator that has caused an error, if there is one. */
+  #refusalBehind(error: unknown): unknown {
+    const { code, cause } = Object(error) as NodeJS.ErrnoException;
+    if (code === "EROFS") return this.#refusalBehind(cause);
+    if (code === "MODULE_NOT_FOUND") return this.#ignoredHook;
+    return code === "NOT_SIMULATED" ? error : undefined;
+  }
+
+  #warn(message: string): void {
+    if (this.#scope.isAlive()) this.#context.warn(message);
   }
 
   #fail(error: unknown): void {

@@ -24,11 +24,13 @@ export interface BuiltinContext {
   readonly name: string;
   readonly endpoint: Endpoint;
   readonly realWork: RealWork;
-  readonly process: { readonly argv: readonly string[] };
+  readonly process: { readonly argv: readonly string[]; readonly env: NodeJS.ProcessEnv };
   readonly console: object;
   files(): Files;
   provide(id: string): unknown;
   createRequire(file: string | URL): unknown;
+  /** Reports that the program has replaced a function of Node's loader, which has no effect. */
+  onHook(refusal: Error): void;
   /** Registers what to do at the end of the boot. */
   onEnd(cleanUp: () => void): void;
 }
@@ -43,6 +45,12 @@ const LOADABLE: Readonly<Record<string, RegExp>> = {
   http2: /^Http2Server(Request|Response)$/,
   inspector: /^url$/,
 };
+
+/** The home folder of a service whose environment names none. Debian gives it to users that have no home. */
+const NO_HOME = "/nonexistent";
+const HOOK_ADVICE =
+  "for aliases or a compiler, run your build so that its output needs no hook; " +
+  "for a tracing agent, turn it off, or replace its package with a fake through the option modules of run";
 
 const nothing = (): void => {};
 const real = (name: string): View => realProcess.getBuiltinModule(name) as View;
@@ -75,9 +83,20 @@ const VIEWS: Readonly<Record<string, (context: BuiltinContext) => unknown>> = {
   },
   dns: dnsView,
   "dns/promises": ({ provide }) => (provide("node:dns") as View)["promises"],
-  os: ({ name, endpoint }) => {
+  os: ({ name, endpoint, process }) => {
+    const homedir = (): string => process.env["HOME"] ?? process.env["USERPROFILE"] ?? NO_HOME;
+    const userInfo: Callable = (options) => ({
+      ...((real("os")["userInfo"] as Callable)(options) as object),
+      homedir: homedir(),
+    });
     const own = { ...constants("os", ["cpus", "freemem", "loadavg", "uptime"]), networkInterfaces: () => ({}) };
-    return refusingView(endpoint, "node:os", real("os"), { ...own, hostname: () => name }, /^(?!setPriority)/);
+    return refusingView(
+      endpoint,
+      "node:os",
+      real("os"),
+      { ...own, homedir, userInfo, hostname: () => name },
+      /^(?!setPriority)/,
+    );
   },
   v8: ({ endpoint }) => {
     const own = constants("v8", ["getHeapStatistics", "getHeapSpaceStatistics", "getHeapCodeStatistics"]);
@@ -86,10 +105,7 @@ const VIEWS: Readonly<Record<string, (context: BuiltinContext) => unknown>> = {
   tty: ({ endpoint }) => refusingView(endpoint, "node:tty", real("tty"), { isatty: () => false }),
   perf_hooks: perfHooksView,
   async_hooks: asyncHooksView,
-  module: ({ endpoint, createRequire }) => {
-    const own = { createRequire, enableCompileCache: () => ({}), syncBuiltinESMExports: nothing };
-    return refusingView(endpoint, "node:module", { ...real("module") }, own, /^(isBuiltin|findSourceMap)$/);
-  },
+  module: moduleView,
   worker_threads: ({ endpoint }) => {
     const own = { isMainThread: true, threadId: 0, parentPort: null, workerData: null };
     return refusingView(endpoint, "node:worker_threads", real("worker_threads"), own, /^(markAs|isMarked|get)/);
@@ -111,6 +127,33 @@ export function builtinView(id: string, context: BuiltinContext): unknown {
 
 function constants(module: string, names: readonly string[]): View {
   return Object.fromEntries(names.map((name) => [name, constant(name, real(module)[name] as Callable)]));
+}
+
+/** The boot's loader calls no hooks. */
+function moduleView({ endpoint, createRequire, onHook }: BuiltinContext): View {
+  const refusalOf = (name: string): Error =>
+    notSimulated(`the hook ${name} of node:module`, "node:module", HOOK_ADVICE);
+  const refusePatch = (_: object, name: string | symbol): never => {
+    throw refusalOf(`prototype.${String(name)}`);
+  };
+  const prototype = new Proxy({}, { defineProperty: refusePatch });
+  const own: View = { createRequire, prototype, enableCompileCache: () => ({}), syncBuiltinESMExports: nothing };
+  for (const name of ["register", "registerHooks"].filter((each) => each in real("module"))) {
+    own[name] = () => endpoint.refuse(`${name} of node:module`, "node:module", HOOK_ADVICE);
+  }
+  const members = refusingView(endpoint, "node:module", { ...real("module") }, own, /^(isBuiltin|findSourceMap)$/);
+  const view = new Proxy(members, {
+    defineProperty: (_, name, descriptor) => {
+      if (name === "_load" || name === "_resolveFilename") onHook(refusalOf(name));
+      return Reflect.defineProperty(members, name, descriptor);
+    },
+  });
+  // A patch through this name must not reach the loader of the test's process.
+  members["Module"] = new Proxy(members["Module"] as Callable, {
+    get: (target, name) => Reflect.get(name in members ? members : target, name),
+    set: (_, name, value) => Reflect.set(view, name, value),
+  });
+  return view;
 }
 
 function httpView(endpoint: Endpoint, name: string, own: View): View {

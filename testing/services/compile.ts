@@ -4,11 +4,11 @@ import { existsSync, readFileSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { compileFunction, runInThisContext } from "node:vm";
 
-import { transform } from "sucrase";
-
-import { getOrMake } from "../../runtime/index.js";
+import { getOrMake, KvraftError } from "../../runtime/index.js";
 import { notSimulated, packageOf, programFiles, replaceAdvice } from "../network/index.js";
 import { IMPORTER, rewriteModule, rewriteScript, type ModuleSyntax } from "./module-syntax.js";
+import { compilerOptionsOf } from "./tsconfig.js";
+import { needsBuild, transpile } from "./typescript.js";
 
 /** Gets the arguments that Node gives to a CommonJS module, and the importer. */
 export type ScriptBody = (...args: unknown[]) => void;
@@ -25,6 +25,9 @@ export type Compiled =
   | { readonly syntax: ModuleSyntax; readonly bodyIn: (scope: object) => ModuleBody };
 
 export const TYPESCRIPT = /\.[cm]?ts$/;
+/** Each import also has a variable outside the module's scope. `bodyIn` leaves their setters in this property of it. */
+export const SETTERS = "$kvraftSetters";
+const SCOPE = "$kvraftScope";
 const SCRIPT_HEAD = `function (exports, require, module, __filename, __dirname, ${IMPORTER}) {`;
 
 /** Jest runs a test in a realm of its own, and only that realm's timers are virtual. */
@@ -53,6 +56,8 @@ function named<T>(file: string, parse: () => T): T {
   try {
     return parse();
   } catch (error) {
+    if (error instanceof KvraftError) throw error;
+    if (/\.[jt]sx$/.test(file)) throw needsBuild(file, "JSX");
     throw new SyntaxError(`${file}: ${(error as Error).message}`, { cause: error });
   }
 }
@@ -62,9 +67,16 @@ function compileSource(file: string, text: string): Compiled {
     JSON.parse(text);
     return { bodyIn: () => (_exports, _require, module) => Reflect.set(module as object, "exports", JSON.parse(text)) };
   }
-  const source = TYPESCRIPT.test(file)
-    ? transform(text, { transforms: ["typescript"], disableESTransforms: true }).code
-    : text;
+  if (!TYPESCRIPT.test(file)) return compileJavaScript(file, text);
+  const source = transpile(file, text, compilerOptionsOf(file), isDeclaredModule(file));
+  try {
+    return compileJavaScript(file, source);
+  } catch (error) {
+    throw needsBuild(file, `syntax that this Node lacks (${(error as Error).message})`);
+  }
+}
+
+function compileJavaScript(file: string, source: string): Compiled {
   if (isDeclaredModule(file)) return compileModule(file, source);
   try {
     return { bodyIn: makeFunction(file, SCRIPT_HEAD, rewriteScript(source)) };
@@ -80,20 +92,27 @@ function compileModule(file: string, source: string): Compiled {
   const getters = [...syntax.exports].map(([name, local]) => `[${JSON.stringify(name)}, () => ${local}]`);
   const kind = syntax.hasTopLevelAwait ? "async function*" : "function*";
   const head = `${kind} (${IMPORTER}, $publish) { "use strict"; $publish([${getters.join()}]); yield;`;
-  return { syntax, bodyIn: makeFunction(file, head, code) };
+  const locals = [...syntax.imports.keys()];
+  const variables = locals.map((local) => `let ${local};`).join("");
+  const setters = locals.map((local) => `${local}: (${local}$) => ${local} = ${local}$`);
+  return { syntax, bodyIn: makeFunction(file, head, code, `${variables} ${SCOPE}.${SETTERS} = {${setters.join()}};`) };
 }
 
 /** The type of the result follows from `head`. */
-function makeFunction(filename: string, head: string, code: string): (scope: object) => never {
-  const prefix = `with ($scope) return ${head}`;
+function makeFunction(filename: string, head: string, code: string, prologue = ""): (scope: object) => never {
+  const prefix = `${prologue} with (${SCOPE}) return ${head}`;
   const text = `${prefix}${code}\n}`;
-  if (isMainRealm) return compileFunction(text, ["$scope"], { filename, columnOffset: -prefix.length }) as never;
+  if (isMainRealm) return compileFunction(text, [SCOPE], { filename, columnOffset: -prefix.length }) as never;
   // oxlint-disable-next-line no-eval -- No other call compiles code in the caller's realm, and keeps its line numbers.
-  return (0, eval)(`(function ($scope) { ${text} })\n//# sourceURL=${filename.replaceAll(" ", "%20")}`) as never;
+  return (0, eval)(`(function (${SCOPE}) { ${text} })\n//# sourceURL=${filename.replaceAll(" ", "%20")}`) as never;
 }
 
 export function isDeclaredModule(file: string): boolean {
   return /\.m[jt]s$/.test(file) || (!/\.c[jt]s$/.test(file) && packageTypeOf(dirname(file)) === "module");
+}
+
+export function isDeclaredScript(file: string): boolean {
+  return file.endsWith(".js") && packageTypeOf(dirname(file)) === "commonjs";
 }
 
 function packageTypeOf(folder: string): unknown {

@@ -1,13 +1,28 @@
 // A boot's `node:fs`. It reads the real files at once, and calls back in virtual time. It writes only to the program's output.
 
 import fs from "node:fs";
+import { dirname } from "node:path";
 import { promisify } from "node:util";
 
 import { getOrMake } from "../../runtime/index.js";
-import { systemError, type Endpoint } from "../network/index.js";
+import { notSimulated, systemError, type Endpoint } from "../network/index.js";
 import { deferred, promised, refusingView, type Callable, type View } from "./view.js";
 
 const READS_BY_PATH = ["access", "lstat", "readdir", "readlink", "realpath", "stat", "statfs"];
+const WRITES_BY_PATH = [
+  "chmod",
+  "chown",
+  "lchown",
+  "lutimes",
+  "mkdtemp",
+  "rename",
+  "rm",
+  "rmdir",
+  "truncate",
+  "unlink",
+  "utimes",
+];
+const WRITES_TO_SECOND_PATH = ["copyFile", "cp", "link", "symlink"];
 const HARMLESS = /^(Stats|Dirent|Dir|existsSync|globSync|unwatchFile|_toUnixTimestamp)$/;
 const READING_FLAGS = new Set<unknown>([undefined, null, "r", "rs", "sr", fs.constants.O_RDONLY]);
 const OUTPUTS = new Set<unknown>([1, 2]);
@@ -29,13 +44,13 @@ function steady(name: string, call: Callable): Callable {
 export class Files {
   readonly view: View;
   readonly promises: View;
-  readonly #endpoint: Endpoint;
   readonly #print: (data: string | Uint8Array) => void;
+  readonly #warn: (message: string) => void;
   /** The program may use only its own descriptors, not those of the test's process. */
   readonly #open = new Set<unknown>();
 
-  constructor(endpoint: Endpoint, print: (data: string | Uint8Array) => void) {
-    this.#endpoint = endpoint;
+  constructor(endpoint: Endpoint, print: (data: string | Uint8Array) => void, warn: (message: string) => void) {
+    this.#warn = warn;
     this.#print = print;
     const calls = this.#calls();
     const own: View = {};
@@ -88,6 +103,10 @@ export class Files {
     const writeFile: Callable = (target, data) => void write(target, data);
     return {
       ...Object.fromEntries(READS_BY_PATH.map((name) => [name, steady(name, realSync(name))])),
+      ...Object.fromEntries(WRITES_BY_PATH.map((name) => [name, (path: unknown) => this.#refuseWrite(path, name)])),
+      ...Object.fromEntries(
+        WRITES_TO_SECOND_PATH.map((name) => [name, (_: unknown, path: unknown) => this.#refuseWrite(path, name)]),
+      ),
       open: (path, flags) => {
         if (!READING_FLAGS.has(flags)) this.#refuseWrite(path);
         const descriptor = fs.openSync(path as string, "r");
@@ -103,8 +122,8 @@ export class Files {
         return steady("readFile", onOwn("readFile"))(path, options);
       },
       mkdir: (path, options) => {
-        const isThere = Reflect.get(Object(options), "recursive") === true && fs.existsSync(path as string);
-        if (!isThere) this.#refuseWrite(path);
+        if (!fs.existsSync(path as string)) this.#refuseWrite(path, "mkdir");
+        if (Reflect.get(Object(options), "recursive") !== true) throw systemError("mkdir", "EEXIST", String(path));
       },
       read: onOwn("read"),
       fstat: onOwn("fstat"),
@@ -115,8 +134,13 @@ export class Files {
     };
   }
 
-  #refuseWrite(target: unknown): never {
-    return this.#endpoint.refuse(`a write to the file ${String(target)}`, "node:fs", WRITE_ADVICE);
+  /** Fails as a read-only file system does. If the program does not catch the error, its cause fails the seed. */
+  #refuseWrite(target: unknown, syscall = "open"): never {
+    const path = String(target);
+    // The warning names only the folder, because a temporary file has another name in each seed.
+    this.#warn(`got EROFS for a write in the folder ${dirname(path)}, because files are read-only; ${WRITE_ADVICE}`);
+    const cause = notSimulated(`a write to the file ${path}`, "node:fs", WRITE_ADVICE);
+    throw systemError(syscall, "EROFS", path, { path, cause });
   }
 
   /** Node's streams can work on another `fs`. Libraries call their constructors as functions too. */

@@ -5,8 +5,8 @@ import { dirname } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 
 import { getOrMake } from "../../runtime/index.js";
-import { compile, isDeclaredModule, TYPESCRIPT, type ModuleBody } from "./compile.js";
-import { checkImports } from "./import-checks.js";
+import { compile, isDeclaredModule, isDeclaredScript, SETTERS, TYPESCRIPT, type ModuleBody } from "./compile.js";
+import { checkImports, followsNodeRules, importableNames, neededBindings } from "./import-checks.js";
 import type { Binding, ModuleSyntax } from "./module-syntax.js";
 import { builtinId, isFile, resolveId, resolverOf, type Loading } from "./resolve.js";
 
@@ -37,6 +37,8 @@ interface CommonJsModule {
 /** A module as `import` sees it. */
 interface Instance {
   readonly id: string;
+  /** The query and fragment of its URL. Each gives an ES module another instance. */
+  readonly suffix: string;
   /** Undefined unless it is an ES module. */
   readonly syntax: ModuleSyntax | undefined;
   /** Reads each export that the module defines itself. */
@@ -58,6 +60,8 @@ export class Loader {
   /** This is `require.cache`. */
   readonly #cache = Object.create(null) as Record<string, CommonJsModule | undefined>;
   readonly #instances = new Map<string, Instance>();
+  /** A module with a top-level `await` can start at once only after its first step has settled. This is the latest. */
+  #linking: Promise<unknown> | undefined;
 
   constructor(options: LoaderOptions) {
     this.#options = options;
@@ -65,13 +69,39 @@ export class Loader {
 
   /** Returns a promise if the program waits at a top-level `await`. */
   start(): Promise<unknown> | undefined {
-    return this.#evaluate(this.#link(this.#options.entry));
+    const entry = this.#link(this.#options.entry);
+    const fakes = TYPESCRIPT.test(entry.id) && entry.syntax === undefined ? this.#linkAwaitingFakes() : [];
+    if (this.#linking === undefined) return this.#evaluate(entry);
+    return this.#linking.then(async () => {
+      for (const fake of fakes) await this.#evaluate(fake);
+      return this.#evaluate(entry);
+    });
+  }
+
+  /** An import that is compiled to `require` cannot wait, so these fakes are evaluated before such a program. */
+  #linkAwaitingFakes(): Instance[] {
+    const files = [...this.#options.fakes.values()].filter((fake) => typeof fake === "string");
+    return files.filter((file) => compile(file).syntax?.hasTopLevelAwait).map((file) => this.#link(file));
+  }
+
+  #isFakeFile(id: string): boolean {
+    return [...this.#options.fakes.values()].includes(id);
+  }
+
+  /** A fake is the test's own file, so it may be an ES module in any package. */
+  #checkFormat(id: string): void {
+    if (!isDeclaredScript(id) || !followsNodeRules(id) || this.#isFakeFile(id)) return;
+    throw new SyntaxError(`${id} is an ES module, but its package.json has "type": "commonjs"; rename it to .mjs`);
   }
 
   /** Returns the `require` of a file. */
   requireFor(pathOrUrl: string | URL): (specifier: string) => unknown {
     const file = String(pathOrUrl).startsWith("file:") ? fileURLToPath(pathOrUrl) : String(pathOrUrl);
-    const require = (specifier: string): unknown => this.#require(this.#resolve(specifier, file, "require"), file);
+    const require = (specifier: string): unknown => {
+      const id = this.#resolve(specifier, file, "require");
+      const exports = this.#require(id, file);
+      return TYPESCRIPT.test(file) && !this.#isLoaded(id) ? markedIfModule(exports) : exports;
+    };
     const resolve = (specifier: string, options?: NodeJS.RequireResolveOptions): string =>
       resolverOf(file)(specifier, options);
     return Object.assign(require, {
@@ -141,19 +171,20 @@ export class Loader {
   // ---- ES modules ---------------------------------------------------------------------------------------------------------
 
   /** Returns what stands in for `import()` and `import.meta` in a file. */
-  #importerFor(file: string): object {
+  #importerFor(file: string, suffix = ""): object {
     const importer = async (specifier: unknown): Promise<object> => {
       await new Promise((resolve) => setImmediate(resolve));
-      const instance = this.#link(this.#resolve(String(specifier), file, "import"));
+      const instance = this.#linkImport(String(specifier), file);
+      await this.#linking;
       await this.#evaluate(instance);
       return this.#namespaceOf(instance);
     };
     let meta: object | undefined;
-    return Object.defineProperty(importer, "meta", { get: () => (meta ??= this.#metaOf(file)) });
+    return Object.defineProperty(importer, "meta", { get: () => (meta ??= this.#metaOf(file, suffix)) });
   }
 
-  #metaOf(filename: string): object {
-    const url = pathToFileURL(filename).href;
+  #metaOf(filename: string, suffix: string): object {
+    const url = pathToFileURL(filename).href + suffix;
     const resolve = (specifier: string): string => {
       if (/^\.{0,2}\//.test(specifier)) return new URL(specifier, url).href;
       const id = resolveId(specifier, filename, "import");
@@ -162,26 +193,36 @@ export class Loader {
     return { url, filename, dirname: dirname(filename), main: filename === this.#options.entry, resolve };
   }
 
+  #linkImport(specifier: string, importer: string): Instance {
+    const id = this.#resolve(specifier, importer, "import");
+    const [, suffix = ""] = /^(?:[./]|file:)[^?#]*(.*)/.exec(specifier) ?? [];
+    const isScript = this.#isLoaded(id) && !TYPESCRIPT.test(id) && !this.#instances.get(id)?.syntax;
+    const isCopy = isScript && followsNodeRules(importer) && !this.#isFakeFile(id) && !compile(id).syntax;
+    return this.#link(id, suffix, isCopy);
+  }
+
   /** Creates the instances of a module and of all that it imports. No code of theirs runs yet. */
-  #link(id: string): Instance {
-    const known = this.#instances.get(id);
+  #link(id: string, suffix = "", isCopy = false): Instance {
+    const key = id + suffix + (isCopy ? "\0copy" : "");
+    const known = this.#instances.get(key);
     if (known !== undefined) return known;
     const isLoaded = this.#isLoaded(id);
     const compiled = isLoaded ? compile(id) : undefined;
     const instance: Instance = {
       id,
+      suffix,
       syntax: compiled?.syntax,
       getters: new Map(),
       namespace: Object.create(null, { [Symbol.toStringTag]: { value: "Module" } }) as object,
       requested: new Map(),
-      run: () => this.#wrapCommonJs(instance, !isLoaded),
+      run: () => (isCopy ? this.#copyCommonJs(instance) : this.#wrapCommonJs(instance)),
       state: "linked",
     };
-    this.#instances.set(id, instance);
+    this.#instances.set(key, instance);
     try {
       if (compiled?.syntax !== undefined) this.#linkModule(instance, compiled.syntax, compiled.bodyIn);
     } catch (error) {
-      this.#instances.delete(id);
+      this.#instances.delete(key);
       throw error;
     }
     return instance;
@@ -192,17 +233,35 @@ export class Loader {
     return isFile(id) && typeof (this.#options.fakes.get(id) ?? "") === "string";
   }
 
-  /** A fake may be written as an ES module, with a default export of its own. */
-  #wrapCommonJs({ id, getters }: Instance, mayHaveDefault: boolean): undefined {
+  /** Node copies the exports that it finds in the source, once, when the module has run. */
+  #copyCommonJs({ id, getters }: Instance): undefined {
     const exports = this.#require(id);
     const holder = Object(exports) as Record<string, unknown>;
-    const names = id.endsWith(".json") ? [] : Object.getOwnPropertyNames(holder);
+    for (const name of importableNames(id) ?? Object.keys(holder)) {
+      let value: unknown;
+      getters.set(name, () => value);
+      try {
+        if (Object.hasOwn(holder, name)) value = holder[name];
+      } catch {
+        // Node also ignores a getter that throws.
+      }
+    }
+    getters.set("default", () => exports);
+  }
+
+  /** Serves all exports live, as a bundler does. A fake or a TypeScript file may have a default export of its own. */
+  #wrapCommonJs({ id, getters }: Instance): undefined {
+    const exports = this.#require(id);
+    const holder = Object(exports) as Record<string, unknown>;
+    const mayHaveDefault = !this.#isLoaded(id) || (id.endsWith(".ts") && "__esModule" in holder);
+    const names = Object.getOwnPropertyNames(holder);
     for (const name of names) if (name !== "prototype") getters.set(name, () => holder[name]);
     if (!mayHaveDefault || !getters.has("default")) getters.set("default", () => exports);
   }
 
   #linkModule(instance: Instance, syntax: ModuleSyntax, bodyIn: (scope: object) => ModuleBody): void {
     const { id, getters, requested } = instance;
+    this.#checkFormat(id);
     const scope = Object.create(this.#options.globals) as object;
     // TypeScript compiles such a file to CommonJS, so it may use these.
     if (TYPESCRIPT.test(id) && !isDeclaredModule(id)) {
@@ -213,20 +272,22 @@ export class Loader {
       Object.defineProperty(scope, local, { get: () => (get ??= this.#getterOf(instance, binding))?.() });
     }
     const body = bodyIn(scope);
-    const steps = body(this.#importerFor(id), (published) => {
+    callWithoutThis(scope);
+    const steps = body(this.#importerFor(id, instance.suffix), (published) => {
       for (const [name, get] of published) getters.set(name, get);
     });
-    void steps.next();
+    const firstStep = steps.next();
+    if (syntax.hasTopLevelAwait) this.#linking = firstStep as Promise<unknown>;
     for (const specifier of syntax.requests) {
-      getOrMake(requested, specifier, () => this.#link(this.#resolve(specifier, id, "import")));
+      getOrMake(requested, specifier, () => this.#linkImport(specifier, id));
     }
-    const fileOf = (from: string): string | undefined => {
+    const idOf = (from: string): string | undefined => {
       const other = (requested.get(from) as Instance).id;
-      return this.#isLoaded(other) ? other : undefined;
+      return typeof (this.#options.fakes.get(other) ?? "") === "string" ? other : undefined;
     };
-    checkImports(id, syntax, fileOf);
+    checkImports(id, syntax, idOf);
     instance.run = () => {
-      for (const binding of syntax.imports.values()) this.#checkImport(instance, binding);
+      for (const binding of neededBindings(id, syntax)) this.#checkImport(instance, binding);
       const step = steps.next();
       return syntax.hasTopLevelAwait ? (step as Promise<unknown>) : undefined;
     };
@@ -234,7 +295,10 @@ export class Loader {
 
   #checkImport(importer: Instance, binding: Binding): void {
     const { from, name } = binding;
-    if (importer.requested.get(from)?.syntax === undefined || this.#getterOf(importer, binding) !== undefined) return;
+    const { id, syntax } = importer.requested.get(from) as Instance;
+    // A fake need not have the names that a module only hands on.
+    if (this.#isFakeFile(id) && [...(importer.syntax?.reexports.values() ?? [])].includes(binding)) return;
+    if (syntax === undefined || this.#getterOf(importer, binding) !== undefined) return;
     throw new SyntaxError(`${importer.id}: the module "${from}" does not provide an export named "${name}"`);
   }
 
@@ -290,4 +354,32 @@ export class Loader {
       throw error;
     }
   }
+}
+
+/** A compiled import takes the `default` of a fake only if that claims to be an ES module. */
+function markedIfModule(exports: unknown): unknown {
+  if (!Object.hasOwn(Object(exports), "default") || "__esModule" in (exports as object)) return exports;
+  return new Proxy(exports as object, { get: (target, key) => key === "__esModule" || Reflect.get(target, key) });
+}
+
+/**
+ * A call through `with` passes the scope as `this`, and Node passes undefined. So if an imported function uses `this`,
+ * each lookup copies it to the variable outside the scope, and `Symbol.unscopables` sends the lookup on to that.
+ */
+function callWithoutThis(scope: object): void {
+  const setters = Reflect.get(scope, SETTERS) as Record<string, (value: unknown) => void>;
+  const unscopables = Object.create(null) as object;
+  for (const [local, set] of Object.entries(setters)) {
+    let known: unknown;
+    let usesThis = false;
+    const get = (): boolean => {
+      const value: unknown = Reflect.get(scope, local);
+      if (value !== known) usesThis = typeof value === "function" && /\bthis\b/.test(Function.toString.call(value));
+      known = value;
+      set(value);
+      return usesThis;
+    };
+    Object.defineProperty(unscopables, local, { get });
+  }
+  Reflect.set(scope, Symbol.unscopables, unscopables);
 }

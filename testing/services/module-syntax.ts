@@ -140,25 +140,30 @@ function childrenOf(node: AnyNode): AnyNode[] {
   return values.filter((value): value is AnyNode => typeof (value as AnyNode | null)?.type === "string");
 }
 
+/** Returns a node and its descendants. If `includes` rejects one, its whole subtree is left out. */
+export function nodesOf(root: AnyNode, includes: (node: AnyNode) => boolean = () => true): AnyNode[] {
+  const nodes = [root];
+  for (const node of nodes) for (const child of childrenOf(node)) if (includes(child)) nodes.push(child);
+  return nodes;
+}
+
 function importerEdits(program: Program): Edit[] {
   const edits: Edit[] = [];
-  const queue: AnyNode[] = [program];
-  for (const node of queue) {
+  for (const node of nodesOf(program)) {
     if (node.type === "ImportExpression" || (node.type === "MetaProperty" && node.meta.name === "import")) {
       edits.push({ start: node.start, end: node.start + IMPORTER.length, text: IMPORTER });
     }
-    for (const child of childrenOf(node)) queue.push(child);
   }
   return edits;
 }
 
-function awaits(node: AnyNode): boolean {
+export function awaits(node: AnyNode): boolean {
   if (node.type.includes("Function")) return false;
   if (node.type === "AwaitExpression" || (node.type === "ForOfStatement" && node.await)) return true;
   return (node.type === "VariableDeclaration" && node.kind === "await using") || childrenOf(node).some(awaits);
 }
 
-function applied(source: string, edits: readonly Edit[]): string {
+export function applied(source: string, edits: readonly Edit[]): string {
   let code = "";
   let position = 0;
   for (const { start, end, text } of edits.toSorted((a, b) => a.start - b.start || a.end - b.end)) {

@@ -25,7 +25,13 @@ export interface ProcessContext {
   getBuiltinModule(id: string): unknown;
 }
 
-export type ProgramProcess = EventEmitter & { exitCode?: unknown; argv: string[]; stdout: Writable; stderr: Writable };
+export type ProgramProcess = EventEmitter & {
+  exitCode?: unknown;
+  argv: string[];
+  env: NodeJS.ProcessEnv;
+  stdout: Writable;
+  stderr: Writable;
+};
 
 /** These describe the installation of Node, or follow the simulation already. */
 const OF_REAL_PROCESS = [
@@ -129,9 +135,20 @@ export function makeConsole({ stdout, stderr }: ProgramProcess): Console {
   return Object.assign(console, { Console, time, timeLog, timeEnd: (label?: string) => timeLog(label) });
 }
 
+/**
+ * The package reflect-metadata keeps a registry on `Reflect`, which would hold every boot in memory. The copy leaves out
+ * what the test's own instance of that package has added.
+ */
+function copyOfReflect(): object {
+  const members = Object.entries(Object.getOwnPropertyDescriptors(Reflect));
+  const standard = Object.fromEntries(members.filter(([name]) => !/metadata|decorate/i.test(name)));
+  return Object.defineProperties({}, { ...standard, [Symbol.toStringTag]: { value: "Reflect", configurable: true } });
+}
+
 /** Returns the names that shadow the real globals in a boot's files. What the program adds to `globalThis` lands there too. */
 export function makeGlobals(context: ProcessContext, own: View): object {
   const globals = Object.assign(Object.create(null) as View, own, {
+    Reflect: copyOfReflect(),
     queueMicrotask: (callback: Callable) => queueMicrotask(context.guarded(callback)),
   }) as View;
   for (const [name, advice] of Object.entries(REFUSED_GLOBALS).filter(([each]) => each in globalThis)) {

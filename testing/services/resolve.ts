@@ -8,6 +8,8 @@ import { moduleResolve } from "import-meta-resolve";
 
 import { getOrMake } from "../../runtime/index.js";
 import { TYPESCRIPT } from "./compile.js";
+import { compilerOptionsOf, isAlias } from "./tsconfig.js";
+import { needsBuild } from "./typescript.js";
 
 /** Jest gives a test its own `process` and `node:module`, which follow its configuration instead of Node's rules. */
 export const realProcess = runInThisContext("process") as NodeJS.Process;
@@ -25,18 +27,7 @@ export function resolveId(specifier: string, parent: string, by: Loading): strin
   return getOrMake(found[by], `${parent}\0${specifier}`, () => {
     if (KVRAFT.test(specifier)) return specifier;
     if (isBuiltin(specifier) || specifier.startsWith("node:")) return builtinId(specifier);
-    try {
-      return find(specifier, parent, by);
-    } catch (error) {
-      for (const spelling of TYPESCRIPT.test(parent) ? typeScriptSpellings(specifier) : []) {
-        try {
-          return find(spelling, parent, "require");
-        } catch {
-          continue;
-        }
-      }
-      throw error;
-    }
+    return TYPESCRIPT.test(parent) ? findForTypeScript(specifier, parent, by) : find(specifier, parent, by);
   });
 }
 
@@ -48,12 +39,33 @@ export const isFile = (id: string): boolean => isAbsolute(id);
 export const resolverOf = (file: string): NodeJS.RequireResolve => createRequire(file).resolve;
 
 function find(specifier: string, parent: string, by: Loading): string {
-  if (by === "require") return resolverOf(parent)(specifier);
+  // Only newer versions of Node accept "#/", so this Node decides.
+  if (by === "require" || specifier.startsWith("#/")) return resolverOf(parent)(specifier);
   const url = moduleResolve(specifier, pathToFileURL(parent), CONDITIONS, false);
   return url.protocol === "node:" ? url.href : fileURLToPath(url);
 }
 
 /** TypeScript imports "./a.ts" as "./a.js", or without an extension. */
-function typeScriptSpellings(specifier: string): string[] {
-  return [specifier.replace(/(\.[cm]?)js$/, "$1ts"), `${specifier}.ts`, `${specifier}/index.ts`, specifier];
+function findForTypeScript(specifier: string, parent: string, by: Loading): string {
+  const source = /\.[cm]?js$/.test(specifier) ? specifier.replace(/js$/, "ts") : `${specifier}.ts`;
+  const own = specifier.startsWith(".") ? findFirst([source], parent) : undefined;
+  try {
+    return own ?? find(specifier, parent, by);
+  } catch (error) {
+    const other = findFirst([source, `${specifier}/index.ts`, specifier, `${source}x`], parent);
+    if (other !== undefined) return other;
+    if (!isAlias(specifier, compilerOptionsOf(parent))) throw error;
+    throw needsBuild(parent, `the alias "${specifier}" of tsconfig.json`);
+  }
+}
+
+function findFirst(spellings: readonly string[], parent: string): string | undefined {
+  for (const spelling of spellings) {
+    try {
+      return find(spelling, parent, "require");
+    } catch {
+      continue;
+    }
+  }
+  return undefined;
 }
