@@ -2,3 +2,5 @@
 export function nodeDisk(): never {
   throw new Error("a page has no disk");
 }
+
+export const inheritingDisk: typeof nodeDisk = nodeDisk;
