@@ -17,6 +17,21 @@ const SERVE = `
 
 const tsconfig = (compilerOptions: object): string => JSON.stringify({ compilerOptions });
 
+const NAMESPACES = {
+  "main.ts": `import { Limits, Row, Shape, Size, A, make } from "./all.js";
+    namespace Unused { export const max = 1; console.log("runs", "namespace A { b }") }
+    Limits.used += 2; Limits.use(); console.log(JSON.stringify([Limits, A, Row.empty, Shape.sides, Size.of(), make.id]));`,
+  "all.ts": `import { sep } from "node:path";
+    export namespace Limits { export const max = 3, { length } = sep; export let used = 0; export function use() { used++ }
+      export namespace Inner { export enum Kind { One } } export namespace Types { export type Id = number } }
+    export namespace Limits { export const twice = Limits.max * 2; export namespace Inner { export const max = 4 } }
+    export namespace A.B { export class C { static id = 5 } export const id = B.C.id}
+    export class Row { id = 0 } export namespace Row { export const empty = new Row() }
+    export enum Size { Small } export namespace Size { export const of = () => Size.Small }
+    export function make() {} export namespace make { export const id = 6 }
+    interface Shape {} namespace Shape { export const sides = 4 } export { Shape };`,
+};
+
 /** A string is the file main.mjs. Otherwise the first file is the entry. Node gets TypeScript as tsc compiles it. */
 const PROGRAMS: Record<string, string | Record<string, string>> = {
   "live bindings, cycles, stars and defaults": {
@@ -112,6 +127,23 @@ const PROGRAMS: Record<string, string | Record<string, string>> = {
     "one.ts": `export const one = 1; export interface Shape {}`,
     "whole.ts": `import { one } from "./one"; export = () => one;`,
     "tsconfig.json": tsconfig({ module: "nodenext", target: "es2021" }),
+  },
+  "TypeScript's namespaces in CommonJS": {
+    ...NAMESPACES,
+    "tsconfig.json": tsconfig({ module: "commonjs", target: "es2020" }),
+  },
+  "TypeScript's namespaces in an ES module": {
+    ...NAMESPACES,
+    "package.json": `{ "type": "module" }`,
+    "tsconfig.json": tsconfig({ module: "nodenext", target: "es2022" }),
+  },
+  "TypeScript's private field that reads the parameter property of a base class": {
+    "main.ts": `class Base { constructor(protected size: number) {} }
+      class Pool extends Base { #free = this.size; free() { return this.#free } } console.log(new Pool(2).free());`,
+    "tsconfig.json": tsconfig({ module: "commonjs", target: "es2020" }),
+  },
+  "the functions of Module that load nothing": {
+    "main.cjs": `const { Module } = require("node:module"); console.log(Module._nodeModulePaths("/a"), Module.wrap("1"));`,
   },
   "TypeScript that stays an ES module": {
     "main.ts": `import { unused } from "./a.js"; import * as all from "./b.cjs"; class Row { id!: number } console.log(new Row(), all.port);`,

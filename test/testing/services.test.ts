@@ -284,7 +284,8 @@ describe("what is not simulated", () => {
   test.each([
     ["a decorator", "const marked = () => {}; @marked export class Service {}"],
     ["a decorator", "export class Service { constructor(@Inject() db: object) {} }"],
-    ["a namespace with values", "export namespace Limits { export const max = 3 }"],
+    ["another block of a namespace", "namespace A { export const max = 3 } namespace A { console.log(max) }"],
+    ["a decorator", "namespace A { export const max = 3 } @marked class Service {}"],
     ["a parameter property", "class Pool { #free = this.size; constructor(private size: number) {} }"],
     ['the alias "@/word"', 'import "@/word";'],
     ['the alias "word"', 'import "word";'],

@@ -48,6 +48,7 @@ const LOADABLE: Readonly<Record<string, RegExp>> = {
 
 /** The home folder of a service whose environment names none. Debian gives it to users that have no home. */
 const NO_HOME = "/nonexistent";
+const HARMLESS_IN_MODULE = /^(isBuiltin|findSourceMap|SourceMap|wrap|_nodeModulePaths)$/;
 const HOOK_ADVICE =
   "for aliases or a compiler, run your build so that its output needs no hook; " +
   "for a tracing agent, turn it off, or replace its package with a fake through the option modules of run";
@@ -141,7 +142,7 @@ function moduleView({ endpoint, createRequire, onHook }: BuiltinContext): View {
   for (const name of ["register", "registerHooks"].filter((each) => each in real("module"))) {
     own[name] = () => endpoint.refuse(`${name} of node:module`, "node:module", HOOK_ADVICE);
   }
-  const members = refusingView(endpoint, "node:module", { ...real("module") }, own, /^(isBuiltin|findSourceMap)$/);
+  const members = refusingView(endpoint, "node:module", { ...real("module") }, own, HARMLESS_IN_MODULE);
   const view = new Proxy(members, {
     defineProperty: (_, name, descriptor) => {
       if (name === "_load" || name === "_resolveFilename") onHook(refusalOf(name));

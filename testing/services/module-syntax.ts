@@ -31,7 +31,7 @@ export interface ModuleSyntax {
 }
 
 /** `text` overwrites the start of a range, and blanks overwrite its rest. */
-interface Edit {
+export interface Edit {
   readonly start: number;
   readonly end: number;
   readonly text: string;
@@ -113,7 +113,7 @@ function nameOf(node: Identifier | Literal): string {
 }
 
 /** Returns the names that a declaration or a pattern binds. */
-function declaredBy(node: AnyNode | null | undefined): string[] {
+export function declaredBy(node: AnyNode | null | undefined): string[] {
   switch (node?.type) {
     case "Identifier":
       return [node.name];

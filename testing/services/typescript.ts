@@ -5,12 +5,12 @@ import { parse, type AnyNode, type Program, type PropertyDefinition } from "acor
 import { transform, type Options } from "sucrase";
 
 import { KvraftError } from "../../runtime/index.js";
-import { applied, awaits, nodesOf, rewriteModule } from "./module-syntax.js";
+import { applied, awaits, declaredBy, nodesOf, rewriteModule } from "./module-syntax.js";
+import { withNamespaces } from "./namespaces.js";
 import type { CompilerOptions } from "./tsconfig.js";
 
 const STRIP_TYPES: Options = { transforms: ["typescript"], disableESTransforms: true };
 const TARGET_WITHOUT_FIELDS = /^es([356]|201\d|202[01])$/i;
-const NAMESPACE_HEAD = /\b(?:export\s+)?(declare\s+)?(?:namespace|module)[ \t]+[\w$.]+\s*\{/g;
 const PARAMETER_PROPERTY = /[(,]\s*(?:(?:private|protected|public|readonly|override)\s+)+([\w$]+)/g;
 
 export function needsBuild(file: string, what: string): KvraftError {
@@ -22,7 +22,6 @@ export function needsBuild(file: string, what: string): KvraftError {
 export function transpile(file: string, text: string, config: CompilerOptions, isModule: boolean): string {
   const options: Options = { ...STRIP_TYPES, keepUnusedImports: config.verbatimModuleSyntax === true };
   const stripped = stripTypes(file, text, options);
-  if (hasNamespaceWithValues(text)) throw needsBuild(file, "a namespace with values");
   const program = parseOutput(file, stripped);
   const nodes = nodesOf(program);
 
@@ -42,6 +41,17 @@ export function transpile(file: string, text: string, config: CompilerOptions, i
 }
 
 function stripTypes(file: string, text: string, options: Options): string {
+  const strip = (source: string): string => runSucrase(file, source, options);
+  try {
+    return withNamespaces(text, strip, (what) => needsBuild(file, what));
+  } catch (error) {
+    // If the cause lies outside the namespaces, this throws the more precise error.
+    parseOutput(file, strip(text));
+    throw error instanceof KvraftError ? error : needsBuild(file, `syntax in a namespace (${String(error)})`);
+  }
+}
+
+function runSucrase(file: string, text: string, options: Options): string {
   try {
     return transform(text, options).code;
   } catch (error) {
@@ -82,14 +92,6 @@ function parseOutput(file: string, code: string): Program {
   }
 }
 
-/** Sucrase drops every namespace. One has values if code remains of it when it is written as a plain block. */
-function hasNamespaceWithValues(text: string): boolean {
-  const asBlocks = (code: string): string => code.replace(NAMESPACE_HEAD, (head, declare) => (declare ? head : ";{"));
-  const remainsOf = (code: string): string =>
-    asBlocks(transform(code, STRIP_TYPES).code).replaceAll(/\/\/.*|\/\*[^]*?\*\/|[\s{};]/g, "");
-  return asBlocks(text) !== text && remainsOf(asBlocks(text)) !== remainsOf(text);
-}
-
 /** The compiler creates all exports first, so a cycle finds the functions, and `export *` takes no name of the file. */
 function hoistedExports(stripped: string, program: Program): string {
   if (program.sourceType !== "module") return "";
@@ -117,8 +119,17 @@ function movesInitializers(file: string, text: string, nodes: readonly AnyNode[]
   const parameters = [...text.matchAll(PARAMETER_PROPERTY)].map(([, name]) => name);
   const fields = moved.flatMap(({ key }) => (key.type === "Identifier" ? [key.name] : []));
   if (!readsAny(unmoved, [...fields, ...parameters])) return moved.length > 0;
-  if (!readsAny(members, parameters, "ThisExpression")) return false;
+  if (!nodes.some((node) => node.type === "ClassBody" && readsOwnParameter(node.body, parameters))) return false;
   throw needsBuild(file, "an initializer that reads a parameter property, beside private fields or static blocks");
+}
+
+/** Whether a class's initializers read a parameter property of that class. `names` are those of the whole file. */
+function readsOwnParameter(members: readonly AnyNode[], names: readonly unknown[]): boolean {
+  const own = members
+    .flatMap((node) => (node.type === "MethodDefinition" && node.kind === "constructor" ? node.value.params : []))
+    .flatMap(declaredBy)
+    .filter((name) => names.includes(name));
+  return readsAny(members, own, "ThisExpression");
 }
 
 /** Whether initializers read one of these properties at once. `holder` limits the kind of object that has it. */
