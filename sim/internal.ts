@@ -8,7 +8,7 @@ export type { Scope, ScopeProgram, Scopes, StandIns, WrappedCall } from "./globa
 export { callingFiles, HARMLESS_SIGNALS, installStubsEarly, intercept, runningScopes, keepGuard } from "./guard.js";
 export type { MachineContext } from "./cluster/machine.js";
 export { entryIn, HOLE, logChanges, storedLog } from "./record/logs.js";
-export { checkConditions, NameServer, socketsOf, type TcpSocket, type WriteObserver } from "./net/index.js";
+export { checkConditions, NameServer, socketsOf, type SimulatedSocket, type WriteObserver } from "./net/index.js";
 export {
   EventKind,
   type KvEntry,

@@ -4,4 +4,4 @@ export type { Diversion, Leg, NetLoss, NetMessage, NetObserver } from "./message
 export { NameServer } from "./names.js";
 export { LinkNetwork } from "./network.js";
 export { Pipe } from "./pipe.js";
-export { socketsOf, type TcpSocket, type WriteObserver } from "./sockets.js";
+export { socketsOf, type SimulatedSocket, type WriteObserver } from "./sockets.js";

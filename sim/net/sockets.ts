@@ -20,6 +20,16 @@ const JOIN_CHANCE = 0.5;
 const END = Buffer.alloc(0);
 const SETTLED = Promise.resolve();
 
+/** What a simulated socket offers beyond `Socket`. Its class stays private, so that the package's types need none of Node's. */
+export interface SimulatedSocket extends Socket {
+  readonly remoteAddress: string;
+  readonly remotePort: number;
+  allowHalfOpen: boolean;
+  chunking: Random | undefined;
+  observer: WriteObserver | undefined;
+  reset(): void;
+}
+
 /** Observes what becomes of the data that a socket has written. */
 export interface WriteObserver {
   /** The peer's program reads this many more bytes. */
@@ -145,7 +155,7 @@ class TcpListener extends EventEmitter implements Listener {
   }
 }
 
-export class TcpSocket extends EventEmitter implements Socket {
+class TcpSocket extends EventEmitter implements SimulatedSocket {
   readonly remoteAddress: string;
   readonly remotePort: number;
   writableNeedDrain = false;

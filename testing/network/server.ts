@@ -4,7 +4,7 @@ import http from "node:http";
 import net from "node:net";
 
 import type { Listener } from "../../runtime/index.js";
-import type { TcpSocket } from "../../sim/internal.js";
+import type { SimulatedSocket } from "../../sim/internal.js";
 import { systemError, type Endpoint } from "./endpoint.js";
 import { HttpConnections } from "./http-server.js";
 import { LOOPBACK } from "./names.js";
@@ -58,7 +58,7 @@ export class ServerDriver {
       inContext(() => this.#listener === listener && server.emit("listening")),
     );
     const { port } = listener.address() as { port: number };
-    listener.on("connection", (tcp) => inContext(() => this.#accept(tcp as TcpSocket, port)));
+    listener.on("connection", (tcp) => inContext(() => this.#accept(tcp as SimulatedSocket, port)));
     this.#listener = listener;
     this.address = { address, port, family: address.includes(":") ? "IPv6" : "IPv4" };
     endpoint.ports.add(port);
@@ -87,7 +87,7 @@ export class ServerDriver {
     if (this.address === null && this.connections === 0) process.nextTick(() => this.#server.emit("close"));
   }
 
-  #accept(tcp: TcpSocket, port: number): void {
+  #accept(tcp: SimulatedSocket, port: number): void {
     const server: net.Server & { allowHalfOpen?: boolean } = this.#server;
     // A paused program may find connections that arrived before it closed the server.
     if (this.address === null || this.connections >= server.maxConnections) {

@@ -3,7 +3,7 @@
 
 import { isIP, type Socket as NetSocket } from "node:net";
 
-import type { TcpSocket } from "../../sim/internal.js";
+import type { SimulatedSocket } from "../../sim/internal.js";
 import { systemError, type Connection, type Endpoint, type Tap } from "./endpoint.js";
 import { callingFile, packageOf } from "./refusal.js";
 
@@ -66,7 +66,7 @@ export function connect(socket: NetSocket, args: readonly unknown[], endpoint: E
   const onConnect = callbackIn(args);
   if (onConnect !== undefined) socket.once("connect", onConnect);
   const driver = new SocketDriver(socket, endpoint);
-  if (target !== undefined) driver.dial(sockets.connect({ host: target.name, port }) as TcpSocket);
+  if (target !== undefined) driver.dial(sockets.connect({ host: target.name, port }) as SimulatedSocket);
   else if (isIP(name) === 0) driver.fail(systemError("getaddrinfo", "ENOTFOUND", name, { hostname: name }));
   else driver.fail(systemError("connect", "EHOSTUNREACH", `${name}:${port}`, { address: name, port }));
   return socket;
@@ -93,7 +93,7 @@ export class SocketDriver implements Connection {
   readonly #socket: NetSocket;
   readonly #endpoint: Endpoint;
   readonly #inContext: (act: () => void) => void;
-  #tcp: TcpSocket | undefined;
+  #tcp: SimulatedSocket | undefined;
   #tap: Tap | undefined;
   #onDrain: Callback | undefined;
   #hasRef = true;
@@ -123,7 +123,7 @@ export class SocketDriver implements Connection {
     this.setRef(true);
   }
 
-  dial(tcp: TcpSocket): void {
+  dial(tcp: SimulatedSocket): void {
     const socket = this.#socket;
     this.#attach(tcp);
     this.#isClient = !this.#isLocal(tcp);
@@ -136,7 +136,7 @@ export class SocketDriver implements Connection {
     );
   }
 
-  accept(tcp: TcpSocket, port: number): void {
+  accept(tcp: SimulatedSocket, port: number): void {
     this.#attach(tcp);
     this.#onConnected(tcp, port);
   }
@@ -167,7 +167,7 @@ export class SocketDriver implements Connection {
     this.#endpoint.keepAlive(this, isBusy || (this.#hasRef && this.#isReading));
   }
 
-  #isLocal(tcp: TcpSocket): boolean {
+  #isLocal(tcp: SimulatedSocket): boolean {
     return tcp.remoteAddress === this.#endpoint.place.host.name;
   }
 
@@ -175,7 +175,7 @@ export class SocketDriver implements Connection {
     Object.defineProperties(this.#socket, Object.getOwnPropertyDescriptors(properties));
   }
 
-  #attach(tcp: TcpSocket): void {
+  #attach(tcp: SimulatedSocket): void {
     const socket = this.#socket;
     // The stream decides whether to end its own side.
     this.#tcp = Object.assign(tcp, { allowHalfOpen: true });
@@ -194,17 +194,17 @@ export class SocketDriver implements Connection {
     tcp.once("error", ({ code = "" }) => this.#inContext(() => socket.destroy(this.#errorOf(tcp, code))));
   }
 
-  #errorOf(tcp: TcpSocket, code: string): Error {
+  #errorOf(tcp: SimulatedSocket, code: string): Error {
     const address = this.#remoteAddress(tcp);
     const port = tcp.remotePort;
     return systemError(this.#socket.connecting ? "connect" : "read", code, `${address}:${port}`, { address, port });
   }
 
-  #remoteAddress({ remoteAddress }: TcpSocket): string {
+  #remoteAddress({ remoteAddress }: SimulatedSocket): string {
     return this.#endpoint.names.addressOf(remoteAddress, this.#endpoint.place.host);
   }
 
-  #onConnected(tcp: TcpSocket, localPort: number): void {
+  #onConnected(tcp: SimulatedSocket, localPort: number): void {
     const { names, place } = this.#endpoint;
     const localAddress = names.addressOf(place.host.name, this.#isLocal(tcp) ? place.host : undefined);
     this.#define({
