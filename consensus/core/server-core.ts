@@ -351,7 +351,10 @@ export class ServerCore<
     if (!state.members.others.includes(to)) throw new InvalidArgumentError(`server ${to} is a learner and cannot lead`);
     state.endTransfer(false);
     state.transferTarget = to;
-    state.transferDeadline = now + state.config.electionTimeoutMaxMs + this.#slownessOf(state.progressOf(to) as P);
+    const slownessMs = this.#slownessOf(state.progressOf(to) as P);
+    state.transferDeadline = now + state.config.electionTimeoutMaxMs + slownessMs;
+    // The target is silent while it syncs its vote. If this server stepped down for that, it would campaign against it.
+    if (slownessMs > 0) state.firstRepliesDueAt = state.transferDeadline;
     this.#sendBatches();
     this.#continueTransfer();
     return true;

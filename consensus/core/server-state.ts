@@ -80,7 +80,7 @@ export abstract class ServerState<
   votersToRequest = new Set<number>();
 
   // Volatile state on leaders.
-  /** @internal After a slow election, check-quorum waits as long for the first replies to heartbeats. */
+  /** @internal After a slow election, and during a transfer to a slow target, check-quorum waits until this time. */
   firstRepliesDueAt = 0;
   heartbeatAt = Infinity;
   /** The time at which the followers that the quorum does not need get their next batch of messages. */
