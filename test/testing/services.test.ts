@@ -462,3 +462,21 @@ describe("a failure", () => {
     },
   );
 });
+
+test.each(['"./awaited.ts"', '"only-import"'])(
+  "sources that only Node itself can run may import %s",
+  async (specifier) => {
+    const file = writeProgram({
+      "main.ts": `import { one } from ${specifier}; console.log(one);`,
+      "awaited.ts": "export const one: number = await 1;",
+      "node_modules/only-import/package.json": '{ "exports": { "import": "./index.mjs" } }',
+      "node_modules/only-import/index.mjs": "export const one = 1;",
+      "tsconfig.json": '{ "compilerOptions": { "module": "nodenext" } }',
+    });
+    await simulateStore({ seeds: 1 }, async (cluster) => {
+      const service = cluster.run(file);
+      await service.exited();
+      expect(service.output).toBe("1\n");
+    });
+  },
+);

@@ -54,6 +54,9 @@ function findForTypeScript(specifier: string, parent: string, by: Loading): stri
   } catch (error) {
     const other = findFirst([source, `${specifier}/index.ts`, specifier, `${source}x`], parent);
     if (other !== undefined) return other;
+    // If Node runs the source itself, it imports what the compiled form would require.
+    const isForImport = by === "require" && (error as NodeJS.ErrnoException).code === "ERR_PACKAGE_PATH_NOT_EXPORTED";
+    if (isForImport) return find(specifier, parent, "import");
     if (!isAlias(specifier, compilerOptionsOf(parent))) throw error;
     throw needsBuild(parent, `the alias "${specifier}" of tsconfig.json`);
   }

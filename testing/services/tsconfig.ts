@@ -10,6 +10,7 @@ export interface CompilerOptions {
   readonly esModuleInterop?: boolean;
   readonly useDefineForClassFields?: boolean;
   readonly verbatimModuleSyntax?: boolean;
+  readonly rewriteRelativeImportExtensions?: boolean;
   readonly paths?: Readonly<Record<string, unknown>>;
   /** An absolute path. */
   readonly baseUrl?: string;

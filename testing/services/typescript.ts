@@ -29,7 +29,7 @@ export function transpile(file: string, text: string, config: CompilerOptions, i
   // A file with one of these has no CommonJS form, so Node itself runs it, as an ES module.
   const needsModule = awaits(program) || nodes.some((node) => node.type === "MetaProperty" && node.meta.name !== "new");
   const hasModuleSyntax = nodes.some(({ type }) => /^(Import|Export)/.test(type));
-  const becomesCommonJs = wantsCommonJs && hasModuleSyntax && !needsModule;
+  const becomesCommonJs = wantsCommonJs && hasModuleSyntax && !needsModule && !importsSources(file, program, config);
   const definesFields = config.useDefineForClassFields ?? !TARGET_WITHOUT_FIELDS.test(config.target ?? "");
 
   let code = stripped;
@@ -38,6 +38,12 @@ export function transpile(file: string, text: string, config: CompilerOptions, i
     code = withoutBareFields(file, code);
   }
   return becomesCommonJs ? toCommonJs(file, code, config) : code;
+}
+
+/** The compiler emits nothing for a file that imports "./a.ts" by that name, so Node itself runs it. */
+function importsSources(file: string, { body }: Program, config: CompilerOptions): boolean {
+  if (file.endsWith(".cts") || config.rewriteRelativeImportExtensions === true) return false;
+  return body.some((node) => "source" in node && /^\..*\.m?ts$/.test(String(node.source?.value)));
 }
 
 function stripTypes(file: string, text: string, options: Options): string {
