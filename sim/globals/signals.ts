@@ -1,5 +1,5 @@
 /** The signals of a simulated machine, with their numbers. They are those of Linux on every host. */
-export const SIGNALS: Readonly<Partial<Record<string, number>>> = {
+export const SIGNALS: Readonly<Record<string, number>> = {
   SIGHUP: 1,
   SIGINT: 2,
   SIGQUIT: 3,
