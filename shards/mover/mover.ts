@@ -42,6 +42,7 @@ const CREATIONS_PER_GROUP = 16;
 /** The timeout of a drop grows with each failure, because the group may only be slow. */
 const DROP_TIMEOUT_MS = 2000;
 const MAX_DROP_TIMEOUT_MS = 8000;
+const SLOW_DROP_TIMEOUT_MS = 30_000;
 /** A background mover shelves the leftover of a group that has left after this many failures: it has been switched off. */
 const MAX_DROP_FAILURES = 30;
 const INITIAL_BACKOFF_MS = 10;
@@ -248,7 +249,12 @@ export class Mover {
     try {
       const drop = [ShardKind.drop, [state.store.id, group.name], shard, epoch] as const;
       const timeoutMs = Math.min(DROP_TIMEOUT_MS * (1 + failures), MAX_DROP_TIMEOUT_MS);
-      await groups.submit(group, drop, { signal, timeoutMs });
+      await groups.submit(group, drop, { signal, timeoutMs }).catch(async (error: KvraftError) => {
+        if (error.code !== "TIMEOUT" || !groupsOf(state).has(group.name)) throw error;
+        // A group that answers a read is only slow. A mover with a goal tries each drop once, so it must wait for that.
+        await groups.report(group, { signal, timeoutMs: DROP_TIMEOUT_MS });
+        await groups.submit(group, drop, { signal, timeoutMs: SLOW_DROP_TIMEOUT_MS });
+      });
       emit({ step: "dropped", shard, epoch, from: group.name, to: null });
     } catch (error) {
       const isHopeless = this.#options.until !== undefined || failures >= MAX_DROP_FAILURES;
