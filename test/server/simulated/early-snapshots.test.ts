@@ -7,10 +7,14 @@ import { expect, test, vi } from "vitest";
 import type { Clerk } from "../../../kvraft/index.js";
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import { openStore } from "../../../server/index.js";
+import { GroupSpace } from "../../../server/space/group-space.js";
+import { Pipeline } from "../../../service/client/pipeline.js";
 import { simulate } from "../../../sim/index.js";
-import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
+import { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import { silentLogger } from "../../../transport/index.js";
+import { byDepth } from "../../harness/runner/depth.js";
 import { kvOf, withNodes } from "../../harness/sim/node-story.js";
+import { forSeeds } from "../../harness/sim/seeds.js";
 
 /** Without a long history, this many writes are just enough for one early snapshot. */
 const WRITES = 60_000;
@@ -53,6 +57,64 @@ test.each(ENGINE_NAMES)("%s: a follower catches up from the log past an early sn
     },
     { settings: { ...SHORT_HISTORY, engine } },
   ),
+);
+
+/** Crashes a node within `maxDelayMs` of the start of its early snapshot, `count` times in all, and restarts it. */
+async function crashDuringSnapshots(net: NodeCluster, count: number, maxDelayMs: number): Promise<void> {
+  const { clock, random } = net.runtime;
+  using compactions = vi.spyOn(GroupSpace.prototype, "compactEarly");
+  const isCompacting = (id: number): boolean =>
+    (compactions.mock.contexts as GroupSpace[]).some(
+      (files) => files.isCompacting && files.group === net.node(id).groupOf("kv"),
+    );
+  let crashes = 0;
+  const crashRepeatedly = async (id: number): Promise<void> => {
+    for (;;) {
+      await net.until(() => crashes === count || isCompacting(id));
+      if (crashes === count) return;
+      crashes++;
+      await clock.sleep(random.int(0, maxDelayMs));
+      net.crash(id, random.next() < 0.7);
+      await clock.sleep(random.int(0, 3000));
+      await net.start(id);
+    }
+  };
+  await Promise.all(net.ids.map(crashRepeatedly));
+}
+
+test.each(ENGINE_NAMES.flatMap((engine) => [1, 3].map((nodes) => ({ engine, nodes }))))(
+  "pipelined writes apply once and in order if nodes crash during early snapshots ($engine, nodes: $nodes)",
+  ({ engine, nodes }) =>
+    forSeeds(byDepth(1, 10), async (runtime) => {
+      using pipelined = vi.spyOn(Pipeline.prototype, "push");
+      const net = await NodeCluster.start(runtime, {
+        nodes,
+        conditions: { delayMs: [5, 15], loss: 0.02 },
+        disk: { writeMs: [1, 4], syncMs: [2, 20] },
+        settings: { ...SHORT_HISTORY, engine },
+      });
+      const { clerk } = net.connect();
+      let isCrashing = true;
+      let writes = 0;
+      const isDone = (): boolean => !isCrashing && net.ids.every((id) => kvOf(net, id).snapshotIndex > 0);
+      const countUp = async (): Promise<void> => {
+        while (!isDone()) {
+          const expected = Array.from({ length: 300 }, () => ++writes);
+          expect(await Promise.all(expected.map(() => clerk.increment("n")))).toEqual(expected);
+          await runtime.clock.sleep(runtime.random.int(0, 20));
+        }
+      };
+      const crashing = crashDuringSnapshots(net, nodes + 2, 120).then(() => (isCrashing = false));
+      await Promise.all([crashing, countUp(), countUp(), countUp()]);
+
+      for (const id of net.ids) net.crash(id, true);
+      await net.startAll();
+      expect(await clerk.get("n")).toBe(`${writes}`);
+      await runtime.clock.sleep(5000);
+      for (const id of net.ids) expect(kvOf(net, id).store!.revision).toBe(writes);
+      expect(net.failures).toEqual([]);
+      expect(pipelined).toHaveBeenCalled();
+    }),
 );
 
 test.each<[string, { settings?: object; keys?: number; capacityBytes?: number }]>([
