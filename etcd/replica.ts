@@ -12,6 +12,7 @@ import {
   KvraftError,
   poll,
   Shares,
+  TimeoutError,
   turnsOf,
   type Runtime,
   type TimerHandle,
@@ -30,7 +31,7 @@ import {
   StepKind,
 } from "../kvraft/internal.js";
 import type { Branches, EtcdOp, EtcdTxnResult, KVServer, KvStore, Query, StoreClient } from "../kvraft/internal.js";
-import { supports } from "../service/internal.js";
+import { endEarly, supports } from "../service/internal.js";
 import { CHEAP_WORK, estimateWork } from "./admission.js";
 import { errorOfFailure, etcdError, EtcdError, isEtcdError, shardedError, Status } from "./errors.js";
 import type { Int64, ResponseHeader } from "./messages.js";
@@ -47,6 +48,8 @@ export interface ReplicaOptions {
 /** A call fails with "request timed out" after this time, as in etcd with its default election timeout. */
 export const REQUEST_TIMEOUT_MS = 7000;
 const CALL_OPTIONS = { name: "the etcd call", timeoutMs: REQUEST_TIMEOUT_MS } as const;
+/** The timeout of a write while the cluster commits. With syncs of 3 s, a write behind others takes over 7 s. */
+const SLOW_WRITE_TIMEOUT_MS = 30_000;
 /** A write that has succeeded waits at least this long for this replica to apply it. */
 const APPLY_WAIT_MS = 250;
 /** Waiting reads are checked for their timeout at this interval. */
@@ -130,8 +133,7 @@ export class Replica {
   /** Submits a command, and returns its result. @throws EtcdError, after which the command may still take effect if it timed out. */
   async write<T extends number | EtcdTxnResult>(op: EtcdOp, holder = ""): Promise<T> {
     const work = op[0] === OpKind.etcdTxn ? estimateWork(this.store, branchesOf(op)) : 0;
-    const submitted =
-      work < CHEAP_WORK ? this.#options.client.submit(op, CALL_OPTIONS) : this.#submitCostly(op, work, holder);
+    const submitted = work < CHEAP_WORK ? this.#submit(op, REQUEST_TIMEOUT_MS) : this.#submitCostly(op, work, holder);
     const result = await submitted.catch(rethrowAsEtcd);
     if (isFailed(result)) throw errorOfFailure(result.failure);
     // The store has become sharded between the leader's check of the command and its log entry.
@@ -143,6 +145,29 @@ export class Replica {
     return result as T;
   }
 
+  /** Submits a command. It outlasts `timeoutMs` only while this node has a leader, and has applied entries since. */
+  #submit(op: EtcdOp, timeoutMs: number): ReturnType<StoreClient["submit"]> {
+    const { clock } = this.runtime;
+    const { lastApplied } = this.server;
+    const deadlineMs = clock.now() + SLOW_WRITE_TIMEOUT_MS;
+    return this.#options.client.submit(op, {
+      name: CALL_OPTIONS.name,
+      onBegin: (call) => {
+        const check = (): void => {
+          const isCommitting = this.leader !== null && this.server.lastApplied > lastApplied;
+          if (isCommitting && clock.now() < deadlineMs) timer = clock.setTimeout(check, SWEEP_MS);
+          else endEarly(call, (maybeApplied) => new TimeoutError("the etcd call timed out", maybeApplied));
+        };
+        let timer = clock.setTimeout(check, timeoutMs);
+        const { release } = call;
+        call.release = () => {
+          clock.clearTimeout(timer);
+          release?.();
+        };
+      },
+    });
+  }
+
   /** Waits for admission and then submits, both within one timeout. Earlier commands time out first, which ends the wait. */
   async #submitCostly(op: EtcdOp, work: number, holder: string): ReturnType<StoreClient["submit"]> {
     const { clock } = this.runtime;
@@ -151,7 +176,7 @@ export class Replica {
     try {
       const timeoutMs = Math.floor(deadlineMs - clock.now());
       if (timeoutMs <= 0) throw etcdError("timeout");
-      return await this.#options.client.submit(op, { ...CALL_OPTIONS, timeoutMs });
+      return await this.#submit(op, timeoutMs);
     } finally {
       this.#writeWork.change(holder, -work);
     }
