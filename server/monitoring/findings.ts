@@ -122,8 +122,12 @@ function slowFindings(samples: readonly Sample[]): Finding[] {
   );
 }
 
-function preferenceNotes({ id, groups, preferredLeaders }: NodeStatus): Finding[] {
+function preferenceNotes({ id, groups, peers, preferredLeaders = [] }: NodeStatus): Finding[] {
   if (!prefersOthers(id, preferredLeaders)) return [];
+  if (!peers.some((peer) => preferredLeaders.includes(peer.id))) {
+    const text = `node ${id}: preferredLeaders (${preferredLeaders.join(", ")}) names no member, so it has no effect`;
+    return [{ severity: "note", text, node: id }];
+  }
   return Object.entries(groups).flatMap(([name, { role, preferencePausedMs }]): Finding[] => {
     if (role !== "leader" || preferencePausedMs === undefined) return [];
     const seconds = Math.ceil(preferencePausedMs / 1000);

@@ -49,6 +49,14 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
       expect(await leaderAfter(3 * MINUTE_MS)).not.toBe(3);
     }));
 
+  test("status notes a setting that names no member", () =>
+    withPreferences([[9], [9, 3], [3]], async ({ client, clock }) => {
+      await clock.sleep(5000);
+      expect(findingsOf(healthOf(await client.status()))).toMatchObject([
+        { severity: "note", text: expect.stringContaining("node 1: preferredLeaders (9) names no member") },
+      ]);
+    }));
+
   test.each([
     ["no setting", []],
     ["settings that form a cycle", [[2], [3], [1]]],
