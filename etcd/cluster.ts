@@ -7,7 +7,7 @@ import { supports } from "../service/internal.js";
 import { etcdError, EtcdError, Status } from "./errors.js";
 import { AlarmAction, AlarmType, type Int64, type StatusResponse } from "./messages.js";
 import { REQUEST_TIMEOUT_MS, type Replica } from "./replica.js";
-import { MAX_REQUEST_BYTES, type ClusterService } from "./rpc.js";
+import { MAX_REQUEST_BYTES, type Call, type ClusterService } from "./rpc.js";
 import { versionsOf } from "./versions.js";
 
 /** A member of the cluster, as its node describes it. */
@@ -30,13 +30,15 @@ export interface ClusterHost {
   readonly isDiskFull?: () => boolean;
   /** Whether the node has damaged files, or its replica differs from the others. */
   readonly isCorrupt?: () => boolean;
-  /** Called before an operator's transfer of leadership. */
-  readonly onMoveLeader?: () => void;
+  /** Transfers leadership for an operator. It waits for a stalled target, until `deadlineMs` at most. */
+  readonly transfer: (target: number, signal: AbortSignal, deadlineMs: number) => Promise<void>;
 }
 
 /** A health check or a status waits this long for the leader, as etcd's health check does. */
 const PROBE_DEADLINE = { timeoutMs: 1000 };
 const POLL_MS = 10;
+/** MoveLeader gives up this long before the client's deadline, so that the client learns the reason. */
+const REPLY_MS = 500;
 /** A small store counts as full if less than this fraction of it is free. */
 const FREE_FRACTION = 0.1;
 /** One page. etcd's database is never empty, and `etcdctl endpoint status` divides by its size from version 3.6 on. */
@@ -110,13 +112,12 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
     };
   };
 
-  const moveLeader = async (targetId: Int64): Promise<void> => {
+  const moveLeader = async (targetId: Int64, { signal, deadlineMs = Infinity }: Call): Promise<void> => {
     const target = (await host.members()).find(({ id }) => memberIdOf(id) === targetId);
     if (replica.leader !== host.id) throw etcdError("notLeader");
     if (target?.isVoter !== true) throw etcdError("badLeaderTransferee");
     if (target.id === host.id) return;
-    host.onMoveLeader?.();
-    await server.raft.transferLeadership(target.id).catch(rethrowAsEtcd);
+    await host.transfer(target.id, signal, deadlineMs - REPLY_MS).catch(rethrowAsEtcd);
     // The transfer ends when this node steps down. As in etcd, the response waits until the target has won its election.
     const hasWon = (): boolean => replica.leader === target.id;
     const isOver = (): boolean => hasWon() || server.raft.status().killed;
@@ -168,8 +169,8 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
       await rights.operate("take a snapshot (defragment)", () => server.snapshot().catch(rethrowAsEtcd));
       return { header: replica.header() };
     },
-    moveLeader: async ({ targetId }, { rights }) => {
-      await rights.operate(`transfer leadership to member ${targetId}`, () => moveLeader(targetId));
+    moveLeader: async ({ targetId }, call) => {
+      await call.rights.operate(`transfer leadership to member ${targetId}`, () => moveLeader(targetId, call));
       return { header: replica.header() };
     },
   };

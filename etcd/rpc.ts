@@ -84,6 +84,8 @@ export interface Call {
   readonly rights: Rights;
   /** Whether the client has sent `hasleader: true`. */
   readonly requiresLeader: boolean;
+  /** The client's deadline, on the node's clock. */
+  readonly deadlineMs?: number;
   /** Aborts when the client cancels, its deadline passes or its connection closes. It is created on first use, which is slow. */
   readonly signal: AbortSignal;
 }

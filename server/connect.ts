@@ -285,7 +285,7 @@ export class KvClient implements AsyncDisposable {
     const route: TransferRoute = {
       clock,
       group: this.#group,
-      request: async () => statusOf(await this.#call(before, "Transfer", args, deadline - clock.now())),
+      request: async (leader = before) => statusOf(await this.#call(leader, "Transfer", args, deadline - clock.now())),
       targets: (ms) => this.#statusOf(this.#discovery.members.filter(isTarget), ms),
     };
     await transfer(route, deadline);

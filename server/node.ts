@@ -3,11 +3,19 @@
 import { EventEmitter } from "node:events";
 
 import type { Clerk } from "../kvraft/internal.js";
-import { checkOptions, Internal, InvalidArgumentError, KvraftError, type CallOptions } from "../runtime/index.js";
+import {
+  CALL_OPTIONS,
+  checkOptions,
+  Internal,
+  InvalidArgumentError,
+  KvraftError,
+  type CallOptions,
+} from "../runtime/index.js";
 import { supports, VersionError, versionTooLow } from "../service/internal.js";
 import { Assembly } from "./assembly/assembly.js";
 import type { CloseOptions, NodeEvents, NodeOptions } from "./assembly/node-options.js";
 import { nodeStatus } from "./assembly/node-status.js";
+import { transferFrom, type NodeTransfer } from "./assembly/node-transfer.js";
 import type { NodeBackups } from "./backup/node-backups.js";
 import type { BackupOptions } from "./backup/options.js";
 import type { ResolvedNode } from "./config/config.js";
@@ -112,19 +120,31 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
   }
 
   /**
-   * Transfers leadership of a group to node `target`, by default to the node with the longest log.
+   * Transfers leadership of a group to node `target`, by default to the node with the longest log. It waits up to
+   * 10 s for a target that is stalled, or until `timeoutMs` if that is less.
    * @throws NotLeaderError if this node is not the leader; TransferError if the target did not take over in time.
    */
-  async transferLeadership(group: string, target?: number, options?: CallOptions): Promise<void> {
-    const { raft, preference } = this.#parts.group(group);
+  async transferLeadership(group: string, target?: number, options: CallOptions = {}): Promise<void> {
+    checkOptions("transferLeadership", options, CALL_OPTIONS);
+    const deadlineMs = this.#parts.runtime.clock.now() + (options.timeoutMs ?? Infinity);
+    await this.#transfer({ group, target, options, deadlineMs });
+  }
+
+  /** @internal For `KvClient.transferLeadership`, which waits for a stalled target itself. */
+  transferOnce(group: string, target?: number): Promise<void> {
+    return this.#transfer({ group, target, options: {}, deadlineMs: -Infinity });
+  }
+
+  async #transfer(request: NodeTransfer): Promise<void> {
+    const { group, target } = request;
+    const { raft } = this.#parts.group(group);
     const ids = raft.members().latest.members.flatMap(({ id, isVoter }) => (isVoter ? id : []));
     if (target !== undefined && !ids.includes(target)) {
       const isLearner = raft.members().latest.members.some(({ id }) => id === target);
       const what = isLearner ? `node ${target} is a learner; the voters` : `there is no node ${target}; known`;
       throw new InvalidArgumentError(`${what} are ${ids.join(", ")}`);
     }
-    preference.pause();
-    await raft.transferLeadership(target, options);
+    await transferFrom(this.#parts, request);
   }
 
   /** Takes a snapshot of a group on this node immediately, and compacts the log. */

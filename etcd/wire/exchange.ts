@@ -132,6 +132,10 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     }
   }
 
+  get deadlineMs(): number {
+    return this.#startMs + this.#admitted.timeoutMs;
+  }
+
   get isOver(): boolean {
     return this.#isOver;
   }

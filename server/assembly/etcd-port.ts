@@ -14,6 +14,7 @@ import { EtcdMembers } from "./etcd-members.js";
 import type { NodeOptions } from "./node-options.js";
 import type { EtcdPort, NodeParts } from "./node-parts.js";
 import { nodeStatus, type StatusParts } from "./node-status.js";
+import { transferFrom } from "./node-transfer.js";
 
 type EtcdParts = StatusParts &
   Pick<
@@ -89,7 +90,8 @@ export async function loadEtcdPort(
         members,
         isReady: () => notReady(nodeStatus(parts)).length === 0,
         isDiskFull: () => parts.files.space.keeper.state === "full",
-        onMoveLeader: () => group.preference.pause(),
+        transfer: (target: number, signal: AbortSignal, deadlineMs: number) =>
+          transferFrom(parts, { group: group.name, target, options: { signal }, deadlineMs }),
         isCorrupt: () => {
           const { comparison, isRebuilding } = group.status();
           return identity.isDamaged || isRebuilding === true || comparison?.verdict === "conflict";

@@ -25,7 +25,7 @@ export interface NodeActions {
   /** Returns the id of the group's leader, or null if none is known. */
   leaderOf(group: string): number | null;
   /** @throws NotLeaderError, TransferError */
-  transferLeadership(group: string, target?: number): Promise<void>;
+  transferOnce(group: string, target?: number): Promise<void>;
   snapshot(group: string): Promise<void>;
   /** Begins a comparison of the replicas in every group, and returns the index of each one's entry. @throws UnavailableError */
   beginComparisons(): Promise<Record<string, number>>;
@@ -54,7 +54,7 @@ export function makeNodeService(node: NodeActions, access: Access, rotation: Pic
     Transfer: (args: unknown, caller) => {
       const [group, target] = parse(args);
       const what = `transfer leadership of group ${quote(group)} to ${target === null ? "another node" : `node ${target}`}`;
-      const act = (): Promise<void> => node.transferLeadership(group, target ?? undefined);
+      const act = (): Promise<void> => node.transferOnce(group, target ?? undefined);
       return toReply(group, () => access.operate(caller, what, act));
     },
     Snapshot: (args: unknown, caller) => {

@@ -1,8 +1,9 @@
-// An operator's transfer of leadership. The leader takes no writes during a transfer, so it gives up soon. The client
+// An operator's transfer of leadership. The leader takes no writes during a transfer, so it gives up soon. The caller
 // waits longer for a target that is only paused, or that is still syncing its vote.
 
-import { ignoreExpected, KvraftError, poll, type Clock } from "../../runtime/index.js";
+import { KvraftError, poll, type Clock } from "../../runtime/index.js";
 import type { Sample } from "../monitoring/rates.js";
+import { allGroups } from "../protocol/status.js";
 import { isSilence } from "../protocol/unavailable.js";
 
 const STALL_MS = 10_000;
@@ -12,10 +13,10 @@ const POLL_MS = 50;
 export interface TransferRoute {
   readonly clock: Clock;
   readonly group: string;
-  /** Asks the leader for the transfer. */
-  readonly request: () => Promise<unknown>;
+  /** Asks the leader for the transfer. A retry names the present leader. */
+  readonly request: (leader?: number) => Promise<unknown>;
   /** Returns the statuses of the nodes that may take over. */
-  readonly targets: (timeoutMs: number) => Promise<readonly Sample[]>;
+  readonly targets: (timeoutMs: number) => Promise<readonly Pick<Sample, "status" | "error">[]>;
 }
 
 /** Resolves once the leader has given way. @throws the leader's first refusal, by `deadline` at the latest */
@@ -24,7 +25,8 @@ export async function transfer(route: TransferRoute, deadline: number): Promise<
     await route.request();
   } catch (error) {
     const hasGivenUp = error instanceof KvraftError && error.code === "TRANSFER_FAILED";
-    if (!hasGivenUp || !(await takesOverLate(route, deadline))) throw error;
+    // A retry of a superseded transfer would undo the newer one.
+    if (!hasGivenUp || error.message.includes("superseded") || !(await takesOverLate(route, deadline))) throw error;
   }
 }
 
@@ -35,15 +37,25 @@ async function takesOverLate({ clock, group, request, targets }: TransferRoute, 
   const outcome = await poll(clock, limits, async (leftMs) => {
     if (leftMs <= 0) return undefined;
     const samples = await targets(Math.min(leftMs, STATUS_TIMEOUT_MS));
-    const roles = samples.map(({ status }) => status?.groups[group]?.role);
+    const replicas = samples.flatMap(({ status }) => (status && allGroups(status)[group]) ?? []);
+    const roles = replicas.map(({ role }) => role);
     if (roles.includes("leader")) return "done";
     if (roles.includes("candidate")) return undefined;
     if (samples.every(({ status }) => status === null))
       return samples.some(({ error }) => isSilence(error ?? "")) ? undefined : "failed";
     // A target that answers at once was not paused, so another attempt would only stall the writes again.
     if (hasRetried || clock.now() - failedAtMs < POLL_MS) return "failed";
-    hasRetried = true;
-    return await request().then(() => "done", ignoreExpected);
+    // A target that resumes with an outdated log campaigns and loses, and then any node may be elected.
+    const [leader] = replicas.flatMap((replica) => replica.leader ?? []);
+    if (leader === undefined) return undefined;
+    try {
+      await request(leader);
+      return "done";
+    } catch (error) {
+      if (!(error instanceof KvraftError)) throw error;
+      hasRetried = error.code !== "NOT_LEADER";
+      return undefined;
+    }
   });
   return outcome === "done";
 }

@@ -306,6 +306,11 @@ export class Peers {
     return reply?.ok ? reply.status : null;
   }
 
+  /** Returns the reason to give if a call to a peer has got no answer. */
+  troubleOf(id: number): string {
+    return this.#peers.find((peer) => peer.id === id)?.end.about().trouble ?? "it does not answer";
+  }
+
   /** Asks any node what it knows of itself and of the members. Resolves to the reason if it does not answer. */
   async standingOf(node: NodeAddress): Promise<Standing | string> {
     const reply = await this.#send<Standing>(node, `${JOINING_SERVICE}.Standing`, []).catch((error: unknown) =>

@@ -10,7 +10,12 @@ import { eventually } from "../harness/waiting.js";
 
 const MEMBERS: HostMember[] = [0, 1, 2, 3].map((id) => ({ id, isVoter: id < 3, peerUrl: "p", clientUrl: undefined }));
 const serviceOf = (replica: Replica, id: number) =>
-  clusterService(replica, { id, version: "3.6.9", members: async () => MEMBERS });
+  clusterService(replica, {
+    id,
+    version: "3.6.9",
+    members: async () => MEMBERS,
+    transfer: (target) => replica.server.raft.transferLeadership(target),
+  });
 
 /** Waits until all servers know a leader and have cluster version 2. Returns the leader and a follower. */
 async function settled({ runtime, replica, clerk }: EtcdScene): Promise<[leader: number, follower: number]> {

@@ -50,6 +50,7 @@ describe("a node's port for etcd's API", () => {
   test("reports etcd 3.6 with its Status fields, or the version that is set", async () => {
     const cluster = await EtcdNodes.start(1, { maxStateBytes: 1e7 });
     expect(await cluster.post(1, "maintenance/status")).toMatchObject({
+      // With RejectOldCluster, etcd's Go client 3.7 parses this as a semantic version, and demands at least 3.6.0.
       version: "3.6.9",
       storageVersion: "3.6.0",
       dbSizeQuota: expect.toSatisfy((bytes: string) => Math.abs(Number(bytes) - 1e7) < 4096),

@@ -1,7 +1,7 @@
 // @module-tag slow
 // Whole nodes with the default settings, on disks and links that stay slow.
 
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import { openStore } from "../../../server/index.js";
@@ -194,6 +194,67 @@ describe("a short stall", () => {
     withCluster({}, async ({ cluster, client, others: [target] }) => {
       cluster.machine(target).pause();
       await expect(client.transferLeadership(target)).rejects.toMatchObject({ code: "TRANSFER_FAILED" });
+    }));
+
+  test.each(ENGINE_NAMES)(
+    "of a target that misses a write and then campaigns fails no transfer (%s)",
+    async (engine) => {
+      const transferBy =
+        (caller) =>
+        async ({ cluster, client, clock, leader, others: [target] }) => {
+          const node = cluster.node(leader);
+          const method = caller === "node" ? "transferLeadership" : "transferOnce";
+          const begin = node[method].bind(node);
+          vi.spyOn(node, method).mockImplementationOnce((...args) => {
+            cluster.machine(target).pause();
+            clock.setTimeout(() => void client.clerk.put("k", "missed"), 1200);
+            clock.setTimeout(() => cluster.machine(target).resume(), 3000);
+            return begin(...args);
+          });
+          await (caller === "node" ? node.transferLeadership("kv", target) : client.transferLeadership(target));
+          await clock.sleep(1000);
+          expect((await cluster.leader()).id).toBe(target);
+        };
+      for (const seed of seedsOf(4, FIXED_SEED))
+        for (const caller of ["client", "node"]) await withCluster({ settings: { engine } }, transferBy(caller), seed);
+    },
+  );
+
+  test.each(["kv", "users"])("of its target does not fail a node's own transfer of group %s", (group) =>
+    withCluster({}, async ({ cluster, clock, keepWriting }) => {
+      const node = await cluster.leader(group);
+      const target = (node.id % 3) + 1;
+      void keepWriting();
+      cluster.machine(target).pause();
+      clock.setTimeout(() => cluster.machine(target).resume(), 3000);
+      await node.transferLeadership(group, target);
+      await clock.sleep(1000);
+      expect((await cluster.leader(group)).id).toBe(target);
+    }),
+  );
+
+  test.each([
+    ["timeout", "TRANSFER_FAILED"],
+    ["signal", "ABORTED"],
+  ])("that lasts ends a node's own transfer at its %s", (limit, code) =>
+    withCluster({}, async ({ cluster, clock, leader, others: [target] }) => {
+      const controller = new AbortController();
+      clock.setTimeout(() => controller.abort(), 2500);
+      const options = limit === "signal" ? { signal: controller.signal } : { timeoutMs: 2500 };
+      cluster.machine(target).pause();
+      const begun = clock.now();
+      await expect(cluster.node(leader).transferLeadership("kv", target, options)).rejects.toMatchObject({ code });
+      expect(clock.now() - begun).toBeCloseTo(2500, -2);
+    }),
+  );
+
+  test("of its target does not keep a superseded transfer alive", () =>
+    withCluster({}, async ({ cluster, clock, leader, others: [paused, living] }) => {
+      cluster.machine(paused).pause();
+      clock.setTimeout(() => void cluster.node(leader).transferLeadership("kv", living), 300);
+      const begun = clock.now();
+      await expect(cluster.node(leader).transferLeadership("kv", paused)).rejects.toThrow("superseded");
+      expect(clock.now() - begun).toBeLessThan(500);
     }));
 
   test("of one call does not make the next time out", () =>
