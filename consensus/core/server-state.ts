@@ -479,6 +479,8 @@ export abstract class ServerState<
     if (!wasSlow) return;
     const { electionDeadline } = this;
     this.#voteTiming.onSlowSync(this.now - this.#hardStateWrittenAt);
+    // A refusal must not reset the timer, or candidates that cannot win would keep this server from campaigning.
+    if (this.votedFor === null) return;
     this.resetElectionTimer();
     this.electionDeadline = Math.max(this.electionDeadline, electionDeadline);
   }
