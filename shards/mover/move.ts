@@ -43,10 +43,10 @@ export interface MoveContext {
   readonly reservations: Reservations;
   /** How many moves of each shard this mover has cancelled in a row. */
   readonly cancellations: Map<number, number>;
-  /** The time that each target has taken for its recent replies, by name. */
-  readonly replyTimes: Map<string, number>;
   /** How many of those were cancelled because the owner's replicas differ. */
   readonly disputes: Map<number, number>;
+  /** The time that each target has taken for its recent replies, by name. */
+  readonly replyTimes: Map<string, number>;
   readonly clock: Clock;
   readonly emit: (event: MoveEvent) => void;
 }
@@ -57,7 +57,9 @@ export interface MoveContext {
  */
 const SERVING_TIMEOUT_MS = 5000;
 const FROZEN_TIMEOUT_MS = 1500;
-const MAX_TIMEOUT_MS = 20_000;
+const MAX_TIMEOUT_MS = 120_000;
+/** Calls wait while a shard is frozen, so only a target that has been seen to be slow then gets more time than this. */
+const MAX_FROZEN_TIMEOUT_MS = 20_000;
 /** A slow target gets this many times as long as its recent replies have taken. */
 const REPLY_TIME_FACTOR = 3;
 const REPLY_TIME_DECAY = 0.8;
@@ -234,7 +236,9 @@ export class Move {
   async #atTarget<T>(send: (limits: CallOptions) => Promise<T>): Promise<T> {
     const factor = 2 ** (this.#context.cancellations.get(this.shard) ?? 0);
     const { clock, replyTimes } = this.#context;
-    const usualMs = factor * (this.#isFrozen ? FROZEN_TIMEOUT_MS : SERVING_TIMEOUT_MS);
+    const usualMs = this.#isFrozen
+      ? Math.min(factor * FROZEN_TIMEOUT_MS, MAX_FROZEN_TIMEOUT_MS)
+      : factor * SERVING_TIMEOUT_MS;
     const slowMs = REPLY_TIME_FACTOR * (replyTimes.get(this.#to.name) ?? 0);
     const timeoutMs = Math.min(Math.max(usualMs, slowMs), MAX_TIMEOUT_MS);
     const sentAt = clock.now();

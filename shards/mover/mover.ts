@@ -39,10 +39,12 @@ const POLL_MS = 500;
 const SILENCE_MS = 1500;
 /** New shards are empty, so a group can create many at once. */
 const CREATIONS_PER_GROUP = 16;
-/** The timeout of a drop grows with each failure, because the group may only be slow. */
-const DROP_TIMEOUT_MS = 2000;
-const MAX_DROP_TIMEOUT_MS = 8000;
-const SLOW_DROP_TIMEOUT_MS = 30_000;
+/**
+ * A drop begins with a read, which needs no sync, so that only a group that is up gets the long timeout. For a member
+ * of the store, the timeout of that read doubles with each failure.
+ */
+const PROBE_TIMEOUT_MS = 2000;
+const DROP_TIMEOUT_MS = 60_000;
 /** A background mover shelves the leftover of a group that has left after this many failures: it has been switched off. */
 const MAX_DROP_FAILURES = 30;
 const INITIAL_BACKOFF_MS = 10;
@@ -246,19 +248,16 @@ export class Mover {
   async #drop(state: ShardMapState, leftover: Leftover, { stop: { signal }, failures }: Job): Promise<void> {
     const { emit, groups, map } = this.#context;
     const { shard, epoch, group } = leftover;
+    const isMember = groupsOf(state).has(group.name);
+    const probeMs = isMember ? Math.min(PROBE_TIMEOUT_MS * 2 ** failures, DROP_TIMEOUT_MS) : PROBE_TIMEOUT_MS;
     try {
       const drop = [ShardKind.drop, [state.store.id, group.name], shard, epoch] as const;
-      const timeoutMs = Math.min(DROP_TIMEOUT_MS * (1 + failures), MAX_DROP_TIMEOUT_MS);
-      await groups.submit(group, drop, { signal, timeoutMs }).catch(async (error: KvraftError) => {
-        if (error.code !== "TIMEOUT" || !groupsOf(state).has(group.name)) throw error;
-        // A group that answers a read is only slow. A mover with a goal tries each drop once, so it must wait for that.
-        await groups.report(group, { signal, timeoutMs: DROP_TIMEOUT_MS });
-        await groups.submit(group, drop, { signal, timeoutMs: SLOW_DROP_TIMEOUT_MS });
-      });
+      await groups.report(group, { signal, timeoutMs: probeMs });
+      await groups.submit(group, drop, { signal, timeoutMs: DROP_TIMEOUT_MS });
       emit({ step: "dropped", shard, epoch, from: group.name, to: null });
     } catch (error) {
       const isHopeless = this.#options.until !== undefined || failures >= MAX_DROP_FAILURES;
-      if (!isHopeless || groupsOf(state).has(group.name) || !(error instanceof KvraftError)) throw error;
+      if (!isHopeless || isMember || !(error instanceof KvraftError)) throw error;
       return map.shelve(leftover, { signal });
     }
     await map.forget(leftover, { signal });

@@ -22,8 +22,9 @@ export function withSlowness(plan: Plan): Plan {
 
   const syncMs = pick(random, SYNC_MS);
   const delayMs = pick(random, [0, 0, 40, 150]);
-  const slowed = <T extends GroupPlan>(group: T): T => slowGroup(random, group, syncMs, delayMs);
   const { members, shards } = plan;
+  const slowed = <T extends GroupPlan>(group: T): T =>
+    slowGroup(random, shards ? withBarrierReads(group) : group, syncMs, delayMs);
   const changes = (members?.changes.length ?? 0) + (shards ? shards.count * (shards.changes.length + 1) : 0);
   const slowMs = (STEPS + STEPS_PER_CHANGE * changes) * (syncMs + 4 * delayMs);
   return {
@@ -36,6 +37,11 @@ export function withSlowness(plan: Plan): Plan {
 
 function hasLeases(plan: Plan): boolean {
   return ["workers", "clocks", ...Object.keys(scaleLoads)].some((load) => load in plan);
+}
+
+/** Makes a group read as a node does. If the movers' polls went through the log, they alone would overload its disks. */
+function withBarrierReads<T extends GroupPlan>(group: T): T {
+  return { ...group, kv: { ...group.kv, readMode: "barrier" } };
 }
 
 function slowGroup<T extends GroupPlan>(random: Random, group: T, syncMs: number, delayMs: number): T {
