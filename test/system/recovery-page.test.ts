@@ -94,7 +94,8 @@ test("three nodes: a damaged file, a node that does not start, and a lost majori
 
   await client.clerk.put("account", "second value");
   await client.verify();
-  await children[1].kill();
+  // A clean stop seals the log. After a kill, damage in the last write could pass for a torn tail.
+  await children[1].kill("SIGTERM");
   damage(cwd, 2, "second value");
   expect(await serve(2).ended).toBe(Exit.node);
   expect(await run(inspect, Exit.node)).toContain("checksum");
