@@ -237,7 +237,10 @@ export abstract class ServerState<
 
   /** Accepts the sender as leader of `term` and resets the election timer. Returns false if the term is stale. */
   followLeader(term: number, leader: number): boolean {
-    if (term < this.term) return false;
+    if (term < this.term) {
+      this.#voteTiming.onStaleLeader(term, this.config.electionTimeoutMinMs);
+      return false;
+    }
     if (term === this.term && this.isLeader()) {
       throw new RefusedMessageError(`server ${leader} claims to lead term ${term}, which server ${this.me} leads`);
     }

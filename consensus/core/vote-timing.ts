@@ -1,17 +1,23 @@
 // Adapts the election timer to slow disks and links. An election takes a sync of the candidate, a round trip and a sync
 // of each voter, so with a fixed timeout that is shorter, no election would ever end.
 //
-// Only evidence of slowness extends the timer: a slow sync of this server's own vote, or a vote that arrives after its
-// candidate has given up. Silence does not, so the election after a long partition is as quick as any.
+// Only evidence of slowness extends the timer: a slow sync of this server's own vote, a vote that arrives after its
+// candidate has given up, or leaders whose terms this server keeps overtaking. Silence does not, so the election after
+// a long partition is as quick as any.
 
 /** A vote that is later than this has met a pause or a hung disk, which says nothing about the next one. */
 const MAX_VOTE_MS = 20_000;
+/** Up to this many leaders in a row may have a stale term by chance, as after a partition. */
+const MAX_STALE_LEADERS = 2;
 
 export class VoteTiming {
   /** The time that an election needs beyond its timeout. It is 0 again once this server knows a leader. */
   allowanceMs = 0;
   /** When this server asked for the votes of each term, oldest first, since it last knew a leader. */
   readonly #requestedAt = new Map<number, number>();
+  /** The number of leaders that this server has refused since it last knew one, and the term of the latest. */
+  #staleLeaders = 0;
+  #staleTerm = 0;
 
   onRequested(term: number, now: number): void {
     this.#requestedAt.set(term, now);
@@ -30,7 +36,16 @@ export class VoteTiming {
     this.#allow(now - (this.#requestedAt.get(term) ?? now));
   }
 
+  /** Backs off, because without pre-vote a candidate may raise its term faster than a slow server can win an election. */
+  onStaleLeader(term: number, timeoutMs: number): void {
+    if (term <= this.#staleTerm) return;
+    this.#staleTerm = term;
+    this.#staleLeaders++;
+    if (this.#staleLeaders > MAX_STALE_LEADERS) this.#allow(2 * this.allowanceMs + timeoutMs);
+  }
+
   onLeader(): void {
+    this.#staleLeaders = 0;
     this.allowanceMs = 0;
     if (this.#requestedAt.size > 0) this.#requestedAt.clear();
   }

@@ -174,13 +174,7 @@ export const electionMutants: readonly Mutant[] = [
   {
     name: "deposed-leader-resets-the-timer",
     bug: "messages from a leader of an earlier term reset the election timer",
-    edits: [
-      [
-        STATE,
-        "if (term < this.term) return false;",
-        "this.resetElectionTimer();\n    if (term < this.term) return false;",
-      ],
-    ],
+    edits: [[STATE, "if (term < this.term) {", "this.resetElectionTimer();\n    if (term < this.term) {"]],
     scripts: elections,
     note: "liveness only: elections are slow while a deposed leader keeps sending, but check-quorum stops it",
   },

@@ -162,7 +162,7 @@ export const logMutants: readonly Mutant[] = [
     name: "deposed-leader-obeyed",
     bug: "messages of a leader of an earlier term are followed",
     edits: [
-      [STATE, "    if (term < this.term) return false;\n", ""],
+      [STATE, "if (term < this.term) {", "if (term < 0) {"],
       [STATE, "    this.becomeFollower(term, leader);", "    this.becomeFollower(Math.max(term, this.term), leader);"],
     ],
     scripts: ["test/raft/election.test.ts", ...replication],
