@@ -8,5 +8,6 @@ import { existsSync } from "node:fs";
 
 // `npm install --omit=dev` leaves the compiler out.
 const hasCompiler = existsSync("node_modules/typescript");
-if (process.env.npm_command === "install" && hasCompiler)
-  execSync("npm run --silent build -- --bare", { stdio: "inherit" });
+// npm sets this variable only in its temporary clone. A user's own clone keeps the links that `prepack` removes.
+const script = "_PACOTE_NO_PREPARE_" in process.env ? "prepack" : "build -- --bare";
+if (process.env.npm_command === "install" && hasCompiler) execSync(`npm run --silent ${script}`, { stdio: "inherit" });
