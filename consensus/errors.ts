@@ -2,6 +2,7 @@ import { KvraftError } from "../runtime/index.js";
 
 /** This server is not the leader, or lost leadership during the call. Code `NOT_LEADER`. Retry at `leader` if it is set. */
 export class NotLeaderError extends KvraftError {
+  static override kvraftName = "NotLeaderError";
   readonly leader: number | null;
 
   constructor(leader: number | null) {
@@ -17,6 +18,8 @@ export class NotLeaderError extends KvraftError {
 
 /** A leadership transfer did not complete, and this server may still be the leader. Code `TRANSFER_FAILED`. */
 export class TransferError extends KvraftError {
+  static override kvraftName = "TransferError";
+
   constructor(message: string) {
     super("TRANSFER_FAILED", message);
   }
@@ -24,6 +27,8 @@ export class TransferError extends KvraftError {
 
 /** The server was killed. Code `KILLED`. */
 export class KilledError extends KvraftError {
+  static override kvraftName = "KilledError";
+
   constructor(id: number) {
     super("KILLED", `server ${id} was killed; start a new one from its storage`);
   }
@@ -31,6 +36,8 @@ export class KilledError extends KvraftError {
 
 /** A write to storage failed, and the server stopped; `cause` says why. Code `STORAGE_FAILED`. */
 export class StorageFailedError extends KvraftError {
+  static override kvraftName = "StorageFailedError";
+
   constructor(id: number, cause: Error) {
     super(
       "STORAGE_FAILED",

@@ -21,6 +21,7 @@ export const Status = {
 
 /** An error that is sent to an etcd client, with this gRPC status and message. Code `ETCD`. */
 export class EtcdError extends KvraftError {
+  static override kvraftName = "EtcdError";
   readonly status: number;
 
   constructor(status: number, message: string) {

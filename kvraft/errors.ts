@@ -3,6 +3,8 @@ import { Refused, type Refusal } from "./commands.js";
 
 /** The value would exceed the cluster's size limit, so nothing was written. Code `VALUE_TOO_LARGE`. */
 export class ValueTooLargeError extends KvraftError {
+  static override kvraftName = "ValueTooLargeError";
+
   constructor(call: string, key: string | undefined, bytes: number, limit: number) {
     const what = `${valueOf(key)} would take ${bytes} bytes (limit: ${limit})`;
     super("VALUE_TOO_LARGE", `${call}: ${what}; split it over several keys`);
@@ -14,6 +16,8 @@ export class ValueTooLargeError extends KvraftError {
  * do not grow a value still work.
  */
 export class StoreFullError extends KvraftError {
+  static override kvraftName = "StoreFullError";
+
   constructor(call: string, what: "bytes" | "keys", wanted: number, limit: number) {
     const found = `the store is full: with this write it would have ${wanted} ${what} (limit: ${limit})`;
     const origin =
@@ -29,6 +33,8 @@ export class StoreFullError extends KvraftError {
  * `READ_TOO_LARGE`.
  */
 export class ReadTooLargeError extends KvraftError {
+  static override kvraftName = "ReadTooLargeError";
+
   constructor(call: string, bytes: number, limit: number) {
     const found = `the operations would read ${bytes} bytes or more (limit: ${limit})`;
     super("READ_TOO_LARGE", `${call}: ${found}; read large values separately with entry()`);
@@ -37,6 +43,8 @@ export class ReadTooLargeError extends KvraftError {
 
 /** The key holds bytes, but the call works only on strings. Nothing was written. Code `NOT_TEXT`. */
 export class NotTextError extends KvraftError {
+  static override kvraftName = "NotTextError";
+
   constructor(call: string, key: string | undefined) {
     super("NOT_TEXT", `${call}: ${valueOf(key)} is bytes, not text; read it with entry(), or replace it with put()`);
   }
@@ -44,6 +52,8 @@ export class NotTextError extends KvraftError {
 
 /** `getJSON` found a value that is not JSON. Code `NOT_JSON`. */
 export class NotJsonError extends KvraftError {
+  static override kvraftName = "NotJsonError";
+
   constructor(call: string, key: string) {
     super("NOT_JSON", `${call}: ${valueOf(key)} is not JSON; read it with entry(), or replace it with putJSON()`);
   }
@@ -51,6 +61,8 @@ export class NotJsonError extends KvraftError {
 
 /** `increment` found a value that is not a decimal integer. Nothing was written. Code `NOT_INTEGER`. */
 export class NotIntegerError extends KvraftError {
+  static override kvraftName = "NotIntegerError";
+
   constructor(call: string, key: string | undefined) {
     super("NOT_INTEGER", `${call}: ${valueOf(key)} is not an integer; delete the key, or put a number such as "0"`);
   }
@@ -58,6 +70,8 @@ export class NotIntegerError extends KvraftError {
 
 /** `increment` would leave the range in which JavaScript's integers are exact. Nothing was written. Code `OVERFLOW`. */
 export class OverflowError extends KvraftError {
+  static override kvraftName = "OverflowError";
+
   constructor(call: string, key: string | undefined) {
     super("OVERFLOW", `${call}: ${valueOf(key)} would be outside ±${Number.MAX_SAFE_INTEGER}; reset the counter`);
   }
@@ -65,6 +79,8 @@ export class OverflowError extends KvraftError {
 
 /** The abort reason of a lock's `signal`: the lock's lease was not renewed in time. Code `LOCK_LOST`. */
 export class LockLostError extends KvraftError {
+  static override kvraftName = "LockLostError";
+
   /** `key` is the holder's key in the wait queue, "locks/NAME/ID". */
   constructor(key: string) {
     const name = key.slice(key.indexOf("/") + 1, key.lastIndexOf("/"));
@@ -74,6 +90,8 @@ export class LockLostError extends KvraftError {
 
 /** The requested revision has been compacted out of the store's history. Code `COMPACTED`. */
 export class CompactedError extends KvraftError {
+  static override kvraftName = "CompactedError";
+
   /** The oldest revision that is still available. */
   readonly oldest: number;
 
@@ -88,6 +106,8 @@ export class CompactedError extends KvraftError {
 
 /** Earlier pages of a read may have come from a replica that has diverged, so the read must start over. Code `COMPACTED`. */
 export class RecalledError extends CompactedError {
+  static override kvraftName = "RecalledError";
+
   constructor(call: string, oldest: number) {
     super(call, oldest - 1, oldest);
     this.message = `${call}: a replica has diverged, so the keys that were read so far may be wrong; discard them, and start again`;
@@ -96,6 +116,8 @@ export class RecalledError extends CompactedError {
 
 /** The leader has reached `maxWatches` watches and lock waiters. Existing ones continue. Code `TOO_MANY_WATCHES`. */
 export class TooManyWatchesError extends KvraftError {
+  static override kvraftName = "TooManyWatchesError";
+
   constructor(call: string, limit: number) {
     const found = `the leader has reached its limit of ${limit} watches and lock waiters`;
     super("TOO_MANY_WATCHES", `${call}: ${found}; close some, watch a common prefix instead, or raise maxWatches`);
@@ -107,6 +129,8 @@ export class TooManyWatchesError extends KvraftError {
  * nothing. It is also the abort reason of a lease's `signal`. Code `LEASE_ENDED`.
  */
 export class LeaseEndedError extends KvraftError {
+  static override kvraftName = "LeaseEndedError";
+
   constructor(call: string, key?: string) {
     const which = key === undefined ? "the lease" : `the lease for ${show(key)}`;
     super(
@@ -117,7 +141,9 @@ export class LeaseEndedError extends KvraftError {
 }
 
 /** A call on a sharded store touches more than one folder, so nothing was done. Code `CROSS_FOLDER`. */
-export class CrossFolderError extends errorOf("CROSS_FOLDER") {}
+export class CrossFolderError extends errorOf("CROSS_FOLDER") {
+  static kvraftName = "CrossFolderError";
+}
 
 /** Converts the store's refusal of a write into an error. `key` is undefined if any of several keys may be the cause. */
 export function errorOfRefusal(call: string, key: string | undefined, [why, wanted, limit]: Refusal): KvraftError {

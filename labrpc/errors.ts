@@ -9,6 +9,8 @@ export type RemoteErrorCode = "BAD_METHOD" | "UNKNOWN_SERVICE" | "UNKNOWN_METHOD
  * handler returned nothing, or a value that cannot be encoded).
  */
 export class RemoteError extends KvraftError {
+  static override kvraftName = "RemoteError";
+
   declare readonly code: RemoteErrorCode;
   /** The known names, if the service or method was unknown. It is always empty over TCP, which sends only code and message. */
   readonly candidates: readonly string[];

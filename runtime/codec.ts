@@ -6,7 +6,9 @@ import { MAX_DEPTH } from "./decode.js";
 import { errorOf } from "./errors.js";
 
 /** A value cannot be encoded. The message gives the path to the offending field. Code `ENCODE`. */
-export class EncodeError extends errorOf("ENCODE") {}
+export class EncodeError extends errorOf("ENCODE") {
+  static kvraftName = "EncodeError";
+}
 
 /**
  * msgpackr writes into an arena and makes each new one as large as the last, so a large arena is replaced by one of this size.

@@ -2,7 +2,9 @@ import { BytePool } from "./bytes.js";
 import { errorOf } from "./errors.js";
 
 /** The bytes are truncated, or were not written by `encode`. Code `DECODE`. */
-export class DecodeError extends errorOf("DECODE") {}
+export class DecodeError extends errorOf("DECODE") {
+  static kvraftName = "DecodeError";
+}
 
 export const MAX_DEPTH = 100;
 

@@ -66,6 +66,7 @@ const RECIPE = "kvraft/docs/use/node.md#hot-reloading-and-build-workers";
 
 /** Another process, or another part of this one, owns the directory. Code `DIRECTORY_LOCKED`. */
 export class DirectoryLockedError extends KvraftError {
+  static override kvraftName = "DirectoryLockedError";
   readonly directory: string;
   /** The id of the process that holds the lock. */
   readonly pid: number;

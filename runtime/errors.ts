@@ -1,5 +1,6 @@
 /** The base class of every error that this package throws on purpose. `code` is stable, and the message says what to do. */
 export class KvraftError extends Error {
+  static kvraftName = "KvraftError";
   readonly code: string;
   /** Whether the failed write may have been applied, or may still be. If false, it certainly has no effect. */
   maybeApplied = false;
@@ -16,8 +17,8 @@ export class KvraftError extends Error {
 }
 
 /**
- * An application's bundler may rename classes, and may include the package twice. So the build (scripts/rolldown.config.ts) gives
- * each error class of the package its name as this static field, which identifies the class in every copy.
+ * An application's bundler may rename classes, and may include the package twice. So each error class of the package
+ * states its name in this static field, which identifies the class in every copy.
  */
 interface ErrorClass {
   readonly name: string;
@@ -66,6 +67,8 @@ export function describeLastReplies(lastReplies: readonly LastReply[]): string {
 
 /** A call's `timeoutMs` passed. Code `TIMEOUT`. The message says what is known of the reason. */
 export class TimeoutError extends KvraftError {
+  static override kvraftName = "TimeoutError";
+
   /** The last reply of each server that the call tried. It is empty if the call tried none. */
   readonly lastReplies: readonly LastReply[];
   /** @deprecated Use `lastReplies`. */
@@ -80,6 +83,8 @@ export class TimeoutError extends KvraftError {
 
 /** A call's `signal` was aborted. Code `ABORTED`; `cause` is the signal's reason. */
 export class AbortError extends KvraftError {
+  static override kvraftName = "AbortError";
+
   constructor(message: string, maybeApplied: boolean, cause: unknown) {
     super("ABORTED", message, { cause });
     this.maybeApplied = maybeApplied;
@@ -88,6 +93,8 @@ export class AbortError extends KvraftError {
 
 /** An argument or a setting is wrong; the message names it. Code `INVALID_ARGUMENT`. */
 export class InvalidArgumentError extends KvraftError {
+  static override kvraftName = "InvalidArgumentError";
+
   /** The name of the invalid field, if the error is about a single one. */
   readonly field: string | undefined;
   /** A description of the valid values. It is set only if the message shows the invalid value. */
@@ -101,7 +108,9 @@ export class InvalidArgumentError extends KvraftError {
 }
 
 /** An invariant of the protocol does not hold: a bug, or damaged storage. Code `INVARIANT`. Never caught and ignored. */
-export class InvariantError extends errorOf("INVARIANT") {}
+export class InvariantError extends errorOf("INVARIANT") {
+  static kvraftName = "InvariantError";
+}
 
 /**
  * Throws an InvariantError unless `condition` holds. Assertions stay on in production, because a corrupt state must stop a

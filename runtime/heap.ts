@@ -47,6 +47,8 @@ function bytesOfFlag(pattern: RegExp, flags: string): number {
 
 /** The state that is being loaded does not fit into V8's heap. Code `HEAP_TOO_SMALL`. */
 export class HeapTooSmallError extends KvraftError {
+  static override kvraftName = "HeapTooSmallError";
+
   constructor(heapBytes: number) {
     const mebibytes = Math.round(heapBytes / MIB);
     const what = `the data does not fit into this process's heap of ${mebibytes} MiB; nothing is lost`;

@@ -110,10 +110,10 @@ async function generate() {
   return new Map([["api.md", overview()], ...modules.map((module) => [`api/${module.page}.md`, pageOf(module)])]);
 }
 
-/** Removes deprecated members and overloads. */
+/** Removes deprecated members and overloads, and the field that identifies an error class. */
 function prune(project) {
   for (const reflection of project.getReflectionsByKind(ReflectionKind.All)) {
-    if (reflection.isDeprecated()) project.removeReflection(reflection);
+    if (reflection.isDeprecated() || reflection.name === "kvraftName") project.removeReflection(reflection);
   }
 }
 

@@ -22,6 +22,7 @@ const shims = `${page}shims/`;
 const SHIMS: Readonly<Record<string, string>> = {
   "node:events": `${shims}globals.ts`,
   "node:zlib": `${shims}zlib.ts`,
+  [`${root}runtime/lazy-builtins.ts`]: `${shims}zlib.ts`,
   [`${root}storage/node-disk.ts`]: `${shims}node-disk.ts`,
   // The page's own timers and randomness must keep working.
   [`${root}sim/guard.ts`]: `${shims}guard.ts`,
@@ -221,14 +222,6 @@ const builtins = rewrite("builtins", (code) =>
   }),
 );
 
-/** The head of KvraftError, or of a class that extends another error class of the package. */
-const ERROR_CLASS = /^(?:export )?class (KvraftError(?= )|\w+(?= extends (?:\w+Error |errorOf\())) .*?\{/gm;
-
-/** Gives each error class its name as a static field, which a minifier keeps. runtime/errors.ts uses it. */
-const errorNames = rewrite("error-names", (code, path) =>
-  path.includes("/dist/vendor/") ? code : code.replaceAll(ERROR_CLASS, '$& static kvraftName = "$1";'),
-);
-
 function libraryOutput(format: "esm" | "cjs", extension: string): OutputOptions {
   return {
     dir: `dist/bundle/${format}`,
@@ -252,7 +245,7 @@ const library = {
   input: entryPoints(),
   platform: "node",
   logLevel: "silent",
-  plugins: [builtins, errorNames],
+  plugins: [builtins],
   external: /^(?![./]|\w:[\\/])/,
   output: [
     libraryOutput("esm", "js"),

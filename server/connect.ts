@@ -50,7 +50,9 @@ import { StoreRoutes } from "./shards/store-routes.js";
 export type { ClientOptions, ClientSettings, SeedOptions };
 
 /** A node refused a request. `code` is the error code from that node. */
-export class RequestRefusedError extends KvraftError {}
+export class RequestRefusedError extends KvraftError {
+  static override kvraftName = "RequestRefusedError";
+}
 
 export { UnavailableError };
 

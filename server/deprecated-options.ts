@@ -54,6 +54,8 @@ export function addServices(
  * `KvraftError` instead.
  */
 export class ForwardedError extends KvraftError {
+  static override kvraftName = "ForwardedError";
+
   constructor(code: string, message: string, maybeApplied: boolean) {
     super(code, message);
     this.maybeApplied = maybeApplied;

@@ -5,6 +5,8 @@ import { errorOf, KvraftError } from "../runtime/index.js";
  * with the same sequence number, so the command is applied once.
  */
 export class LeadershipLostError extends KvraftError {
+  static override kvraftName = "LeadershipLostError";
+
   /**
    * True if a later leader may still commit the command, or a snapshot that this server installed may include it. False if
    * another command was committed at its index, so that it is never applied.
@@ -22,6 +24,8 @@ export class LeadershipLostError extends KvraftError {
  * slow. Nothing was proposed. Code `OVERLOADED`. Clients retry automatically.
  */
 export class OverloadedError extends KvraftError {
+  static override kvraftName = "OverloadedError";
+
   constructor(pendingBytes: number, maxBytes: number) {
     super(
       "OVERLOADED",
@@ -33,6 +37,8 @@ export class OverloadedError extends KvraftError {
 
 /** The server, node or client was stopped while a call was pending, so the call's outcome is unknown. Code `STOPPED`. */
 export class StoppedError extends KvraftError {
+  static override kvraftName = "StoppedError";
+
   override maybeApplied = true;
 
   constructor(message: string) {
@@ -46,6 +52,8 @@ export class StoppedError extends KvraftError {
  * once it has happened on a majority of the servers.
  */
 export class StateMachineError extends KvraftError {
+  static override kvraftName = "StateMachineError";
+
   /** The command may be in the log despite this server's failure, and other servers may apply it. */
   override maybeApplied = true;
 
@@ -55,16 +63,22 @@ export class StateMachineError extends KvraftError {
 }
 
 /** The user lacks permission for the call, and nothing was done. Code `NOT_PERMITTED`. */
-export class NotPermittedError extends errorOf("NOT_PERMITTED") {}
+export class NotPermittedError extends errorOf("NOT_PERMITTED") {
+  static kvraftName = "NotPermittedError";
+}
 
 /** The call needs a higher cluster or state machine version than is in force. Nothing was done. Code `VERSION_TOO_LOW`. */
-export class VersionError extends errorOf("VERSION_TOO_LOW") {}
+export class VersionError extends errorOf("VERSION_TOO_LOW") {
+  static kvraftName = "VersionError";
+}
 
 /**
  * The client's session has expired, and with it the record of which commands were applied. Code `SESSION_EXPIRED`. Read the
  * state to find out whether this call took effect. Later calls open a new session.
  */
 export class SessionExpiredError extends KvraftError {
+  static override kvraftName = "SessionExpiredError";
+
   /** The command may already have been applied, but it cannot be applied later. */
   override maybeApplied = true;
 
@@ -76,6 +90,8 @@ export class SessionExpiredError extends KvraftError {
 
 /** The state machine applied the command, but its result is not plain data and cannot be encoded. Code `BAD_REPLY`. */
 export class LostAnswerError extends KvraftError {
+  static override kvraftName = "LostAnswerError";
+
   override maybeApplied = true;
 
   constructor() {
@@ -85,6 +101,8 @@ export class LostAnswerError extends KvraftError {
 
 /** The client was closed before this call was made. Code `CLOSED`. */
 export class ClosedError extends KvraftError {
+  static override kvraftName = "ClosedError";
+
   constructor() {
     super("CLOSED", "this client is closed; create a new one");
   }

@@ -9,19 +9,29 @@ export function ifLost(name: string): string {
 }
 
 /** The group holds no shard map, or the map has no first configuration. Code `NOT_SHARDED`. */
-export class NotShardedError extends errorOf("NOT_SHARDED") {}
+export class NotShardedError extends errorOf("NOT_SHARDED") {
+  static kvraftName = "NotShardedError";
+}
 
 /** The map already has a first configuration. Code `ALREADY_SHARDED`. */
-export class AlreadyShardedError extends errorOf("ALREADY_SHARDED") {}
+export class AlreadyShardedError extends errorOf("ALREADY_SHARDED") {
+  static kvraftName = "AlreadyShardedError";
+}
 
 /** The group has keys of its own, belongs to another sharded store, or has joined under another name. Code `GROUP_IN_USE`. */
-export class GroupInUseError extends errorOf("GROUP_IN_USE") {}
+export class GroupInUseError extends errorOf("GROUP_IN_USE") {
+  static kvraftName = "GroupInUseError";
+}
 
 /** A shard cannot move, for example because its target has no capacity. The shard is intact. Code `MOVE_BLOCKED`. */
-export class MoveBlockedError extends errorOf("MOVE_BLOCKED") {}
+export class MoveBlockedError extends errorOf("MOVE_BLOCKED") {
+  static kvraftName = "MoveBlockedError";
+}
 
 /** A write was sent to a group that has left the store and no longer replies, so its outcome is unknown. Code `GROUP_LEFT`. */
 export class GroupLeftError extends KvraftError {
+  static override kvraftName = "GroupLeftError";
+
   override maybeApplied = true;
 
   constructor(call: string, group: string) {

@@ -4,6 +4,8 @@ import { KvraftError } from "../runtime/index.js";
 
 /** Thrown when code in a simulation uses the real clock, timers or randomness. Code `NOT_DETERMINISTIC`. */
 export class SimulationGuardError extends KvraftError {
+  static override kvraftName = "SimulationGuardError";
+
   constructor(name: string, instead: string) {
     super("NOT_DETERMINISTIC", `${name} inside a simulation would make its run unrepeatable; use ${instead} instead`);
   }
@@ -11,6 +13,8 @@ export class SimulationGuardError extends KvraftError {
 
 /** Thrown when `main` is waiting and no timer is left to wake it. Code `SIMULATION_DEADLOCK`; the message lists the waiters. */
 export class SimulationDeadlock extends KvraftError {
+  static override kvraftName = "SimulationDeadlock";
+
   constructor(virtualMs: number, waiting: readonly string[]) {
     super(
       "SIMULATION_DEADLOCK",
@@ -22,6 +26,8 @@ export class SimulationDeadlock extends KvraftError {
 
 /** Thrown when virtual time passes `limitMs` before `main` settles. Code `SIMULATION_TIMEOUT`; the message lists the waiters. */
 export class SimulationTimeout extends KvraftError {
+  static override kvraftName = "SimulationTimeout";
+
   constructor(limitMs: number, waiting: readonly string[]) {
     super("SIMULATION_TIMEOUT", `main had not settled after ${limitMs} ms of virtual time${listWaiting(waiting)}`);
   }

@@ -99,7 +99,9 @@ export interface HistoryEvent {
 }
 
 /** Thrown for a malformed history. Code `BAD_HISTORY`; the message names the line or event, and the field. */
-export class HistoryError extends errorOf("BAD_HISTORY") {}
+export class HistoryError extends errorOf("BAD_HISTORY") {
+  static kvraftName = "HistoryError";
+}
 
 const FUNCTIONS = "get put append cas delete read putif putfor list deleterange txn others".split(" ");
 const TYPES = ["invoke", "ok", "fail", "info"];

@@ -1,4 +1,4 @@
-import { crc32 } from "node:zlib";
+import { crc32 } from "../runtime/index.js";
 
 /** Returns the CRC-32 of a stream after `bytes`, given the one before them. That of an empty stream is 0. */
 export function extendChecksum(checksum: number, bytes: Uint8Array): number {

@@ -1,10 +1,17 @@
 import { randomBytes } from "node:crypto";
 import * as fs from "node:fs/promises";
-import { connect, createServer, type Server } from "node:net";
+import type { Server } from "node:net";
 import { tmpdir } from "node:os";
 import { resolve as absolute } from "node:path";
 
-import { DirectoryLockedError, InvalidArgumentError, onAbort, processWide, type DiskLock } from "../runtime/index.js";
+import {
+  DirectoryLockedError,
+  InvalidArgumentError,
+  nodeNet,
+  onAbort,
+  processWide,
+  type DiskLock,
+} from "../runtime/index.js";
 import { diagnose } from "./diagnosis.js";
 import { diagnosisOf, DiskFullError, isDiskFull } from "./errors.js";
 import { inheritOwner } from "./file-owner.js";
@@ -109,7 +116,7 @@ async function shortPathTo(directory: string): Promise<Addresses> {
 
 function listen(directory: string, path: string): Promise<Server> {
   return new Promise((resolve, reject) => {
-    const server = createServer((socket) => socket.destroy());
+    const server = nodeNet().createServer((socket) => socket.destroy());
     server.unref();
     server.on("error", (cause: NodeJS.ErrnoException) => {
       void diagnose(cause, `${directory}/lock`).then(() => reject(lockError(directory, cause)));
@@ -131,7 +138,7 @@ const PIPE_EXISTS = new Set(["EACCES", "EBUSY", "EPERM", "ETIMEDOUT"]);
 
 function isAlive(path: string, isPipe: boolean): Promise<boolean> {
   return new Promise((resolve, reject) => {
-    const socket = connect(path);
+    const socket = nodeNet().connect(path);
     socket.once("connect", () => {
       socket.destroy();
       resolve(true);
@@ -173,7 +180,9 @@ export async function untilHoldersRun(directory: string, signal: AbortSignal): P
   const names = await fs.readdir(directory).catch(() => []);
   const probe = async (name: string): Promise<void> => {
     if (signal.aborted) return;
-    const socket = connect(addresses.prefix + name).unref();
+    const socket = nodeNet()
+      .connect(addresses.prefix + name)
+      .unref();
     const stopListening = onAbort(signal, () => socket.destroy());
     socket.on("error", () => {}).resume();
     await new Promise((resolve) => socket.once("close", resolve));

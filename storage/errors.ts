@@ -42,6 +42,7 @@ const folderOf = (file: string): string => file.slice(0, file.lastIndexOf("/"));
  * unchanged. Code `CORRUPT_LOG`.
  */
 export class CorruptLogError extends KvraftError {
+  static override kvraftName = "CorruptLogError";
   readonly file: string;
   /** The byte offset in the file at which the corruption begins. */
   readonly offset: number;
@@ -63,6 +64,7 @@ export class CorruptLogError extends KvraftError {
 
 /** The newest log segments, or all of them, are missing. The directory was left unchanged. Code `DATA_LOST`. */
 export class MissingLogError extends KvraftError {
+  static override kvraftName = "MissingLogError";
   readonly file: string;
   /** @internal Whether no segment or snapshot is left at all. */
   readonly isAll: boolean;
@@ -76,6 +78,7 @@ export class MissingLogError extends KvraftError {
 
 /** The files were written by a later version of this package. Nothing was changed. Code `FORMAT_TOO_NEW`. */
 export class FormatTooNewError extends KvraftError {
+  static override kvraftName = "FormatTooNewError";
   readonly file: string;
   readonly version: number;
 
@@ -120,6 +123,8 @@ const SHORTAGES: Readonly<Record<string, string>> = {
  * kept and retried automatically. Code `DISK_FULL`.
  */
 export class DiskFullError extends KvraftError {
+  static override kvraftName = "DiskFullError";
+
   constructor(directory: string, cause: unknown, outlook = "writing then resumes automatically") {
     const { code = "" } = cause as NodeJS.ErrnoException;
     super("DISK_FULL", `cannot write to ${directory} (${code}): ${diagnosisOf(cause) ?? SHORTAGES[code]}; ${outlook}`, {
@@ -130,6 +135,8 @@ export class DiskFullError extends KvraftError {
 
 /** A disk operation failed, so the state on disk is unknown. Every later write fails with this error. Code `DISK_FAILED`. */
 export class DiskFailedError extends KvraftError {
+  static override kvraftName = "DiskFailedError";
+
   constructor(directory: string, cause: unknown) {
     const reason = cause instanceof Error ? cause.message : String(cause);
     const remedy = diagnosisOf(cause) ?? "check the disk";
@@ -141,6 +148,8 @@ export class DiskFailedError extends KvraftError {
 
 /** The storage was closed. Code `STORAGE_CLOSED`. */
 export class StorageClosedError extends KvraftError {
+  static override kvraftName = "StorageClosedError";
+
   constructor(directory: string) {
     super("STORAGE_CLOSED", `the storage in ${directory} was closed; open it again`);
   }

@@ -18,6 +18,7 @@ const REMEDY = 'move the same files back, or save its memory with "kvraft backup
 
 /** A running node's directory or log was deleted, moved or replaced. Code `FILES_GONE`. */
 export class FilesGoneError extends KvraftError {
+  static override kvraftName = "FilesGoneError";
   readonly file: string;
 
   constructor(file: string, remedy: string = REMEDY) {

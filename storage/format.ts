@@ -1,5 +1,5 @@
+import { crc32 } from "../runtime/index.js";
 import type { Checksum } from "./types.js";
-import { crc32 } from "node:zlib";
 
 import { CorruptLogError, FormatTooNewError } from "./errors.js";
 

@@ -21,6 +21,7 @@ const MAX_LINE_LENGTH = 400;
  * test depends on something outside the simulation.
  */
 export class SeedFailedError extends KvraftError {
+  static override kvraftName = "SeedFailedError";
   readonly seed: number;
   /** The path of the HTML page that shows the run, if one was written. */
   readonly page: string | undefined;

@@ -1,5 +1,4 @@
-import { connect as connectTls } from "node:tls";
-
+import { nodeTls } from "../runtime/index.js";
 import type { Socket } from "../runtime/index.js";
 import { chainOf, type Chain } from "./authorities.js";
 import { Channel, type ChannelOwner } from "./channel.js";
@@ -105,7 +104,12 @@ export class Dial implements ChannelOwner {
       this.#socket = address ? sockets.connect({ host, port }, [address]) : sockets.connect({ host, port });
       this.#socket.once("connect", () => this.#onConnect());
     } else {
-      const socket = connectTls({ host, port, ...resolvedTo(address), ...clientTls(tls, host, target.expectNodeId) });
+      const socket = nodeTls().connect({
+        host,
+        port,
+        ...resolvedTo(address),
+        ...clientTls(tls, host, target.expectNodeId),
+      });
       socket.setNoDelay(true);
       socket.once("secureConnect", () => this.#onConnect());
       this.#socket = socket;

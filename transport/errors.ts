@@ -4,7 +4,9 @@ import { decode, DecodeError, errorOf, KvraftError } from "../runtime/index.js";
  * A protocol violation: a wrong length, an unknown frame kind, undecodable bytes or a stalled frame. Only the affected
  * connection is closed. Code `BAD_FRAME`.
  */
-export class FrameError extends errorOf("BAD_FRAME") {}
+export class FrameError extends errorOf("BAD_FRAME") {
+  static kvraftName = "FrameError";
+}
 
 /** Decodes a value received from the remote side. @throws FrameError with the message `wrong` if the bytes are malformed. */
 export function decodeSent(bytes: Uint8Array, wrong: string): unknown {
@@ -24,6 +26,7 @@ export type RefusalReason = "version" | "cluster" | "role" | "node" | "engine" |
  * the version, cluster id, role, node id, engine, or the secret or certificate. "busy" means retry later.
  */
 export class RefusedError extends KvraftError {
+  static override kvraftName = "RefusedError";
   readonly reason: RefusalReason;
   /** It is `OTHER_IDENTITY` if the reason is "cluster" because the random identities of the two clusters differ. */
   declare readonly detail?: "OTHER_IDENTITY";
@@ -37,6 +40,8 @@ export class RefusedError extends KvraftError {
 
 /** The server would be reachable from other machines without authentication. Code `UNSAFE_BIND`. */
 export class UnsafeBindError extends KvraftError {
+  static override kvraftName = "UnsafeBindError";
+
   constructor(host: string) {
     super(
       "UNSAFE_BIND",
@@ -48,6 +53,8 @@ export class UnsafeBindError extends KvraftError {
 
 /** The address could not be bound; `cause` is the system's error. Code `LISTEN_FAILED`. */
 export class ListenError extends KvraftError {
+  static override kvraftName = "ListenError";
+
   constructor(host: string, port: number, cause: NodeJS.ErrnoException) {
     const advice =
       cause.code === "EADDRINUSE"
@@ -60,7 +67,9 @@ export class ListenError extends KvraftError {
 }
 
 /** A connection could not be made, or was lost. `cause` is the system error, if any. Code `DISCONNECTED`. */
-export class DisconnectedError extends errorOf("DISCONNECTED") {}
+export class DisconnectedError extends errorOf("DISCONNECTED") {
+  static kvraftName = "DisconnectedError";
+}
 
 export const authorityWithdrawn = (): Error =>
   new DisconnectedError("the authority of the other side's certificate was withdrawn");

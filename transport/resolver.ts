@@ -1,8 +1,6 @@
 // The system's resolver, and the choice of the cache through which an endpoint resolves a name.
 
-import { isIP } from "node:net";
-
-import { getOrMake, Internal, monotonicMs, processWide, type Resolver } from "../runtime/index.js";
+import { getOrMake, Internal, isIP, monotonicMs, processWide, type Resolver } from "../runtime/index.js";
 import { NameCache } from "./name-cache.js";
 import type { Endpoint } from "./settings.js";
 import { nodeSockets } from "./sockets.js";

@@ -1,5 +1,5 @@
 import type { AddressInfo } from "node:net";
-import { createServer as createTlsServer, type Server as TlsServer, type TLSSocket } from "node:tls";
+import type { Server as TlsServer, TLSSocket } from "node:tls";
 
 import type { Caller, Services } from "../labrpc/internal.js";
 import {
@@ -7,6 +7,7 @@ import {
   checkOptions,
   heaviestGroup,
   InvalidArgumentError,
+  nodeTls,
   portNumber,
   timeOfDay,
 } from "../runtime/index.js";
@@ -250,7 +251,7 @@ class TcpServer implements TransportServer, SessionHost {
       listener = this.endpoint.sockets.makeListener();
       listener.on("connection", (socket: Socket) => this.#onConnection(socket));
     } else {
-      const server = createTlsServer({ ...serverTls(tls), handshakeTimeout: handshakeMs, noDelay: true });
+      const server = nodeTls().createServer({ ...serverTls(tls), handshakeTimeout: handshakeMs, noDelay: true });
       server.on("secureConnection", (socket) => this.#onSecureConnection(socket));
       server.on("tlsClientError", (error, socket) => this.#refuseHandshake(socket, handshakeFailure(error, socket)));
       listener = this.#tlsServer = server;

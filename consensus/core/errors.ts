@@ -2,6 +2,8 @@ import { KvraftError } from "../../runtime/index.js";
 
 /** A well-formed message that no correct server sends. It was rejected. Code `REFUSED_MESSAGE`. */
 export class RefusedMessageError extends KvraftError {
+  static override kvraftName = "RefusedMessageError";
+
   constructor(message: string) {
     super("REFUSED_MESSAGE", message);
   }
@@ -9,6 +11,8 @@ export class RefusedMessageError extends KvraftError {
 
 /** A malformed message. It was rejected. Code `BAD_MESSAGE`. */
 export class BadMessageError extends KvraftError {
+  static override kvraftName = "BadMessageError";
+
   constructor(message: string) {
     super("BAD_MESSAGE", message);
   }
@@ -16,6 +20,8 @@ export class BadMessageError extends KvraftError {
 
 /** The leader cannot change the members at this moment, and nothing was changed. Code `MEMBERS_BUSY`. Try again. */
 export class MembersBusyError extends KvraftError {
+  static override kvraftName = "MembersBusyError";
+
   constructor(reason: string) {
     super("MEMBERS_BUSY", `the members cannot change yet, because ${reason}; try again`);
   }

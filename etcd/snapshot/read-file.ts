@@ -6,7 +6,9 @@ import { KvraftError, type DiskFile } from "../../runtime/index.js";
 import { HASH_ALIGNMENT, HASH_BYTES, MAGIC, META_BYTES, META_PAGES, MetaAt, metaChecksum, VERSION } from "./format.js";
 
 /** The file cannot be used. The code is `BACKUP_DAMAGED`, `BACKUP_TRUNCATED` or `BACKUP_TOO_NEW`. */
-export class EtcdFileError extends KvraftError {}
+export class EtcdFileError extends KvraftError {
+  static override kvraftName = "EtcdFileError";
+}
 
 export function damage(why: string): EtcdFileError {
   return new EtcdFileError("BACKUP_DAMAGED", `etcd's file is damaged: ${why}; use another copy or another snapshot`);

@@ -2,6 +2,8 @@ import { KvraftError } from "../../runtime/index.js";
 
 /** `trim` dropped the version, which can never be decided again. Code `TRIMMED`. Use versions of at least `below`. */
 export class TrimmedError extends KvraftError {
+  static override kvraftName = "TrimmedError";
+
   /** The lowest version of the key that is left. */
   readonly below: number;
 
@@ -17,6 +19,8 @@ export class TrimmedError extends KvraftError {
  * `cause` is the first of their errors.
  */
 export class QuorumFailedError extends KvraftError {
+  static override kvraftName = "QuorumFailedError";
+
   constructor(errors: readonly Error[], acceptors: number, maybeApplied: boolean) {
     const [cause] = errors;
     super(
@@ -30,6 +34,8 @@ export class QuorumFailedError extends KvraftError {
 
 /** An acceptor's storage failed, so it has stopped serving. `cause` is the storage error. Code `STORAGE_FAILED`. */
 export class AcceptorFailedError extends KvraftError {
+  static override kvraftName = "AcceptorFailedError";
+
   constructor(cause: Error) {
     super(
       "STORAGE_FAILED",

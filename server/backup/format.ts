@@ -7,9 +7,15 @@
 // Format 2 is that of a sharded store. It repeats the header and the groups for each further cluster. Other backups have format 1.
 // A payload's CRC continues that of the previous one, so a part from another backup does not fit in either.
 
-import { crc32 } from "node:zlib";
-
-import { concatBytes, decode, encode, InvalidArgumentError, isCount, SnapshotBlob } from "../../runtime/index.js";
+import {
+  concatBytes,
+  crc32,
+  decode,
+  encode,
+  InvalidArgumentError,
+  isCount,
+  SnapshotBlob,
+} from "../../runtime/index.js";
 import { extendChecksum } from "../../storage/index.js";
 import { BackupFileError } from "./errors.js";
 

@@ -2,6 +2,7 @@ import { InvalidArgumentError, KvraftError } from "../../runtime/index.js";
 
 /** A setting is invalid, missing or unknown. `field` names it, and the message says what is allowed. Code `CONFIG`. */
 export class ConfigError extends KvraftError {
+  static override kvraftName = "ConfigError";
   readonly field: string;
 
   constructor(field: string, message: string) {

@@ -36,6 +36,8 @@ export type { AnyStateMachine, GroupListener, GroupSettings } from "./options.js
  * until the disk responds or the process exits. Code `CLOSE_TIMEOUT`.
  */
 export class CloseTimeoutError extends KvraftError {
+  static override kvraftName = "CloseTimeoutError";
+
   constructor(directory: string, timeoutMs: number) {
     super(
       "CLOSE_TIMEOUT",

@@ -22,6 +22,8 @@ import type { Identity } from "./identity.js";
  * lost acknowledged entries and its vote, so it does not take part in consensus. Code `DATA_LOST`.
  */
 export class DataLostError extends KvraftError {
+  static override kvraftName = "DataLostError";
+
   /**
    * `hasServed` means that the node was allowed to vote with this directory. The error then says to move it aside first, and never to
    * delete it, because the witness may be the one that is wrong. `flags` are further flags that the next start needs.
@@ -39,6 +41,8 @@ export class DataLostError extends KvraftError {
 
 /** An empty node was started without `join`, but its peers form a cluster that does not have it. Code `NOT_A_MEMBER`. */
 export class NotAMemberError extends KvraftError {
+  static override kvraftName = "NotAMemberError";
+
   constructor(node: NodeAddress, witness: number) {
     super(
       "NOT_A_MEMBER",
@@ -50,6 +54,8 @@ export class NotAMemberError extends KvraftError {
 
 /** The node was removed from its cluster, or replaced by one with the same id. Code `REMOVED`. */
 export class RemovedError extends KvraftError {
+  static override kvraftName = "RemovedError";
+
   /** `flags` are further flags that the next start needs. */
   constructor(directory: string, id: number, witness: number, flags: readonly string[] = []) {
     super(

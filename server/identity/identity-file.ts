@@ -1,8 +1,6 @@
 // The format of node.json, and how it and the directory around it are read and written. identity.ts says what the file is for.
 
-import { crc32 } from "node:zlib";
-
-import { errorOf, ignoreExpected, shell, type Disk } from "../../runtime/index.js";
+import { crc32, errorOf, ignoreExpected, shell, type Disk } from "../../runtime/index.js";
 import {
   diagnosisOf,
   Directory,
@@ -16,7 +14,9 @@ import { ConfigError } from "../config/error.js";
 import type { StoredState } from "../membership/member-state.js";
 
 /** The directory holds the data of another node, or of another cluster. Nothing was changed. Code `WRONG_DIRECTORY`. */
-export class WrongDirectoryError extends errorOf("WRONG_DIRECTORY") {}
+export class WrongDirectoryError extends errorOf("WRONG_DIRECTORY") {
+  static kvraftName = "WrongDirectoryError";
+}
 
 /** A node's persistent record of one peer. */
 export interface KnownPeer {

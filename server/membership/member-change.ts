@@ -31,6 +31,8 @@ export const REFUSALS = [
  * `SUPERSEDED`, the change was accepted, but a later one undid it before it had finished.
  */
 export class MemberChangeError extends KvraftError {
+  static override kvraftName = "MemberChangeError";
+
   // eslint-disable-next-line no-useless-constructor -- it narrows the code
   constructor(code: (typeof REFUSALS)[number], message: string) {
     super(code, message);

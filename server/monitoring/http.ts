@@ -1,6 +1,7 @@
-import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
-import { isIP, type AddressInfo } from "node:net";
+import type { IncomingMessage, ServerResponse } from "node:http";
+import type { AddressInfo } from "node:net";
 
+import { isIP, nodeHttp } from "../../runtime/index.js";
 import { HandshakeLimiter, listenOn } from "../../transport/index.js";
 import type { ClientFlags } from "../config/client-flags.js";
 import { overviewOf } from "../membership/member-overview.js";
@@ -55,7 +56,7 @@ export interface HttpServer {
  */
 export async function serveHttp(options: HttpOptions, maxConnections = MAX_CONNECTIONS): Promise<HttpServer> {
   const { host, port } = options;
-  const server = createServer((request, response) => {
+  const server = nodeHttp().createServer((request, response) => {
     handle(options, request, response).catch((error: unknown) => {
       if (response.headersSent) response.destroy();
       else send(response, 500, "text/plain", `${String(error)}\n`);

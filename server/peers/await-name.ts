@@ -1,5 +1,4 @@
-import { isIP } from "node:net";
-
+import { isIP } from "../../runtime/index.js";
 import type { Clock } from "../../runtime/index.js";
 import { ListenError, type Logger } from "../../transport/index.js";
 

@@ -1,7 +1,6 @@
 // Debian's /etc/hosts maps a machine's own name to 127.0.1.1. A node that listens on that name starts, but no peer can reach it.
 
-import { isIP } from "node:net";
-
+import { isIP } from "../../runtime/index.js";
 import type { Logger, TransportServer } from "../../transport/index.js";
 import type { ResolvedNode } from "../config/config.js";
 import type { Peers } from "./peers.js";

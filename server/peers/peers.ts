@@ -1,8 +1,6 @@
-import { isIP } from "node:net";
-
 import type { Member, MemberList, ReplicatedLog } from "../../consensus/index.js";
 import { RemoteError, type ClientEnd } from "../../labrpc/internal.js";
-import { withDeadline, type Clock } from "../../runtime/index.js";
+import { isIP, withDeadline, type Clock } from "../../runtime/index.js";
 import { randomToken } from "../../service/internal.js";
 import { isIdentityRefusal } from "../../transport/index.js";
 import type { ConnectOptions, ListenOptions, NodeEnd, RefusedError } from "../../transport/index.js";

@@ -1,7 +1,6 @@
 // The RPC with which a client learns the members of a cluster from any node.
 
-import { crc32 } from "node:zlib";
-
+import { crc32 } from "../../runtime/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
 import type { Clock } from "../../runtime/index.js";
 import type { InstanceId } from "../../transport/index.js";

@@ -1,7 +1,9 @@
 import { errorOf } from "../../runtime/index.js";
 
 /** No node of the cluster could be reached, or there is no leader. Code `UNAVAILABLE`. */
-export class UnavailableError extends errorOf("UNAVAILABLE") {}
+export class UnavailableError extends errorOf("UNAVAILABLE") {
+  static kvraftName = "UnavailableError";
+}
 
 /**
  * Whether a text says that a node was silent, as a paused or overloaded one is. A node that is down refuses connections.

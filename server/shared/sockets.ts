@@ -1,13 +1,12 @@
-import { connect, createServer } from "node:net";
-
+import { nodeNet } from "../../runtime/index.js";
 import type { Listener, Sockets } from "../../runtime/index.js";
 
 /** Returns sockets for which every address stands for one Unix socket or named pipe. They keep no process alive. */
 export function localSockets(path: string): Sockets {
   return {
-    connect: () => connect(path).unref(),
+    connect: () => nodeNet().connect(path).unref(),
     makeListener: (): Listener => {
-      const server = createServer((socket) => socket.unref());
+      const server = nodeNet().createServer((socket) => socket.unref());
       const listenAt = server.listen.bind(server);
       const listen: Listener["listen"] = ({ backlog }, onListening) =>
         // Without `exclusive`, a worker of node:cluster would ask the primary process to listen in its place.

@@ -15,7 +15,9 @@ import { AuditLog } from "../audit/audit-log.js";
 import type { UserRecord, UserStore } from "./users.js";
 
 /** Too many operator commands are queued on this node, or its replica of the users has not caught up. Code `BUSY`. */
-export class BusyError extends errorOf("BUSY") {}
+export class BusyError extends errorOf("BUSY") {
+  static kvraftName = "BusyError";
+}
 
 /** After an operator command, the next one waits this many times as long as the command took, within the bounds below. */
 const COOLDOWN_FACTOR = 9;

@@ -23,7 +23,9 @@ export interface CopyEnds {
 export type CopyResult = "installed" | "caughtUp" | "interrupted";
 
 /** A copy has failed its checksum. The next attempt starts over, so the mover goes on. */
-export class DamagedCopyError extends MoveBlockedError {}
+export class DamagedCopyError extends MoveBlockedError {
+  static override kvraftName = "DamagedCopyError";
+}
 
 export class Copy {
   /** The bytes that the target is known to have. */

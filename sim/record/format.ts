@@ -1,7 +1,9 @@
 import { errorOf } from "../../runtime/index.js";
 
 /** Thrown if a recorded run cannot be read. Code `BAD_RECORD`. */
-export class RecordError extends errorOf("BAD_RECORD") {}
+export class RecordError extends errorOf("BAD_RECORD") {
+  static kvraftName = "RecordError";
+}
 
 export const RECORD_FORMAT = "kvraft-run";
 export const RECORD_VERSION = 1;

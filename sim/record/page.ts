@@ -4,7 +4,9 @@ import { errorOf } from "../../runtime/index.js";
 import type { RunRecord } from "./format.js";
 
 /** Thrown if the inspector page has not been built. Code `NO_INSPECTOR`. */
-export class InspectorMissingError extends errorOf("NO_INSPECTOR") {}
+export class InspectorMissingError extends errorOf("NO_INSPECTOR") {
+  static kvraftName = "InspectorMissingError";
+}
 
 const PLACE = '<script type="application/json" id="record">';
 

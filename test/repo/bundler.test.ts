@@ -26,7 +26,6 @@ test.each([
   ["p-retry", "without-clock"],
   ["prom-client", "prom-client-parts"],
   ["library", "builtins"],
-  ["library", "error-names"],
   ["inspector", "shim-event-loop"],
   ["inspector", "shim-buffer"],
 ])("the build of %s fails if the rewrite %s matches nothing", async (bundle, name) => {

@@ -7,7 +7,9 @@
 import { errorOf, Internal, type Runtime } from "../../../runtime/index.js";
 
 /** Passed to `onError` of a job that has seen a wrong wall clock. The job keeps running. Code `CLOCK_SKEW`. */
-export class ClockSkewError extends errorOf("CLOCK_SKEW") {}
+export class ClockSkewError extends errorOf("CLOCK_SKEW") {
+  static kvraftName = "ClockSkewError";
+}
 
 /** Clocks that differ by no more than this agree. */
 export const TOLERANCE_MS = 5000;

@@ -9,6 +9,7 @@ const REAL_RUNTIME = [
   "runtime/fake-timers.ts",
   "runtime/following-clock.ts",
   "runtime/heap-guard.ts",
+  "runtime/lazy-builtins.ts",
 ];
 const PURE_CORE = /^(consensus|raft|paxos)\/core\//;
 

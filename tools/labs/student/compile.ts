@@ -7,7 +7,9 @@ import { countingWork, type Rewriter } from "./count-work.js";
 import type { CompiledFile, Program } from "./program.js";
 
 /** A file cannot be read as TypeScript; the message gives the lines. Code `SYNTAX`. */
-export class CompileError extends errorOf("SYNTAX") {}
+export class CompileError extends errorOf("SYNTAX") {
+  static kvraftName = "CompileError";
+}
 
 /** What is used of the package "typescript", which students have and others need not. */
 interface Compiler extends Rewriter {

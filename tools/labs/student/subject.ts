@@ -3,7 +3,9 @@ import type { Part } from "../test.js";
 import { LAB_SIZES, type Solutions, type Subject } from "../subjects.js";
 
 /** The file lacks a function that the tests call. Code `NO_SUBJECT`. */
-export class SubjectError extends errorOf("NO_SUBJECT") {}
+export class SubjectError extends errorOf("NO_SUBJECT") {
+  static kvraftName = "SubjectError";
+}
 
 /** The file of a student's project that a part tests, and the functions that the file must export. */
 export interface Needs {

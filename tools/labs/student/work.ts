@@ -6,7 +6,9 @@
 import { errorOf } from "../../../runtime/index.js";
 
 /** The student's code has exceeded a limit on work. The stack names its line. Code `ENDLESS`. */
-export class EndlessError extends errorOf("ENDLESS") {}
+export class EndlessError extends errorOf("ENDLESS") {
+  static kvraftName = "EndlessError";
+}
 
 /** The prices in steps. A step is one pass through a loop, or one call of a function. */
 export const PRICE = { await: 20, timer: 100, save: 100, savedByte: 1 / 16, rpc: 500, print: 1000 } as const;
