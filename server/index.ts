@@ -12,9 +12,8 @@ export type { BackupOptions, BackupProgress, CommonBackupOptions } from "./backu
 export { restore, type RestoredCluster, type RestoreOptions, type RestoreReport } from "./backup/restore.js";
 export type { ClusterMembers, MemberChange, MemberChangeOptions } from "./membership/cluster-members.js";
 export { MemberChangeError } from "./membership/member-change.js";
-export type { MemberOverview, MemberProgress, MemberStatus } from "./membership/member-overview.js";
+export type { MemberOverview, MemberProgress, MemberStatus } from "./monitoring/member-overview.js";
 export type { ClusterUsers, ListedUser, UserSettings } from "./client/cluster-users.js";
-export type { UserRecord } from "./users/users.js";
 export { ConfigError } from "./config/error.js";
 export type { CredentialSettings } from "./config/credential-files.js";
 export type { ClusterConfig, LogLevel, NodeAddress, NodeConfig, TlsConfig } from "./config/settings.js";
@@ -22,6 +21,7 @@ export type { Duration, Size, WithUnits } from "./config/settings.js";
 export { connect, KvClient, RequestRefusedError, UnavailableError, type ClientOptions } from "./connect.js";
 export type { ClientSettings, SeedOptions } from "./connect.js";
 export type { SeedAddress, Seeds } from "./config/seed-addresses.js";
+export type { UserRecord } from "./protocol/admin.js";
 export type {
   ClusterShards,
   KeyPlace,
@@ -38,11 +38,11 @@ export { CloseTimeoutError, type GroupSettings } from "./group/group.js";
 export { WrongDirectoryError } from "./identity/identity.js";
 export { inspect } from "./group/inspect.js";
 export { KvNode } from "./node.js";
-export type { GroupWatcher } from "./monitoring/observer.js";
+export type { GroupWatcher } from "./group/observer.js";
 export type { StopVerdict } from "./monitoring/readiness.js";
 export { openStore, type Store, type StoreOptions } from "./open-store.js";
 export { startNode } from "./start.js";
-export type { CloseOptions, NodeEvents, NodeOptions } from "./assembly/node-options.js";
+export type { CloseOptions, NodeEvents, NodeOptions } from "./parts/node-options.js";
 export {
   CallbackError,
   ClientClosedError,
@@ -54,13 +54,13 @@ export type { PaxosCallback, PaxosStateMachine } from "./mypaxos/callback.js";
 export { PaxosClient, type PaxosClientOptions } from "./mypaxos/client.js";
 export type { PaxosConfig } from "./mypaxos/config.js";
 export { PaxosNode, startPaxosNode, type PaxosNodeEvents, type PaxosNodeOptions } from "./mypaxos/node.js";
-export type { MemberStateName } from "./membership/member-state.js";
-export type { Sample as NodeAnswer } from "./monitoring/rates.js";
 export type {
   EtcdStatus,
   GroupStatus,
+  MemberStateName,
   NodeStatus,
   PeerStatus,
+  Sample as NodeAnswer,
   Slowness,
   ShardingStatus,
   StoreStatus,

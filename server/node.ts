@@ -13,8 +13,8 @@ import {
 } from "../runtime/index.js";
 import { supports, VersionError, versionTooLow } from "../service/internal.js";
 import { Assembly } from "./assembly/assembly.js";
-import type { CloseOptions, NodeEvents, NodeOptions } from "./assembly/node-options.js";
-import { nodeStatus } from "./assembly/node-status.js";
+import type { CloseOptions, NodeEvents, NodeOptions } from "./parts/node-options.js";
+import { nodeStatus } from "./parts/node-status.js";
 import { transferFrom, type NodeTransfer } from "./assembly/node-transfer.js";
 import type { NodeBackups } from "./backup/node-backups.js";
 import type { BackupOptions } from "./backup/options.js";
@@ -26,18 +26,11 @@ import type { Group } from "./group/group.js";
 import { beginComparisons } from "./group/integrity.js";
 import { ClusterMembers } from "./membership/cluster-members.js";
 import type { MemberRequest } from "./membership/member-change.js";
-import { WRITE_DEADLINE, type MemberReply } from "./protocol/admin.js";
+import { WRITE_DEADLINE, type MemberReply, type UserRecord } from "./protocol/admin.js";
 import type { NodeStatus } from "./protocol/status.js";
-import { admitOnNode } from "./shards/node-shards.js";
-import type { Admission, AdmitRequest } from "./shards/protocol.js";
-import {
-  rememberedRemoval,
-  TABLE_QUERY,
-  versionOf,
-  type UserTable,
-  type UserCommand,
-  type UserRecord,
-} from "./users/users.js";
+import { admitOnNode } from "./shard-duties/node-shards.js";
+import type { Admission, AdmitRequest } from "./protocol/shards.js";
+import { rememberedRemoval, TABLE_QUERY, versionOf, type UserTable, type UserCommand } from "./users/users.js";
 
 /** The timeout of admin requests that need a leader. */
 const ADMIN_DEADLINE = { timeoutMs: 5000 };

@@ -11,7 +11,7 @@ import {
   type Runtime,
 } from "../runtime/index.js";
 import { resolveLimits } from "../transport/index.js";
-import type { NodeOptions } from "./assembly/node-options.js";
+import type { NodeOptions } from "./parts/node-options.js";
 import type { BackupOptions } from "./backup/options.js";
 import { defaultTimeoutOf, type DefaultTimeout } from "./client/default-timeout.js";
 import { resolveNode } from "./config/config.js";

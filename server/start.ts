@@ -1,5 +1,5 @@
 import { checkOptions, checkSettingNames, mustBe, withDeprecatedNames } from "../runtime/index.js";
-import type { NodeOptions } from "./assembly/node-options.js";
+import type { NodeOptions } from "./parts/node-options.js";
 import { auditingAtAnyLevel } from "./audit/any-level.js";
 import { plaintextWarning } from "./config/plaintext-warning.js";
 import { resolveNode } from "./config/config.js";

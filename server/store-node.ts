@@ -3,7 +3,7 @@
 import { closeOptionsOf, remainingOf, StoppedError, type KVClerk } from "../kvraft/internal.js";
 import type { ClientEnd } from "../labrpc/internal.js";
 import { HeapTooSmallError, type CallOptions, type Clock, type Runtime } from "../runtime/index.js";
-import type { NodeOptions } from "./assembly/node-options.js";
+import type { NodeOptions } from "./parts/node-options.js";
 import { partOfMemory } from "./config/state-limits.js";
 import type { Group } from "./group/group.js";
 

@@ -1,6 +1,6 @@
 import type { AuthHost } from "../../etcd/index.js";
 import { namesAnyNode } from "../../transport/index.js";
-import type { NodeParts } from "./node-parts.js";
+import type { NodeParts } from "../parts/node-parts.js";
 
 /** Gives the etcd port the secrets, users and audit log of the native port. */
 export function authHostOf({

@@ -11,9 +11,9 @@ import { awaitName } from "../peers/await-name.js";
 import { notReady } from "../protocol/status.js";
 import { authHostOf } from "./etcd-auth.js";
 import { EtcdMembers } from "./etcd-members.js";
-import type { NodeOptions } from "./node-options.js";
-import type { EtcdPort, NodeParts } from "./node-parts.js";
-import { nodeStatus, type StatusParts } from "./node-status.js";
+import type { NodeOptions } from "../parts/node-options.js";
+import type { EtcdPort, NodeParts } from "../parts/node-parts.js";
+import { nodeStatus, type StatusParts } from "../parts/node-status.js";
 import { transferFrom } from "./node-transfer.js";
 
 type EtcdParts = StatusParts &

@@ -4,8 +4,8 @@
 import { emitWarning } from "../../runtime/index.js";
 import { FilesGoneError } from "../../storage/index.js";
 import { canElect, healthOf } from "../monitoring/health.js";
-import type { NodeParts } from "./node-parts.js";
-import { clusterStatus } from "./node-status.js";
+import type { NodeParts } from "../parts/node-parts.js";
+import { clusterStatus } from "../parts/node-status.js";
 
 export const FILE_CHECK_MS = 1000;
 /** The peers may have lost their files at the same moment, so their health counts only after they would have noticed. */

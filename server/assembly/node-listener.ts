@@ -7,7 +7,7 @@ import { makePeerService } from "../protocol/admin.js";
 import { groupServices } from "../protocol/group-routes.js";
 import { makeMembersService } from "../protocol/members.js";
 import { underCurrentUsers, usersOfPort } from "../users/native-port.js";
-import type { NodeParts } from "./node-parts.js";
+import type { NodeParts } from "../parts/node-parts.js";
 import { makeNodeService, type NodeActions } from "./node-service.js";
 
 type ListenerParts = Pick<

@@ -6,9 +6,9 @@ import { diagnose, type StoreProbe } from "../monitoring/diagnosis.js";
 import { GroupClients } from "../monitoring/group-clients.js";
 import { healthOf } from "../monitoring/health.js";
 import type { HttpOptions, Report } from "../monitoring/http.js";
-import { clientOf } from "../shards/node-shards.js";
-import type { NodeParts } from "./node-parts.js";
-import { clusterStatus, type StatusParts } from "./node-status.js";
+import { clientOf } from "../shard-duties/node-shards.js";
+import type { NodeParts } from "../parts/node-parts.js";
+import { clusterStatus, type StatusParts } from "../parts/node-status.js";
 
 type ReportParts = StatusParts & Pick<NodeParts, "transportOptions" | "shutdown" | "clients" | "group">;
 

@@ -6,7 +6,7 @@ import { clip, quote } from "../../transport/index.js";
 import { describeRequest, isMemberRequest, type MemberRequest } from "../membership/member-change.js";
 import { NODE_SERVICE, type AdminReply, type MemberReply } from "../protocol/admin.js";
 import type { NodeStatus } from "../protocol/status.js";
-import type { Admission, AdmitRequest } from "../shards/protocol.js";
+import type { Admission, AdmitRequest } from "../protocol/shards.js";
 import type { Access } from "../users/access.js";
 import type { Rotation } from "../users/rotation.js";
 import { describeChange, describeFailure, isUserCommand, type UserCommand, type UserTable } from "../users/users.js";

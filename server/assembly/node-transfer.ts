@@ -4,7 +4,7 @@ import { NotLeaderError, TransferError } from "../../consensus/index.js";
 import { ignoreExpected, withDeadline, type CallOptions } from "../../runtime/index.js";
 import { transfer, type TransferRoute } from "../client/transfer.js";
 import { NODE_SERVICE, type AdminReply } from "../protocol/admin.js";
-import type { NodeParts } from "./node-parts.js";
+import type { NodeParts } from "../parts/node-parts.js";
 
 export interface NodeTransfer {
   readonly group: string;

@@ -1,6 +1,6 @@
 import { onAbort } from "../../runtime/index.js";
 import { reportTo } from "../../transport/index.js";
-import type { NodeParts } from "./node-parts.js";
+import type { NodeParts } from "../parts/node-parts.js";
 
 /** One of the background tasks that `Assembly` lists. It may reject once its signal is aborted. */
 export interface Task {

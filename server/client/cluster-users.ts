@@ -2,11 +2,11 @@ import { checkOptions, integer, InvalidArgumentError, KvraftError, poll, type Ru
 import { SINCE, supports, VersionError, versionTooLow } from "../../service/internal.js";
 import { parseUserSecret, randomUserSecret, type Secret } from "../../transport/index.js";
 import { USERS_GROUP } from "../config/settings.js";
-import type { AdminReply, UsersOverview } from "../protocol/admin.js";
+import type { AdminReply, UserRecord, UsersOverview } from "../protocol/admin.js";
 import type { NodeStatus } from "../protocol/status.js";
-import { showsAllMaps, spreadUser, type UserChange, type UsersClient } from "../shards/store-users.js";
+import { showsAllMaps, spreadUser, type UserChange, type UsersClient } from "./store-users.js";
 import { isUserCommand, removeUser, retireKeys, setUser, versionOf, withoutDetails } from "../users/users.js";
-import type { UserCommand, UserRecord, UserTable } from "../users/users.js";
+import type { UserCommand, UserTable } from "../users/users.js";
 
 /** The settings with which a user is added or updated. An existing user keeps those that are omitted. */
 export interface UserSettings {

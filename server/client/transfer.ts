@@ -2,8 +2,7 @@
 // waits longer for a target that is only paused, or that is still syncing its vote.
 
 import { KvraftError, poll, type Clock } from "../../runtime/index.js";
-import type { Sample } from "../monitoring/rates.js";
-import { allGroups } from "../protocol/status.js";
+import { allGroups, type Sample } from "../protocol/status.js";
 import { isSilence } from "../protocol/unavailable.js";
 
 const STALL_MS = 10_000;

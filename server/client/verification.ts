@@ -4,9 +4,8 @@
 import { checkOptions, CALL_OPTIONS, InvalidArgumentError, poll, withDeadline } from "../../runtime/index.js";
 import type { CallOptions, Clock } from "../../runtime/index.js";
 import { SINCE, supports, VersionError, versionTooLow } from "../../service/internal.js";
-import type { Sample } from "../monitoring/rates.js";
 import type { Verdict } from "../protocol/comparison.js";
-import { allGroups, type GroupStatus } from "../protocol/status.js";
+import { allGroups, type GroupStatus, type Sample } from "../protocol/status.js";
 
 /** The options of `KvClient.verify`. By default it takes as long as the replicas make progress. */
 export interface VerifyOptions extends CallOptions {

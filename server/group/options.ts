@@ -10,7 +10,7 @@ import type { ResolvedNode } from "../config/config.js";
 import type { LogLimits } from "../config/state-limits.js";
 import type { AdmissionFilter } from "../identity/admission.js";
 import type { AuditLog } from "../audit/audit-log.js";
-import type { GroupObserver, GroupWatcher } from "../monitoring/observer.js";
+import type { GroupObserver, GroupWatcher } from "./observer.js";
 import type { Engine } from "./engines.js";
 import type { IntegritySettings } from "./integrity.js";
 import type { GroupStorage } from "./storage.js";

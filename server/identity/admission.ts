@@ -12,7 +12,7 @@ import { DiskFullError } from "../../storage/index.js";
 import type { Logger } from "../../transport/index.js";
 import { addressText } from "../config/address-text.js";
 import type { NodeAddress } from "../config/settings.js";
-import { addedAt, takesPart } from "../membership/member-state.js";
+import { addedAt, takesPart } from "./member-state.js";
 import type { MeetReply } from "../protocol/admin.js";
 import type { NodeStatus } from "../protocol/status.js";
 import type { Identity } from "./identity.js";

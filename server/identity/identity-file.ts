@@ -11,19 +11,12 @@ import {
   joinPath,
 } from "../../storage/index.js";
 import { ConfigError } from "../config/error.js";
-import type { StoredState } from "../membership/member-state.js";
+import type { KnownPeer } from "../protocol/admin.js";
+import type { StoredState } from "./member-state.js";
 
 /** The directory holds the data of another node, or of another cluster. Nothing was changed. Code `WRONG_DIRECTORY`. */
 export class WrongDirectoryError extends errorOf("WRONG_DIRECTORY") {
   static kvraftName = "WrongDirectoryError";
-}
-
-/** A node's persistent record of one peer. */
-export interface KnownPeer {
-  /** The incarnation of the peer's data directory. */
-  readonly incarnation: string;
-  /** Whether the recording node was itself not yet admitted when it met the peer; see admission.ts. */
-  readonly metFresh: boolean;
 }
 
 export interface Content extends StoredState {

@@ -9,15 +9,16 @@ import { joinPath, type LogWitness } from "../../storage/index.js";
 import { ANY_INSTANCE } from "../../transport/index.js";
 import type { ResolvedNode } from "../config/config.js";
 import { ConfigError } from "../config/error.js";
-import { firstState, nextState, takesPart, withState } from "../membership/member-state.js";
-import type { MemberEvent, MemberState } from "../membership/member-state.js";
+import type { KnownPeer } from "../protocol/admin.js";
+import { firstState, nextState, takesPart, withState } from "./member-state.js";
+import type { MemberEvent, MemberState } from "./member-state.js";
 import { newClusterIdentity } from "../protocol/instance.js";
 import { keepIdentity, moveIdentityAside, moveLogsAside } from "./damage.js";
 import { check, decode, encode, FILE, groupsWithLogs, holdsData, holdsLog } from "./identity-file.js";
 import { lostIdentityError, makeDirectory, oldestLogs, readText, write } from "./identity-file.js";
-import type { Content, KnownPeer } from "./identity-file.js";
+import type { Content } from "./identity-file.js";
 
-export { engineOf, WrongDirectoryError, type KnownPeer } from "./identity-file.js";
+export { engineOf, WrongDirectoryError } from "./identity-file.js";
 
 const INCARNATION_BYTES = 12;
 

@@ -1,6 +1,7 @@
 import type { Disk } from "../../runtime/index.js";
 import { SINCE } from "../../service/internal.js";
-import { makeDirectory, oldestLogs, write, type KnownPeer } from "./identity-file.js";
+import type { KnownPeer } from "../protocol/admin.js";
+import { makeDirectory, oldestLogs, write } from "./identity-file.js";
 
 /** One node of a cluster that a restore creates. */
 export interface RestoredNode {

@@ -15,7 +15,7 @@ import { InvalidArgumentError, isCount, KvraftError } from "../../runtime/index.
 import { reportTo, singleFlight, type SingleFlight } from "../../transport/index.js";
 import { MAP_SHARD, ShardMemberAt } from "../../shards/internal.js";
 import { supports } from "../../service/internal.js";
-import type { NodeParts } from "../assembly/node-parts.js";
+import type { NodeParts } from "../parts/node-parts.js";
 import { addressText } from "../config/address-text.js";
 import { USERS_GROUP } from "../config/settings.js";
 import type { Group } from "../group/group.js";
@@ -23,7 +23,7 @@ import { WRITE_DEADLINE } from "../protocol/admin.js";
 import { Followers } from "../protocol/followers.js";
 import { ANNOUNCEMENTS_SERVICE, type MapAck } from "../protocol/members.js";
 import { validityMs } from "./promotions.js";
-import { setMapAck, type SystemState } from "./system-state.js";
+import { setMapAck, type SystemState } from "../users/system-state.js";
 
 /** The longest time that a step waits for connected clients. */
 const CLIENTS_MS = 10_000;

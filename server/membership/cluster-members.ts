@@ -11,16 +11,15 @@ import {
 } from "../../runtime/index.js";
 import { NotPermittedError, SINCE, supports, VersionError, versionTooLow } from "../../service/internal.js";
 import { nodeSettings, USERS_GROUP, type NodeAddress } from "../config/settings.js";
-import type { Sample } from "../monitoring/rates.js";
 import { CATCH_UP_TIMEOUT_MS, checkReadiness } from "../monitoring/readiness.js";
 import type { AdminReply, MemberReply } from "../protocol/admin.js";
-import { allGroups } from "../protocol/status.js";
+import { allGroups, type Sample } from "../protocol/status.js";
 import { isSilence, UnavailableError } from "../protocol/unavailable.js";
-import { changeOf, desiredOf, memberOf } from "./group-views.js";
-import { loneFounderWarnings } from "./lone-founders.js";
+import { changeOf, desiredOf, memberOf } from "../monitoring/group-views.js";
+import { loneFounderWarnings } from "../monitoring/lone-founders.js";
 import { MemberChangeError, REFUSALS, type MemberRequest } from "./member-change.js";
-import { overviewOf, progressOf } from "./member-overview.js";
-import type { MemberOverview, MemberProgress } from "./member-overview.js";
+import { overviewOf, progressOf } from "../monitoring/member-overview.js";
+import type { MemberOverview, MemberProgress } from "../monitoring/member-overview.js";
 
 /** The options of a change of members. `signal` and `timeoutMs` end only the waiting: an accepted change goes on. */
 export interface MemberChangeOptions extends CallOptions {

@@ -7,15 +7,15 @@
 
 import { firstMemberList, Members, type MemberList } from "../../consensus/index.js";
 import { ignoreExpected } from "../../runtime/index.js";
-import type { NodeParts } from "../assembly/node-parts.js";
-import { clusterStatus, type StatusParts } from "../assembly/node-status.js";
+import type { NodeParts } from "../parts/node-parts.js";
+import { clusterStatus, type StatusParts } from "../parts/node-status.js";
 import { USERS_GROUP } from "../config/settings.js";
 import type { Group } from "../group/group.js";
 import { WRITE_DEADLINE } from "../protocol/admin.js";
 import { JOINING_SERVICE } from "../protocol/standing.js";
 import { MemberChangeError } from "./member-change.js";
-import { isSealedAgainst, needsListing } from "./member-state.js";
-import { beginGroups, type SystemState } from "./system-state.js";
+import { isSealedAgainst, needsListing } from "../identity/member-state.js";
+import { beginGroups, type SystemState } from "../users/system-state.js";
 
 /** How often a node with a group that has not begun checks whether a majority runs that group. */
 export const GROUP_START_CHECK_MS = 500;

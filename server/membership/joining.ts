@@ -15,8 +15,8 @@ import { NODE_SERVICE, PEER_SERVICE, type AdminReply } from "../protocol/admin.j
 import { JOINING_SERVICE, mayBe, namesExactly, newestOf, type Self, type Standing } from "../protocol/standing.js";
 import { UnavailableError } from "../protocol/unavailable.js";
 import { listsOf, selfOf, type JoiningOptions, type Persist } from "./joining-options.js";
-import { addedAt, mayBeAdded, needsListing, takesPart, wasRefused } from "./member-state.js";
-import { askContacts, reportsOfIntended, type Report } from "./reports.js";
+import { addedAt, mayBeAdded, needsListing, takesPart, wasRefused } from "../identity/member-state.js";
+import { askContacts, reportsOfIntended, type Report } from "../peers/reports.js";
 import { Staying } from "./staying.js";
 
 /** How often a node repeats its request to be replaced. */

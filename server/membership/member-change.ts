@@ -5,13 +5,13 @@ import { KvraftError } from "../../runtime/index.js";
 import { calledIdentityIn, quote } from "../../transport/index.js";
 import { addressText, nodeOf } from "../config/address-text.js";
 import { nodeSettings, type NodeAddress } from "../config/settings.js";
+import type { Target } from "../protocol/admin.js";
 import type { Capacity } from "../protocol/standing.js";
 import { allGroups, type NodeStatus } from "../protocol/status.js";
 import type { MemoryCapacity } from "../config/state-limits.js";
 import { isSilence } from "../protocol/unavailable.js";
 import { shortageOf } from "./capacity.js";
 import { startCommandOf } from "./start-command.js";
-import type { Target } from "./system-state.js";
 
 export const REFUSALS = [
   "NO_SUCH_MEMBER",

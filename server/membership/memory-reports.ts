@@ -4,7 +4,7 @@ import { Internal } from "../../runtime/index.js";
 import { HANDLERS, supports, type MemoryReport, type StateLimits } from "../../service/internal.js";
 import type { NodeShardServer } from "../../shards/internal.js";
 import { reportTo, singleFlight, type SingleFlight } from "../../transport/index.js";
-import type { NodeParts } from "../assembly/node-parts.js";
+import type { NodeParts } from "../parts/node-parts.js";
 import { memoryOf, stateLimitsOf, withRoomForUncounted } from "../config/state-limits.js";
 import { JOINING_SERVICE, type Standing } from "../protocol/standing.js";
 import { sharedLimits } from "./shared-limits.js";

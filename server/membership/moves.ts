@@ -11,7 +11,7 @@ import { addressText, nodeOf } from "../config/address-text.js";
 import type { NodeAddress } from "../config/settings.js";
 import type { Peers } from "../peers/peers.js";
 import type { JoiningOptions } from "./joining-options.js";
-import type { Report } from "./reports.js";
+import type { Report } from "../peers/reports.js";
 
 export class Moves {
   readonly #peers: Peers;

@@ -1,5 +1,5 @@
 import { reportTo, singleFlight, type SingleFlight } from "../../transport/index.js";
-import type { NodeParts } from "../assembly/node-parts.js";
+import type { NodeParts } from "../parts/node-parts.js";
 import { allGroups } from "../protocol/status.js";
 
 /** Returns how long the answers of other nodes allow a step. A reconciler polls ten times per election timeout, and must see them. */

@@ -15,9 +15,9 @@ import {
   type Standing,
 } from "../protocol/standing.js";
 import { listsOf, selfOf, type JoiningOptions, type Persist } from "./joining-options.js";
-import { addedAt } from "./member-state.js";
+import { addedAt } from "../identity/member-state.js";
 import { Moves } from "./moves.js";
-import { askContacts, type Report } from "./reports.js";
+import { askContacts, type Report } from "../peers/reports.js";
 
 /** How often a member checks whether it is still called. */
 const CHECK_MS = 1000;

@@ -5,13 +5,13 @@ import { hasReached, Reconciler, type DesiredMembers, type Member, type MemberSt
 import { ignoreExpected, onAbort, poll, withDeadline } from "../../runtime/index.js";
 import { reportTo } from "../../transport/index.js";
 import { SINCE, StoppedError, supports, VersionError, versionTooLow } from "../../service/internal.js";
-import { clusterStatus, nodeStatus } from "../assembly/node-status.js";
+import { clusterStatus, nodeStatus } from "../parts/node-status.js";
 import { addressText, nodeOf } from "../config/address-text.js";
 import { NODE_GROUP, USERS_GROUP, type NodeAddress } from "../config/settings.js";
 import { memoryCapacityOf } from "../config/state-limits.js";
 import type { Group } from "../group/group.js";
 import { nameCluster } from "../identity/naming.js";
-import { NODE_SERVICE, WRITE_DEADLINE, type AdminReply, type MemberReply } from "../protocol/admin.js";
+import { NODE_SERVICE, WRITE_DEADLINE, type AdminReply, type MemberReply, type Target } from "../protocol/admin.js";
 import { newClusterIdentity } from "../protocol/instance.js";
 import { JOINING_SERVICE, mayBe } from "../protocol/standing.js";
 import { UnavailableError } from "../protocol/unavailable.js";
@@ -28,7 +28,7 @@ import {
 } from "./member-change.js";
 import { Promotions } from "./promotions.js";
 import { credentialVariablesOf } from "./start-command.js";
-import { setIdentity, setTarget, type SystemState, type Target } from "./system-state.js";
+import { setIdentity, setTarget, type SystemState } from "../users/system-state.js";
 
 const LOG_DEADLINE = { timeoutMs: 5000 };
 /** How long a new node may take to answer. It covers the backoff of a connection that has failed before. */

@@ -4,7 +4,7 @@ import { KvraftError, shell } from "../../runtime/index.js";
 import { groupsOf, ifLost, NotShardedError, targetOf } from "../../shards/internal.js";
 import type { ShardGroup, ShardMapState } from "../../shards/internal.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
-import { overviewOf } from "../membership/member-overview.js";
+import { overviewOf } from "./member-overview.js";
 import { fullness } from "../protocol/status.js";
 import { OPEN_DEFAULT_NOTICE } from "../users/users.js";
 import type { ShardGroupSummary } from "./figures.js";

@@ -6,15 +6,14 @@ import { CLUSTER_VERSION } from "../../service/internal.js";
 import { NO_INODES } from "../../storage/index.js";
 import { RELEASE, UNREPORTED_RELEASE } from "../config/release.js";
 import { prefersOthers } from "../group/leader-preference.js";
-import { loneFounderWarnings } from "../membership/lone-founders.js";
-import { overviewOf } from "../membership/member-overview.js";
-import { DISK_IS_FULL, notHealthy, type NodeStatus } from "../protocol/status.js";
+import { loneFounderWarnings } from "./lone-founders.js";
+import { overviewOf } from "./member-overview.js";
+import { DISK_IS_FULL, notHealthy, type NodeStatus, type Sample } from "../protocol/status.js";
 import { FULL, fullness, NEARLY_FULL, type StoreStatus } from "../protocol/store-status.js";
 import { OPEN_DEFAULT_NOTICE } from "../users/users.js";
 import { bytes, count, percent } from "./figures.js";
 import type { Health } from "./health.js";
 import { MORE_OF, oldLimitWarnings, smallNodeWarnings } from "./memory-findings.js";
-import type { Sample } from "./rates.js";
 import { describeSlowness, slowMsOf } from "./slowness.js";
 import { problemLines } from "./verdict.js";
 

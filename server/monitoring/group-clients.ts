@@ -1,6 +1,6 @@
 import { getOrMake, type Clock, type TimerHandle } from "../../runtime/index.js";
 import type { ShardGroup } from "../../shards/internal.js";
-import type { Sample } from "./rates.js";
+import type { Sample } from "../protocol/status.js";
 
 interface StatusClient {
   statusOfAll(timeoutMs: number): Promise<Sample[]>;

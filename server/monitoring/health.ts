@@ -5,7 +5,7 @@
 // The promise: if n voters may fail, then the cluster goes on serving after any n of them have stopped.
 
 import type { DesiredMembers } from "../../consensus/index.js";
-import { changeOf, desiredOf, groupViews, memberOf, type GroupView } from "../membership/group-views.js";
+import { changeOf, desiredOf, groupViews, memberOf, type GroupView } from "./group-views.js";
 import {
   allGroups,
   DISK_IS_FULL,
@@ -15,8 +15,8 @@ import {
   type GroupStatus,
   type NodeStatus,
   type PeerStatus,
+  type Sample,
 } from "../protocol/status.js";
-import type { Sample } from "./rates.js";
 
 /** A link that misses more pings in a row counts as cut. A busy peer may miss this many. */
 const MAX_MISSED_PINGS = 2;

@@ -4,12 +4,11 @@ import type { AddressInfo } from "node:net";
 import { isIP, nodeHttp } from "../../runtime/index.js";
 import { HandshakeLimiter, listenOn } from "../../transport/index.js";
 import type { ClientFlags } from "../config/client-flags.js";
-import { overviewOf } from "../membership/member-overview.js";
-import { notHealthy, notReady, type NodeStatus } from "../protocol/status.js";
+import { overviewOf } from "./member-overview.js";
+import { notHealthy, notReady, type NodeStatus, type Sample } from "../protocol/status.js";
 import type { Diagnosis } from "./diagnosis.js";
 import { healthOf } from "./health.js";
 import { statusPage } from "./page.js";
-import type { Sample } from "./rates.js";
 
 /** The dashboard's data: the diagnosis, and the samples from which it was made. */
 export interface Report extends Diagnosis {

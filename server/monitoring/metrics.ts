@@ -3,17 +3,16 @@ import { getHeapStatistics } from "node:v8";
 import type { Services } from "../../labrpc/internal.js";
 import type { ShardState } from "../../shards/internal.js";
 import { RELEASE } from "../config/release.js";
-import { isLoneFounder } from "../membership/lone-founders.js";
+import { isLoneFounder } from "./lone-founders.js";
 import { ERROR_REASONS, reportingErrors } from "../protocol/request-errors.js";
-import { fullness, NEARLY_FULL, notReady } from "../protocol/status.js";
+import { fullness, NEARLY_FULL, notReady, type Sample } from "../protocol/status.js";
 import { isTooSmall } from "../protocol/store-status.js";
 import type { EtcdStatus, GroupStatus, NodeStatus, PeerStatus, ShardingStatus } from "../protocol/status.js";
 import type { NodeCredentials } from "../users/node-credentials.js";
 import { Counter, Gauge, Histogram, Registry, type LabelValues } from "prom-client";
 import { EtcdMetrics } from "./etcd-metrics.js";
 import { healthOf } from "./health.js";
-import type { GroupObserver } from "./observer.js";
-import type { Sample } from "./rates.js";
+import type { GroupObserver } from "../group/observer.js";
 import { slowMsOf } from "./slowness.js";
 
 /** Histogram buckets from 0.1 ms, one fsync on a fast disk, up to latencies that only occur in an outage. */

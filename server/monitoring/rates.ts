@@ -1,16 +1,9 @@
 import { shell } from "../../runtime/index.js";
-import type { GroupStatus, NodeStatus } from "../protocol/status.js";
+import { LATENCY_STEPS_MS } from "../protocol/latency.js";
+import type { GroupStatus, Sample } from "../protocol/status.js";
 
 // Computes throughput and latency from two samples of the nodes' statuses. The dashboard shares this module with `kvraft status
 // --watch`, so it must not use Node.js APIs.
-
-/** The upper bounds of the latency histogram's buckets, in milliseconds. One more bucket counts everything above. */
-export const LATENCY_STEPS_MS = [0.1, 0.25, 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000] as const;
-
-/** One node's status, or the reason why it did not reply. */
-export type Sample =
-  | { readonly id: number; readonly address: string; readonly status: NodeStatus; readonly error: null }
-  | { readonly id: number; readonly address: string; readonly status: null; readonly error: string };
 
 export interface Load {
   readonly perSecond: number;

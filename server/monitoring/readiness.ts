@@ -2,9 +2,8 @@
 
 import { poll, type Clock } from "../../runtime/index.js";
 import { ConfigError } from "../config/error.js";
-import { allGroups } from "../protocol/status.js";
+import { allGroups, type Sample } from "../protocol/status.js";
 import { canElect, healthOf, majorityOf, type Health } from "./health.js";
-import type { Sample } from "./rates.js";
 import { slowMsOf } from "./slowness.js";
 import { problemLines } from "./verdict.js";
 

@@ -1,6 +1,6 @@
 // Puts a cluster's health into words. The dashboard shares this module with the command line, so it must not use Node.js APIs.
 
-import type { MemberOverview } from "../membership/member-overview.js";
+import type { MemberOverview } from "./member-overview.js";
 import type { NodeHealth } from "./health.js";
 
 /** Says how many more voters may fail, or why the cluster does not serve. */

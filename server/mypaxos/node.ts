@@ -1,7 +1,7 @@
 import { EventEmitter } from "node:events";
 
 import { checkIsOptions, checkOptions, InvalidArgumentError } from "../../runtime/index.js";
-import type { CloseOptions, NodeOptions } from "../assembly/node-options.js";
+import type { CloseOptions, NodeOptions } from "../parts/node-options.js";
 import { ConfigError } from "../config/error.js";
 import type { NodeConfig } from "../config/settings.js";
 import type { KvNode } from "../node.js";

@@ -8,12 +8,11 @@ import { addressText } from "../config/address-text.js";
 import type { ResolvedNode } from "../config/config.js";
 import { NODE_GROUP, type NodeAddress } from "../config/settings.js";
 import type { Identity } from "../identity/identity.js";
-import type { Sample } from "../monitoring/rates.js";
 import { isSlowAdminCall, NODE_SERVICE, type AdminReply } from "../protocol/admin.js";
 import { groupEnd } from "../protocol/group-routes.js";
 import type { Membership } from "../protocol/members.js";
 import { JOINING_SERVICE, type Standing } from "../protocol/standing.js";
-import type { NodeStatus, PeerStatus } from "../protocol/status.js";
+import type { NodeStatus, PeerStatus, Sample } from "../protocol/status.js";
 import { keyOf, PeerConnections, type PeerConnection } from "./connections.js";
 import { refusalOf } from "./local-end.js";
 

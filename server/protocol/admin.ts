@@ -1,9 +1,8 @@
+import type { DesiredMembers } from "../../consensus/index.js";
 import { makeService, type Service } from "../../labrpc/internal.js";
 import { InvalidArgumentError } from "../../runtime/index.js";
-import type { KnownPeer } from "../identity/identity.js";
-import type { Target } from "../membership/system-state.js";
-import type { Admission } from "../shards/protocol.js";
-import type { UserRecord } from "../users/users.js";
+import type { User } from "../../transport/index.js";
+import type { Admission } from "./shards.js";
 import type { NodeStatus } from "./status.js";
 
 /** The admin service, which every node serves in the reserved group "node". */
@@ -89,3 +88,26 @@ export function makePeerService(
 
 /** The limit for a node's own write. Its first takes two commits, and each may wait for two syncs of a slow disk. */
 export const WRITE_DEADLINE = { timeoutMs: 18_000 };
+
+/** A node's persistent record of one peer. */
+export interface KnownPeer {
+  /** The incarnation of the peer's data directory. */
+  readonly incarnation: string;
+  /** Whether the recording node was itself not yet admitted when it met the peer; see identity/admission.ts. */
+  readonly metFresh: boolean;
+}
+
+/** The desired members, as the system group stores them. */
+export interface Target extends DesiredMembers {
+  /** The ids that were removed most recently, which tell a repeated removal from a mistyped id. */
+  readonly removed: readonly number[];
+}
+
+/** A user and its permissions. A prefix matches all keys that start with it, so "" matches every key. */
+export interface UserRecord extends User {
+  readonly name: string;
+  readonly read: readonly string[];
+  readonly write: readonly string[];
+  /** @internal The nodes' public key in the user's secret. It is unknown if the secret was issued below cluster version 3. */
+  readonly nodesKey?: Uint8Array;
+}

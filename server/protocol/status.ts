@@ -4,7 +4,6 @@ import type { ShardReport } from "../../shards/internal.js";
 import type { StorageStats } from "../../storage/index.js";
 import type { EndState } from "../../transport/index.js";
 import { USERS_GROUP } from "../config/settings.js";
-import type { MemberStateName } from "../membership/member-state.js";
 import type { ComparisonStatus } from "./comparison.js";
 import type { StoreStatus } from "./store-status.js";
 
@@ -296,3 +295,22 @@ export function notHealthy(status: NodeStatus): string[] {
     .filter(([, group]) => group.failure !== null)
     .map(([name, group]) => `group ${name} has stopped: ${group.failure}`);
 }
+
+/** One node's status, or the reason why it did not reply. */
+export type Sample =
+  | { readonly id: number; readonly address: string; readonly status: NodeStatus; readonly error: null }
+  | { readonly id: number; readonly address: string; readonly status: null; readonly error: string };
+
+/** A node's membership state, as `status()` names it. */
+export type MemberStateName =
+  | "founding"
+  | "waiting"
+  | "replacing"
+  | "rejoining"
+  | "data-lost"
+  | "outsider"
+  | "founder"
+  | "catching-up"
+  | "member"
+  | "removed"
+  | "displaced";

@@ -1,7 +1,7 @@
 import type { Clock, Runtime } from "../../runtime/index.js";
 import type { ShardGroup } from "../../shards/internal.js";
 import type { NodeStatus } from "../protocol/status.js";
-import type { Admission, AdmitRequest } from "./protocol.js";
+import type { Admission, AdmitRequest } from "../protocol/shards.js";
 import type { StoreRoutes } from "./store-routes.js";
 
 /** The parts of a client of a group's cluster that show whether it is lost. */

@@ -28,7 +28,7 @@ import { hasGroup, lastConfigWith } from "./last-config.js";
 import { MAP_IS_LOST } from "./lost-group.js";
 import { sharesAddress, withoutTakenOver } from "./shared-addresses.js";
 import { planOf, progressOf, type ShardPlan, type ShardProgress } from "./plan.js";
-import type { Admission } from "./protocol.js";
+import type { Admission } from "../protocol/shards.js";
 import { statusOf, type ShardsStatus } from "./store-status.js";
 
 /** The options of a change to a sharded store. If the call ends early, the mover still finishes a change that was stored. */

@@ -3,7 +3,7 @@
 
 import { groupsOf, type ShardConfig, type ShardGroup, type ShardMapState } from "../../shards/internal.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
-import type { Admission } from "./protocol.js";
+import type { Admission } from "../protocol/shards.js";
 
 /** Whether `other` lists one of the addresses of `group`, for the same key/value group. */
 function overlaps(other: ShardGroup, { name, servers, group = DEFAULT_GROUP }: ShardGroup): boolean {

@@ -1,6 +1,6 @@
 import type { ClientEnd } from "../../labrpc/internal.js";
 import type { Runtime } from "../../runtime/index.js";
-import type { NodeOptions } from "../assembly/node-options.js";
+import type { NodeOptions } from "../parts/node-options.js";
 import type { LocalReads } from "../local-reads.js";
 import type { Announcement, SharedDirectory } from "./directory.js";
 

@@ -9,7 +9,7 @@ import { HANDLERS } from "../../service/internal.js";
 import { hideNodeFromGit, IGNORE_FILE, inheritingDisk, inheritOwner, isOfOtherUser } from "../../storage/index.js";
 import { socketAddressesIn } from "../../storage/index.js";
 import { listen } from "../../transport/index.js";
-import type { NodeOptions } from "../assembly/node-options.js";
+import type { NodeOptions } from "../parts/node-options.js";
 import { DEFAULT_GROUP, NODE_GROUP } from "../config/settings.js";
 import type { Group } from "../group/group.js";
 import { WrongDirectoryError } from "../identity/identity.js";

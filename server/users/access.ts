@@ -12,7 +12,8 @@ import { errorOf, Internal, KvraftError, poll, type Clock } from "../../runtime/
 import { NotPermittedError } from "../../service/internal.js";
 import { quote, type Logger } from "../../transport/index.js";
 import { AuditLog } from "../audit/audit-log.js";
-import type { UserRecord, UserStore } from "./users.js";
+import type { UserRecord } from "../protocol/admin.js";
+import type { UserStore } from "./users.js";
 
 /** Too many operator commands are queued on this node, or its replica of the users has not caught up. Code `BUSY`. */
 export class BusyError extends errorOf("BUSY") {

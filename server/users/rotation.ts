@@ -4,15 +4,15 @@
 import { ignoreExpected, poll, timeOfDay, type Runtime } from "../../runtime/index.js";
 import { reportTo, type Keyring, type Logger, type SigningKeys } from "../../transport/index.js";
 import { supports } from "../../service/internal.js";
-import type { OwnClients } from "../assembly/own-clients.js";
 import type { CredentialSettings } from "../config/credential-files.js";
 import { USERS_GROUP } from "../config/settings.js";
+import type { GroupClient } from "../group/client.js";
 import type { Group } from "../group/group.js";
-import type { UsersOverview } from "../protocol/admin.js";
+import type { UserRecord, UsersOverview } from "../protocol/admin.js";
 import type { NodeStatus } from "../protocol/status.js";
 import type { Access } from "./access.js";
 import type { NodeCredentials } from "./node-credentials.js";
-import { retireKeys, type UserRecord, type UserStore } from "./users.js";
+import { retireKeys, type UserStore } from "./users.js";
 
 interface Parts {
   readonly access: Access;
@@ -20,7 +20,7 @@ interface Parts {
   readonly credentials: NodeCredentials;
   readonly users: UserStore | null;
   readonly groups: ReadonlyMap<string, Group>;
-  readonly clients: OwnClients;
+  readonly clients: { clientOf(group: Group): GroupClient<unknown, unknown, unknown> };
   readonly runtime: Runtime;
   readonly logger: Logger;
   readonly shutdown: AbortSignal;

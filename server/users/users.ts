@@ -1,15 +1,7 @@
 import { decode, encode, formatTimeOfDay, InvariantError } from "../../runtime/index.js";
 import { SINCE, type StateMachine } from "../../service/internal.js";
 import { DEFAULT_USER, type User, type Users } from "../../transport/index.js";
-
-/** A user and its permissions. A prefix matches all keys that start with it, so "" matches every key. */
-export interface UserRecord extends User {
-  readonly name: string;
-  readonly read: readonly string[];
-  readonly write: readonly string[];
-  /** @internal The nodes' public key in the user's secret. It is unknown if the secret was issued below cluster version 3. */
-  readonly nodesKey?: Uint8Array;
-}
+import type { UserRecord } from "../protocol/admin.js";
 
 /** The fields of a user that need cluster version 3. They change only together with the verifier. */
 type SecretDetails = Pick<UserRecord, "nodesKey" | "previous">;

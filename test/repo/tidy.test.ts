@@ -5,7 +5,14 @@ import { fileURLToPath } from "node:url";
 
 import { describe, expect, test } from "vitest";
 
-import { cycleProblems, entriesOf, layerProblems, reachProblems, specifierProblems } from "./tidy/layout.js";
+import {
+  cycleProblems,
+  entriesOf,
+  layerProblems,
+  orderProblems,
+  reachProblems,
+  specifierProblems,
+} from "./tidy/layout.js";
 import { packingProblems, positionProblems, versionProblems } from "./tidy/plainness.js";
 import { purityProblems, skippedTestProblems } from "./tidy/purity.js";
 import { parseTree, readFiles } from "./tidy/tree.js";
@@ -21,6 +28,9 @@ describe("tidy", () => {
     );
   });
   test("no import goes upwards or past a module's entry point", () => expect(layerProblems(tree)).toEqual([]));
+  test.each(["server", "tools/sweep"])("imports inside %s/ keep the order of its README", (folder) => {
+    expect(orderProblems(tree, folder, readFileSync(`${root}${folder}/README.md`, "utf8"))).toEqual([]);
+  });
   test("no import cycle", () => expect(cycleProblems(tree)).toEqual([]));
   test("no unreachable file", () => {
     expect(reachProblems(tree, entriesOf(manifest, [...tree.keys()]))).toEqual([]);
@@ -54,6 +64,21 @@ describe("tidy rules", () => {
     expect(layerProblems(parseTree({ ...files, "raft/index.ts": '\n\nimport "../sim/index.js";' }))).toEqual([
       "raft/index.ts:3: raft/ must not import sim/ (sim/index.ts)",
     ]);
+  });
+
+  test("inside a folder, an upward import, an unlisted part and a part that is gone are found", () => {
+    const readme = "| `low/` | Serves `top.ts` |\n| `high/`, `top.ts` | The rest |";
+    const problemsOf = (files: Record<string, string>) => orderProblems(parseTree(files), "x", readme);
+    const folders = { "x/low/a.ts": "", "x/high/b.ts": 'import "../low/a.js";' };
+    const files = { ...folders, "x/top.ts": 'import "./high/b.js";' };
+    expect(problemsOf(files)).toEqual([]);
+    expect(problemsOf({ ...files, "x/low/a.ts": 'import type { B } from "../high/b.js";' })).toEqual([
+      "x/low/a.ts:1: must not import x/high/b.ts, which comes later in x/README.md",
+    ]);
+    expect(problemsOf({ ...files, "x/new.ts": "" })).toEqual([
+      "x/new.ts: is in no known part; add the part to x/README.md",
+    ]);
+    expect(problemsOf(folders)).toEqual(["x/README.md: lists x/top.ts, which does not exist"]);
   });
 
   test("imports that go down through an entry point, or stay in the module, are fine", () => {

@@ -3,7 +3,7 @@ import { X509Certificate } from "node:crypto";
 import { describe, expect, test } from "vitest";
 
 import { connect, type KvClient } from "../../server/index.js";
-import { SystemState } from "../../server/membership/system-state.js";
+import { SystemState } from "../../server/users/system-state.js";
 import { MAX_REMOVED, rememberedRemoval, removeUser, setUser } from "../../server/users/users.js";
 import { clientNamesOf, clientOf, namesAnyNode } from "../../transport/index.js";
 import { kvraft } from "../harness/process/command-line.js";

@@ -15,7 +15,7 @@ import {
 } from "../../server/identity/admission.js";
 import { Identity } from "../../server/identity/identity.js";
 import { startNode } from "../../server/index.js";
-import { wasRefused } from "../../server/membership/member-state.js";
+import { wasRefused } from "../../server/identity/member-state.js";
 import { provesRemoval, type Standing } from "../../server/protocol/standing.js";
 import { SimDisk, simulate } from "../../sim/index.js";
 import { nodeDisk } from "../../storage/index.js";

@@ -7,7 +7,7 @@ import type { Persister, Storage } from "../../raft/index.js";
 import { ENGINE_NAMES } from "../../server/config/settings.js";
 import { engines } from "../../server/group/engines.js";
 import { connect, type KvNode, type NodeEvents, startNode } from "../../server/index.js";
-import { GroupWatch } from "../../server/monitoring/observer.js";
+import { GroupWatch } from "../../server/group/observer.js";
 import { simulate } from "../../sim/index.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { addresses, scratch, TestNodes } from "../harness/process/nodes.js";

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 
 import { ENGINE_NAMES } from "../../server/config/settings.js";
 import { connect, type KvNode, type NodeStatus } from "../../server/index.js";
-import type { Sample } from "../../server/monitoring/rates.js";
+import type { Sample } from "../../server/protocol/status.js";
 import { TestNodes } from "../harness/process/nodes.js";
 import { blockingDisk } from "./blocking-disk.js";
 

@@ -1,7 +1,8 @@
 import { expect, test } from "vitest";
 
 import { planChange, type MemberRequest, type Probe } from "../../server/membership/member-change.js";
-import { setTarget, SystemState, type Target } from "../../server/membership/system-state.js";
+import type { Target } from "../../server/protocol/admin.js";
+import { setTarget, SystemState } from "../../server/users/system-state.js";
 import type { NodeStatus } from "../../server/protocol/status.js";
 import { removeUser, UserStore } from "../../server/users/users.js";
 

@@ -4,8 +4,9 @@ import { readFileSync } from "node:fs";
 
 import { expect, test } from "vitest";
 
-import { firstState, nextState, takesPart, withState } from "../../server/membership/member-state.js";
-import type { MemberEvent, MemberState, MemberStateName, StoredState } from "../../server/membership/member-state.js";
+import { firstState, nextState, takesPart, withState } from "../../server/identity/member-state.js";
+import type { MemberEvent, MemberState, StoredState } from "../../server/identity/member-state.js";
+import type { MemberStateName } from "../../server/protocol/status.js";
 
 const README = readFileSync(new URL("../../server/membership/README.md", import.meta.url), "utf8");
 

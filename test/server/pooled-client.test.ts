@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 
 import { OpKind, QueryKind, StepKind, type EtcdOp } from "../../kvraft/internal.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
-import { PooledClient } from "../../server/assembly/pooled-client.js";
+import { PooledClient } from "../../server/parts/pooled-client.js";
 import { story } from "../harness/sim/store-story.js";
 
 const put = (key: string, value: string): EtcdOp => [OpKind.etcdTxn, [], [[StepKind.put, key, value, 0, 0]], []];

@@ -1,7 +1,9 @@
 import { expect, test } from "vitest";
 
 import type { GroupStatus, NodeStatus } from "../../server/index.js";
-import { LATENCY_STEPS_MS, loadBetween, transferCommand, viewOf, type Sample } from "../../server/monitoring/rates.js";
+import { loadBetween, transferCommand, viewOf } from "../../server/monitoring/rates.js";
+import { LATENCY_STEPS_MS } from "../../server/protocol/latency.js";
+import type { Sample } from "../../server/protocol/status.js";
 import { plots } from "../../tools/cli/cluster/live-status.js";
 import { describe as tableOf } from "../../tools/cli/cluster/status-table.js";
 

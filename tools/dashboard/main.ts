@@ -1,14 +1,8 @@
 import type { ClientFlags } from "../../server/config/client-flags.js";
 import { bytes, count, percent, SHARD_GROUP_COLUMNS } from "../../server/monitoring/figures.js";
 import type { Report } from "../../server/monitoring/http.js";
-import {
-  loadBetween,
-  transferCommand,
-  viewOf,
-  type Load,
-  type NodeView,
-  type Sample,
-} from "../../server/monitoring/rates.js";
+import { loadBetween, transferCommand, viewOf, type Load, type NodeView } from "../../server/monitoring/rates.js";
+import type { Sample } from "../../server/protocol/status.js";
 import { FULL, fullness, NEARLY_FULL } from "../../server/protocol/store-status.js";
 import { byId, el, fill } from "../inspector/page/dom.js";
 import { defineColors, termColor, themeOf } from "../inspector/page/theme.js";

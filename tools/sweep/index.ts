@@ -3,8 +3,8 @@ export { describeViolation, type Outcome, type Violation } from "./outcome.js";
 export { generatePlan } from "./plan/generate.js";
 export { ENGINE_NAMES, checkPlan } from "./plan/plan.js";
 export type { EngineName, Plan } from "./plan/plan.js";
-export { describeAction, isClusterAction } from "./cluster/actions.js";
-export type { Action, Intervention, ClusterAction, ClusterIntervention } from "./cluster/actions.js";
+export { describeAction, isClusterAction } from "./plan/actions.js";
+export type { Action, Intervention, ClusterAction, ClusterIntervention } from "./plan/actions.js";
 export { describeFault, FAULT_KINDS, PASSING_FAULTS, type Fault, type FaultKind } from "./plan/faults.js";
 export { FOLLOWER_READ_FAULTS } from "./plan/faults.js";
 export { describeChange, type MemberChange } from "./plan/members.js";
@@ -21,7 +21,7 @@ export type {
   ClusterObserver,
   ClusterState,
   ServerView,
-} from "./cluster/observer.js";
+} from "./observer.js";
 export { ENGINES } from "./cluster/engine.js";
 export { MARKS, PAXOS_MARKS, SHARD_MARKS, type Mark, type PaxosMark } from "./marks.js";
 export { generateShow, type ShowOptions } from "./plan/show.js";

@@ -9,7 +9,7 @@ import type {
 } from "../../../consensus/core/index.js";
 import { SnapshotBlob, concatBytes, SeededRandom, type Random } from "../../../runtime/index.js";
 import { Persister } from "../../../storage/index.js";
-import type { ClusterEventType, ClusterObserver } from "../../../tools/sweep/cluster/observer.js";
+import type { ClusterEventType, ClusterObserver } from "../../../tools/sweep/observer.js";
 import { INVARIANTS } from "../../../tools/sweep/invariant-list.js";
 import type { LogOracle } from "../../../tools/sweep/invariants/log-oracle.js";
 import { bytes } from "./core-messages.js";

@@ -1,5 +1,5 @@
 import { EMPTY, NO_CHANGE, type StorageWrite, type StoredState } from "../../../storage/index.js";
-import type { ClusterObserver } from "../../../tools/sweep/cluster/observer.js";
+import type { ClusterObserver } from "../../../tools/sweep/observer.js";
 import type { Invariant } from "../../../tools/sweep/invariant-list.js";
 
 /** Feeds an oracle a scripted sequence of events from three servers. */

@@ -61,7 +61,7 @@ export const admissionMutants: readonly Mutant[] = [
     bug: "a node that was refused for lost data forgets that at its next start",
     edits: [
       [
-        "server/membership/member-state.ts",
+        "server/identity/member-state.ts",
         'return { ...stored, witness: state.by, outsider: state.name === "outsider" };',
         "return stored;",
       ],

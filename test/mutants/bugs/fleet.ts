@@ -99,7 +99,7 @@ export const fleetMutants: readonly Mutant[] = [
   {
     name: "fleet-abandoned-group-serves",
     bug: "an abandoned group that returns is left alone",
-    edits: [["server/shards/node-mover.ts", "      abandonKeeper.notice(state);\n", ""]],
+    edits: [["server/shard-duties/node-mover.ts", "      abandonKeeper.notice(state);\n", ""]],
     scenario: "fleet",
     steps: ["abandonGroup"],
     sweep: 60,
@@ -115,7 +115,7 @@ export const fleetMutants: readonly Mutant[] = [
   {
     name: "fleet-users-not-reconciled",
     bug: "a user that was removed while a shard group was down stays there",
-    edits: [["server/shards/user-keeper.ts", "if (followed.lastSeen?.text !== seen) ", ""]],
+    edits: [["server/shard-duties/user-keeper.ts", "if (followed.lastSeen?.text !== seen) ", ""]],
     scenario: "fleet",
     steps: ["joinGroup", "removeUser"],
     sweep: 60,

@@ -195,6 +195,31 @@ function nameOf(module: string): string {
   return module === "" ? "the top folder" : `${module}/`;
 }
 
+/**
+ * Keeps the order inside a folder. Its parts are its subfolders and its own files. The first column of the table in
+ * its README lists them, lowest first, and no part may import a later one.
+ */
+export function orderProblems(tree: Tree, folder: string, readme: string): string[] {
+  const firstColumn = (readme.match(/^\|[^|]+/gm) ?? []).join("");
+  const parts = Array.from(firstColumn.matchAll(/`([^`]+)`/g), ([, name]) => `${folder}/${name}`);
+  const rankOf = (path: string): number => parts.findIndex((part) => path.startsWith(part));
+  const files = [...tree.values()].filter(({ path }) => path.startsWith(`${folder}/`));
+  const gone = parts.filter((part) => !files.some(({ path }) => path.startsWith(part)));
+  const problems = gone.map((part) => `${folder}/README.md: lists ${part}, which does not exist`);
+  for (const { path, imports } of files) {
+    const rank = rankOf(path);
+    if (rank < 0) {
+      problems.push(`${path}: is in no known part; add the part to ${folder}/README.md`);
+      continue;
+    }
+    for (const { target, line } of imports) {
+      if (target === undefined || rankOf(target) <= rank) continue;
+      problems.push(`${path}:${line}: must not import ${target}, which comes later in ${folder}/README.md`);
+    }
+  }
+  return problems;
+}
+
 /** Reports import cycles, including type-only ones: the files of a cycle can only be understood and loaded together. */
 export function cycleProblems(tree: Tree): string[] {
   const problems: string[] = [];

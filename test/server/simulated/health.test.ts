@@ -4,11 +4,10 @@ import { describe, expect, test } from "vitest";
 
 import { ENGINE_NAMES, type EngineName } from "../../../server/config/settings.js";
 import type { KvClient, NodeStatus } from "../../../server/index.js";
-import { overviewOf } from "../../../server/membership/member-overview.js";
+import { overviewOf } from "../../../server/monitoring/member-overview.js";
 import { healthOf } from "../../../server/monitoring/health.js";
-import type { Sample } from "../../../server/monitoring/rates.js";
 import { checkReadiness, stopVerdict } from "../../../server/monitoring/readiness.js";
-import { allGroups, notReady } from "../../../server/protocol/status.js";
+import { allGroups, notReady, type Sample } from "../../../server/protocol/status.js";
 import { describeMembers } from "../../../tools/cli/cluster/member.js";
 import { Diagnoser } from "../../../tools/cli/cluster/status-report.js";
 import { withNodes } from "../../harness/sim/node-story.js";

@@ -6,7 +6,7 @@ import { expect, test } from "vitest";
 
 import { findingsOf } from "../../../server/monitoring/findings.js";
 import { healthOf } from "../../../server/monitoring/health.js";
-import type { Sample } from "../../../server/monitoring/rates.js";
+import type { Sample } from "../../../server/protocol/status.js";
 import { socketlessEtcd } from "../../harness/sim/etcd-ports.js";
 import { withNodes } from "../../harness/sim/node-story.js";
 

@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
 
 import { SessionExpiredError } from "../../../kvraft/index.js";
-import { Budget } from "../../../tools/sweep/plan/budget.js";
+import { Budget } from "../../../tools/sweep/coverage/budget.js";
 import { Coverage } from "../../../tools/sweep/coverage/coverage.js";
 import { generatePlan, runPlan, INVARIANTS, type Plan, type Invariant } from "../../../tools/sweep/index.js";
-import { leftOver } from "../../../tools/sweep/invariants/left-over.js";
+import { leftOver } from "../../../tools/sweep/cluster/left-over.js";
 import { brokenByExpiry, limitProblem } from "../../../tools/sweep/workload/load.js";
 import type { KvMachine } from "../../../tools/sweep/cluster/machine.js";
 import type { Limits } from "../../../tools/sweep/plan/plan.js";

@@ -2,7 +2,7 @@ import type { Command } from "commander";
 
 import { boolean, InvalidArgumentError, setting } from "../../../runtime/index.js";
 import { checkNode, type MemberChange, type MemberChangeOptions } from "../../../server/membership/cluster-members.js";
-import type { MemberOverview } from "../../../server/membership/member-overview.js";
+import type { MemberOverview } from "../../../server/monitoring/member-overview.js";
 import { memberProblemLines, verdictOf } from "../../../server/monitoring/verdict.js";
 import { readFlags, type Texts } from "../command.js";
 import { addActions, forThisCluster, type ClientContext, type CommandResult } from "../options.js";

@@ -8,8 +8,8 @@ import { nodeOf } from "../../../server/config/address-text.js";
 import { ConfigError } from "../../../server/config/error.js";
 import type { EngineName, NodeAddress } from "../../../server/config/settings.js";
 import { FILE as IDENTITY_FILE } from "../../../server/identity/identity-file.js";
-import { desiredOf, groupViews } from "../../../server/membership/group-views.js";
-import type { Sample } from "../../../server/monitoring/rates.js";
+import { desiredOf, groupViews } from "../../../server/monitoring/group-views.js";
+import type { Sample } from "../../../server/protocol/status.js";
 
 export const ROSTER_FILE = "members.json";
 

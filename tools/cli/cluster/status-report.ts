@@ -5,9 +5,9 @@ import { diagnose, type Diagnosis } from "../../../server/monitoring/diagnosis.j
 import type { Finding } from "../../../server/monitoring/findings.js";
 import { GroupClients } from "../../../server/monitoring/group-clients.js";
 import type { Health } from "../../../server/monitoring/health.js";
-import type { Sample } from "../../../server/monitoring/rates.js";
 import { checkReadiness } from "../../../server/monitoring/readiness.js";
 import { SHARD_GROUP_COLUMNS } from "../../../server/monitoring/figures.js";
+import type { Sample } from "../../../server/protocol/status.js";
 import type { ClientContext } from "../options.js";
 import { table } from "../table.js";
 

@@ -3,8 +3,7 @@
 import { UNREPORTED_RELEASE } from "../../../server/config/release.js";
 import { USERS_GROUP } from "../../../server/config/settings.js";
 import { bytes, count, percent } from "../../../server/monitoring/figures.js";
-import type { Sample } from "../../../server/monitoring/rates.js";
-import { fullness, type GroupStatus, type NodeStatus } from "../../../server/protocol/status.js";
+import { fullness, type GroupStatus, type NodeStatus, type Sample } from "../../../server/protocol/status.js";
 import { table } from "../table.js";
 
 /** The columns of the status table that follow node, address, engine and group. */

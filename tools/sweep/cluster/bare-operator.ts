@@ -18,7 +18,7 @@ import { describeMembers } from "../invariants/members.js";
 import type { MemberChange, MembersPlan } from "../plan/members.js";
 import type { CorePlan } from "../plan/plan.js";
 import type { KvMachine } from "./machine.js";
-import type { ClusterEventOf, ClusterObserver } from "./observer.js";
+import type { ClusterEventOf, ClusterObserver } from "../observer.js";
 import { finalCore, LOOK_MS, MOST_INCARNATIONS, type OperatedCluster, type Operator } from "./operator.js";
 
 export class BareOperator implements Operator, ClusterObserver {

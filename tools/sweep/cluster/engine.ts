@@ -10,7 +10,7 @@ import type {
 } from "../../../consensus/index.js";
 import type { Coverage } from "../coverage/coverage.js";
 import { MARKS, PAXOS_MARKS } from "../marks.js";
-import type { ClusterObserver } from "./observer.js";
+import type { ClusterObserver } from "../observer.js";
 import { Oracle } from "../invariants/oracle.js";
 import { PaxosCoverage } from "../coverage/paxos-coverage.js";
 import { PaxosOracle } from "../invariants/paxos-oracle.js";

@@ -1,5 +1,5 @@
 import type { KvMachine } from "./machine.js";
-import type { ClusterEventOf, ClusterObserver } from "./observer.js";
+import type { ClusterEventOf, ClusterObserver } from "../observer.js";
 import type { Fault, HookName } from "../plan/faults.js";
 import type { SimulatedCluster } from "./simulated-cluster.js";
 

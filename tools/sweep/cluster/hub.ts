@@ -1,5 +1,5 @@
 import type { Clock } from "../../../runtime/index.js";
-import type { ClusterEvent, ClusterEventOf, ClusterEventType, ClusterEvents, ClusterObserver } from "./observer.js";
+import type { ClusterEvent, ClusterEventOf, ClusterEventType, ClusterEvents, ClusterObserver } from "../observer.js";
 
 type Listener = (event: never) => void;
 

@@ -1,6 +1,6 @@
 import type { Clock } from "../../../runtime/index.js";
 import type { Cluster, Diversion, Link as NetLink } from "../../../sim/internal.js";
-import { isClusterAction, type Action, type ClusterAction, type ClusterIntervention } from "./actions.js";
+import { isClusterAction, type Action, type ClusterAction, type ClusterIntervention } from "../plan/actions.js";
 import type { Hub } from "./hub.js";
 import type { KvMachine } from "./machine.js";
 import type { Operation } from "../plan/load.js";

@@ -19,7 +19,7 @@ import { hashBytes } from "../hash.js";
 import { followLossAdvice, hasLossAdvice, lostPaths } from "./lost-files.js";
 import type { Hub } from "./hub.js";
 import { memberOptions, reconcile, type MembersContext } from "./changing-members.js";
-import type { CoreState } from "./observer.js";
+import type { CoreState } from "../observer.js";
 import type { LostPart } from "../plan/faults.js";
 import type { Program, ProgramWatch } from "./program.js";
 import { slowly, SlowChunks, Taking } from "./slow-chunks.js";

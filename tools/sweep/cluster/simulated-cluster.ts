@@ -5,7 +5,7 @@ import { Cluster, LinkNetwork, type LinkConditions, type NetMessage, type SimRun
 import { startDns } from "./dns.js";
 import { Hub } from "./hub.js";
 import { KvMachine } from "./machine.js";
-import type { CoreState, ServerView, ClusterObserver, ClusterState } from "./observer.js";
+import type { CoreState, ServerView, ClusterObserver, ClusterState } from "../observer.js";
 import { INVARIANTS, type Invariant } from "../invariant-list.js";
 import { FullDisks } from "../invariants/full-disks.js";
 import { Histories } from "../invariants/histories.js";

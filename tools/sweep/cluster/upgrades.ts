@@ -7,7 +7,7 @@ import {
   PlainEntryAt,
   TaggedRulesEntryAt,
 } from "../../../service/internal.js";
-import type { ClusterEventOf, ClusterObserver } from "./observer.js";
+import type { ClusterEventOf, ClusterObserver } from "../observer.js";
 import type { SimulatedCluster } from "./simulated-cluster.js";
 
 /** Restarts each server at the time of its upgrade, and checks that the log never holds an entry that a server could not apply. */

@@ -1,6 +1,6 @@
 import { BundleEntryAt, EntryKind, OpenEntryAt, type Batch, type Results } from "../../../service/internal.js";
 import type { Mark, PaxosMark } from "../marks.js";
-import type { ClusterEventOf, ClusterObserver } from "../cluster/observer.js";
+import type { ClusterEventOf, ClusterObserver } from "../observer.js";
 import { isSameMembers } from "../invariants/members.js";
 import type { Plan } from "../plan/plan.js";
 

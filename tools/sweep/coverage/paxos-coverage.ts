@@ -8,7 +8,7 @@ import {
 } from "../../../paxos/internal.js";
 import { EntryType, type StorageWrite } from "../../../consensus/index.js";
 import { Coverage } from "./coverage.js";
-import type { ClusterEventOf } from "../cluster/observer.js";
+import type { ClusterEventOf } from "../observer.js";
 import type { Plan } from "../plan/plan.js";
 
 type Stepped = ClusterEventOf<"paxosStepped">;

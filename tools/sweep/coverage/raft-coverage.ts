@@ -1,7 +1,7 @@
 import { entryOf, HeadAt, type Entry } from "../../../consensus/index.js";
 import type { RaftEffect, RaftRequest, RaftState } from "../../../raft/internal.js";
 import { Coverage } from "./coverage.js";
-import type { ClusterEventOf } from "../cluster/observer.js";
+import type { ClusterEventOf } from "../observer.js";
 import type { Plan } from "../plan/plan.js";
 
 /** What coverage remembers of one server's log. */

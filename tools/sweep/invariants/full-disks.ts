@@ -1,5 +1,5 @@
 import { KvraftError } from "../../../runtime/index.js";
-import type { ClusterEventOf, ClusterObserver } from "../cluster/observer.js";
+import type { ClusterEventOf, ClusterObserver } from "../observer.js";
 
 /** The manual promises that writes resume within about this time once a disk has room again. */
 const RESUME_MS = 1000;

@@ -5,7 +5,7 @@
 import { concatBytes, getOrMake } from "../../../runtime/index.js";
 import { joinChunks } from "../../../service/internal.js";
 import type { KvStore } from "../../../kvraft/internal.js";
-import type { ClusterEventOf, ClusterObserver } from "../cluster/observer.js";
+import type { ClusterEventOf, ClusterObserver } from "../observer.js";
 import { hashBytes } from "../hash.js";
 
 export class Histories implements ClusterObserver {

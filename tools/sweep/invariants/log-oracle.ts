@@ -5,7 +5,7 @@ import type { StoredState } from "../../../storage/index.js";
 import { DurableState } from "./durable.js";
 import { MemberOracle } from "./members.js";
 import { hashBytes } from "../hash.js";
-import type { ClusterEventOf, ClusterObserver } from "../cluster/observer.js";
+import type { ClusterEventOf, ClusterObserver } from "../observer.js";
 import type { Invariant } from "../invariant-list.js";
 
 type Effect = { readonly type: string; readonly index?: number };

@@ -5,7 +5,7 @@ import type { DurableState } from "./durable.js";
 import { LogOracle, type CommittedEntry } from "./log-oracle.js";
 import { haveSameData } from "./logs.js";
 import { describeMembers, isSameMembers } from "./members.js";
-import type { ClusterEventOf } from "../cluster/observer.js";
+import type { ClusterEventOf } from "../observer.js";
 import type { Invariant } from "../invariant-list.js";
 
 interface KnownEntry {

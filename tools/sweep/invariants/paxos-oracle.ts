@@ -4,7 +4,7 @@ import type { PaxosRequest, PaxosState, Vote } from "../../../paxos/internal.js"
 import { LogOracle } from "./log-oracle.js";
 import { haveSameData } from "./logs.js";
 import { describeMembers } from "./members.js";
-import type { ClusterEventOf } from "../cluster/observer.js";
+import type { ClusterEventOf } from "../observer.js";
 import type { Invariant } from "../invariant-list.js";
 
 /** The value proposed for one instance in one ballot, and a bit mask of the acceptors that ever durably voted for it. */

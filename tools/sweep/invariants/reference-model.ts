@@ -10,7 +10,7 @@ import {
   type WriteResult,
 } from "../../../kvraft/internal.js";
 import { equalBytes } from "../hash.js";
-import type { ClusterEventOf, ClusterObserver } from "../cluster/observer.js";
+import type { ClusterEventOf, ClusterObserver } from "../observer.js";
 import { CLOCK_FOLDER } from "../plan/clocks.js";
 import type { Plan } from "../plan/plan.js";
 import type { Invariant } from "../invariant-list.js";

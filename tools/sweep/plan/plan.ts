@@ -1,7 +1,7 @@
 import { allOf, InvalidArgumentError, listOf, mustBe, number, oneOf, positive } from "../../../runtime/index.js";
 import { integer, boolean, nonEmpty, type Check } from "../../../runtime/index.js";
 import { resolveReplicaConfig, type ReplicaConfig } from "../../../consensus/index.js";
-import { checkOperation, intervention } from "../cluster/actions.js";
+import { checkOperation, intervention } from "./actions.js";
 import { dnsPlan } from "./dns.js";
 import { fault } from "./faults.js";
 import { clockPlan } from "./clocks.js";
@@ -9,7 +9,7 @@ import { heapsPlan } from "./memory.js";
 import { clientPlan, REVISED_KINDS, type OperationKind } from "./load.js";
 import { membersPlan } from "./members.js";
 import { hasCoordination, scaleLoads } from "./scale.js";
-import { shardsPlan } from "../shards/plan.js";
+import { shardsPlan } from "./shards.js";
 import { watcher, worker } from "./workers.js";
 import { MOST_SERVERS, ms, range, rate, server, type Of } from "./shape.js";
 import { storageLimits } from "../../../storage/index.js";

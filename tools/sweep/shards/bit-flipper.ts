@@ -3,7 +3,7 @@
 import type { Random } from "../../../runtime/index.js";
 import { OkReplyAt, RequestArgsAt } from "../../../service/internal.js";
 import { ExportPartAt, InstallAt, ShardKind } from "../../../shards/internal.js";
-import type { Damage } from "./plan.js";
+import type { Damage } from "../plan/shards.js";
 
 const listOf = (value: unknown): readonly unknown[] => (Array.isArray(value) ? value : []);
 /** Returns the first command, query or result of a batch. */

@@ -9,8 +9,8 @@ import { chance, pick, shuffled } from "../plan/random.js";
 import { faultContextOf } from "../plan/scenarios.js";
 import { MOST_MS, RangeAt, type Range } from "../plan/shape.js";
 import { ACCOUNTS, generateWatchers, generateWorkers, PASSING } from "../plan/workers.js";
-import { groupName, MOVE_STEPS } from "./plan.js";
-import type { MoverFault, MoverPlan, ShardChange, ShardsPlan, Strike } from "./plan.js";
+import { groupName, MOVE_STEPS } from "../plan/shards.js";
+import type { MoverFault, MoverPlan, ShardChange, ShardsPlan, Strike } from "../plan/shards.js";
 
 /** The ranges and lists from which the dimensions of a run are drawn. */
 interface Size {

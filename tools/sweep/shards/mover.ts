@@ -1,6 +1,6 @@
 import { MoveBlockedError, ShardController, type MoveEvent } from "../../../shards/internal.js";
 import { ClientProcess } from "../workload/client-process.js";
-import type { MoverFault, MoverPlan } from "./plan.js";
+import type { MoverFault, MoverPlan } from "../plan/shards.js";
 import type { ShardedStore, Tap } from "./store.js";
 
 /** The pause of a foreground mover between two calls of `resume`. */

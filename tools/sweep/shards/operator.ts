@@ -3,7 +3,7 @@ import { ShardController, targetOf } from "../../../shards/internal.js";
 import type { ShardConfig, ShardGroup, ShardMapState, ShardOptions } from "../../../shards/internal.js";
 import { ClientProcess } from "../workload/client-process.js";
 import { describeShardChange } from "./generate.js";
-import { groupName, type ShardChange } from "./plan.js";
+import { groupName, type ShardChange } from "../plan/shards.js";
 import type { ShardedStore } from "./store.js";
 
 const POLL_MS = 150;

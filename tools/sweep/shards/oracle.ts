@@ -25,7 +25,7 @@ import {
   type ShardState,
 } from "../../../shards/internal.js";
 import { Decisions } from "./decisions.js";
-import { groupName, type Strike } from "./plan.js";
+import { groupName, type Strike } from "../plan/shards.js";
 import { ShardModel, type ModelContext } from "./shard-model.js";
 
 export interface OracleContext extends ModelContext {

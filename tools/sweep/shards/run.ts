@@ -3,7 +3,7 @@
 
 import { checkLinearizable, type HistoryEvent, type SimRuntime } from "../../../sim/internal.js";
 import { shardOf } from "../../../shards/internal.js";
-import type { ClusterEventOf } from "../cluster/observer.js";
+import type { ClusterEventOf } from "../observer.js";
 import { hashBytes } from "../hash.js";
 import type { Invariant } from "../invariant-list.js";
 import { violationOf, type Outcome, type Violation } from "../outcome.js";
@@ -15,7 +15,7 @@ import { Coordination, type Models } from "../workload/coordination.js";
 import { Load } from "../workload/load.js";
 import { MoverProcess } from "./mover.js";
 import { ShardOperator } from "./operator.js";
-import type { ShardsPlan } from "./plan.js";
+import type { ShardsPlan } from "../plan/shards.js";
 import { runScans } from "./scans.js";
 import type { ShardModel } from "./shard-model.js";
 import { ShardedStore, type Group, type StoreOptions } from "./store.js";

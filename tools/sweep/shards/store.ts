@@ -12,7 +12,7 @@ import type { Link, SimRuntime } from "../../../sim/internal.js";
 import { engineOf } from "../cluster/engine.js";
 import type { KvMachine, WatchedState } from "../cluster/machine.js";
 import { Nemesis } from "../cluster/nemesis.js";
-import type { ClusterObserver } from "../cluster/observer.js";
+import type { ClusterObserver } from "../observer.js";
 import type { ClerkMaker } from "../cluster/program.js";
 import { SimulatedCluster, type Sharding } from "../cluster/simulated-cluster.js";
 import type { Coverage } from "../coverage/coverage.js";
@@ -24,7 +24,7 @@ import type { GroupPlan, Plan } from "../plan/plan.js";
 import { Values } from "../values.js";
 import { BitFlipper } from "./bit-flipper.js";
 import { ShardOracle } from "./oracle.js";
-import { groupName, type ShardsPlan, type Strike } from "./plan.js";
+import { groupName, type ShardsPlan, type Strike } from "../plan/shards.js";
 
 export interface Group {
   readonly name: string;

@@ -3,7 +3,7 @@ import type { Entry } from "../../../kvraft/internal.js";
 import type { Mark } from "../marks.js";
 import type { Resource } from "./resource.js";
 import type { Invariant } from "../invariant-list.js";
-import type { Transfers } from "../cluster/transfers.js";
+import type { Transfers } from "../invariants/transfers.js";
 import type { StoreModel } from "../invariants/reference-model.js";
 
 /** The state that workers and watchers share: the reference model to check against, and the callbacks for violations. */

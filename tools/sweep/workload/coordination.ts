@@ -10,7 +10,7 @@ import { QueueLoad } from "./queue-load.js";
 import { Resource } from "./resource.js";
 import type { Invariant } from "../invariant-list.js";
 import type { ScaleLoad } from "./scale-load.js";
-import { Transfers } from "../cluster/transfers.js";
+import { Transfers } from "../invariants/transfers.js";
 import { changesOf, type ModelStore, type Revision } from "../invariants/model-store.js";
 import { wrongPastIn } from "../invariants/past-reads.js";
 import { ReferenceModel, type StoreModel } from "../invariants/reference-model.js";

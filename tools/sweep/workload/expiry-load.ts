@@ -7,7 +7,7 @@ import { ExpireAt, OpKind, type Int64, type LeaderOp, type WriteOp } from "../..
 import { EntryKind, PlainEntryAt, supports } from "../../../service/internal.js";
 import type { ClientProcess } from "./client-process.js";
 import type { KvMachine } from "../cluster/machine.js";
-import type { ClusterEventOf, ClusterObserver } from "../cluster/observer.js";
+import type { ClusterEventOf, ClusterObserver } from "../observer.js";
 import type { WorkloadContext } from "./context.js";
 import { checkOutage } from "./outage.js";
 import { EXPIRING, MIN_LEADER_MS, type Burst, type ExpiryPlan } from "../plan/scale.js";

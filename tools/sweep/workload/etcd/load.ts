@@ -7,7 +7,7 @@ import { KvraftError, SeededRandom, type Random } from "../../../../runtime/inde
 import { EtcdError, Status } from "../../../../etcd/errors.js";
 import type { EtcdOp } from "../../../../kvraft/internal.js";
 import { supports } from "../../../../service/internal.js";
-import type { ClusterEventOf, ClusterObserver } from "../../cluster/observer.js";
+import type { ClusterEventOf, ClusterObserver } from "../../observer.js";
 import type { SimulatedCluster } from "../../cluster/simulated-cluster.js";
 import { chance, pick } from "../../plan/random.js";
 import { SHARED_KEYS, type EtcdCall, type EtcdPlan } from "../../plan/scale.js";

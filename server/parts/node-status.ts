@@ -3,11 +3,10 @@ import { addressText } from "../config/address-text.js";
 import { RELEASE } from "../config/release.js";
 import { USERS_GROUP } from "../config/settings.js";
 import type { Group } from "../group/group.js";
-import { addedAt, takesPart, type MemberState } from "../membership/member-state.js";
-import type { Sample } from "../monitoring/rates.js";
+import { addedAt, takesPart, type MemberState } from "../identity/member-state.js";
 import { loopbackWarning } from "../peers/loopback-name.js";
 import { hasItsPlace } from "../protocol/standing.js";
-import type { GroupStatus, NodeStatus } from "../protocol/status.js";
+import type { GroupStatus, NodeStatus, Sample } from "../protocol/status.js";
 import { keptFilesStatus } from "../space/kept-files.js";
 import type { NodeParts } from "./node-parts.js";
 

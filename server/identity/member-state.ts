@@ -1,19 +1,6 @@
-// A node's membership state, which decides whether it may vote. `firstState` finds the state at a start, and `nextState` is the only
-// way to another one. Both are pure. `Identity` holds the state and persists it; README.md in this folder has the tables.
-
-/** A node's membership state, as `status()` names it. */
-export type MemberStateName =
-  | "founding"
-  | "waiting"
-  | "replacing"
-  | "rejoining"
-  | "data-lost"
-  | "outsider"
-  | "founder"
-  | "catching-up"
-  | "member"
-  | "removed"
-  | "displaced";
+// A node's membership state decides whether it may vote. `firstState` finds the state at a start, and `nextState` is
+// the only way to another one. Both are pure. `Identity` holds the state and persists it; ../membership/README.md has
+// the tables.
 
 type Phase =
   | { readonly name: "founding" | "waiting" | "rejoining" | "founder" }

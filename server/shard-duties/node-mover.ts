@@ -4,7 +4,7 @@ import { reportTo, type Logger } from "../../transport/index.js";
 import type { Group } from "../group/group.js";
 import { AddressKeeper } from "./address-keeper.js";
 import { keepsIdentities } from "./identities.js";
-import type { StoreRoutes } from "./store-routes.js";
+import type { StoreRoutes } from "../shards/store-routes.js";
 import { UserKeeper, type UserKeeperOptions } from "./user-keeper.js";
 
 export interface NodeMoverOptions {

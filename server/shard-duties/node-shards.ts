@@ -1,7 +1,7 @@
 // Connects a node's parts to its duties in a sharded store: the mover, and the admission of groups.
 
 import type { ShardGroup } from "../../shards/internal.js";
-import type { NodeParts } from "../assembly/node-parts.js";
+import type { NodeParts } from "../parts/node-parts.js";
 import type { LinkOptions } from "../client/link.js";
 import { optionsForGroup } from "../client/options.js";
 import { USERS_GROUP } from "../config/settings.js";
@@ -10,8 +10,8 @@ import type { UserTable } from "../users/users.js";
 import { keepsIdentities } from "./identities.js";
 import { admitGroup } from "./admission.js";
 import { NodeMover } from "./node-mover.js";
-import type { Admission, AdmitRequest } from "./protocol.js";
-import type { StoreRoutes } from "./store-routes.js";
+import type { Admission, AdmitRequest } from "../protocol/shards.js";
+import type { StoreRoutes } from "../shards/store-routes.js";
 
 type LinkParts = Pick<NodeParts, "config" | "transportOptions">;
 

@@ -1,8 +1,8 @@
-import { KvraftError } from "../../runtime/index.js";
+import { KvraftError, type CallOptions } from "../../runtime/index.js";
 import { NotShardedError, type ShardGroup } from "../../shards/internal.js";
+import type { UserRecord } from "../protocol/admin.js";
 import { holdsMapOf, type NodeStatus } from "../protocol/status.js";
-import { isSameOverlap, isSameUser, removeUser, setUser, type UserCommand, type UserRecord } from "../users/users.js";
-import type { ClusterShards } from "./cluster-shards.js";
+import { isSameOverlap, isSameUser, removeUser, setUser, type UserCommand } from "../users/users.js";
 
 /** The parts of a client of one cluster that this file needs. */
 export interface UsersClient {
@@ -10,7 +10,10 @@ export interface UsersClient {
     read(timeoutMs: number): Promise<{ readonly users: readonly UserRecord[]; readonly status: NodeStatus }>;
     apply(command: UserCommand, timeoutMs: number): Promise<unknown>;
   };
-  readonly shards: Pick<ClusterShards<UsersClient>, "groups" | "connectTo">;
+  readonly shards: {
+    groups(options: CallOptions): Promise<{ store: string; groups: ShardGroup[] }>;
+    connectTo(group: ShardGroup): UsersClient;
+  };
   close(): Promise<void>;
 }
 

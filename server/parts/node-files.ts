@@ -1,7 +1,7 @@
 // Opens a node's files, guards their space (../space/), and repairs them with `replaceLostData`. A node that finds damage takes a new incarnation, and
 // starts the affected groups empty, on a storage that leaves their files alone. It then asks its cluster to replace it (joining.ts).
 // Once the cluster has done so, `Identity` moves the files aside, and the groups get new logs and catch up. An outdated directory
-// (../membership/outdated.ts) takes the same path, with all its groups.
+// (../peers/outdated.ts) takes the same path, with all its groups.
 
 import { pagingOf } from "../../consensus/index.js";
 import { poll, withDeadline, type CallOptions, type Disk, type Runtime } from "../../runtime/index.js";
@@ -23,8 +23,8 @@ import { engines } from "../group/engines.js";
 import { CloseTimeoutError, groupDirectory, type Group } from "../group/group.js";
 import { GroupStorage, type GroupStorageOptions } from "../group/storage.js";
 import { Identity } from "../identity/identity.js";
-import { isOutdated } from "../membership/outdated.js";
-import { timedDisk, type GroupObserver } from "../monitoring/observer.js";
+import { isOutdated } from "../peers/outdated.js";
+import { timedDisk, type GroupObserver } from "../group/observer.js";
 import type { Peers } from "../peers/peers.js";
 import { diskHangTimeoutMs } from "../protocol/status.js";
 import { compactBeforeClose } from "../space/closing-snapshot.js";

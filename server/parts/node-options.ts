@@ -5,7 +5,7 @@ import type { Logger, TransportLimits } from "../../transport/index.js";
 import type { NodeConfig } from "../config/settings.js";
 import type { DeprecatedNodeOptions, OpaqueOnePieceMachine } from "../deprecated-options.js";
 import type { AnyStateMachine, GroupSettings } from "../group/group.js";
-import type { GroupWatcher } from "../monitoring/observer.js";
+import type { GroupWatcher } from "../group/observer.js";
 
 /** The settings of a configuration file, plus the options that only a program can pass. */
 export interface NodeOptions extends NodeConfig, DeprecatedNodeOptions {

@@ -2,9 +2,8 @@
 
 import type { DesiredMembers } from "../../consensus/index.js";
 import { USERS_GROUP } from "../config/settings.js";
-import { majorityOf, reaches, type Health } from "../monitoring/health.js";
-import type { Sample } from "../monitoring/rates.js";
-import { allGroups } from "../protocol/status.js";
+import { majorityOf, reaches, type Health } from "./health.js";
+import { allGroups, type Sample } from "../protocol/status.js";
 import { changeOf, desiredOf, groupViews, memberOf, type GroupView } from "./group-views.js";
 import { loneFounderWarnings } from "./lone-founders.js";
 

@@ -1,5 +1,5 @@
+import { LATENCY_STEPS_MS } from "../protocol/latency.js";
 import type { Answered } from "../protocol/status.js";
-import { LATENCY_STEPS_MS } from "./rates.js";
 
 /** Counts the client operations that one group serves on this node, with a histogram of their latencies. */
 export class AnswerCounter {

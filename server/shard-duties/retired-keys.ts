@@ -3,7 +3,7 @@
 import { ignoreExpected } from "../../runtime/index.js";
 import { groupsOf, NotShardedError, type ShardGroup } from "../../shards/internal.js";
 import type { SigningKeys } from "../../transport/index.js";
-import type { NodeParts } from "../assembly/node-parts.js";
+import type { NodeParts } from "../parts/node-parts.js";
 import type { Group } from "../group/group.js";
 import { clientOf } from "./node-shards.js";
 

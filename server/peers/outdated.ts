@@ -1,14 +1,14 @@
 // Recognizes an outdated data directory: this node's own, from before the cluster replaced it by another at the same address. That
 // happens if a node starts once before its volume is mounted. The check runs before the logs are opened, so that the node can then take
-// the path of one with damaged files (../assembly/node-files.ts). If the check is not sure, the node starts, and staying.ts judges it.
+// the path of one with damaged files (../parts/node-files.ts). If the check is not sure, the node starts, and staying.ts judges it.
 
 import { Members, type Member, type MemberList } from "../../consensus/index.js";
 import { addressText } from "../config/address-text.js";
 import type { NodeAddress } from "../config/settings.js";
 import type { Identity } from "../identity/identity.js";
-import type { Peers } from "../peers/peers.js";
+import type { Peers } from "./peers.js";
 import { intendedOf, mayBe, newestOf, type Standing } from "../protocol/standing.js";
-import { addedAt, takesPart } from "./member-state.js";
+import { addedAt, takesPart } from "../identity/member-state.js";
 import { askContacts } from "./reports.js";
 
 /** Whether a majority of the voters, all with their data, has a later directory for this node's id and address. */

@@ -1,8 +1,7 @@
 // Derives each group's members, and the change that each member has yet to make, from the statuses of the nodes.
 
 import type { DesiredMembers, Member } from "../../consensus/index.js";
-import type { Sample } from "../monitoring/rates.js";
-import { allGroups, type GroupStatus } from "../protocol/status.js";
+import { allGroups, type GroupStatus, type Sample } from "../protocol/status.js";
 
 /** A group, as the node that has committed most of it sees it. */
 export interface GroupView {

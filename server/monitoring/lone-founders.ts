@@ -4,8 +4,7 @@
 
 import type { Member } from "../../consensus/index.js";
 import { shell } from "../../runtime/index.js";
-import type { Sample } from "../monitoring/rates.js";
-import type { NodeStatus } from "../protocol/status.js";
+import type { NodeStatus, Sample } from "../protocol/status.js";
 
 type Addressed = Pick<Member, "id" | "address">;
 

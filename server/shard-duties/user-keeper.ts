@@ -6,7 +6,7 @@ import type { KvClient } from "../connect.js";
 import { allGroups, holdsMapOf, type NodeStatus } from "../protocol/status.js";
 import type { UserTable } from "../users/users.js";
 import { copyUsers } from "./admission.js";
-import type { StoreRoutes } from "./store-routes.js";
+import type { StoreRoutes } from "../shards/store-routes.js";
 
 const POLL_MS = 1000;
 const CALL_TIMEOUT_MS = 2000;

@@ -1,6 +1,6 @@
 import { allOf, InvalidArgumentError, mustBe, oneOf, integer, boolean, type Check } from "../../../runtime/index.js";
-import { arrows } from "../plan/faults.js";
-import { kinds, links, ms, server, text, type Of } from "../plan/shape.js";
+import { arrows } from "./faults.js";
+import { kinds, links, ms, server, text, type Of } from "./shape.js";
 
 const handKind = oneOf(["get", "read", "put", "append", "putIf", "delete"]);
 

@@ -1,15 +1,15 @@
-import type { PaxosEffect, PaxosInput, PaxosState } from "../../../paxos/internal.js";
-import type { RaftEffect, RaftInput, RaftState, StorageWrite, StoredState } from "../../../raft/internal.js";
-import type { MemberList, ReplicaStatus } from "../../../consensus/index.js";
-import type { KVServerStatus } from "../../../kvraft/internal.js";
-import type { Results } from "../../../service/internal.js";
-import type { HistoryEvent, KvEntry, NetMessage, NetLoss } from "../../../sim/internal.js";
-import type { ClusterIntervention } from "./actions.js";
-import type { Fault } from "../plan/faults.js";
-import type { MemberChange } from "../plan/members.js";
-import type { Violation } from "../outcome.js";
-import type { Mark } from "../marks.js";
-import type { Operation } from "../plan/load.js";
+import type { PaxosEffect, PaxosInput, PaxosState } from "../../paxos/internal.js";
+import type { RaftEffect, RaftInput, RaftState, StorageWrite, StoredState } from "../../raft/internal.js";
+import type { MemberList, ReplicaStatus } from "../../consensus/index.js";
+import type { KVServerStatus } from "../../kvraft/internal.js";
+import type { Results } from "../../service/internal.js";
+import type { HistoryEvent, KvEntry, NetMessage, NetLoss } from "../../sim/internal.js";
+import type { ClusterIntervention } from "./plan/actions.js";
+import type { Fault } from "./plan/faults.js";
+import type { MemberChange } from "./plan/members.js";
+import type { Violation } from "./outcome.js";
+import type { Mark } from "./marks.js";
+import type { Operation } from "./plan/load.js";
 
 /**
  * The observable events of a run. Their objects are live: an observer must not modify them, and must copy whatever it keeps

@@ -18,10 +18,10 @@ import type { KvClient } from "../connect.js";
 import { holdsMapOf } from "../protocol/status.js";
 import { UnavailableError } from "../protocol/unavailable.js";
 import { alignRemoved, isSameUser, removeUser, setUser, type UserTable } from "../users/users.js";
-import { refusalBy } from "./group-connection.js";
+import { refusalBy } from "../shards/group-connection.js";
 import { identifyAdmitted, missingShard } from "./identities.js";
-import type { Admission } from "./protocol.js";
-import type { StoreRoutes } from "./store-routes.js";
+import type { Admission } from "../protocol/shards.js";
+import type { StoreRoutes } from "../shards/store-routes.js";
 
 export interface AdmissionContext {
   readonly routes: StoreRoutes;

@@ -1,5 +1,5 @@
 import type { Entry } from "../../../kvraft/internal.js";
-import type { ModelStore } from "../invariants/model-store.js";
+import type { ModelStore } from "./model-store.js";
 
 interface Transfer {
   /** The worker's own key, to which the transfer writes its number. */

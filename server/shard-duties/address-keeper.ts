@@ -3,9 +3,9 @@ import { groupsOf, type ShardGroup, type ShardMapState } from "../../shards/inte
 import { reportTo, singleFlight, type Logger, type SingleFlight } from "../../transport/index.js";
 import { addressText } from "../config/address-text.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
-import type { GroupConnection } from "./group-connection.js";
+import type { GroupConnection } from "../shards/group-connection.js";
 import { identifyJoined } from "./identities.js";
-import type { StoreRoutes } from "./store-routes.js";
+import type { StoreRoutes } from "../shards/store-routes.js";
 
 /** The map is read at this interval, and whenever its groups or their members change. */
 const POLL_MS = 5000;

@@ -1,15 +1,10 @@
 // The state machine of the system group: the users, the identity of the cluster, and the members that the cluster should have.
 
-import type { DesiredMembers, MemberList } from "../../consensus/index.js";
+import type { MemberList } from "../../consensus/index.js";
 import { decode, encode } from "../../runtime/index.js";
+import type { Target } from "../protocol/admin.js";
 import type { MapAck } from "../protocol/members.js";
-import { UserStore, type UserCommand } from "../users/users.js";
-
-/** The desired members, as the system group stores them. */
-export interface Target extends DesiredMembers {
-  /** The ids that were removed most recently, which tell a repeated removal from a mistyped id. */
-  readonly removed: readonly number[];
-}
+import { UserStore, type UserCommand } from "./users.js";
 
 /** The kinds 1, 2, 7 and 8 belong to `UserStore`. */
 const SET_TARGET = 3;

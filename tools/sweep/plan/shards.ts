@@ -1,6 +1,6 @@
 import { allOf, boolean, integer, listOf, oneOf, type Check } from "../../../runtime/index.js";
-import { fault } from "../plan/faults.js";
-import { kinds, ms, type Of } from "../plan/shape.js";
+import { fault } from "./faults.js";
+import { kinds, ms, type Of } from "./shape.js";
 
 /** A group's number: 0 is the plan's own cluster, and the others are `shards.groups` in order. */
 const group = integer();

@@ -1,4 +1,4 @@
-import type { KvMachine } from "../cluster/machine.js";
+import type { KvMachine } from "./machine.js";
 import { effectiveKv } from "../plan/node-limits.js";
 import { scaleWriteCount } from "../plan/scale.js";
 import type { Plan } from "../plan/plan.js";

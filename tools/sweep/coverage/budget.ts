@@ -1,8 +1,8 @@
 import { getOrMake } from "../../../runtime/index.js";
-import type { Coverage } from "../coverage/coverage.js";
-import type { ClusterEventOf, ClusterObserver } from "../cluster/observer.js";
-import type { Limits, Plan } from "./plan.js";
-import type { Operation } from "./load.js";
+import type { Coverage } from "./coverage.js";
+import type { ClusterEventOf, ClusterObserver } from "../observer.js";
+import type { Limits, Plan } from "../plan/plan.js";
+import type { Operation } from "../plan/load.js";
 import type { Invariant } from "../invariant-list.js";
 
 interface Invoked {

@@ -1,7 +1,7 @@
 import { addressText } from "../config/address-text.js";
 import type { NodeAddress } from "../config/settings.js";
-import { keyOf } from "../peers/connections.js";
-import type { Peers } from "../peers/peers.js";
+import { keyOf } from "./connections.js";
+import type { Peers } from "./peers.js";
 import type { Standing } from "../protocol/standing.js";
 
 /** The standing of an admitted node, and the address at which it has answered. */
