@@ -1,4 +1,6 @@
 // Tests the default timeout, and the messages that an application gets when hot reloading runs its module again.
+import { runInNewContext } from "node:vm";
+
 import { expect, onTestFinished, test, vi } from "vitest";
 
 import { KVClerk } from "../../kvraft/internal.js";
@@ -94,6 +96,21 @@ test.each([true, false])("DIRECTORY_LOCKED points to the recipe that the Next.js
   const [, page, anchor] = /see kvraft\/(\S+)#([\w-]+)/.exec(new DirectoryLockedError("data", 1, isOwn).message)!;
   expect(anchorsOf(readText(page))).toContain(anchor);
   expect(readText(page)).toContain(readText("examples/next/lib/store.js"));
+});
+
+test("the recipe's getStore tries again after a failed opening, and keeps a store that has opened", async () => {
+  const dataDir = scratch();
+  const recipe = readText("examples/next/lib/store.js").replaceAll(/^import .*|^export /gm, "");
+  const getStore = runInNewContext(`${recipe}; getStore`, {
+    openStore: (options: object) => openStore({ ...options, dataDir }),
+  });
+  const exclusive = await openStore({ dataDir });
+  await expect(getStore()).rejects.toMatchObject({ code: "DIRECTORY_LOCKED" });
+  await exclusive.close();
+
+  await using store = await getStore();
+  expect(await store.increment("visits")).toBe(1);
+  expect(await getStore()).toBe(store);
 });
 
 test("starting a job twice in one store warns, also through a second client", async () => {

@@ -2,5 +2,9 @@ import { openStore } from "kvraft/server";
 
 let store;
 export function getStore() {
-  return (store ??= openStore({ dataDir: "data", shared: true, timeoutMs: 10_000 }));
+  store ??= openStore({ dataDir: "data", shared: true, timeoutMs: 10_000 }).catch((error) => {
+    store = undefined; // The next call tries again.
+    throw error;
+  });
+  return store;
 }
