@@ -21,9 +21,7 @@ if (!isInstalled && fs.existsSync(compiler)) {
   const { status } = spawnSync(process.execPath, [compiler], { env, stdio: ["ignore", "ignore", "inherit"] });
   if (status !== 0) process.exit(status ?? 1);
 }
-// Nodes run from separate modules, which take less memory than the bundle. Other commands start faster from the bundle.
-const isForLong = ["cluster", "serve"].includes(process.argv[2]);
-const program = join(__dirname, "dist/tools/cli", isForLong ? "main.js" : "kvraft.cjs");
+const program = join(__dirname, "dist/bundle/esm/main.js");
 if (!fs.existsSync(program)) {
   console.error(
     `kvraft: ${__dirname} was installed without its build, because the package manager ran no scripts; ` +
@@ -33,10 +31,7 @@ if (!fs.existsSync(program)) {
 }
 // The program runs only if process.argv names it as the main script.
 process.argv[1] = program;
-if (isForLong) {
-  void import(pathToFileURL(program).href);
-} else {
-  // Compiling takes a third of a short command's time. Node has this cache from 22.8 on; it validates it and ignores its errors.
-  require("node:module").enableCompileCache?.();
-  require(program);
-}
+// Compiling takes a third of a short command's time. Node has this cache from 22.8 on; it validates it and ignores its
+// errors. A node starts rarely, and would only hold the cache in its memory.
+if (!["cluster", "serve"].includes(process.argv[2])) require("node:module").enableCompileCache?.();
+void import(pathToFileURL(program).href);

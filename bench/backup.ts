@@ -6,7 +6,6 @@ import { execFile } from "node:child_process";
 import { statSync } from "node:fs";
 import { availableParallelism, loadavg } from "node:os";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { parseArgs, promisify } from "node:util";
 
 import { readParts } from "../server/backup/format.js";
@@ -14,10 +13,10 @@ import type { KvClient } from "../server/index.js";
 import { freePorts } from "../tools/launcher/index.js";
 import { ask, countElections, finding, findingsTable, MB, megabytes, type Finding } from "./lib/goals.js";
 import { isLeader, Nodes, serving } from "./lib/nodes.js";
+import { PROGRAM } from "./lib/package.js";
 import { residentOf, takePeakOf } from "./lib/resident.js";
 import { fillState, runSteadyLoad } from "./lib/steady-load.js";
 
-const PROGRAM = fileURLToPath(new URL("../tools/cli/main.js", import.meta.url));
 const PROBE = new URL("./lib/probe.js", import.meta.url).href;
 const VALUE_BYTES = 4000;
 const PUTS_PER_SECOND = 200;

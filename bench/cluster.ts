@@ -5,7 +5,6 @@
 import { mkdirSync, statfsSync, writeFileSync } from "node:fs";
 import { availableParallelism, cpus } from "node:os";
 import { dirname } from "node:path";
-import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 
 import { realRuntime } from "../runtime/index.js";
@@ -14,9 +13,9 @@ import { fillKeys, MIXES, runLoad, type LoadFigures, type LoadPlan, type Mix } f
 import { table } from "../tools/cli/table.js";
 import { measureFailover } from "./lib/failover.js";
 import { isLeader, Nodes, serving } from "./lib/nodes.js";
+import { PROGRAM } from "./lib/package.js";
 import { measureRestart } from "./lib/restart.js";
 
-const PROGRAM = fileURLToPath(new URL("../tools/cli/main.js", import.meta.url));
 const NODES = 3;
 const WARM_UP_CLIENTS = 64;
 const WARM_UP_SECONDS = 1.5;

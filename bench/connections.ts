@@ -9,7 +9,7 @@ import { startEtcd } from "./lib/etcd/cluster.js";
 import { GrpcClient } from "./lib/etcd/grpc-client.js";
 import { grouped, markdownTable, percentile } from "./lib/figures.js";
 import { cpuMsOf, Nodes, serving } from "./lib/nodes.js";
-import { loadPackage, loadRival, RIVAL_VERSIONS, ROOT } from "./lib/package.js";
+import { INSTALLED, loadPackage, loadRival, RIVAL_VERSIONS } from "./lib/package.js";
 import { residentOf } from "./lib/resident.js";
 
 const SIDES = ["native", "port", "etcd"];
@@ -109,7 +109,7 @@ async function measure(pid: number, open: Open): Promise<string[]> {
 }
 
 async function rowOf(side: string): Promise<string[]> {
-  const own = await loadPackage("kvraft", ROOT);
+  const own = await loadPackage("kvraft", INSTALLED);
   const [etcdPort] = (await freePorts(1)) as [number];
   const url = `http://${LOOPBACK}:${etcdPort}`;
   const openGrpc: Open = (onLost) => new GrpcClient(url, onLost);

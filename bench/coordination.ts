@@ -3,7 +3,6 @@
  * on loopback, and this process generates the load. If etcd is installed, it is measured for comparison. See --help.
  */
 import { mkdirSync } from "node:fs";
-import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 
 import type { Clerk } from "../kvraft/index.js";
@@ -11,11 +10,10 @@ import { hasEtcd, PACKAGES } from "./lib/etcd/cluster.js";
 import { percentile } from "./lib/figures.js";
 import { finding, findingsTable, type Finding } from "./lib/goals.js";
 import { isLeader, Nodes, serving } from "./lib/nodes.js";
-import { loadPackage, ROOT } from "./lib/package.js";
+import { INSTALLED, loadPackage, PROGRAM } from "./lib/package.js";
 import { etcdSide, kvraftSide, ratioOf, takeTurn, warmUp, watchHost, type Turn } from "./lib/sides.js";
 import { measureWatches } from "./lib/watches.js";
 
-const PROGRAM = fileURLToPath(new URL("../tools/cli/main.js", import.meta.url));
 const NODES = 3;
 /** The default heartbeat interval. */
 const HEARTBEAT_MS = 50;
@@ -53,7 +51,7 @@ const MIXES = ["put", "lock", "transaction"] as const;
  */
 async function besideEtcd(): Promise<Finding[]> {
   if (!(await hasEtcd())) return [finding(`beside etcd: not measured, because ${PACKAGES} are not installed`, "")];
-  await using own = await kvraftSide(await loadPackage("kvraft", ROOT), options.dir);
+  await using own = await kvraftSide(await loadPackage("kvraft", INSTALLED), options.dir);
   await using etcd = await etcdSide(options.dir);
   for (const side of [own, etcd]) await warmUp(side, 2 * seconds);
   const turns = { put: [] as Turn[], lock: [] as Turn[], transaction: [] as Turn[] };

@@ -9,7 +9,7 @@ import { parseArgs } from "node:util";
 import { hasEtcd, PACKAGES } from "./lib/etcd/cluster.js";
 import type { Expiry } from "./lib/expiry.js";
 import { grouped, markdownTable, percentile } from "./lib/figures.js";
-import { loadPackage, loadRival, RIVAL_VERSIONS, ROOT } from "./lib/package.js";
+import { INSTALLED, loadPackage, loadRival, RIVAL_VERSIONS } from "./lib/package.js";
 import { measureRegions } from "./lib/regions.js";
 import { etcdSide, kvraftSide, ratioOf, takeTurn, warmUp, watchHost } from "./lib/sides.js";
 import type { Side, SideFigures, SideLoad, Turn } from "./lib/sides.js";
@@ -187,7 +187,7 @@ async function compareRegions(): Promise<void> {
   if (!(await hasEtcd())) throw new Error(`install ${PACKAGES}`);
   mkdirSync(dir, { recursive: true });
   const describeHost = watchHost();
-  await printTable(measureRegions(await loadPackage("kvraft", ROOT), dir, Number(seconds), Number(rounds)));
+  await printTable(measureRegions(await loadPackage("kvraft", INSTALLED), dir, Number(seconds), Number(rounds)));
   console.log(describeHost());
 }
 
@@ -211,7 +211,7 @@ async function main(): Promise<void> {
   if (!isPort && parts.includes(PARTS["port"]!)) throw new Error("the part port needs a run of its own");
   if (options.tls && !isPort) throw new Error("--tls needs --parts port");
   mkdirSync(dir, { recursive: true });
-  const kvraft = await loadPackage("kvraft", ROOT);
+  const kvraft = await loadPackage("kvraft", INSTALLED);
   const version = rival === "etcd" ? undefined : await loadRival(rival);
   await using own = isPort ? await etcdSide(dir, kvraft, options.tls) : await kvraftSide(kvraft, dir, delayMs, keys);
   await using other =

@@ -6,7 +6,7 @@ import { markdownTable } from "./lib/figures.js";
 import { putAll } from "./lib/fill.js";
 import { storeOf } from "./lib/goals.js";
 import { isLeader, Nodes, serving } from "./lib/nodes.js";
-import { loadPackage, loadRival, ROOT } from "./lib/package.js";
+import { INSTALLED, loadPackage, loadRival } from "./lib/package.js";
 import { takePeakOf } from "./lib/resident.js";
 
 const MIB = 1 << 20;
@@ -95,7 +95,9 @@ async function measure(script: string, name: string): Promise<string[]> {
 for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => process.exit(130));
 if (options.help) console.log(HELP);
 else {
-  const { script } = await (options.release === undefined ? loadPackage("kvraft", ROOT) : loadRival(options.release));
+  const { script } = await (options.release === undefined
+    ? loadPackage("kvraft", INSTALLED)
+    : loadRival(options.release));
   const rows: string[][] = [];
   for (const name of options.classes.split(",")) rows.push(await measure(script, name));
   const worstFirst = rows.sort((a, b) => Number(b[3]) - Number(a[3]));

@@ -9,7 +9,7 @@ import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 
 import { ENGINE_NAMES, type EngineName } from "../server/config/settings.js";
-import { PaxosClient, startPaxosNode, type PaxosConfig } from "../server/index.js";
+import { PaxosClient, startPaxosNode, type PaxosConfig } from "kvraft/server";
 import { percentile } from "./lib/figures.js";
 import { Nodes } from "./lib/nodes.js";
 

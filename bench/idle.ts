@@ -5,7 +5,7 @@ import { parseArgs } from "node:util";
 import type { KvClient } from "../server/index.js";
 import { markdownTable } from "./lib/figures.js";
 import { isLeader, Nodes, serving } from "./lib/nodes.js";
-import { loadPackage, loadRival, RIVAL_VERSIONS, ROOT, type Package } from "./lib/package.js";
+import { INSTALLED, loadPackage, loadRival, RIVAL_VERSIONS, type Package } from "./lib/package.js";
 
 /** After this time the clients' spare connections are dormant, and V8 has compiled what remains. */
 const SETTLE_MS = 15_000;
@@ -58,7 +58,7 @@ async function measure({ name, script, connect }: Package): Promise<string[]> {
 for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => process.exit(130));
 if (options.help) console.log(HELP);
 else {
-  const packages = [await loadPackage("kvraft", ROOT), await loadRival(options.rival)];
+  const packages = [await loadPackage("kvraft", INSTALLED), await loadRival(options.rival)];
   const header = ["version", "share of a core without clients", `added by ${options.clients} idle clients`];
   console.log(markdownTable([header, ...(await Promise.all(packages.map(measure)))]));
 }

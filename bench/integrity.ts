@@ -4,16 +4,15 @@
  */
 import { availableParallelism, loadavg } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
-import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 
 import type { KvClient } from "../server/index.js";
 import { percentile, rateOf } from "./lib/figures.js";
 import { ask, finding, findingsTable, MB, storeOf, type Finding } from "./lib/goals.js";
 import { Nodes, serving } from "./lib/nodes.js";
+import { PROGRAM } from "./lib/package.js";
 import { fillState, keyOf, runSteadyLoad } from "./lib/steady-load.js";
 
-const PROGRAM = fileURLToPath(new URL("../tools/cli/main.js", import.meta.url));
 const PROBE = new URL("./lib/probe.js", import.meta.url).href;
 const VALUE_BYTES = 4000;
 const STEADY_PUTS_PER_SECOND = 200;

@@ -9,7 +9,7 @@ const parts = process.argv.length > 2 ? process.argv.slice(2) : ["3A"];
 const SCRIPT = `
   folder=$(mktemp -d)
   cp examples/minimal/raft.ts examples/minimal/kv.ts "$folder"
-  (root=$PWD; cd "$folder" && "$0" "$root/dist/tools/cli/main.js" lab "$1" >&2)
+  (root=$PWD; cd "$folder" && "$0" "$root/build/installed/kvraft.cjs" lab "$1" >&2)
   status=$?
   rm -r "$folder"
   times

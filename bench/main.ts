@@ -3,6 +3,9 @@
 import { spawnSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
 
+import { installPackage } from "../tools/launcher/index.js";
+import { ROOT } from "./lib/package.js";
+
 interface Benchmark {
   readonly about: string;
   /** Each runs in its own process, so that one cannot warm up or fill the heap of another. */
@@ -117,6 +120,7 @@ else if (benchmark === undefined) {
   console.error(`there is no benchmark "${name}"\n\n${USAGE}`);
   process.exit(2);
 }
+installPackage(ROOT);
 for (const program of benchmark?.programs ?? []) {
   const args = [...(benchmark?.nodeOptions ?? []), fileURLToPath(program), ...options];
   const { status } = spawnSync(process.execPath, args, { stdio: "inherit" });

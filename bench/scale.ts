@@ -3,7 +3,6 @@
  * and at ten times that. The tables give the CPU time per operation, the longest pause, and the speed of mass expiry. See --help.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 
 import { ENGINE_NAMES } from "../server/config/settings.js";
@@ -12,10 +11,10 @@ import { SMALL_VALUE } from "./lib/fill.js";
 import { ask } from "./lib/goals.js";
 import { Meter, type Cost } from "./lib/meter.js";
 import { isLeader, Nodes, serving } from "./lib/nodes.js";
+import { PROGRAM } from "./lib/package.js";
 import { SCALE_LOADS, type LoadContext, type ScaleLoad } from "./lib/scale-loads.js";
 import { watchHost } from "./lib/sides.js";
 
-const PROGRAM = fileURLToPath(new URL("../tools/cli/main.js", import.meta.url));
 const PROBE = new URL("./lib/probe.js", import.meta.url).href;
 const NODES = 3;
 const CLERKS = 64;

@@ -11,7 +11,7 @@ import { Child, until } from "../tools/launcher/index.js";
 import { percentile } from "./lib/figures.js";
 import { finding, findingsTable, MB, megabytes } from "./lib/goals.js";
 import { isLeader, Nodes, serving } from "./lib/nodes.js";
-import { ROOT } from "./lib/package.js";
+import { PROGRAM, ROOT } from "./lib/package.js";
 
 const ROUNDS = 40;
 /** The idle time after which V8 has returned unused memory to the system. */
@@ -73,12 +73,7 @@ async function coldStartMs(copy: string): Promise<number> {
 const residentBytes = (pid: number): number =>
   Number(/VmRSS:\s+(\d+) kB/.exec(readFileSync(`/proc/${pid}/status`, "utf8"))?.[1]) * 1024;
 
-await using nodes = await Nodes.prepare(
-  join(ROOT, "dist/tools/cli/main.js"),
-  process.argv[2] ?? "build/bench",
-  3,
-  serving(),
-);
+await using nodes = await Nodes.prepare(PROGRAM, process.argv[2] ?? "build/bench", 3, serving());
 const demoMs = await coldStartMs(join(nodes.directory, "clone"));
 await nodes.startAll();
 await using client = nodes.connect();
@@ -86,10 +81,7 @@ await nodes.until(client, isLeader);
 await client.clerk.put("key", "value");
 
 const list = nodes.nodes.map(({ host, port }) => `${host}:${port}`).join(",");
-// Copy the command as it is installed, because in a clone it would first check for changed sources.
-for (const file of ["package.json", "kvraft.cjs", "dist/tools/cli/kvraft.cjs"])
-  cpSync(join(ROOT, file), join(nodes.directory, file));
-const get = [join(nodes.directory, "kvraft.cjs"), "get", "key", "--nodes", list];
+const get = [PROGRAM, "get", "key", "--nodes", list];
 run(get);
 // Alternate between the two, because the machine's speed may change.
 const pairs = Array.from({ length: ROUNDS }, () => [run(["-e", "0"]), run(get)] as const);

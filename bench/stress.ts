@@ -5,7 +5,6 @@
  */
 import { mkdirSync } from "node:fs";
 import { availableParallelism, loadavg } from "node:os";
-import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 
 import { SeededRandom } from "../runtime/index.js";
@@ -15,10 +14,10 @@ import { measureFairness } from "./lib/fairness.js";
 import { findingsTable, type Finding } from "./lib/goals.js";
 import { measureMemory } from "./lib/memory.js";
 import { Nodes, serving } from "./lib/nodes.js";
+import { PROGRAM } from "./lib/package.js";
 import { LARGE_VALUES, measureSlowLink, SMALL_VALUES } from "./lib/slow-link.js";
 import { measureSnapshots } from "./lib/snapshots.js";
 
-const PROGRAM = fileURLToPath(new URL("../tools/cli/main.js", import.meta.url));
 const PROBE = new URL("./lib/probe.js", import.meta.url).href;
 const NODES = 3;
 const CATCH_UP_LIMIT_SECONDS = 90;

@@ -71,7 +71,7 @@ function publishedModules() {
   const subpaths = Object.entries(JSON.parse(read("package.json")).exports).filter(([, target]) => target.default);
   return subpaths.map(([subpath, target]) => {
     const path = `kvraft${subpath.slice(1)}`;
-    const entry = target.default.replace("./dist/", "");
+    const entry = target.types.default.replace("./dist/", "").replace(".d.ts", ".js");
     // The summary runs up to the first line that ends a sentence.
     const [, lines] = /^\/\*\*\n \* ([^]*?\.)\n/.exec(read(entry.replace(/\.js$/, ".ts")));
     const summary = lines.replaceAll("\n * ", " ");

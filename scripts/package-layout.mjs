@@ -1,8 +1,7 @@
 // Where the parts of the package lie. docs/develop/package.md gives the reasons.
 import { readFileSync } from "node:fs";
-import { posix } from "node:path";
 
-/** The libraries that the build copies into dist/vendor/, by import specifier. Users do not install them. */
+/** The libraries that the build copies into the bundles. Users do not install them. */
 export const INLINED = [
   "acorn",
   "cjs-module-lexer",
@@ -10,32 +9,28 @@ export const INLINED = [
   "cross-spawn",
   "import-meta-resolve",
   "jsonc-parser",
-  "msgpackr/pack",
+  "msgpackr",
   "p-retry",
   "prom-client",
   "sucrase",
 ];
 
-export function vendorFile(specifier) {
-  return `dist/vendor/${specifier.split("/")[0]}.js`;
-}
-
-/** Points a compiled module's imports of inlined libraries at their copies. Throws if an import has a form that it cannot rewrite. */
-export function withVendorImports(path, code) {
-  const rewritten = code.replaceAll(/^((?:import|export) .* from )"([^".][^"]*)";$/gm, (line, start, specifier) => {
-    if (!INLINED.includes(specifier)) return line;
-    return `${start}"${posix.relative(posix.dirname(`dist/${path}`), vendorFile(specifier))}";`;
-  });
-  const missed = INLINED.find((specifier) => new RegExp(`(from |import[ (])"${specifier}"`).test(rewritten));
-  if (missed !== undefined) throw new Error(`${path}: import the inlined ${missed} with \`import ... from\``);
-  return rewritten;
-}
+/** The modules that start a process or a thread, by the name of their bundle. A worker is found by its file name. */
+export const PROGRAMS = {
+  main: "./dist/tools/cli/main.js",
+  demo: "./dist/tools/demo/main.js",
+  child: "./dist/tools/labs/student/child.js",
+  worker: "./dist/tools/sweep/runner/worker.js",
+  "watched-worker": "./dist/tools/sweep/runner/watched-worker.js",
+};
 
 /** Returns the compiled module behind each import path, by the name of its bundle. */
 export function entryPoints() {
   const { exports } = JSON.parse(readFileSync("package.json", "utf8"));
   const modules = Object.entries(exports).filter(([, target]) => target.default);
-  return Object.fromEntries(modules.map(([subpath, target]) => [subpath.slice(2) || "index", target.default]));
+  return Object.fromEntries(
+    modules.map(([subpath, { types }]) => [subpath.slice(2) || "index", types.default.replace(".d.ts", ".js")]),
+  );
 }
 
 /**
@@ -50,6 +45,6 @@ export function conditionsOf(name, module) {
     module: esm,
     import: esm,
     require: `./dist/bundle/cjs/${name}.cjs`,
-    default: module,
+    default: esm,
   };
 }

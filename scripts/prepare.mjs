@@ -9,5 +9,5 @@ import { existsSync } from "node:fs";
 // `npm install --omit=dev` leaves the compiler out.
 const hasCompiler = existsSync("node_modules/typescript");
 // npm sets this variable only in its temporary clone. A user's own clone keeps the links that `prepack` removes.
-const script = "_PACOTE_NO_PREPARE_" in process.env ? "prepack" : "build -- --bare";
+const script = "_PACOTE_NO_PREPARE_" in process.env ? "prepack" : "build";
 if (process.env.npm_command === "install" && hasCompiler) execSync(`npm run --silent ${script}`, { stdio: "inherit" });

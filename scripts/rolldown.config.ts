@@ -1,14 +1,14 @@
-// The bundles of the package: two pages, the command line, the inlined libraries, and the library that applications load.
+// The bundles of the package: two pages, the ES chunks, and the library as CommonJS. See docs/develop/package.md.
 
 import { readFileSync } from "node:fs";
+import { isBuiltin } from "node:module";
 import { dirname, normalize, posix, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 
 import { defineConfig, type InputOptions, type OutputOptions, type Plugin } from "rolldown";
-import { esmExternalRequirePlugin } from "rolldown/plugins";
 
 import { licensesOf } from "./notices.mjs";
-import { entryPoints, INLINED, vendorFile } from "./package-layout.mjs";
+import { entryPoints, PROGRAMS } from "./package-layout.mjs";
 import { rewrite } from "./rewrite.js";
 
 /** Paths are compared with forward slashes, which Windows accepts too. */
@@ -43,19 +43,6 @@ function shimNode(): Plugin {
       return id.startsWith("\0node:") ? { code: "export default {};", moduleSideEffects: false } : null;
     },
   };
-}
-
-const shimEventLoop = rewrite("shim-event-loop", (code, path) =>
-  path === `${root}sim/scheduler.ts` ? `${importOf("{ setImmediate }", "globals.ts")}\n${code}` : code,
-);
-
-const shimBuffer = rewrite("shim-buffer", (code, path) => {
-  const isOwn = path.startsWith(root) && !path.includes("node_modules") && !path.startsWith(shims);
-  return isOwn && /\bBuffer\b/.test(code) ? `${importOf("{ Buffer }", "buffer.ts")}\n${code}` : code;
-});
-
-function importOf(names: string, file: string): string {
-  return `import ${names} from ${JSON.stringify(normalize(shims + file))};`;
 }
 
 /** Escapes the sequences that would end a script element. */
@@ -94,7 +81,13 @@ export const input = {
   // Parts of Node that the page never calls.
   shimMissingExports: true,
   logLevel: "silent",
-  plugins: [shimNode(), shimEventLoop, shimBuffer, writePage(page, ["page.css", "stage/stage.css"])],
+  transform: {
+    inject: {
+      Buffer: [normalize(`${shims}buffer.ts`), "Buffer"],
+      setImmediate: [normalize(`${shims}globals.ts`), "setImmediate"],
+    },
+  },
+  plugins: [shimNode(), writePage(page, ["page.css", "stage/stage.css"])],
 } satisfies InputOptions;
 
 export const output = {
@@ -120,62 +113,6 @@ const dashboard = defineConfig({
   },
 });
 
-/** Commands for a running cluster. As separate modules they take longer to load than the cluster takes to answer. */
-const QUICK = /\b(outside|store|keys|lock|operate|user)(\.js|\.ts)$/;
-const OF_COMMANDS = /(^\.|\/cli)(\/[\w-]+){1,2}\.[jt]s$/;
-
-/**
- * Bundles the command line into one file, from which these commands start faster. The others are loaded from the modules beside
- * it. The bundle is CommonJS, because Node 20 takes longer to load an ES module.
- */
-const cli = defineConfig({
-  input: "tools/cli/main.ts",
-  platform: "node",
-  logLevel: "silent",
-  resolve: { mainFields: ["module", "main"] },
-  external: (id, importer) =>
-    id.startsWith("node:") ||
-    (slashed(importer ?? "").endsWith("/cli/index.ts") && OF_COMMANDS.test(slashed(id)) && !QUICK.test(id)),
-  output: {
-    dir: "dist/tools/cli",
-    entryFileNames: "kvraft.cjs",
-    format: "cjs",
-    codeSplitting: false,
-    // Keeps names readable in stack traces.
-    minify: { compress: false, mangle: false, codegen: { removeWhitespace: true } },
-    postFooter: licensesOf,
-  },
-});
-
-/** The parts of prom-client that a node uses. Its index also loads a push gateway client, node:cluster and OpenTelemetry. */
-const PROM_CLIENT = ["Counter", "Gauge", "Histogram", "Registry"]
-  .map((name) => `export { default as ${name} } from "prom-client/lib/${name.toLowerCase()}.js";`)
-  .join("\n");
-
-/** p-retry reads the real clock, which a simulation forbids, for its maxRetryTime option. That option is never set. */
-const withoutClock = rewrite("without-clock", (code) => code.replaceAll("performance.now()", "0"));
-
-const VENDOR_PLUGINS: Readonly<Record<string, Plugin[]>> = {
-  "p-retry": [withoutClock],
-  "prom-client": [
-    // A `require` would throw in an application that esbuild has bundled as an ES module.
-    esmExternalRequirePlugin({ external: ["util"] }),
-    rewrite("prom-client-parts", (code, path) => (path.endsWith("/prom-client/index.js") ? PROM_CLIENT : code)),
-  ],
-};
-
-/** Makes a library one ES module with its licence. */
-function vendored(specifier: string): InputOptions & { output: OutputOptions } {
-  return {
-    input: specifier,
-    platform: specifier === "prom-client" ? "neutral" : "node",
-    logLevel: "silent",
-    resolve: { mainFields: ["module", "main"] },
-    plugins: VENDOR_PLUGINS[specifier] ?? [],
-    output: { file: vendorFile(specifier), format: "esm", paths: { util: "node:util" }, postFooter: licensesOf },
-  };
-}
-
 /** Writes the declarations for `require`. They re-export those of the ES modules, so that each class has one type too. */
 const requireTypes: Plugin = {
   name: "require-types",
@@ -193,78 +130,96 @@ const requireTypes: Plugin = {
   },
 };
 
-/** The layers that most import paths need. Each further chunk would cost a millisecond. */
-const SHARED = /\/dist\/(runtime|labrpc|consensus|raft|paxos|service|kvraft|shards|vendor\/(msgpackr|p-retry))[/.]/;
-
-/** Node's modules that are slow to load, and that a store inside an application never uses. */
-const LAZY: Readonly<Record<string, readonly string[]>> = {
-  "node:http": ["createServer"],
-  "node:net": ["connect", "createServer", "isIP"],
-  "node:tls": ["checkServerIdentity", "connect", "createSecureContext", "createServer"],
-  "node:zlib": ["crc32"],
-};
-
-/**
- * Takes Node's modules from `process.getBuiltinModule`, because an `import` also evaluates each of their lazy exports. The functions
- * in `LAZY` load their module at the first call.
- */
-const builtins = rewrite("builtins", (code) =>
-  code.replaceAll(/^import (?:\{([^}]*)\}|(?:\* as )?(\w+)) from "(node:[\w/]+)";$/gm, (_line, names, whole, id) => {
-    if (whole === "process") return "";
-    const module = `process.getBuiltinModule("${id}")`;
-    if (whole !== undefined) return `const ${whole} = ${module};`;
-    const declarations = (names as string).split(",").map((each) => {
-      const [name = "", local = name] = each.trim().split(" as ");
-      if (LAZY[id]?.includes(name)) return `const ${local} = (...args) => ${module}.${name}(...args);`;
-      return `const ${local} = ${module}.${name};`;
-    });
-    return declarations.join("\n");
-  }),
+/** p-retry reads the real clock, which a simulation forbids, for its maxRetryTime option. That option is never set. */
+const withoutClock = rewrite("without-clock", (code, path) =>
+  path.includes("/node_modules/p-retry/") ? code.replaceAll("performance.now()", "0") : code,
 );
 
-function libraryOutput(format: "esm" | "cjs", extension: string): OutputOptions {
+const IMPORT = /^import (?:\{([^}]*)\}|(?:\* as )?(\w+)) from ["'](node:[\w/]+)["'];?$/gm;
+const REQUIRE = /\brequire\(["']([\w:/]+)["']\)/g;
+
+/**
+ * Takes Node's modules from `process.getBuiltinModule`. An `import` would also evaluate each of their lazy exports, and
+ * a library's `require` would throw in an application that is bundled as an ES module.
+ */
+const builtins = rewrite("builtins", (code) =>
+  code
+    .replaceAll(REQUIRE, (call, id: string) => (isBuiltin(id) ? `globalThis.process.getBuiltinModule("${id}")` : call))
+    .replaceAll(IMPORT, (_line, names: string, whole: string | undefined, id: string) => {
+      if (whole === "process") return "";
+      return `const ${whole ?? `{${names.replaceAll(" as ", ": ")}}`} = process.getBuiltinModule("${id}");`;
+    }),
+);
+
+const DEPENDENCIES = /^(edn-data|protobufjs)\b/;
+/** The parsers of `cluster.run` are large, so the ES chunks use the CommonJS copies. */
+const PARSERS = { acorn: "../cjs/acorn.cjs", sucrase: "../cjs/sucrase.cjs" };
+
+const forNode = {
+  platform: "node",
+  logLevel: "silent",
+  // The main file of jsonc-parser hides its imports from a bundler.
+  resolve: { mainFields: ["module", "main"] },
+  external: DEPENDENCIES,
+  plugins: [builtins, withoutClock],
+} satisfies InputOptions;
+
+/**
+ * The large chunks. Each takes the matching modules and what they import, unless an earlier chunk has that. Without them,
+ * a program would load dozens of small chunks, at a millisecond each.
+ */
+const LAYERS: Readonly<Record<string, RegExp>> = {
+  base: /^(runtime\/(settings|gc-pacing)|transport\/logger|server\/config\/typed-files)\.js/,
+  engine: /^(runtime|labrpc|consensus|raft|paxos|service|kvraft|shards)\/(?!index\.js)/,
+  client: /^server\/connect\.js/,
+  node: /^server\/(node|open-store)\.js/,
+  simulator: /^sim\/(?!index\.js)/,
+  command: /^tools\/cli\/(command|signals)\.js/,
+};
+
+const groups = Object.entries(LAYERS).map(([name, modules]) => ({
+  name,
+  test: (id: string) => modules.test(slashed(id).replace(`${root}dist/`, "")),
+}));
+
+function chunksIn(format: "esm" | "cjs", extension: string): OutputOptions {
   return {
     dir: `dist/bundle/${format}`,
     format,
     entryFileNames: `[name].${extension}`,
     chunkFileNames: `[name]-[hash].${extension}`,
     cleanDir: true,
-    codeSplitting: { groups: [{ name: "shared", test: (id) => SHARED.test(slashed(id)) }] },
-    // Parsing takes most of an import's time. Names and lines stay, because stack traces show them.
+    codeSplitting: { groups },
     keepNames: true,
-    minify: { compress: true, mangle: { keepNames: true }, codegen: { removeWhitespace: false, asciiOnly: true } },
+    // One character beyond Latin-1 would double the memory that a chunk's text takes.
+    minify: { compress: false, mangle: false, codegen: { removeWhitespace: false, asciiOnly: true } },
+    minifyInternalExports: false,
+    // The declarations have the doc comments.
     comments: { legal: true, annotation: true, jsdoc: false },
+    postFooter: licensesOf,
   };
 }
 
-/**
- * All import paths in one build, whose shared chunks hold each class once. A few chunks load several times faster than hundreds of
- * modules.
- */
-const library = {
-  input: entryPoints(),
-  platform: "node",
-  logLevel: "silent",
-  plugins: [builtins],
-  external: /^(?![./]|\w:[\\/])/,
-  output: [
-    libraryOutput("esm", "js"),
-    // Jest runs `import()` only with a flag.
-    {
-      ...libraryOutput("cjs", "cjs"),
-      exports: "named",
-      esModule: true,
-      dynamicImportInCjs: false,
-      plugins: [requireTypes],
-    },
-  ],
-} satisfies InputOptions & { output: OutputOptions[] };
+/** The import paths, the command and its workers. Their shared chunks hold each module once. */
+const esm = defineConfig({
+  ...forNode,
+  input: { ...entryPoints(), ...PROGRAMS },
+  external: [DEPENDENCIES, ...Object.keys(PARSERS)],
+  output: { ...chunksIn("esm", "js"), paths: PARSERS },
+});
+
+/** The import paths for a loader such as Jest's, which runs `import()` only with a flag. */
+const cjs = defineConfig({
+  ...forNode,
+  input: { ...entryPoints(), acorn: "acorn", sucrase: "sucrase" },
+  output: {
+    ...chunksIn("cjs", "cjs"),
+    exports: "named",
+    esModule: true,
+    dynamicImportInCjs: false,
+    plugins: [requireTypes],
+  },
+});
 
 /** `build.mjs` picks these by name. */
-export default {
-  inspector: { ...input, output },
-  dashboard,
-  cli,
-  library,
-  ...Object.fromEntries(INLINED.map((specifier) => [specifier, vendored(specifier)])),
-};
+export default { inspector: { ...input, output }, dashboard, esm, cjs };

@@ -2,7 +2,7 @@ import type { ChildProcess } from "node:child_process";
 import { mkdirSync, readFileSync, statfsSync } from "node:fs";
 
 import type { Random } from "../../runtime/index.js";
-import { connect, type KvClient, type NodeAddress, type NodeConfig, type NodeStatus } from "../../server/index.js";
+import { connect, type KvClient, type NodeAddress, type NodeConfig, type NodeStatus } from "kvraft/server";
 import { addresses, LocalCluster, until } from "../../tools/launcher/index.js";
 import type { LocalClusterOptions, ProgramOptions } from "../../tools/launcher/index.js";
 import { Links } from "../../test/harness/process/links.js";

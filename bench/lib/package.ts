@@ -2,14 +2,22 @@
 // release.
 
 import { existsSync, readFileSync } from "node:fs";
+import { createRequire } from "node:module";
 import { join, resolve } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 
 import type * as Server from "../../server/index.js";
-import { buildRelease, COMPATIBLE_RELEASES } from "../../tools/launcher/index.js";
+import { buildRelease, COMPATIBLE_RELEASES, installedDirectory } from "../../tools/launcher/index.js";
 
 /** The clone. The benchmarks run from its folder build/bench. */
 export const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
+
+/** The package as users get it. bench/main.ts makes this copy. */
+export const INSTALLED = installedDirectory(ROOT);
+export const PROGRAM = join(INSTALLED, "kvraft.cjs");
+
+/** Loads an import path from that copy, whose classes are those of a node that `PROGRAM` has started. */
+export const requireInstalled = createRequire(PROGRAM);
 
 export const RIVAL_VERSIONS = COMPATIBLE_RELEASES.map(({ version }) => version).join(", ");
 
@@ -22,12 +30,12 @@ export interface Package {
 
 interface Manifest {
   readonly bin: { readonly kvraft: string };
-  readonly exports: { readonly "./server": { readonly default: string } };
+  readonly exports: { readonly "./server": { readonly import?: string; readonly default: string } };
 }
 
 export async function loadPackage(name: string, directory: string): Promise<Package> {
   const { bin, exports } = JSON.parse(readFileSync(join(directory, "package.json"), "utf8")) as Manifest;
-  const entry = resolve(directory, exports["./server"].default);
+  const entry = resolve(directory, exports["./server"].import ?? exports["./server"].default);
   if (!existsSync(entry)) throw new Error(`${directory} is not built; run \`npm ci && npm run build\` there`);
   const { connect } = (await import(pathToFileURL(entry).href)) as typeof Server;
   return { name, script: resolve(directory, bin.kvraft), connect };

@@ -1,4 +1,4 @@
-import { simulateStore, type SimulatedCluster } from "../../testing/index.js";
+import { simulateStore, type SimulatedCluster } from "kvraft/testing";
 import { ownCpuMicros } from "./figures.js";
 import { finding, findingsTable, MB, megabytes } from "./goals.js";
 

@@ -1,9 +1,8 @@
 // etcd's names for the figures of the group that the etcd port serves, so that etcd's alert rules and dashboards work unchanged.
 
-import { Counter, Gauge, Histogram, type Registry } from "prom-client";
-
 import type { EtcdStatus, GroupStatus, NodeStatus } from "../protocol/status.js";
 import { fullness, type StoreStatus } from "../protocol/store-status.js";
+import { Counter, Gauge, Histogram, type Registry } from "./prom-client.js";
 
 interface Figures {
   readonly node: NodeStatus;

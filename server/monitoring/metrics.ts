@@ -9,11 +9,11 @@ import { fullness, NEARLY_FULL, notReady, type Sample } from "../protocol/status
 import { isTooSmall } from "../protocol/store-status.js";
 import type { EtcdStatus, GroupStatus, NodeStatus, PeerStatus, ShardingStatus } from "../protocol/status.js";
 import type { NodeCredentials } from "../users/node-credentials.js";
-import { Counter, Gauge, Histogram, Registry, type LabelValues } from "prom-client";
 import { EtcdMetrics } from "./etcd-metrics.js";
 import { healthOf } from "./health.js";
 import type { GroupObserver } from "../group/observer.js";
 import { slowMsOf } from "./slowness.js";
+import { Counter, Gauge, Histogram, Registry, type LabelValues } from "./prom-client.js";
 
 /** Histogram buckets from 0.1 ms, one fsync on a fast disk, up to latencies that only occur in an outage. */
 const SECONDS = [0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5];

@@ -34,13 +34,15 @@ function write(path, text) {
   return path;
 }
 
-const fromPackage = (path) => import(join(installation, "dist", path));
+const installed = createRequire(join(installation, "package.json"))("kvraft/server");
+/** Imports a module that the package does not export. */
+const fromClone = (path) => import(new URL(`../../dist/${path}`, import.meta.url));
 
 /** Resolves a node's variables as they are, without moving them to loopback. Paths are taken below `root`. */
 async function settingsOf(variables, root = "") {
-  const { resolveNode } = await fromPackage("server/config/config.js");
-  const { nodeSettings } = await fromPackage("server/config/settings.js");
-  const { combine } = await fromPackage("server/config/sources.js");
+  const { resolveNode } = await fromClone("server/config/config.js");
+  const { nodeSettings } = await fromClone("server/config/settings.js");
+  const { combine } = await fromClone("server/config/sources.js");
   const rooted = Object.entries(variables).map(([name, value]) => [name, value.replace(/^\//, `${root}/`)]);
   return resolveNode(combine(nodeSettings, { environment: Object.fromEntries(rooted) }));
 }
@@ -127,7 +129,7 @@ async function etcdExample(env, root) {
   );
   const newKey = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", key];
   await run(["openssl", "req", "-x509", ...newKey, "-subj", "/CN=etcd", "-out", cert]);
-  const { plaintextWarning } = await fromPackage("server/config/plaintext-warning.js");
+  const { plaintextWarning } = await fromClone("server/config/plaintext-warning.js");
   assert.equal(plaintextWarning(await settingsOf({ ...env, ...etcd, KVRAFT_SECRET: secret }, root)), null);
   return etcd;
 }
@@ -162,7 +164,7 @@ async function compose() {
   const config = ["docker-compose", "--file", join(deploy, "docker/compose.yaml"), "config", "--format", "json"];
   await assert.rejects(run(config, { KVRAFT_SECRET: "" }), /put KVRAFT_SECRET in .env/);
   const { services } = JSON.parse(await run(config, { KVRAFT_SECRET: secret }));
-  const { refusalOf } = await fromPackage("server/monitoring/http.js");
+  const { refusalOf } = await fromClone("server/monitoring/http.js");
   const nodes = [];
   for (const [host, { environment, volumes, ports }] of Object.entries(services)) {
     const env = { ...image.env, ...environment };
@@ -193,7 +195,7 @@ async function compose() {
 
 /** Returns the metrics of a node with shards, and with an etcd port that has had a call. */
 async function otherMetrics() {
-  const { connect: connectClient, startNode } = await fromPackage("server/index.js");
+  const { connect: connectClient, startNode } = installed;
   const [port, etcdPort] = [await freePort(), await freePort()];
   const nodes = `1=127.0.0.1:${port}`;
   const node = await startNode({
@@ -216,7 +218,7 @@ async function otherMetrics() {
 
 /** Returns the metrics of a node with a certificate. */
 async function tlsMetrics() {
-  const { startNode } = await fromPackage("server/index.js");
+  const { startNode } = installed;
   const certFile = join(scratch, "node.pem");
   const keyFile = join(scratch, "node.key");
   await run([

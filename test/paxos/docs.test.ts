@@ -9,13 +9,13 @@ import { openStorage } from "../../server/index.js";
 import { bare, filesNamedIn, readText, ROOT, tableOf } from "../harness/documents.js";
 
 const page = readText("docs/learn/paxos.md");
-const { exports } = JSON.parse(readText("package.json")) as { exports: Record<string, { default: string }> };
+const { exports } = JSON.parse(readText("package.json")) as { exports: Record<string, { types: { default: string } }> };
 
 /** What a program gets by `import ... from "kvraft/..."`, of the sources. */
 function importOf(specifier: string): Promise<Record<string, unknown>> {
-  const built = exports[specifier.replace("kvraft", ".")]?.default;
+  const built = exports[specifier.replace("kvraft", ".")]?.types.default;
   expect(built, specifier).toBeDefined();
-  return import(`${ROOT}${(built as string).replace("./dist/", "").replace(/\.js$/, ".ts")}`);
+  return import(`${ROOT}${(built as string).replace("./dist/", "").replace(/\.d\.ts$/, ".ts")}`);
 }
 
 const examples = [...page.matchAll(/```js\n([^`]*(?:`[^`]+`[^`]*)*)```/g)].map(([, code]) => code as string);

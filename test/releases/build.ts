@@ -1,7 +1,7 @@
 import { execFile } from "node:child_process";
 import { existsSync, readdirSync, readFileSync, realpathSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
-import { dirname, join, posix } from "node:path";
+import { join, posix } from "node:path";
 
 import type * as Server from "../../server/index.js";
 import { CLUSTER_VERSION } from "../../service/versions.js";
@@ -9,10 +9,9 @@ import type * as Cli from "../../tools/cli/main.js";
 import type { Outside } from "../../tools/cli/outside.js";
 import { releaseDirectory, RELEASES, type Release } from "../../tools/launcher/index.js";
 import { ROOT } from "../harness/documents.js";
-import { bundledNodeIn } from "../harness/process/bundled-node.js";
 import { scratch } from "../harness/process/nodes.js";
 import { byDepth } from "../harness/runner/depth.js";
-import { bundleDirectory, copyPackage, CURRENT_DIRECTORY, mainOf, readManifest } from "./directories.js";
+import { copyPackage, CURRENT_DIRECTORY, readManifest } from "./directories.js";
 
 /** A replacement in every file under `dist/` whose path matches `files`. */
 export interface Damage {
@@ -21,16 +20,14 @@ export interface Damage {
   readonly to: string;
 }
 
-/** These commands load most of a node's modules, so they start from the same script as a node. */
-const LOADS_A_NODE = new Set(["backup", "inspect", "restore"]);
+/** The module that exports the command's `main`. Its place differs between releases. */
+const MAIN_MODULES = ["dist/bundle/esm/main.js", "dist/tools/cli/kvraft.cjs", "dist/cli/kvraft.cjs"];
 
 /** A built package, reached only through `exports` and `bin` of its package.json, as a user reaches it. */
 export class Build {
   readonly directory: string;
   /** The script of the `kvraft` command. */
   readonly script: string;
-  /** The script that starts a node. A shallow run uses the bundle of the same code, which a damaged copy lacks. */
-  readonly nodeScript: string;
   /** The declaration file of each import specifier, such as "kvraft/server". */
   readonly declarations = new Map<string, string>();
 
@@ -38,8 +35,6 @@ export class Build {
     this.directory = realpathSync(directory);
     const { bin, exports } = readManifest(directory);
     this.script = join(this.directory, bin.kvraft);
-    const bundle = bundledNodeIn(bundleDirectory(this.directory));
-    this.nodeScript = existsSync(bundle) ? byDepth(bundle, this.script) : this.script;
     for (const [subpath, entry] of Object.entries(exports)) {
       if (typeof entry === "string") continue;
       const types = typeof entry.types === "string" ? entry.types : entry.types.default;
@@ -63,13 +58,13 @@ export class Build {
 
   /** Runs the `kvraft` command. */
   run(...args: readonly string[]): Promise<Outcome> {
-    const script = LOADS_A_NODE.has(args[0]!) ? this.nodeScript : this.script;
-    return runNode([script, ...args], this.directory);
+    return runNode([this.script, ...args], this.directory);
   }
 
   /** Returns the output of `kvraft WORDS --help`. It runs the command's bundle in this process, because there are dozens of commands. */
   async help(...words: readonly string[]): Promise<string> {
-    const { main } = this.load(join(dirname(mainOf(this.directory)), "kvraft.cjs")) as typeof Cli;
+    const file = MAIN_MODULES.map((path) => join(this.directory, path)).find((path) => existsSync(path))!;
+    const { main } = this.load(file) as typeof Cli;
     let text = "";
     const outside = { out: (more: string) => void (text += more), err() {}, setExitCode() {}, env: {} };
     await main([...words, "--help"], outside as unknown as Outside);

@@ -52,14 +52,14 @@ export class MixedCluster extends ProcessCluster {
 
   /** Starts all nodes from one build, and resolves once a leader is elected. */
   async startWith(build: Build): Promise<void> {
-    for (const id of this.ids) this.scripts.set(id, build.nodeScript);
+    for (const id of this.ids) this.scripts.set(id, build.script);
     await this.startAll();
   }
 
   /** Stops a node gracefully, and starts it from another build. */
   async restartWith(id: number, build: Build): Promise<void> {
     await this.terminate(id);
-    this.scripts.set(id, build.nodeScript);
+    this.scripts.set(id, build.script);
     await this.start(id);
   }
 

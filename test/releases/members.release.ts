@@ -26,7 +26,7 @@ test.each([
     for (const id of cluster.ids) {
       expect(await codeOf(client.members.remove(3, LIMIT))).toBe("VERSION_TOO_LOW");
       await cluster.terminate(id);
-      cluster.scripts.set(id, current.nodeScript);
+      cluster.scripts.set(id, current.script);
       // This node's exit is expected, so the cluster does not supervise it.
       upgraded.push(cluster.launch(id));
       await cluster.awaitStatus(current);
@@ -38,7 +38,7 @@ test.each([
     const [port] = (await freePorts(1)) as [number];
     const seeds = [`4=127.0.0.1:${port}`, ...cluster.nodes.map(({ id, host, port: own }) => `${id}=${host}:${own}`)];
     const flags = ["--join", "--myid", "4", "--nodes", seeds.join(","), "--data-dir", join(cluster.directory, "data")];
-    const joiner = new Program(["serve", "--config", cluster.configOf(1), ...flags], { script: current.nodeScript });
+    const joiner = new Program(["serve", "--config", cluster.configOf(1), ...flags], { script: current.script });
     await within(
       WAIT_MS,
       "node 4 serves",

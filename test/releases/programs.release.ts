@@ -144,6 +144,10 @@ for (const release of RELEASES) {
 
 test("the check fails if an export that a program uses is gone", async () => {
   const project = await fromManual("README.md", 2);
-  const damaged = current.damaged({ files: /^bundle.esm.index\.js$/, from: /\bas makeClerk\b/g, to: "as newClerk" });
+  const damaged = current.damaged({
+    files: /^bundle.esm.index\.js$/,
+    from: /^export \{.*\bmakeClerk\b/gm,
+    to: "$& as newClerk",
+  });
   await expect(project.run(damaged)).rejects.toThrow("does not provide an export named 'makeClerk'");
 });

@@ -40,7 +40,7 @@ async function startUnderLoad(release: Release, engine: EngineName, hasSecret: b
     await workload.progress();
     // The others compact their logs, so the node has to install a snapshot that another build may have taken.
     await takeSnapshots(admin, cluster.others(id));
-    cluster.scripts.set(id, build.nodeScript);
+    cluster.scripts.set(id, build.script);
     const node = await cluster.start(id, ...flags);
     await until(WAIT_MS, `node ${id} is ready`, async () => {
       const refusal = /^.*protocol version.*$/m.exec(node.errors);
@@ -137,7 +137,7 @@ test.each(
     if (source === "snapshot") await takeSnapshots(client, cluster.ids);
 
     await cluster.terminate(1);
-    cluster.scripts.set(1, Build.of(release).nodeScript);
+    cluster.scripts.set(1, Build.of(release).script);
     const old = cluster.launch(1);
     expect(await within(WAIT_MS, "the old node stops", old.ended)).toBe(Exit.node);
     // An error during the start goes to standard output, and a later one to the log.
@@ -145,7 +145,7 @@ test.each(
     expect(JSON.stringify(startError) + old.errors).toContain("run the release that the others run");
 
     // The attempt has done no harm to the node's data.
-    cluster.scripts.set(1, current.nodeScript);
+    cluster.scripts.set(1, current.script);
     await cluster.start(1);
     await makeLeader(client, 1);
     expect(await client.clerk.get("key", LIMIT)).toBe("old, new");
@@ -161,7 +161,7 @@ test.each(RECENT)(
   "a new cluster with one node of %s has that release's cluster version until the node is upgraded",
   async (_, release) => {
     const cluster = await MixedCluster.create({});
-    cluster.scripts.set(1, current.nodeScript).set(2, current.nodeScript).set(3, Build.of(release).nodeScript);
+    cluster.scripts.set(1, current.script).set(2, current.script).set(3, Build.of(release).script);
     await cluster.startAll();
     const client = cluster.clientOf(current);
     for (const id of cluster.ids) {
@@ -195,7 +195,7 @@ test.each(RECENT)(
     await takeSnapshots(client, [1, 2]);
     // After a restart, a node has no entries from before its snapshot.
     await cluster.kill(1, 2);
-    cluster.scripts.set(3, current.nodeScript);
+    cluster.scripts.set(3, current.script);
     await cluster.startAll();
     const third = async () => (await statuses(client)).find(({ id }) => id === 3)!.groups["kv"]!;
     await until(WAIT_MS, "node 3 has caught up", async () => (await third()).isCaughtUp);

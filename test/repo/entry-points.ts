@@ -5,12 +5,14 @@ import ts from "@typescript/typescript6";
 
 import { readText, ROOT } from "../harness/documents.js";
 
-const manifest = JSON.parse(readText("package.json")) as { exports: Record<string, string | { default: string }> };
+const manifest = JSON.parse(readText("package.json")) as {
+  exports: Record<string, string | { types: { default: string } }>;
+};
 /** The source file behind each import path of the package. */
 export const ENTRY_POINTS = Object.entries(manifest.exports).flatMap(([subpath, target]) =>
   typeof target === "string"
     ? []
-    : [{ name: `kvraft${subpath.slice(1)}`, file: target.default.replace(/^\.\/dist\/(.*)\.js$/, "$1.ts") }],
+    : [{ name: `kvraft${subpath.slice(1)}`, file: target.types.default.replace(/^\.\/dist\/(.*)\.d\.ts$/, "$1.ts") }],
 );
 
 export const { options } = ts.convertCompilerOptionsFromJson(

@@ -11,9 +11,11 @@ const NOT_OPTIONS =
 
 /** Returns the option names of each call, by "function", "new Class" or "Type.method". A second options object adds " 2". */
 export function findCallsWithOptions(): Map<string, string[]> {
-  const { exports } = JSON.parse(readText("package.json")) as { exports: Record<string, { default?: string }> };
-  const files = Object.values(exports).flatMap(({ default: path }) =>
-    path === undefined ? [] : [ROOT + path.replace(/^\.\/dist\/(.*)\.js$/, "$1.ts")],
+  const { exports } = JSON.parse(readText("package.json")) as {
+    exports: Record<string, { types?: { default: string } }>;
+  };
+  const files = Object.values(exports).flatMap(({ types }) =>
+    types === undefined ? [] : [ROOT + types.default.replace(/^\.\/dist\/(.*)\.d\.ts$/, "$1.ts")],
   );
   // The smallest standard library that has Promise and Pick loads fastest.
   const program = ts.createProgram(files, {

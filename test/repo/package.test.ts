@@ -10,8 +10,7 @@ test.each(Object.entries(entryPoints()))("the import path %s has every condition
   expect(Object.entries(entry)).toEqual(Object.entries(conditionsOf(name, module)));
 });
 
-test.each(INLINED)("%s is inlined, so users do not install it", (specifier) => {
-  const [name] = specifier.split("/");
+test.each(INLINED)("%s is inlined, so users do not install it", (name) => {
   expect([name in manifest.dependencies, name in manifest.devDependencies]).toEqual([false, true]);
 });
 
@@ -21,7 +20,6 @@ test("the package ships notices with the locked version and licence of each inli
   for (const [, name, version, license] of listed) {
     expect(packages[`node_modules/${name}`], name).toMatchObject({ version, license });
   }
-  const direct = INLINED.map((specifier) => specifier.split("/")[0]);
-  expect(listed.map(([, name]) => name)).toEqual(expect.arrayContaining([...direct, "is-network-error"]));
+  expect(listed.map(([, name]) => name)).toEqual(expect.arrayContaining([...INLINED, "is-network-error"]));
   expect(manifest.files).toContain("THIRD-PARTY-NOTICES.md");
 });

@@ -149,7 +149,7 @@ describe("tidy rules", () => {
     };
     const entries = entriesOf(
       {
-        exports: { ".": { default: "./dist/index.js" }, "./package.json": "./package.json" },
+        exports: { ".": { types: { default: "./dist/index.d.ts" } }, "./package.json": "./package.json" },
         bin: {},
         scripts: { start: "node dist/tools/demo/main.js", bench: "npm run build && node bench/a.ts" },
       },

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 
 import { realRuntime } from "../../runtime/index.js";
 import { addresses, freePorts, scratch } from "../harness/process/nodes.js";
-import { PROGRAM, Program } from "../harness/process/processes.js";
+import { Program } from "../harness/process/processes.js";
 import { countedWalk } from "./counted-walk.js";
 import { SECRET } from "./etcd-scene.js";
 import { CLUSTER_ID, NOT_GATEWAY, Walk } from "./walk.js";
@@ -28,8 +28,6 @@ test("no method of either port lets one caller use up a node process with a heap
     timeout: 10_000,
   };
   const program = new Program(["serve", ...Object.entries(flags).map(([name, value]) => `--${name}=${value}`)], {
-    // The bundle would take more of the heap.
-    script: PROGRAM,
     nodeFlags: ["--max-old-space-size=128"],
     env: { KVRAFT_SECRET: SECRET.peer },
   });

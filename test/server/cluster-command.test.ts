@@ -11,7 +11,7 @@ import { Child } from "../../tools/launcher/index.js";
 import { needs } from "../harness/platform.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { scratch } from "../harness/process/nodes.js";
-import { Program, NODE_PROGRAM } from "../harness/process/processes.js";
+import { Program, PROGRAM } from "../harness/process/processes.js";
 
 const put = (dataDir: string) =>
   kvraft(["put", "key", "value", "--config", join(dataDir, "cluster.json"), "--timeout", "60s"]);
@@ -67,9 +67,7 @@ test("kvraft cluster outlives SIGHUP in an open terminal, and stops when that cl
   const dataDir = scratch();
   const pidFile = join(dataDir, "pid");
   const exitFile = join(dataDir, "exit");
-  const cluster = [process.execPath, NODE_PROGRAM, "cluster", "--data-dir", dataDir, ...ONE_NODE]
-    .map(shellWord)
-    .join(" ");
+  const cluster = [process.execPath, PROGRAM, "cluster", "--data-dir", dataDir, ...ONE_NODE].map(shellWord).join(" ");
   const command = `trap : HUP; sh -c 'echo $$ >"$0"; exec "$@"' ${shellWord(pidFile)} ${cluster}; echo $? >${shellWord(exitFile)}`;
   writeFileSync(exitFile, "");
   const env = { ...process.env, SHELL: "/bin/sh" };

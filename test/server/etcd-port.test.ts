@@ -3,7 +3,6 @@
 import { execFile } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 
 import { describe, expect, test } from "vitest";
@@ -11,9 +10,9 @@ import { describe, expect, test } from "vitest";
 import { bounded } from "../../etcd/front.js";
 import { restore } from "../../server/index.js";
 import { collect } from "../harness/backups.js";
-import { ROOT } from "../harness/documents.js";
 import { base64, EtcdNodes } from "../harness/process/etcd-nodes.js";
 import { scratch } from "../harness/process/nodes.js";
+import { BUILT_SERVER } from "../harness/process/processes.js";
 import { callOf } from "../harness/sim/etcd-story.js";
 import { until } from "../harness/waiting.js";
 
@@ -178,18 +177,18 @@ describe("a node's port for etcd's API", () => {
     const program = `import { writeSync } from "node:fs";
       import { register } from "node:module";
       register("./hook.mjs", import.meta.url);
-      const { startNode } = await import(${JSON.stringify(pathToFileURL(`${ROOT}dist/server/index.js`))});
+      const { startNode } = await import(${JSON.stringify(BUILT_SERVER)});
       for (const etcdPort of [undefined, 0]) {
         const node = await startNode({ nodes: "127.0.0.1:0", myid: 1, enableDataPersistence: false, etcdPort });
         await node.clerk.put("k", "v");
         await node.close();
-        writeSync(1, "CLOSED");
+        writeSync(1, process.moduleLoadList.join() + "CLOSED");
       }`;
     writeFileSync(join(folder, "hook.mjs"), hook);
     writeFileSync(join(folder, "main.mjs"), program);
     const { stdout } = await promisify(execFile)(process.execPath, [join(folder, "main.mjs")]);
     const [without, withPort] = stdout.split("CLOSED");
-    for (const name of ["/dist/etcd/", "protobufjs", "node:http2"]) {
+    for (const name of ["/esm/etcd-", "protobufjs", "NativeModule http2"]) {
       expect([without!.includes(name), withPort!.includes(name)], name).toEqual([false, true]);
     }
   });

@@ -11,7 +11,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { needs } from "../harness/platform.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { scratch, TestNodes } from "../harness/process/nodes.js";
-import { BUNDLED_PROGRAM } from "../harness/process/processes.js";
+import { PROGRAM } from "../harness/process/processes.js";
 import { share, sharer } from "../harness/process/sharers.js";
 
 const on = (dataDir, line) => kvraft([...line.split(" "), "--data-dir", dataDir]);
@@ -19,17 +19,7 @@ const on = (dataDir, line) => kvraft([...line.split(" "), "--data-dir", dataDir]
 /** Starts a command that owns the directory, and holds the lock "held". */
 async function holdLock(dataDir) {
   const job = [process.execPath, "--eval", "console.log(); process.stdin.resume()"];
-  const child = spawn(process.execPath, [
-    BUNDLED_PROGRAM,
-    "lock",
-    "held",
-    "--ttl",
-    "5m",
-    "--data-dir",
-    dataDir,
-    "--",
-    ...job,
-  ]);
+  const child = spawn(process.execPath, [PROGRAM, "lock", "held", "--ttl", "5m", "--data-dir", dataDir, "--", ...job]);
   onTestFinished(() => void child.kill("SIGKILL"));
   await once(child.stdout, "data");
   return child;
@@ -76,7 +66,7 @@ test("only the typed flag selects a directory, and for a lock only before its co
   expect(await kvraft(["put", "a", "1"], env)).toMatchObject({ code: 0 });
   const job = join(scratch(), "job.cjs");
   writeFileSync(job, 'console.log(process.argv.slice(2).join(" "))');
-  const args = [BUNDLED_PROGRAM, "lock", "a", process.execPath, job, "--data-dir", dataDir];
+  const args = [PROGRAM, "lock", "a", process.execPath, job, "--data-dir", dataDir];
   expect((await promisify(execFile)(process.execPath, args, { env })).stdout).toBe(`--data-dir ${dataDir}\n`);
   expect(existsSync(dataDir)).toBe(false);
   expect((await on(dataDir, `get a --nodes ${env.KVRAFT_NODES}`)).err).toContain("either --data-dir or --nodes");
@@ -116,7 +106,7 @@ test("a command hands the directory to an application, and keeps its lock", asyn
 
 test("a command that the owner waits for names that process", async () => {
   const dataDir = scratch();
-  const args = JSON.stringify([BUNDLED_PROGRAM, "get", "a", "--timeout", "500ms", "--data-dir", dataDir]);
+  const args = JSON.stringify([PROGRAM, "get", "a", "--timeout", "500ms", "--data-dir", dataDir]);
   const code = `(await import("node:child_process")).spawnSync(process.execPath, ${args}, { stdio: [0, 2, 2] })`;
   const owner = await sharer(dataDir, code);
   expect(await owner.errors).toContain(`process ${owner.pid}`);

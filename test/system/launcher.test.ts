@@ -15,8 +15,8 @@ const ROOT = fileURLToPath(new URL("../../", import.meta.url));
 /** Copies the command as a package manager installs it, and starts a node for it. `preload` runs before each command. */
 async function install(preload: string) {
   const folder = scratch();
-  for (const file of ["package.json", "kvraft.cjs", "dist/tools/cli/kvraft.cjs"])
-    cpSync(join(ROOT, file), join(folder, file));
+  for (const file of ["package.json", "kvraft.cjs", "dist/bundle/esm"])
+    cpSync(join(ROOT, file), join(folder, file), { recursive: true });
   writeFileSync(join(folder, "preload.cjs"), preload);
   const { addresses } = await TestNodes.start(1);
   const env = { ...process.env, KVRAFT_NODES: addresses.map(({ id, host, port }) => `${id}=${host}:${port}`).join() };
@@ -34,9 +34,10 @@ test("a short command turns on Node's compile cache", async () => {
 
 test("a command works on a Node without a compile cache, and writes nothing into the package", async () => {
   const { run, folder } = await install('delete require("node:module").enableCompileCache;');
+  const files = readdirSync(folder, { recursive: true });
   await run("put k v");
   expect(await run("get k")).toBe("v");
-  expect(readdirSync(join(folder, "dist/tools/cli"))).toEqual(["kvraft.cjs"]);
+  expect(readdirSync(folder, { recursive: true })).toEqual(files);
 });
 
 test.each(["status", "serve"])("%s says what to do if the package was installed without its build", async (command) => {

@@ -11,7 +11,7 @@ import { beforeEach, expect, onTestFinished, test } from "vitest";
 import { needs } from "../harness/platform.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { scratch, TestNodes } from "../harness/process/nodes.js";
-import { BUNDLED_PROGRAM } from "../harness/process/processes.js";
+import { PROGRAM } from "../harness/process/processes.js";
 
 /** The cluster of the current test, and the variables with which a command finds it. */
 const current = {} as { nodes: TestNodes; environment: Record<string, string> };
@@ -30,7 +30,7 @@ interface Running {
 }
 
 function start(...args: string[]): Running {
-  const child = spawn(process.execPath, [BUNDLED_PROGRAM, ...args], {
+  const child = spawn(process.execPath, [PROGRAM, ...args], {
     env: { ...process.env, ...current.environment },
   });
   onTestFinished(() => void child.kill("SIGKILL"));

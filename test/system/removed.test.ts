@@ -1,14 +1,10 @@
 // @module-tag slow
 
-import { pathToFileURL } from "node:url";
-
 import { expect, test, vi } from "vitest";
 
 import { Exit } from "../../tools/cli/outside.js";
 import { TestNodes } from "../harness/process/nodes.js";
-import { Program, PROGRAM } from "../harness/process/processes.js";
-
-const NODE_MODULE = new URL("../../server/node.js", pathToFileURL(PROGRAM)).href;
+import { BUILT_SERVER, Program } from "../harness/process/processes.js";
 
 /** Bodies of `close` that imitate a hung disk, each with the expected log message. A pending write would keep the process alive too. */
 const CLOSES = [
@@ -23,10 +19,9 @@ test("a removed node exits with the code for removal also if its close fails or 
   const stories = CLOSES.map(async ([body, logged], i) => {
     const id = i + 2;
     const own = all[id - 1]!;
-    const fault = `import { KvNode } from "${NODE_MODULE}"; KvNode.prototype.close = async () => { ${body} };`;
+    const fault = `import { KvNode } from "${BUILT_SERVER}"; KvNode.prototype.close = async () => { ${body} };`;
     const flags = ["--myid", String(id), "--nodes", `${all[0]},${own}`, "--data-dir", nodes.dataDir];
     const program = new Program(["serve", "--join", "--close-timeout", "1", ...flags], {
-      script: PROGRAM,
       nodeFlags: ["--import", `data:text/javascript,${encodeURIComponent(fault)}`],
     });
     await program.event(({ type }) => type === "ready");

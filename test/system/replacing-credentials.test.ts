@@ -16,7 +16,7 @@ import { readText } from "../harness/documents.js";
 import { needs } from "../harness/platform.js";
 import { EtcdClient } from "../harness/process/etcd-client.js";
 import { scratch } from "../harness/process/nodes.js";
-import { NODE_PROGRAM, scriptFor } from "../harness/process/processes.js";
+import { PROGRAM, scriptFor } from "../harness/process/processes.js";
 import { until } from "../harness/waiting.js";
 import { EtcdProgram, NativeProgram } from "./steady-programs.js";
 
@@ -44,7 +44,7 @@ async function startScene() {
   for (const folder of ["bin", "own", "app", "kv1", "kv2", "kv3"]) mkdirSync(join(machines, folder));
   for (const [name, script] of Object.entries(COMMANDS))
     writeFileSync(join(machines, "bin", name), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
-  const cluster = new LocalCluster({ script: NODE_PROGRAM, nodes: await addresses(3) });
+  const cluster = new LocalCluster({ script: PROGRAM, nodes: await addresses(3) });
   onTestFinished(() => cluster.close());
   const env = {
     PATH: join(machines, "bin") + delimiter + process.env["PATH"],

@@ -12,11 +12,11 @@ import { Exit } from "../../tools/cli/outside.js";
 import { addresses, LocalCluster } from "../../tools/launcher/index.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { FEW_HEARTBEATS } from "../harness/process/process-cluster.js";
-import { NODE_PROGRAM, type Json } from "../harness/process/processes.js";
+import { PROGRAM, type Json } from "../harness/process/processes.js";
 import { LOCK, PREFIX, SteadyClient } from "../harness/process/steady-client.js";
 
 test("a client notices nothing while machines move, are replaced and run a trial, and its group leaves", async () => {
-  const machines = new LocalCluster({ script: NODE_PROGRAM, nodes: await addresses(8) });
+  const machines = new LocalCluster({ script: PROGRAM, nodes: await addresses(8) });
   onTestFinished(() => machines.close());
   const secretFile = join(machines.directory, "secret");
   writeFileSync(secretFile, "the secret of the whole store", { mode: 0o600 });

@@ -18,7 +18,8 @@ import { nodeDisk, socketAddressesIn } from "../../storage/index.js";
 import { connectTo } from "../../transport/index.js";
 import { needs } from "../harness/platform.js";
 import { scratch } from "../harness/process/nodes.js";
-import { BUILT_SERVER, share, sharer } from "../harness/process/sharers.js";
+import { BUILT_SERVER } from "../harness/process/processes.js";
+import { share, sharer } from "../harness/process/sharers.js";
 
 const namesIn = (dir) => readdirSync(join(dir, "node-1"));
 const announcementIn = (dir) =>
@@ -322,7 +323,7 @@ describe("trouble", () => {
 
   test("simulated code gets an error", async () => {
     const program = `import { openStore } from ${JSON.stringify(BUILT_SERVER)};
-      import { simulateStore } from ${JSON.stringify(new URL("../testing/index.js", BUILT_SERVER))};
+      import { simulateStore } from ${JSON.stringify(new URL("testing.js", BUILT_SERVER))};
       await simulateStore({ seeds: 1 }, () => openStore({ dataDir: "data", shared: true }));`;
     const run = promisify(execFile)(process.execPath, ["--input-type=module", "--eval", program], { cwd: scratch() });
     await expect(run).rejects.toMatchObject({ stderr: expect.stringContaining("NOT_DETERMINISTIC") });

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 
 import { needs } from "../harness/platform.js";
 import { TestNodes } from "../harness/process/nodes.js";
-import { Program, PROGRAM } from "../harness/process/processes.js";
+import { Program } from "../harness/process/processes.js";
 
 /** After SIGTERM, no file can be closed for 2.5 s. */
 const SLOW_DISK = `
@@ -23,7 +23,6 @@ test("a node that is stopped waits for a slow disk within its closeTimeout, and 
   const { addresses, dataDir } = await TestNodes.prepare(1);
   const flags = ["--myid", "1", "--nodes", `1=${addresses[0].host}:${addresses[0].port}`, "--data-dir", dataDir];
   const program = new Program(["serve", ...flags], {
-    script: PROGRAM,
     nodeFlags: ["--import", `data:text/javascript,${encodeURIComponent(SLOW_DISK)}`],
   });
   await program.event(({ type }) => type === "ready");

@@ -15,10 +15,9 @@ import { openStore, startNode } from "../../server/index.js";
 import { NO_LIMITS } from "../../service/index.js";
 import { Exit } from "../../tools/cli/outside.js";
 import { ROOT } from "../harness/documents.js";
+import { BUILT_SERVER, PROGRAM } from "../harness/process/processes.js";
 import { byDepth } from "../harness/runner/depth.js";
 
-const MAIN = `${ROOT}dist/tools/cli/main.js`;
-const SERVER = pathToFileURL(`${ROOT}dist/server/index.js`).href;
 /** Keys of more than 512 bytes are held on the heap. Longer ones fill it with fewer writes. */
 const KEY_BYTES = byDepth(4000, 800);
 /** Returns the number of keys that take so many megabytes. */
@@ -58,7 +57,7 @@ function inSmallHeap(...args: string[]): { status: number | null; stdout: string
 /** Returns a value, or the code of the error. */
 function readInSmallHeap(dataDir: string, heapMiB = 32): string {
   const program = `
-    const { openStore } = await import(${JSON.stringify(SERVER)});
+    const { openStore } = await import(${JSON.stringify(BUILT_SERVER)});
     const store = await openStore(${JSON.stringify({ dataDir })});
     process.stdout.write(await store.get("${keyOf(0)}").catch((error) => error.code));
     await store.close();`;
@@ -77,9 +76,9 @@ const REFUSAL = { status: Exit.heap, stderr: expect.stringContaining("--max-old-
 test("a snapshot or a backup that cannot fit ends the command with the setting's name", async () => {
   const { dataDir, backup } = await written(WRITES, 1 << 20);
   const serve = ["serve", "--nodes", "1=127.0.0.1:0", "--myid", "1", "--data-dir", dataDir];
-  expect(inSmallHeap(MAIN, ...serve)).toMatchObject(REFUSAL);
+  expect(inSmallHeap(PROGRAM, ...serve)).toMatchObject(REFUSAL);
   const restore = ["restore", backup, "--nodes", "1=127.0.0.1:7001", "--data-dir", `${dataDir}-restored`];
-  expect(inSmallHeap(MAIN, ...restore)).toMatchObject(REFUSAL);
+  expect(inSmallHeap(PROGRAM, ...restore)).toMatchObject(REFUSAL);
 });
 
 test("a log that cannot fit fails the calls of openStore, and loses nothing", async () => {
@@ -127,14 +126,14 @@ test("a file of etcd whose keys cannot fit ends the restore with the setting's n
   for (let i = 0; i < WRITES; i++) store.apply([OpKind.put, keyOf(i), ""], { rules: 3, limits: NO_LIMITS });
   await writeFile(backup, new SnapshotWriter(store, 0).chunks());
   const restore = ["restore", backup, "--nodes", "1=127.0.0.1:7001", "--data-dir", dataDir];
-  expect(inSmallHeap(MAIN, ...restore)).toMatchObject(REFUSAL);
+  expect(inSmallHeap(PROGRAM, ...restore)).toMatchObject(REFUSAL);
 });
 
 test("a heap size that a program puts into NODE_OPTIONS for its children refuses no load", () => {
   const program = `
     process.env.NODE_OPTIONS = "--max-old-space-size=32";
     globalThis.held = Array.from({ length: 6000 }, () => new Array(1000).fill(0));
-    const { guardHeap } = await import(${JSON.stringify(new URL("../runtime/index.js", SERVER).href)});
+    const { guardHeap } = await import(${JSON.stringify(pathToFileURL(`${ROOT}dist/runtime/index.js`))});
     guardHeap()();`;
   const { status, stderr } = spawnSync(process.execPath, ["--input-type=module", "--eval", program]);
   expect(status, String(stderr)).toBe(0);

@@ -32,15 +32,10 @@ type Flags = Resolved<typeof checkFlags>;
 
 /** Adds `kvraft check`, which checks a recorded history for linearizability. */
 export function checkCommand(program: Command, outside: Outside): void {
-  const description =
-    "check whether a history from kvraft or Jepsen is linearizable; reads JSON or EDN, or - for standard input";
   const footer =
     "\nExit codes: 0 linearizable, 1 not linearizable, 2 undecided, unreadable or empty file, or invalid options";
-  addCommand(
-    program,
-    outside,
-    { usage: "check <history>", description, flags: checkFlags, footer },
-    (texts, [file = ""]) => check(file, readFlags(checkFlags, texts), texts["json"] !== undefined, outside),
+  addCommand(program, outside, { name: "check", flags: checkFlags, footer }, (texts, [file = ""]) =>
+    check(file, readFlags(checkFlags, texts), texts["json"] !== undefined, outside),
   );
 }
 

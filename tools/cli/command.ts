@@ -4,19 +4,18 @@ import { InvalidArgumentError, isFlag, sourcesOf, readText, setting, boolean } f
 import type { SettingSource, Setting, Settings, Resolved } from "../../runtime/index.js";
 import { expandHome } from "../../server/config/typed-files.js";
 import { EXIT_CODES_HELP, run, type Outside } from "./outside.js";
+import { addSummary, namesOf, type CommandName } from "./summaries.js";
 import { visible } from "./visible.js";
 
 /** The unparsed value of each flag on the command line, by the path of its setting. */
 export type Texts = Readonly<Record<string, string>>;
 
 export interface CommandSpec {
-  /** The command's name, its aliases and its arguments, such as "del|rm <key>". */
-  readonly usage: string;
-  readonly description: string;
+  readonly name: CommandName;
   readonly flags: Settings;
   /** The text at the end of --help. The default explains the exit codes. */
   readonly footer?: string;
-  /** The words that a shell offers for the first argument, if `usage` does not list them. */
+  /** The words that a shell offers for the first argument, if its usage does not list them. */
   readonly completions?: readonly string[];
 }
 
@@ -77,17 +76,15 @@ export const bareNumber = (name: string, text: string): string =>
 export function addCommand(
   program: Command,
   outside: Outside,
-  { usage, description, flags, footer = EXIT_CODES_HELP, completions }: CommandSpec,
+  { name, flags, footer = EXIT_CODES_HELP, completions }: CommandSpec,
   act: (texts: Texts, args: readonly string[]) => Promise<number>,
 ): void {
-  const [names = "", ...words] = usage.split(" ");
-  const [name, ...aliases] = names.split("|");
-  if (outside.called !== undefined && ![name, ...aliases].includes(outside.called)) return;
-  const command = program.command([name, ...words].join(" ")).aliases(aliases);
+  if (outside.called !== undefined && !namesOf(name).includes(outside.called)) return;
+  const command = addSummary(program, name);
   if (completions) completionsByCommand.set(command, completions);
   const sources = sourcesOf({ ...flags, ...common }).filter((source) => source.setting.help !== "");
   const units = new Set(sources.flatMap((source) => UNITS[source.setting.argument]?.help ?? []));
-  command.description(description).addHelpText("after", ["", ...units, footer].join("\n").replace(/^\n(?=\n)/, ""));
+  command.addHelpText("after", ["", ...units, footer].join("\n").replace(/^\n(?=\n)/, ""));
   const options = sources.map((source) => [source.path, optionOf(source.flag, source.setting)] as const);
   for (const [, option] of options) command.addOption(option);
   const secrets = sources.filter((source) => !isFlag(source.setting));

@@ -1,7 +1,7 @@
 import type { Command } from "commander";
 
 import { InvalidArgumentError } from "../../runtime/index.js";
-import { addCommand, completionsByCommand, PATH } from "./command.js";
+import { addCommand, completionsByCommand, PATH, type CommandSpec } from "./command.js";
 import { Exit, type Outside } from "./outside.js";
 
 /** The completions for a flag's value or an argument: a list of words, file names, or none for free text. */
@@ -33,10 +33,8 @@ export function completionCommand(
   outside: Outside,
   allCommands: () => Promise<readonly Command[]>,
 ): void {
-  const description = "print a completion script for bash, zsh or fish";
-  const spec = {
-    usage: "completion <shell>",
-    description,
+  const spec: CommandSpec = {
+    name: "completion",
     flags: {},
     footer: FOOTER,
     completions: Object.keys(SCRIPTS),

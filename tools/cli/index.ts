@@ -1,6 +1,7 @@
 import { Command } from "commander";
 
 import type { Outside } from "./outside.js";
+import { addSummary, COMMAND_NAMES } from "./summaries.js";
 
 type Add = (program: Command, outside: Outside) => void;
 
@@ -10,7 +11,7 @@ const FILES: readonly (readonly [commands: string, load: () => Promise<Add>])[] 
   ["check", async () => (await import("./check.js")).checkCommand],
   ["sweep", async () => (await import("./sweep/sweep.js")).sweepCommand],
   ["cluster", async () => (await import("./cluster/cluster.js")).clusterCommand],
-  ["serve", loadServe],
+  ["serve", async () => (await import("./cluster/serve.js")).serveCommand],
   [
     "get put set append del delete rm cas increment incr touch ttl",
     async () => (await import("./keys/store.js")).storeCommands,
@@ -44,6 +45,15 @@ export async function addCommands(program: Command, outside: Outside, name = "")
   for (const add of adds) add(program, own.length > 0 ? { ...outside, called: name } : outside);
 }
 
+/** Adds what the command line `argv` needs. The overview, the version and a mistyped command need only the summaries. */
+export async function addCommandsFor(program: Command, outside: Outside, argv: readonly string[]): Promise<void> {
+  const isCommand = (word: string): boolean => FILES.some(([commands]) => commands.split(" ").includes(word));
+  const [first, second] = argv;
+  if (argv.some(isCommand)) return addCommands(program, outside, first === "help" ? second : first);
+  // Every command has this flag. With it, the overview shows "[options]".
+  for (const name of COMMAND_NAMES) addSummary(program, name).option("--json");
+}
+
 /** Moves the command to the front, so that its flags may also stand before it: `kvraft --json get k`. */
 export function commandFirst(argv: readonly string[]): readonly string[] {
   for (let i = 0; i < argv.length; i++) {
@@ -54,13 +64,6 @@ export function commandFirst(argv: readonly string[]): readonly string[] {
     if (word !== "--json" && !word.includes("=")) i++;
   }
   return argv;
-}
-
-/** Node opens all the modules of an import at once, which can exceed a low limit on open files. So the lower layers go first. */
-async function loadServe(): Promise<Add> {
-  await import("../../transport/index.js");
-  await import("../../kvraft/internal.js");
-  return (await import("./cluster/serve.js")).serveCommand;
 }
 
 async function loadCompletion(): Promise<Add> {

@@ -14,7 +14,7 @@ import { supervise, type JobResult } from "../labs/student/supervise.js";
 import { chooseTests, OWN_SUITES, partsAfter, type Chosen } from "../labs/student/tests.js";
 import { SUITES } from "../labs/suites/index.js";
 import type { Part } from "../labs/test.js";
-import { addCommand, readFlags } from "./command.js";
+import { addCommand, readFlags, type CommandSpec } from "./command.js";
 import { grade, gradeFlags, pointsText } from "./lab-grade.js";
 import { Exit, type Outside } from "./outside.js";
 import { visible } from "./visible.js";
@@ -51,11 +51,9 @@ With grade: 0 all hand-ins were graded, 3 one was not, 6 --out cannot be written
 
 /** Adds `kvraft lab`, which runs the test suites of MIT 6.824 on a student's own Raft. */
 export function labCommand(program: Command, outside: Outside): void {
-  const description = "test your own Raft with the suites of MIT 6.824";
-  const usage = "lab [part|test|init|grade|points] [file|folder...]";
   const flags = { ...labFlags, ...gradeFlags };
   const completions = [...Object.keys(SUITES), "init", "grade", "points"];
-  const spec = { usage, description, flags, footer, completions };
+  const spec: CommandSpec = { name: "lab", flags, footer, completions };
   addCommand(program, outside, spec, async (texts, [what, ...targets]) => {
     const { out } = outside;
     const given = { ...readFlags(flags, texts), json: texts["json"] !== undefined };

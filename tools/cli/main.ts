@@ -6,7 +6,7 @@ import { Command, CommanderError } from "commander";
 
 import { GcPacer, setGcPacer } from "../../runtime/gc-pacing.js";
 import { nearest } from "../../runtime/index.js";
-import { addCommands, commandFirst } from "./index.js";
+import { addCommandsFor, commandFirst } from "./index.js";
 import { handleStreamErrors, outliveTerminal } from "./output.js";
 import { Exit, nodeOutside, processOutside, type Outside } from "./outside.js";
 import { onHangUp } from "./signals.js";
@@ -35,7 +35,7 @@ export async function main(given: readonly string[], outside: Outside = processO
     .showHelpAfterError("(run with --help for usage)")
     .exitOverride()
     .configureOutput({ writeOut: outside.out, writeErr: outside.err });
-  await addCommands(program, outside, argv[0]);
+  await addCommandsFor(program, outside, argv);
   for (const command of program.commands) command.copyInheritedSettings(program);
   const [typed = ""] = argv;
   const known = ["help", ...program.commands.flatMap((command) => [command.name(), ...command.aliases()])];

@@ -16,6 +16,7 @@ import { connect, type KvClient } from "../../server/connect.js";
 import { addCommand, bareNumber, readFlags, warn, type Texts } from "./command.js";
 import { Exit, EXIT_CODES_HELP, type Outside } from "./outside.js";
 import { flagsGiven, withFlags } from "./suggestions.js";
+import type { CommandName } from "./summaries.js";
 import { visible } from "./visible.js";
 
 export { CLUSTER_FILE };
@@ -133,8 +134,7 @@ type Action<C, A> = (context: C, args: A, texts: Texts) => Promise<CommandResult
 /** Validates and completes the arguments before connecting. */
 type Prepare<A> = (args: readonly string[], texts: Texts) => Promise<A>;
 export type AddAction<C = ClientContext> = <A = readonly string[]>(
-  usage: string,
-  description: string,
+  name: CommandName,
   action: Action<C, A>,
   own?: Settings,
   prepare?: Prepare<A>,
@@ -163,8 +163,8 @@ export function addActionsOn<C>(
   no: (text: string) => void,
   target: Target<C>,
 ): AddAction<C> {
-  return (usage, description, action, own = {}, prepare, footer = "", ifUnreachable) => {
-    const spec = { usage, description, flags: { ...own, ...target.flags }, footer: footer + EXIT_CODES_HELP };
+  return (name, action, own = {}, prepare, footer = "", ifUnreachable) => {
+    const spec = { name, flags: { ...own, ...target.flags }, footer: footer + EXIT_CODES_HELP };
     addCommand(program, outside, spec, async (texts, given) => {
       readFlags(own, texts);
       const args = prepare === undefined ? (given as never) : await prepare(given, texts);

@@ -26,8 +26,6 @@ const playFlags = {
 
 /** Adds `kvraft play`, which shows a simulated cluster in the browser. */
 export function playCommand(program: Command, outside: Outside): void {
-  const description =
-    "watch a simulated cluster in the browser: crash servers, cut links, drop messages, and see how Raft reacts";
   const footer = `
 A lesson is one of ${lessonsInOrder().join(", ")};
 or a file of your own.
@@ -36,8 +34,7 @@ Examples:
   kvraft play
   kvraft play figure-8
   kvraft play --out index.html`;
-  const usage = "play [lesson]";
-  addCommand(program, outside, { usage, description, flags: playFlags, footer }, async (texts, [lesson]) => {
+  addCommand(program, outside, { name: "play", flags: playFlags, footer }, async (texts, [lesson]) => {
     const { check, noOpen, out, port } = readFlags(playFlags, texts);
     const isJson = texts["json"] !== undefined;
     if (check) {

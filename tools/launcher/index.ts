@@ -2,6 +2,7 @@
 
 export { Child, type ChildOptions } from "./child.js";
 export { LocalCluster, type LocalClusterOptions } from "./cluster.js";
+export { copyPackedFiles, installedDirectory, installPackage } from "./package.js";
 export { addresses, freePorts, LOOPBACK } from "./ports.js";
 export { Program, type Json, type ProgramOptions } from "./program.js";
 export { buildRelease, COMPATIBLE_RELEASES, releaseDirectory, RELEASES, type Release } from "./releases.js";

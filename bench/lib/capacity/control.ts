@@ -5,11 +5,14 @@
 
 import { setImmediate as nextTurn } from "node:timers/promises";
 
-import { realRuntime, type Clock } from "../../../runtime/index.js";
-import { KvNode } from "../../../server/node.js";
-import { streamChunks } from "../../../service/snapshot-chunks.js";
+import type * as Runtime from "../../../runtime/index.js";
+import type * as Server from "../../../server/node.js";
+import { requireInstalled } from "../package.js";
 import { answer } from "./ipc.js";
 import type { Pace } from "./system.js";
+
+const { realRuntime } = requireInstalled("kvraft") as typeof Runtime;
+const { KvNode } = requireInstalled("kvraft/server") as typeof Server;
 
 let isHurried = false;
 
@@ -25,9 +28,9 @@ KvNode.prototype.start = function (...args) {
   return start.apply(this, args);
 };
 
-const clocks = Object.getPrototypeOf(realRuntime().clock) as Clock;
+const clocks = Object.getPrototypeOf(realRuntime().clock) as Runtime.Clock;
 const { sleep } = clocks;
 clocks.sleep = function (...args) {
-  const isSkipped = isHurried && new Error("the callers").stack?.includes(streamChunks.name);
+  const isSkipped = isHurried && new Error("the callers").stack?.includes("streamChunks");
   return isSkipped ? nextTurn() : sleep.apply(this, args);
 };

@@ -1,12 +1,11 @@
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { fileURLToPath } from "node:url";
 
 import type { Child } from "../../../tools/launcher/index.js";
 import { Nodes, type ArgumentsOf } from "../nodes.js";
+import { PROGRAM } from "../package.js";
 
-const PROGRAM = fileURLToPath(new URL("../../../tools/cli/main.js", import.meta.url));
 const PROBE = new URL("../probe.js", import.meta.url).href;
 const POLL_MS = 20;
 export const REST_MS = 3000;

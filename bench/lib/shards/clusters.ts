@@ -1,8 +1,5 @@
-import { fileURLToPath } from "node:url";
-
 import { isLeader, Nodes, serving } from "../nodes.js";
-
-const PROGRAM = fileURLToPath(new URL("../../../tools/cli/main.js", import.meta.url));
+import { PROGRAM } from "../package.js";
 
 /** Starts three `kvraft serve`, and waits for their leader. */
 export async function startNodes(folder: string): Promise<Nodes> {

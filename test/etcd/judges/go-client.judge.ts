@@ -7,7 +7,7 @@ import { basename, join } from "node:path";
 import { beforeAll, expect, test } from "vitest";
 
 import { freePorts } from "../../../tools/launcher/index.js";
-import { NODE_PROGRAM } from "../../harness/process/processes.js";
+import { PROGRAM } from "../../harness/process/processes.js";
 import { byDepth } from "../../harness/runner/depth.js";
 import { Child, run, scratchDirectory } from "./children.js";
 import { CAN_SHARE, onSharedNodes } from "./go-client-sharing.js";
@@ -129,7 +129,7 @@ for (const name of apart.toSorted((a, b) => Number(b === SLOWEST) - Number(a ===
   test.concurrent(name, async () => {
     const electionTimeout = RACING.has(name) ? "400ms" : "1s";
     await runTest(name, {
-      JUDGE_COMMAND: JSON.stringify([process.execPath, NODE_PROGRAM, "serve", `--election-timeout=${electionTimeout}`]),
+      JUDGE_COMMAND: JSON.stringify([process.execPath, PROGRAM, "serve", `--election-timeout=${electionTimeout}`]),
       JUDGE_PORTS: (await freePorts(9)).join(" "),
       JUDGE_DIRECTORY: directory,
     });

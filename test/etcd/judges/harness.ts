@@ -11,7 +11,7 @@ import {
   type Child as Server,
 } from "../../../tools/launcher/index.js";
 import { ROOT } from "../../harness/documents.js";
-import { NODE_PROGRAM } from "../../harness/process/processes.js";
+import { PROGRAM } from "../../harness/process/processes.js";
 import { mainOf } from "../../releases/directories.js";
 import { adopt, Child, eventually, scratchDirectory, whileRunning } from "./children.js";
 import { gateway, type Identity } from "./gateway.js";
@@ -53,7 +53,7 @@ export class Cluster extends LocalCluster {
   readonly #etcdPorts: readonly number[];
 
   protected constructor({ nodes, etcdPorts }: Place) {
-    super({ script: NODE_PROGRAM, nodes, folder: scratchDirectory() });
+    super({ script: PROGRAM, nodes, folder: scratchDirectory() });
     this.#etcdPorts = etcdPorts;
   }
 

@@ -13,7 +13,7 @@ import { openSnapshot } from "../../../storage/snapshots.js";
 import { LocalCluster, until as poll, type Json, type ProgramOptions } from "../../../tools/launcher/index.js";
 import { byDepth } from "../runner/depth.js";
 import { until } from "../waiting.js";
-import { NODE_PROGRAM } from "./processes.js";
+import { PROGRAM } from "./processes.js";
 
 const ELECTION_MS = 20_000;
 const SAME_MS = 30_000;
@@ -53,7 +53,7 @@ export class ProcessCluster extends LocalCluster {
   /** Starts none of the nodes yet. */
   constructor(options: ProcessClusterOptions) {
     const { settings, links } = options;
-    super({ script: NODE_PROGRAM, nodes: links.nodes });
+    super({ script: PROGRAM, nodes: links.nodes });
     this.#options = options;
     this.#client = this.connect();
     onTestFinished(async () => {

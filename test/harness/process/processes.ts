@@ -1,43 +1,33 @@
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
+import { fileURLToPath, pathToFileURL } from "node:url";
 
 import { onTestFinished } from "vitest";
 
 import { shell } from "../../../runtime/index.js";
-import { Program as LaunchedProgram, type ProgramOptions } from "../../../tools/launcher/index.js";
-import { byDepth } from "../runner/depth.js";
-import { bundledNodeIn, CURRENT_BUNDLE } from "./bundled-node.js";
+import { installedDirectory, Program as LaunchedProgram, type ProgramOptions } from "../../../tools/launcher/index.js";
 
 export type { Json } from "../../../tools/launcher/index.js";
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));
 
-/** The program, which `test/harness/runner/compiled.ts` has built of today's sources. */
-export const PROGRAM = join(root, "dist/tools/cli/main.js");
+/** The command `kvraft` as users get it. `test/harness/runner/compiled.ts` has built it from today's sources. */
+export const PROGRAM = join(installedDirectory(root), "kvraft.cjs");
 
-/** The script that starts the nodes of a cluster. A shallow run uses the bundle of the same code, which halves the cost of a start. */
-export const NODE_PROGRAM = byDepth(bundledNodeIn(CURRENT_BUNDLE), PROGRAM);
+/** The URL of `kvraft/server` in the same package. */
+export const BUILT_SERVER = pathToFileURL(join(installedDirectory(root), "dist/bundle/esm/server.js")).href;
 
-/** The bundle from which `kvraft` runs short commands. It starts in less than half the time. */
-export const BUNDLED_PROGRAM = join(root, "dist/tools/cli/kvraft.cjs");
-
-/**
- * The command `kvraft` as a shell script. It runs nodes from `NODE_PROGRAM`, and the other commands from the
- * bundle, as the installed command does. It names the compile cache itself, because the tests give their shells almost no variables.
- */
-const KVRAFT_SCRIPT = shell`program=${BUNDLED_PROGRAM}
-case $1 in serve | cluster) program=${NODE_PROGRAM} ;; esac
-NODE_COMPILE_CACHE=${process.env["NODE_COMPILE_CACHE"] ?? ""} exec ${process.execPath} "$program" "$@"`;
+/** The command as a shell script. It names the compile cache, because the tests give their shells almost no variables. */
+const KVRAFT_SCRIPT = shell`NODE_COMPILE_CACHE=${process.env["NODE_COMPILE_CACHE"] ?? ""} exec ${process.execPath} ${PROGRAM} "$@"`;
 
 /** Returns a script that runs `line`. If that begins with `kvraft` or `npx kvraft`, the program replaces the shell. */
 export function scriptFor(line: string): string {
   return `kvraft() {\n${KVRAFT_SCRIPT}\n}\n${line.replace(/^npx /, "")}`;
 }
 
-/** A `kvraft --json` process that is killed when the test ends. Its default script is `NODE_PROGRAM`. */
+/** A `kvraft --json` process that is killed when the test ends. Its default script is `PROGRAM`. */
 export class Program extends LaunchedProgram {
   constructor(args: readonly string[], options: Partial<ProgramOptions> = {}) {
-    super(args, { script: NODE_PROGRAM, ...options });
+    super(args, { script: PROGRAM, ...options });
     onTestFinished(() => this.signal("SIGKILL"));
   }
 }

@@ -2,14 +2,11 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
-import { pathToFileURL } from "node:url";
 
 import { onTestFinished } from "vitest";
 
 import { openStore } from "../../../server/index.js";
-import { ROOT } from "../documents.js";
-
-export const BUILT_SERVER = pathToFileURL(`${ROOT}/dist/server/index.js`).href;
+import { BUILT_SERVER } from "./processes.js";
 
 /** Opens a shared store in this process, until the test ends. */
 export async function share(dataDir: string, options = {}) {

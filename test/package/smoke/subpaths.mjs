@@ -1,5 +1,5 @@
 // Imports every path that the installed package offers, and looks for the names that the documentation promises there.
-import { readFileSync } from "node:fs";
+import { readdirSync, readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 
 const promised = {
@@ -49,9 +49,12 @@ for (const subpath of Object.keys(manifest.exports)) {
   console.log(`${path}: ${Object.keys(module).length} names`);
 }
 
+const chunks = "node_modules/kvraft/dist/bundle/esm";
+const notices = readdirSync(chunks)
+  .flatMap((file) => readFileSync(`${chunks}/${file}`, "utf8").match(/^\/\*!\n[^]*(Copyright|License)/gm) ?? [])
+  .join("");
 // The build has inlined these. msgpackr would also bring native code, which must not parse unauthenticated input.
 for (const name of ["commander", "cross-spawn", "jsonc-parser", "msgpackr", "p-retry", "prom-client"]) {
   if (name in manifest.dependencies) throw new Error(`${name} is inlined, and need not be installed`);
-  const copy = readFileSync(`node_modules/kvraft/dist/vendor/${name}.js`, "utf8");
-  if (!/^\/\*!\n[^]*(Copyright|License)/m.test(copy)) throw new Error(`the copy of ${name} lacks its licence`);
+  if (!notices.includes(`\n${name}@`)) throw new Error(`the copy of ${name} lacks its licence`);
 }

@@ -271,7 +271,7 @@ function targetsOf(file: SourceFile): Set<string> {
 
 interface Manifest {
   readonly files?: readonly string[];
-  readonly exports: Readonly<Record<string, string | { readonly default: string }>>;
+  readonly exports: Readonly<Record<string, string | { readonly types: { readonly default: string } }>>;
   readonly bin?: Readonly<Record<string, string>>;
   readonly scripts: Readonly<Record<string, string>>;
   readonly dependencies?: Readonly<Record<string, string>>;
@@ -281,7 +281,7 @@ interface Manifest {
 /** Lists the entry points: exports, bin, scripts, tests, configuration files, pages, and sources that ship uncompiled. */
 export function entriesOf(manifest: Manifest, paths: readonly string[]): string[] {
   const built = [
-    ...Object.values(manifest.exports).map((entry) => (typeof entry === "string" ? entry : entry.default)),
+    ...Object.values(manifest.exports).map((entry) => (typeof entry === "string" ? entry : entry.types.default)),
   ];
   built.push(...Object.values(manifest.bin ?? {}));
   for (const script of Object.values(manifest.scripts)) built.push(...(script.match(/[\w./-]+\.[jt]s\b/g) ?? []));
@@ -292,7 +292,7 @@ export function entriesOf(manifest: Manifest, paths: readonly string[]): string[
         posix
           .normalize(path)
           .replace(/^(dist|build)\//, "")
-          .replace(/\.js$/, ".ts"),
+          .replace(/\.(js|d\.ts)$/, ".ts"),
       );
   }
   const shipped = (path: string): boolean => (manifest.files ?? []).some((folder) => path.startsWith(`${folder}/`));
@@ -305,8 +305,8 @@ export function entriesOf(manifest: Manifest, paths: readonly string[]): string[
 /** Relative imports name an existing file and end in .js; others are Node's, or packages that package.json names. */
 export function specifierProblems(tree: Tree, manifest: Manifest): string[] {
   const problems: string[] = [];
-  const runtimePackages = [...Object.keys(manifest.dependencies ?? {}), ...INLINED.map((name) => name.split("/")[0]!)];
-  const allPackages = [...runtimePackages, ...Object.keys(manifest.devDependencies ?? {})];
+  const runtimePackages = [...Object.keys(manifest.dependencies ?? {}), ...INLINED];
+  const allPackages = ["kvraft", ...runtimePackages, ...Object.keys(manifest.devDependencies ?? {})];
   for (const file of tree.values()) {
     const forDevelopment = /^(test|bench|scripts)\/|^[^/]+\.config\.ts$/.test(file.path);
     const packages = forDevelopment ? allPackages : file.path.startsWith("examples/") ? ["kvraft"] : runtimePackages;

@@ -1,9 +1,8 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { readdirSync, writeFileSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { join } from "node:path";
 import { text as readAll } from "node:stream/consumers";
-import { pathToFileURL } from "node:url";
 
 import { expect, test } from "vitest";
 
@@ -11,7 +10,7 @@ import * as server from "../../../server/index.js";
 import { paxosSettings, resolvePaxosConfig } from "../../../server/mypaxos/config.js";
 import { bare, documented, readText, ROOT, tableOf, withTable } from "../../harness/documents.js";
 import { freePorts, scratch } from "../../harness/process/nodes.js";
-import { PROGRAM } from "../../harness/process/processes.js";
+import { BUILT_SERVER } from "../../harness/process/processes.js";
 
 const page = readText("docs/use/paxos-groups.md");
 const FOLDER = "examples/paxos-groups";
@@ -57,7 +56,7 @@ test("the example prints what the page shows", { tags: "slow" }, async () => {
   const adapt = (text: string): string =>
     text
       .replace(/3333[345]/g, (port) => String(ports[Number(port) - 33_333]))
-      .replace('"kvraft/server"', JSON.stringify(pathToFileURL(join(dirname(PROGRAM), "../../server/index.js")).href));
+      .replace('"kvraft/server"', JSON.stringify(BUILT_SERVER));
   for (const name of readdirSync(`${ROOT}${FOLDER}`))
     writeFileSync(join(folder, name), adapt(readText(`${FOLDER}/${name}`)));
   const child = spawn(process.execPath, [join(folder, "example.mjs")], { stdio: ["ignore", "pipe", "pipe"] });

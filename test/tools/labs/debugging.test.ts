@@ -12,7 +12,7 @@ import { RAFT } from "../../../tools/labs/subjects.js";
 import { SUITES } from "../../../tools/labs/suites/index.js";
 import { readText, ROOT } from "../../harness/documents.js";
 import { freePorts, scratch } from "../../harness/process/nodes.js";
-import { BUNDLED_PROGRAM } from "../../harness/process/processes.js";
+import { PROGRAM } from "../../harness/process/processes.js";
 import { runSeeds } from "../../harness/runner/lab-seeds.js";
 import { withinRunLimit } from "../../harness/runner/run-limit.js";
 
@@ -37,7 +37,7 @@ test("under node --inspect, the student's code gets the port and stops at the ri
   const raft = readText("examples/minimal/raft.ts").replace("this.currentTerm++;", "debugger; $&");
   writeFileSync(join(cwd, "raft.ts"), raft);
   writeFileSync(join(cwd, "debugger.cjs"), DEBUGGER);
-  const args = [`--inspect=${port}`, "--require=./debugger.cjs", BUNDLED_PROGRAM, "lab", "initial election"];
+  const args = [`--inspect=${port}`, "--require=./debugger.cjs", PROGRAM, "lab", "initial election"];
   const { status, stdout } = spawnSync(process.execPath, args, { cwd, encoding: "utf8" });
   expect(stdout).toContain(`raft.ts debugger; this.currentTerm++; ws://127.0.0.1:${port}/`);
   expect(status).toBe(0);

@@ -14,7 +14,7 @@ import { defaultPoints, pointsOf, sum } from "../../../tools/labs/grading/points
 import * as labs from "../../../tools/labs/index.js";
 import { watchedLabs } from "../../../tools/labs/student/shipped.js";
 import { readText } from "../../harness/documents.js";
-import { BUNDLED_PROGRAM } from "../../harness/process/processes.js";
+import { PROGRAM } from "../../harness/process/processes.js";
 import { edited, SOLUTIONS } from "./solutions-2025.js";
 import { STYLE_FILES, STYLE_IMPORTS, STYLES } from "./styles.js";
 
@@ -138,7 +138,7 @@ function write(files: Record<string, string>): void {
 
 /** Starts the command in a process group of its own. */
 function start(...args: string[]) {
-  const child = spawn(process.execPath, [BUNDLED_PROGRAM, "lab", ...args], { cwd: folder, detached: true });
+  const child = spawn(process.execPath, [PROGRAM, "lab", ...args], { cwd: folder, detached: true });
   let out = "";
   child.stdout.setEncoding("utf8").on("data", (text) => (out += text));
   child.stderr.resume();

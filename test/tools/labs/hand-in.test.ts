@@ -9,13 +9,12 @@ import { expect, onTestFinished, test } from "vitest";
 
 import { packPackage } from "../../../tools/labs/student/tarball.js";
 import { ROOT } from "../../harness/documents.js";
-import { BUNDLED_PROGRAM } from "../../harness/process/processes.js";
 
 // This test has no registry, so tar takes the place of npm. `.ci/run` does the same with a real `npm install`.
 test("a project runs in another folder, from the copy of the package that it holds", () => {
   const folder = mkdtempSync(join(tmpdir(), "kvraft-hand-in-"));
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
-  execFileSync(process.execPath, [BUNDLED_PROGRAM, "lab", "init", "student/my-raft"], { cwd: folder });
+  execFileSync(process.execPath, [join(ROOT, "kvraft.cjs"), "lab", "init", "student/my-raft"], { cwd: folder });
   const project = join(folder, "handed-in");
   cpSync(join(folder, "student/my-raft"), project, { recursive: true });
   rmSync(join(folder, "student"), { recursive: true });

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 
 import { ROOT } from "../../harness/documents.js";
-import { BUNDLED_PROGRAM } from "../../harness/process/processes.js";
+import { PROGRAM } from "../../harness/process/processes.js";
 import { labIn, skeletonOf } from "./project-folder.js";
 
 let folder = "";
@@ -108,7 +108,7 @@ test("the workflow of a new project prints the table and the hints, and fails", 
   const cwd = join(folder, "my-raft");
   const [, step] = readFileSync(join(cwd, ".github/workflows/grade.yml"), "utf8").split("run: |\n");
   const script = step!.replace("npx --no-install kvraft", '"$0" "$1"').replace("2A,2B,2C,2D", "2A");
-  const { status, stdout } = spawnSync("bash", ["-ec", script, process.execPath, BUNDLED_PROGRAM], {
+  const { status, stdout } = spawnSync("bash", ["-ec", script, process.execPath, PROGRAM], {
     cwd,
     encoding: "utf8",
   });

@@ -3,7 +3,7 @@ import { readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
 import { readText, ROOT } from "../../harness/documents.js";
-import { BUNDLED_PROGRAM } from "../../harness/process/processes.js";
+import { PROGRAM } from "../../harness/process/processes.js";
 
 const SKELETONS = "tools/labs/project";
 
@@ -14,7 +14,7 @@ export interface LabRun {
 
 /** Runs `kvraft lab` in `folder`. */
 export function labIn(folder: string, args: readonly string[]): LabRun {
-  const { status, stdout, stderr } = spawnSync(process.execPath, [BUNDLED_PROGRAM, "lab", ...args], {
+  const { status, stdout, stderr } = spawnSync(process.execPath, [PROGRAM, "lab", ...args], {
     cwd: folder,
     encoding: "utf8",
   });

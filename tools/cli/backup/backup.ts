@@ -7,7 +7,7 @@ import { backupFromDirectory } from "../../../server/backup/directory.js";
 import { toEtcdFormat } from "../../../server/backup/etcd-format.js";
 import { FORMATS, type BackupProgress, type CommonBackupOptions } from "../../../server/backup/options.js";
 import { DEFAULT_GROUP } from "../../../server/config/settings.js";
-import { addCommand, readFlags, warn, type Texts } from "../command.js";
+import { addCommand, readFlags, warn, type CommandSpec, type Texts } from "../command.js";
 import { interruptible } from "../interruption.js";
 import { storeFlags, withStore } from "../store-options.js";
 import { Exit, type Outside } from "../outside.js";
@@ -47,9 +47,7 @@ const etcdHoldsOnly = (group: string): string =>
 /** Adds `kvraft backup`. */
 export function backupCommand(program: Command, outside: Outside): void {
   const { group: _, ...connection } = storeFlags;
-  const description =
-    'save all groups, or a whole sharded store, to a file while the cluster runs; "-" writes to a pipe';
-  const spec = { usage: "backup <file>", description, flags: { ...ownFlags, ...connection } };
+  const spec: CommandSpec = { name: "backup", flags: { ...ownFlags, ...connection } };
   addCommand(program, outside, spec, async (texts, [file = ""]) => {
     const { format, group, keep, fromDir, ...stored } = readFlags(ownFlags, texts);
     checkTarget(file, texts, outside);

@@ -16,9 +16,7 @@ import { describeBackup, fileBytes } from "./files.js";
 
 /** Adds `kvraft inspect`, which reads a backup or a data directory without modifying it. */
 export function inspectCommand(program: Command, outside: Outside): void {
-  const description =
-    "show the contents of a backup, a file of etcd, or a data, node or group directory, and any corruption";
-  addCommand(program, outside, { usage: "inspect <path>", description, flags: {} }, async (texts, [path = ""]) => {
+  addCommand(program, outside, { name: "inspect", flags: {} }, async (texts, [path = ""]) => {
     if (isFile(path)) {
       const bar = new ProgressBar({ write: outside.err, isTerminal: outside.isTerminal && !texts["json"] });
       const backup = await inspectBackup(withHints(fileBytes(path, outside), path, bar)).finally(() => bar.clear());

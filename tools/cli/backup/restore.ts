@@ -64,10 +64,7 @@ const ownFlags = {
 
 /** Adds `kvraft restore`, which writes the data directories of a new cluster. */
 export function restoreCommand(program: Command, outside: Outside): void {
-  const description = 'make a new cluster from a backup or a snapshot of etcd, offline; "-" reads standard input';
-  addCommand(program, outside, { usage: "restore <file>", description, flags: ownFlags }, (texts, [file = ""]) =>
-    run(file, texts, outside),
-  );
+  addCommand(program, outside, { name: "restore", flags: ownFlags }, (texts, [file = ""]) => run(file, texts, outside));
 }
 
 async function run(file: string, texts: Texts, outside: Outside): Promise<number> {

@@ -21,9 +21,8 @@ const benchFlags = {
 
 /** Adds `kvraft bench`, which measures the throughput and latency of a running cluster. */
 export function benchCommand(program: Command, outside: Outside): void {
-  const description = "benchmark a running cluster; writes keys bench000, bench001, ... and deletes them afterwards";
   const flags = { ...benchFlags, ...clientFlags };
-  addCommand(program, outside, { usage: "bench", description, flags }, (texts) => {
+  addCommand(program, outside, { name: "bench", flags }, (texts) => {
     const { clients, ...rest } = readFlags(benchFlags, texts);
     return withClient(texts, outside, async ({ client, limits }) => {
       const { seconds, keys, valueBytes } = rest;

@@ -59,9 +59,7 @@ const clusterFlags = {
 };
 
 export function clusterCommand(program: Command, outside: Outside): void {
-  const description =
-    "run a cluster on this machine, one process per node, until Ctrl-C; a node that exits is restarted";
-  addCommand(program, outside, { usage: "cluster", description, flags: clusterFlags }, (texts) =>
+  addCommand(program, outside, { name: "cluster", flags: clusterFlags }, (texts) =>
     runCluster(readFlags(clusterFlags, texts), texts["json"] !== undefined, outside),
   );
 }

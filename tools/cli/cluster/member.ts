@@ -38,8 +38,7 @@ An accepted change goes on if this command is interrupted. Repeat the command to
 /** Adds `kvraft member` with its actions list, add, remove and replace. */
 export function memberCommand(program: Command, outside: Outside): void {
   addActions(program, outside, outside.out)(
-    "member <list|add|remove|replace> [node] [successor]",
-    "list or change the cluster's nodes",
+    "member",
     (context, args, texts) => (args[0] === "list" ? list(context) : makeChange(context, args, texts, outside)),
     memberFlags,
     async ([typed = "", ...given], texts) => {

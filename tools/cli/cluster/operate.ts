@@ -57,27 +57,19 @@ export function operateCommands(program: Command, outside: Outside): void {
       await diagnoser.close();
     }
   };
-  add("status", "show what is wrong and what to do, and the state of each node", status, statusFlags);
-  add(
-    "transfer [node]",
-    "transfer leadership to this node (default: the most up-to-date one)",
-    async ({ client, limits }, [node]) => {
-      const leader = await client.transferLeadership(idOf(node), limits);
-      return { json: { leader }, text: `node ${leader} leads` };
-    },
-  );
-  add(
-    "snapshot [node]",
-    "take a snapshot on this node (default: on all nodes)",
-    async ({ client, group, slowLimits }, [text]) => {
-      const node = idOf(text);
-      const taken: { node: number; index: number }[] = [];
-      for (const id of node === undefined ? client.nodes : [node]) {
-        const { groups } = await client.snapshot(id, slowLimits);
-        taken.push({ node: id, index: groups[group]?.snapshotIndex ?? 0 });
-      }
-      const lines = taken.map((each) => `node ${each.node} has a snapshot up to entry ${each.index}`);
-      return { json: taken, text: lines.join("\n") };
-    },
-  );
+  add("status", status, statusFlags);
+  add("transfer", async ({ client, limits }, [node]) => {
+    const leader = await client.transferLeadership(idOf(node), limits);
+    return { json: { leader }, text: `node ${leader} leads` };
+  });
+  add("snapshot", async ({ client, group, slowLimits }, [text]) => {
+    const node = idOf(text);
+    const taken: { node: number; index: number }[] = [];
+    for (const id of node === undefined ? client.nodes : [node]) {
+      const { groups } = await client.snapshot(id, slowLimits);
+      taken.push({ node: id, index: groups[group]?.snapshotIndex ?? 0 });
+    }
+    const lines = taken.map((each) => `node ${each.node} has a snapshot up to entry ${each.index}`);
+    return { json: taken, text: lines.join("\n") };
+  });
 }

@@ -41,9 +41,8 @@ const ownFlags = {
 };
 
 export function serveCommand(program: Command, outside: Outside): void {
-  const description = "run one node of a cluster, until SIGTERM or SIGINT; SIGHUP reloads secrets and certificates";
   const flags = { ...ownFlags, ...nodeFlags };
-  addCommand(program, outside, { usage: "serve", description, flags }, (texts) => serve(texts, outside));
+  addCommand(program, outside, { name: "serve", flags }, (texts) => serve(texts, outside));
   program.hook("preSubcommand", ({ args }, command) => {
     const message = command.name() === "serve" ? etcdFlagsError(args) : null;
     if (message !== null) command.error(message);

@@ -57,8 +57,7 @@ const actions: Readonly<Record<string, Action>> = { add, list, remove };
 /** Adds `kvraft user` with its actions add, list and remove. */
 export function userCommand(program: Command, outside: Outside): void {
   addActions(program, outside, outside.err)(
-    "user <add|list|remove> [name]",
-    "manage the cluster's users; add prints the secret of a new user",
+    "user",
     async (context, [action = "", name = ""], texts) => {
       if (action !== "list") await warnIfOneGroup(context, outside);
       return (actions[action] as Action)(context, name, texts, outside);

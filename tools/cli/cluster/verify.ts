@@ -38,7 +38,7 @@ export function verifyCommand(program: Command, outside: Outside): void {
     const text = forThisCluster([...clusters.flatMap(describe), ...summary].join("\n"), texts);
     return { json: { isIntact, clusters }, text, isNo: !isIntact };
   };
-  addActions(program, outside, outside.out)("verify", "compare the replicas' states, and check their files", verify);
+  addActions(program, outside, outside.out)("verify", verify);
 }
 
 /** If the cluster holds a shard map, checks each other cluster of the store once. */

@@ -13,7 +13,7 @@ import {
 import { bytes, count } from "../../../server/monitoring/figures.js";
 import { supports } from "../../../service/features.js";
 import { counted, writeBackupFile, writeBackupOut } from "../backup/files.js";
-import { addCommand, readFlags, warn } from "../command.js";
+import { addCommand, readFlags, warn, type CommandSpec } from "../command.js";
 import { interruptible } from "../interruption.js";
 import { blame } from "../options.js";
 import { isOfDirectory, storeFlags, withStore, type StoreContext } from "../store-options.js";
@@ -38,9 +38,8 @@ Locks are left out, and without --leased so are the keys of leases, because thei
 
 /** Adds `kvraft export`. */
 export function exportCommand(program: Command, outside: Outside): void {
-  const description = "write keys, values and TTLs as JSON lines to a file, or to standard output";
   const flags = { ...exportFlags, ...storeFlags };
-  const spec = { usage: "export [file]", description, flags, footer: FOOTER + EXIT_CODES_HELP };
+  const spec: CommandSpec = { name: "export", flags, footer: FOOTER + EXIT_CODES_HELP };
   addCommand(program, outside, spec, async (texts, [file = "-"]) => {
     const { prefix = "", leased } = readFlags(exportFlags, texts);
     checkArguments([prefix]);

@@ -6,7 +6,7 @@ import { MAX_TTL_MS } from "../../../kvraft/commands.js";
 import { boolean, KeyMap, KvraftError, nonEmpty, realRuntime, setting, timeOfDay } from "../../../runtime/index.js";
 import { count } from "../../../server/monitoring/figures.js";
 import { counted, fileBytes } from "../backup/files.js";
-import { addCommand, readFlags } from "../command.js";
+import { addCommand, readFlags, type CommandSpec } from "../command.js";
 import { isSame } from "../keys/cells.js";
 import { storeFlags, withStore, type StoreContext } from "../store-options.js";
 import { Exit, EXIT_CODES_HELP, type Outside } from "../outside.js";
@@ -33,9 +33,8 @@ interface Summary extends Record<Outcome, number> {
 
 /** Adds `kvraft import`. */
 export function importCommand(program: Command, outside: Outside): void {
-  const description = "add the keys of an export from a file, or from standard input";
   const flags = { ...importFlags, ...storeFlags };
-  const spec = { usage: "import [file]", description, flags, footer: FOOTER + EXIT_CODES_HELP };
+  const spec: CommandSpec = { name: "import", flags, footer: FOOTER + EXIT_CODES_HELP };
   addCommand(program, outside, spec, async (texts, [file = "-"]) => {
     const { overwrite } = readFlags(importFlags, texts);
     nonEmpty(file, "[file]");

@@ -68,14 +68,13 @@ export function keyCommands(program: Command, outside: Outside): void {
     const rows = texts["json"] ? [] : entries.map(rowOf);
     return { json, text: rowsOf(rows, outside.isTerminal) };
   };
-  add("list|ls [prefix]", "print the keys with this prefix, and their values", list, listFlags, checked);
+  add("list", list, listFlags, checked);
 
   addCommand(
     program,
     outside,
     {
-      usage: "watch [prefix]",
-      description: "print each change to keys with this prefix, until Ctrl-C",
+      name: "watch",
       flags: { ...watchFlags, ...storeFlags },
     },
     async (texts, args) => {
@@ -111,8 +110,7 @@ export function keyCommands(program: Command, outside: Outside): void {
   const addsKeys = ({ steps, otherwise }: Parsed): boolean =>
     [...steps, ...otherwise].some(([kind]) => kind === "put" || kind === "append");
   addStoreActions(program, outside, outside.out, addsKeys)(
-    "txn [line...]",
-    "run an atomic transaction: compare keys, then read and write",
+    "txn",
     transact,
     {},
     async (args) => {

@@ -62,22 +62,17 @@ ${EXIT_CODES_HELP}`;
 
 /** Adds `lock` and `elect`, which run a command while this process holds a lock. */
 export function lockCommands(program: Command, outside: Outside): void {
-  const add = (name: string, description: string, flags: typeof lockFlags | typeof electFlags): void =>
-    addCommand(
-      program,
-      outside,
-      { usage: `${name} <name> [command...]`, description, flags: { ...flags, ...storeFlags }, footer: footer(name) },
-      (texts, args) => {
-        checkArguments(args);
-        const [lock = "", ...command] = args;
-        if (command[0] === "") throw new InvalidArgumentError('the command is empty; name a program after "--"');
-        const use = (reached: StoreContext): Promise<number> =>
-          command.length === 0 ? show(reached, lock, texts, outside) : hold(reached, lock, command, texts, outside);
-        return withStore(texts, outside, use, { useReserve: false, mayCreate: command.length > 0 });
-      },
-    );
-  add("lock", "run a command while holding a distributed lock", lockFlags);
-  add("elect", "run a command while this process is the elected leader, which others can observe", electFlags);
+  const add = (name: "lock" | "elect", flags: typeof lockFlags | typeof electFlags): void =>
+    addCommand(program, outside, { name, flags: { ...flags, ...storeFlags }, footer: footer(name) }, (texts, args) => {
+      checkArguments(args);
+      const [lock = "", ...command] = args;
+      if (command[0] === "") throw new InvalidArgumentError('the command is empty; name a program after "--"');
+      const use = (reached: StoreContext): Promise<number> =>
+        command.length === 0 ? show(reached, lock, texts, outside) : hold(reached, lock, command, texts, outside);
+      return withStore(texts, outside, use, { useReserve: false, mayCreate: command.length > 0 });
+    });
+  add("lock", lockFlags);
+  add("elect", electFlags);
 }
 
 /** Says why the cluster does not reply. All nodes may be connected and still have no leader. */

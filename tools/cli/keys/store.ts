@@ -103,21 +103,15 @@ export function storeCommands(program: Command, outside: Outside): void {
     const existed = await client.clerk.delete(key, limits);
     return { json: { key, existed }, text: existed ? "deleted" : `no key "${key}"`, isNo: !existed };
   };
-  add("get <key>", "print the value of a key (byte for byte if the output is a file or pipe)", get, {}, checked);
-  addWrite("put|set <key> [value]", 'set a key; the value "-" is read from standard input', put, putFlags, withValue);
-  addWrite("append <key> [value]", "append to a value, or create the key", append, textFlags, withText);
-  addWrite("increment|incr <key>", "add to a counter, and print the sum", increment, incrementFlags, checked);
-  add("touch <key> <ttl>", "give a key a new TTL, such as 30m, and keep its value", touch, {}, withTtl);
-  add("ttl <key>", "print the time until a key expires", timeLeft, {}, checked);
-  add("del|delete|rm <key>", "delete a key", remove, deleteFlags, checked);
+  add("get", get, {}, checked);
+  addWrite("put", put, putFlags, withValue);
+  addWrite("append", append, textFlags, withText);
+  addWrite("increment", increment, incrementFlags, checked);
+  add("touch", touch, {}, withTtl);
+  add("ttl", timeLeft, {}, checked);
+  add("del", remove, deleteFlags, checked);
   const casOwn = { ...casFlags, ...valueFlags };
-  addWrite(
-    "cas <key> <expected> [value]",
-    "set a key if it has the expected value",
-    compareAndSet,
-    casOwn,
-    withExpected,
-  );
+  addWrite("cas", compareAndSet, casOwn, withExpected);
 }
 
 async function increment(

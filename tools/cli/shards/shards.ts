@@ -75,8 +75,7 @@ limit the wait for the moves.
 /** Adds `kvraft shards`, which shows and manages a sharded store. */
 export function shardsCommand(program: Command, outside: Outside): void {
   addActions(program, outside, outside.out)(
-    `shards [${Object.keys(ACTIONS).join("|")}] [argument...]`,
-    "show or manage a sharded store",
+    "shards",
     (context, args, texts) => (ACTIONS[args[0] as string] as Action).run(context, args, texts, outside),
     shardsFlags,
     async (args, texts) => parse(args, texts),

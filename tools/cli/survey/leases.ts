@@ -42,7 +42,7 @@ export function leasesCommand(program: Command, outside: Outside): void {
       ? revoke(context, request.revoke)
       : list(context, request.prefix, readFlags(leasesFlags, texts).limit, outside);
   const add = addStoreActions(program, outside, outside.err);
-  add("leases [action] [operand]", "list the leases, or revoke one", action, leasesFlags, parse, FOOTER);
+  add("leases", action, leasesFlags, parse, FOOTER);
 }
 
 async function parse(args: readonly string[]): Promise<Request> {

@@ -72,7 +72,7 @@ export function locksCommand(program: Command, outside: Outside): void {
     return { json: { readable, locks: listed, more }, text: rows.length === 0 ? "no locks" : lines.join("\n") };
   };
   const add = addStoreActions(program, outside, outside.err);
-  add("locks [prefix]", "show who holds each lock, and how many wait", action, locksFlags, undefined, FOOTER);
+  add("locks", action, locksFlags, undefined, FOOTER);
 }
 
 /** Reads the first `limit` queues. The keys of a nested lock lie between those of the outer one. */

@@ -43,7 +43,7 @@ export function usageCommand(program: Command, outside: Outside): void {
     };
   };
   const add = addStoreActions(program, outside, outside.err);
-  add("usage [prefix]", "show keys and bytes by prefix, and the largest keys", usage, usageFlags, undefined, FOOTER);
+  add("usage", usage, usageFlags, undefined, FOOTER);
 }
 
 async function tallyOf(

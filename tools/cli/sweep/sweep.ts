@@ -91,10 +91,9 @@ type SweepFlags = Resolved<typeof sweepFlags> & { readonly json: boolean };
 
 /** Adds `kvraft sweep`, which simulates one cluster per seed and checks the invariants of each run. */
 export function sweepCommand(program: Command, outside: Outside): void {
-  const description = "simulate thousands of clusters with injected faults and check their invariants";
   const footer =
     "\nExit codes: 0 all invariants held, 1 one was violated, 2 invalid options, or a file that cannot be read or written";
-  addCommand(program, outside, { usage: "sweep", description, flags: sweepFlags, footer }, async (texts) => {
+  addCommand(program, outside, { name: "sweep", flags: sweepFlags, footer }, async (texts) => {
     checkModes(texts);
     const flags = { ...readFlags(sweepFlags, texts), json: texts["json"] !== undefined };
     const { plans, replay, shrink } = flags;

@@ -1,5 +1,4 @@
 import { createRequire, SourceMap, type SourceMapPayload } from "node:module";
-import { dirname, join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { compileFunction } from "node:vm";
 
@@ -102,17 +101,8 @@ async function loadPackages(program: Program, labs: object, isGraded: boolean): 
 
 async function importFrom(path: string, specifier: string): Promise<object> {
   if (specifier.startsWith("node:")) return (await import(specifier)) as object;
-  const resolved = createRequire(path).resolve(specifier);
-  const found = /^kvraft($|\/(?!package))/.test(specifier) ? moduleBehind(resolved, specifier) : resolved;
+  const found = createRequire(path).resolve(specifier);
   return (await import(found.startsWith("/") || /^\w:\\/.test(found) ? pathToFileURL(found).href : found)) as object;
-}
-
-/** Applications get bundles of this package. A student's code needs the modules that run the tests, so that classes are the same. */
-function moduleBehind(resolved: string, specifier: string): string {
-  const require = createRequire(resolved);
-  const manifest = require.resolve("kvraft/package.json");
-  const { exports } = require(manifest) as { exports: Record<string, { default: string }> };
-  return join(dirname(manifest), exports[specifier.replace("kvraft", ".")]!.default);
 }
 
 /** A place in the student's code. */

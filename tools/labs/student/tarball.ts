@@ -10,8 +10,17 @@ import { gzipSync } from "node:zlib";
 
 import { assert } from "../../../runtime/index.js";
 
-/** The files and folders that a student needs: the program, its types, the skeletons, the lessons and the manual. */
-const PACKED = ["LICENSE", "README.md", "kvraft.cjs", "dist", "docs", "examples/lessons", "tools/labs/project"];
+/** The files and folders that a student needs: the program, the skeletons, the lessons and the manual. */
+const PACKED = [
+  "LICENSE",
+  "README.md",
+  "kvraft.cjs",
+  "dist/bundle",
+  "dist/tools/inspector/page.html",
+  "docs",
+  "examples/lessons",
+  "tools/labs/project",
+];
 
 /** Only a checkout has this file. */
 const DECLARATIONS_CONFIG = "scripts/tsconfig.build.json";
@@ -48,9 +57,10 @@ function readTree(root: string, path: string): File[] {
   return names.flatMap((name) => readTree(root, posix.join(path, name)));
 }
 
-/** Generates the type declarations of a checkout, whose incremental build has none or stale ones. */
+/** Returns the type declarations. A checkout generates them, because its incremental build has none or stale ones. */
 function declarationsOf(home: string): File[] {
-  if (!existsSync(join(home, DECLARATIONS_CONFIG))) return [];
+  if (!existsSync(join(home, DECLARATIONS_CONFIG)))
+    return readTree(home, "dist").filter(([path]) => path.endsWith(".d.ts"));
   const folder = mkdtempSync(join(tmpdir(), "kvraft-types-"));
   try {
     const tsc = ["node_modules/typescript/bin/tsc", "-p", DECLARATIONS_CONFIG, "--noCheck"];

@@ -3,8 +3,6 @@ import { Session, type Profiler } from "node:inspector";
 /** Code coverage: for each file of the product, one byte per character of compiled code, which is 1 if it ran. */
 export type RunCode = Readonly<Record<string, Uint8Array>>;
 
-/** The modules that run inside a simulated server or client. */
-const PRODUCT = /^(raft|paxos|consensus|service|kvraft|shards|storage)\//;
 const ROOT = new URL("../../../", import.meta.url).href;
 
 // Coverage collection starts when this file is loaded, and covers all modules that are loaded later.
@@ -22,8 +20,7 @@ export function takeRunCode(): RunCode {
   });
   const code: Record<string, Uint8Array> = {};
   for (const { functions, url } of scripts) {
-    const file = url.startsWith(ROOT) ? url.slice(ROOT.length) : "";
-    if (PRODUCT.test(file)) code[file] = paint(functions.flatMap(({ ranges }) => ranges));
+    if (url.startsWith(ROOT)) code[url.slice(ROOT.length)] = paint(functions.flatMap(({ ranges }) => ranges));
   }
   return code;
 }

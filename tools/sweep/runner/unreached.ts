@@ -7,6 +7,7 @@ import type { RunCode } from "./code-watch.js";
 export interface Unreached {
   /** The path of the compiled file, such as "raft/core/leader.js". */
   readonly file: string;
+  /** In a chunk of the bundle, lines count from the comment that names the file. */
   readonly line: number;
   /** The beginning of the unreached code. */
   readonly text: string;
@@ -14,6 +15,10 @@ export interface Unreached {
 
 const ROOT = new URL("../../../", import.meta.url);
 const LONGEST_TEXT = 90;
+/** The modules that run inside a simulated server or client. */
+const PRODUCT = /^(raft|paxos|consensus|service|kvraft|shards|storage)\//;
+/** The bundler writes this comment above each module of a chunk. */
+const MODULE_HEADER = /^\/\/ (?:dist|\S*node_modules)\/(\S+)\n/gm;
 
 /** Code that no sweep on this engine can reach. */
 function isElsewhere(file: string, engine: EngineName): boolean {
@@ -34,8 +39,6 @@ export class CodeTally {
 
   add(code: RunCode): void {
     for (const [file, ran] of Object.entries(code)) {
-      // The ordinary sweep covers the layers beneath shards/.
-      if (isElsewhere(file, this.#engine) || file.startsWith("shards/") !== this.#isSharded) continue;
       const known = this.#ran.get(file);
       if (known === undefined) this.#ran.set(file, ran);
       else for (let i = 0; i < ran.length; i++) (known[i] as number) |= ran[i] as number;
@@ -43,12 +46,35 @@ export class CodeTally {
   }
 
   get unreached(): Unreached[] {
-    return [...this.#ran].sort(([a], [b]) => (a < b ? -1 : 1)).flatMap(([file, ran]) => unreachedIn(file, ran));
+    return [...this.#ran]
+      .flatMap(([file, ran]) => modulesIn(file, ran, readFileSync(new URL(file, ROOT), "utf8")))
+      .filter(({ file }) => this.#isInScope(file))
+      .sort((a, b) => (a.file < b.file ? -1 : 1))
+      .flatMap(({ file, ran, source }) => gapsIn(ran, source).map((gap) => ({ file, ...gap })));
+  }
+
+  #isInScope(file: string): boolean {
+    // The ordinary sweep covers the layers beneath shards/.
+    return PRODUCT.test(file) && !isElsewhere(file, this.#engine) && file.startsWith("shards/") === this.#isSharded;
   }
 }
 
-function unreachedIn(file: string, ran: Uint8Array): Unreached[] {
-  return gapsIn(ran, readFileSync(new URL(file, ROOT), "utf8")).map((gap) => ({ file, ...gap }));
+interface CoveredModule {
+  readonly file: string;
+  readonly ran: Uint8Array;
+  readonly source: string;
+}
+
+/** Splits a chunk of the bundle into its modules. Any other file is one module. */
+function modulesIn(file: string, ran: Uint8Array, source: string): CoveredModule[] {
+  const headers = [...source.matchAll(MODULE_HEADER)];
+  if (headers.length === 0) return [{ file, ran, source }];
+  return headers.map((header, i) => {
+    const [line, name = ""] = header;
+    const start = header.index + line.length;
+    const end = headers[i + 1]?.index;
+    return { file: name, ran: ran.subarray(start, end), source: source.slice(start, end) };
+  });
 }
 
 /** Returns the position and first characters of each gap in `ran`. */

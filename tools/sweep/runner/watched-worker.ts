@@ -1,11 +1,11 @@
 import { parentPort } from "node:worker_threads";
 
-// This import must come first, because it collects coverage only for modules that are loaded after it.
 import { takeRunCode } from "./code-watch.js";
-import { work } from "./work.js";
 
 // The entry point of a sweep's worker thread that also collects code coverage.
 
+// Coverage is collected only for modules that are loaded after code-watch.js has run.
+const { work } = await import("./work.js");
 work();
 
 parentPort?.on("message", (message: unknown) => {

@@ -1,0 +1,76 @@
+// Checks the shape of the installed package. The argument is the path of esbuild.
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { readdirSync, readFileSync, statSync } from "node:fs";
+import { test } from "node:test";
+
+import { openStore } from "kvraft/server";
+
+const [esbuild] = process.argv.slice(2);
+const PACKAGE = "node_modules/kvraft";
+const CHUNKS = `${PACKAGE}/dist/bundle/esm`;
+
+const files = readdirSync(PACKAGE, { recursive: true })
+  .map((name) => `${PACKAGE}/${name}`)
+  .filter((path) => statSync(path).isFile());
+
+const captures = (path, pattern) => Array.from(readFileSync(path, "utf8").matchAll(pattern), ([, text]) => text);
+const modulesIn = (chunk) => captures(chunk, /^\/\/ (?:dist|node_modules)\/(\S+)$/gm);
+
+/** Returns the modules that Node evaluates for an entry point. */
+function loadedBy(entry) {
+  const chunks = new Set([`${CHUNKS}/${entry}`]);
+  for (const chunk of chunks) {
+    for (const name of captures(chunk, /^import .*"\.\/(.+)";$/gm)) chunks.add(`${CHUNKS}/${name}`);
+  }
+  return [...chunks].flatMap(modulesIn);
+}
+
+function assertOnlyServer(modules) {
+  assert.ok(modules.includes("server/node.js"));
+  const strangers = modules.filter((module) => /^(tools|testing|sim|commander)\//.test(module));
+  assert.deepEqual(strangers, []);
+}
+
+await test("the package has fewer than 1,000 files and 12 MB", (t) => {
+  const bytes = files.reduce((sum, path) => sum + statSync(path).size, 0);
+  t.diagnostic(`${files.length} files, ${bytes} bytes`);
+  assert.ok(files.length < 1000);
+  assert.ok(bytes < 12_000_000);
+});
+
+await test("the chunks are the only ES code, and hold each module once", () => {
+  const code = files.filter((path) => /\/dist\/.*\.m?js$/.test(path));
+  const outside = code.filter((path) => !path.startsWith(CHUNKS));
+  assert.deepEqual(outside, []);
+  const modules = code.flatMap(modulesIn);
+  assert.ok(modules.includes("raft/core/leader.js"));
+  assert.deepEqual(modules, [...new Set(modules)]);
+});
+
+await test("a stack trace has the names of the source", async (t) => {
+  const kv = await openStore({});
+  t.after(() => kv.close());
+  await kv.put("k", "text");
+  const stacks = await Promise.all([kv.put(5, "v"), kv.increment("k")].map((call) => call.catch(({ stack }) => stack)));
+  assert.match(stacks.join(), /at .*#\w{3,} \(/);
+  assert.doesNotMatch(stacks.join(), /at (async )?(\S*[#.])?[\w$]{1,2} \(.*\/dist\//);
+});
+
+await test("kvraft/server loads nothing of the command or the simulator", () => {
+  assertOnlyServer(loadedBy("server.js"));
+});
+
+await test("a bundler finds nothing of them behind kvraft/server either", () => {
+  const flags = ["--bundle", "--platform=node", "--format=esm", "--outfile=bundled.out", "--metafile=bundled.json"];
+  execFileSync(esbuild, flags, { input: 'export * from "kvraft/server";' });
+  const { inputs } = JSON.parse(readFileSync("bundled.json", "utf8"));
+  const chunks = Object.keys(inputs).filter((path) => path.startsWith(CHUNKS));
+  assertOnlyServer(chunks.flatMap(modulesIn));
+});
+
+await test("the command loads no engine before it knows what to run", () => {
+  const modules = loadedBy("main.js");
+  assert.ok(modules.includes("tools/cli/summaries.js"));
+  assert.ok(!modules.includes("raft/core/leader.js"));
+});
