@@ -13,7 +13,7 @@ import {
   type DeleteStep,
   type EtcdStep,
 } from "../kvraft/internal.js";
-import { KeySet } from "../runtime/index.js";
+import { bisect, KeySet } from "../runtime/index.js";
 import { etcdError } from "./errors.js";
 
 interface Writes {
@@ -65,13 +65,6 @@ class IntervalSet {
 
   /** Counts the leading bounds that satisfy a condition, by binary search. */
   #countWhile(holds: (bound: ByteString) => boolean): number {
-    let low = 0;
-    let high = this.#bounds.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (holds(this.#bounds[middle] as ByteString)) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return bisect(0, this.#bounds.length, (at) => !holds(this.#bounds[at] as ByteString));
   }
 }

@@ -34,6 +34,7 @@ export { HeapTooSmallError } from "./heap.js";
 export { guardHeap } from "./heap-guard.js";
 export { alarmIn, closeWithin, onAbort, refusal, withDeadline, watchDeadline, within } from "./deadlines.js";
 export { CALL_OPTIONS, checkIsOptions, checkOptions, checkSettingNames } from "./options.js";
+export { bisect, lowerBound } from "./bisect.js";
 export { getOrMake } from "./maps.js";
 export { allowShadowing } from "./subclasses.js";
 export { RingMap } from "./ring-map.js";

@@ -5,6 +5,8 @@
 // out of V8's string table is one long pause. So the longest keys, and the short keys of a small map, are boxed: a binary search finds
 // an object that wraps the key, and the Map hashes that object.
 
+import { bisect } from "./bisect.js";
+
 /** The longest string that V8 hashes by its content. */
 export const MAX_HASHED_LENGTH = 16_383;
 /** A larger map takes further short keys as they are, because inserting a box takes linear time. */
@@ -103,13 +105,7 @@ export class KeyMap<V> {
   /** Binary search: returns the index of the first sorted handle whose key is not smaller. */
   #positionOf(key: string): number {
     const sorted = this.#sorted;
-    let low = 0;
-    for (let high = sorted.length; low < high;) {
-      const middle = (low + high) >>> 1;
-      if (textOf(sorted[middle] as Handle) < key) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return bisect(0, sorted.length, (at) => textOf(sorted[at] as Handle) >= key);
   }
 }
 

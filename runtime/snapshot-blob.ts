@@ -1,3 +1,4 @@
+import { bisect } from "./bisect.js";
 import { bytesIn, concatBytes } from "./bytes.js";
 import { assert } from "./errors.js";
 
@@ -110,13 +111,6 @@ export class SnapshotBlob {
       let start = 0;
       this.#starts = chunks.map(({ length }) => (start += length) - length);
     }
-    let low = 0;
-    let high = chunks.length - 1;
-    while (low < high) {
-      const middle = (low + high + 1) >>> 1;
-      if ((this.#starts[middle] as number) <= offset) low = middle;
-      else high = middle - 1;
-    }
-    return low;
+    return bisect(1, chunks.length, (at) => (this.#starts[at] as number) > offset) - 1;
   }
 }

@@ -4,7 +4,7 @@
 // is in the order of revisions, and a second index lists the changes of each key. That index is built only when a read needs it,
 // so plain writes do not pay for it; reads of the last few changes scan the log instead.
 
-import { charge, KeyMap, KeySet, mustPause, type Steps } from "../../runtime/index.js";
+import { bisect, charge, KeyMap, KeySet, mustPause, type Steps } from "../../runtime/index.js";
 import { isVersion1Key, prefixEnd, upgradedKey } from "../keys.js";
 import {
   ChangeLog,
@@ -435,16 +435,4 @@ export class History {
 /** Binary search: returns the index of a key's first change at or after the undo log position `position`. */
 function firstFrom({ first, positions }: KeyChanges, position: number): number {
   return bisect(first, positions.length, (i) => (positions[i] as number) >= position);
-}
-
-/** Binary search: returns the first number from `low` on and before `high` for which `isReached` is true, or else `high`. */
-export function bisect(low: number, high: number, isReached: (at: number) => boolean): number {
-  let from = low;
-  let to = high;
-  while (from < to) {
-    const middle = Math.floor((from + to) / 2);
-    if (isReached(middle)) to = middle;
-    else from = middle + 1;
-  }
-  return from;
 }

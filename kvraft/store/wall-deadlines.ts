@@ -5,6 +5,7 @@
 // needs no memory for its deadline, and counting downtime costs the same for any number of keys. The cohorts travel at the end of a
 // snapshot's header, which release 0.3.0 ignores, so a shard can still move to a group of that release.
 
+import { bisect } from "../../runtime/index.js";
 import type { ConfirmedTime } from "../stamps.js";
 
 /** The offsets within a cohort differ by at most this. All its keys get the highest, so no deadline is early. */
@@ -100,14 +101,7 @@ export class WallDeadlines {
 
   /** Returns the index of the last cohort that begins at or before `startMs`, or -1. */
   #indexAt(startMs: number): number {
-    let low = 0;
-    let high = this.#cohorts.length;
-    while (low < high) {
-      const middle = (low + high) >> 1;
-      if ((this.#cohorts[middle] as Cohort).fromMs <= startMs) low = middle + 1;
-      else high = middle;
-    }
-    return low - 1;
+    return bisect(0, this.#cohorts.length, (at) => (this.#cohorts[at] as Cohort).fromMs > startMs) - 1;
   }
 
   /** Removes one cohort: the oldest that has ended, or else the one that is most like its predecessor. */

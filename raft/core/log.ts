@@ -1,4 +1,4 @@
-import { assert, ChunkedArray } from "../../runtime/index.js";
+import { assert, bisect, ChunkedArray } from "../../runtime/index.js";
 import { lengthOf, pagedOut } from "../../consensus/core/index.js";
 import type { Entry, EntryType } from "./messages.js";
 
@@ -118,14 +118,8 @@ export class RaftLog {
    *                      they agree up to here      the next append follows that one, and matches.
    */
   lastIndexWithTermAtMost(limit: number, term: number): number {
-    let low = this.lastIncludedIndex;
-    let high = Math.max(low, Math.min(limit, this.lastIndex));
-    while (low < high) {
-      const middle = Math.ceil((low + high) / 2);
-      if ((this.termAt(middle) as number) <= term) low = middle;
-      else high = middle - 1;
-    }
-    return low;
+    const end = Math.max(this.lastIncludedIndex, Math.min(limit, this.lastIndex)) + 1;
+    return bisect(this.lastIncludedIndex + 1, end, (index) => (this.termAt(index) as number) > term) - 1;
   }
 
   /** The election restriction (§5.4.1): whether a log with this last entry is at least as up-to-date as this log. */

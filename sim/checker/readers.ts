@@ -1,17 +1,6 @@
+import { bisect, lowerBound } from "../../runtime/index.js";
 import { DIFFERS, READ, REMOVE, SWAP, WRITE, type Problem } from "./model.js";
 import { NEVER } from "./operations.js";
-
-/** How many of the ascending numbers are below `limit`. */
-function countBelow(numbers: ArrayLike<number>, count: number, limit: number): number {
-  let low = 0;
-  let high = count;
-  while (low < high) {
-    const middle = (low + high) >> 1;
-    if ((numbers[middle] as number) < limit) low = middle + 1;
-    else high = middle;
-  }
-  return low;
-}
 
 /** For each put, the steps that may observe its value. This applies only to problems without appends and versions. */
 export interface Readers {
@@ -43,10 +32,11 @@ export function findReaders(problem: Problem): Readers {
   for (let i = 0; i < size; i++) {
     if (kind[i] !== WRITE) continue;
     // Steps called after i returned are ordered after it. The first of them to return has overwritten i's value.
-    const limit = firstReturn[countBelow(call, size, ret[i] as number)] as number;
+    const firstAfter = bisect(0, size, (step) => (call[step] as number) >= (ret[i] as number));
+    const limit = firstReturn[firstAfter] as number;
     horizon[i] = limit;
     for (const calls of [readsOf.get(result[i] as number), refusals]) {
-      const before = calls ? countBelow(calls, calls.length, limit) : 0;
+      const before = calls ? lowerBound(calls, limit) : 0;
       if (before > 0) last[i] = Math.max(last[i] as number, (calls as number[])[before - 1] as number);
     }
   }

@@ -1,4 +1,4 @@
-import { SeededRandom } from "../../runtime/index.js";
+import { bisect, SeededRandom } from "../../runtime/index.js";
 import { compile, countsVersions, isPure, PUT_IF, READ, READ_VERSION, REMOVE, SWAP, WRITE } from "./model.js";
 import type { Beginning, Step } from "./model.js";
 import { NEVER } from "./operations.js";
@@ -113,12 +113,7 @@ export class Shrinker {
       }
       bad = i;
     }
-    while (good < bad - 1) {
-      const middle = (good + bad) >> 1;
-      if (isImpossible(middle)) bad = middle;
-      else good = middle;
-    }
-    return returns[bad] as number;
+    return returns[bisect(good + 1, bad, isImpossible)] as number;
   }
 
   /** Finds the latest anchor from which the rest of the history is still not linearizable. */

@@ -1,4 +1,4 @@
-import { getOrMake } from "../../runtime/index.js";
+import { getOrMake, lowerBound } from "../../runtime/index.js";
 import type { HistoryList, HistoryRange } from "../history.js";
 import type { Operation } from "./operations.js";
 import { isIn, keysOf, stepsOf } from "./store-model.js";
@@ -41,8 +41,8 @@ export class ToldValues {
   /** Returns the last earlier revision at which the value (with `isVersion`, the version too) was known, or -1. */
   settledBefore(key: string, revision: number, isVersion: boolean): number {
     const { values = [], revisions = [], versions = [] } = this.#byKey.get(key) ?? {};
-    if (isVersion) return versions[countBefore(versions, revision) - 1] ?? -1;
-    let at = countBefore(revisions, revision) - 1;
+    if (isVersion) return versions[lowerBound(versions, revision) - 1] ?? -1;
+    let at = lowerBound(revisions, revision) - 1;
     while (values[at] === PRESENT) at--;
     return revisions[at] ?? -1;
   }
@@ -50,7 +50,7 @@ export class ToldValues {
   /** Scores how badly a change to `after` at `revision` fits later results. 0 means that a later result needs it. */
   misfit(key: string, revision: number, before: string | null, after: string | null): number {
     const { revisions = [], values = [] } = this.#byKey.get(key) ?? {};
-    const next = values[countBefore(revisions, revision)];
+    const next = values[lowerBound(revisions, revision)];
     if (next === PRESENT && after === null) return 5;
     if (next === undefined || typeof next === "symbol") {
       const isSeenLater = after !== null && (this.#lastSeen.get(`${key}\0${after}`) ?? -1) >= revision;
@@ -92,21 +92,9 @@ function toldByList({ key: prefix, input, output }: Operation, keys: readonly st
   const listed = new Map<string, Told>(entries.map(([key, value]) => [key, value ?? PRESENT]));
   if (more) return [...listed];
   const told: (readonly [string, Told])[] = [];
-  for (let at = countBefore(keys, prefix); at < keys.length && (keys[at] as string).startsWith(prefix); at++) {
+  for (let at = lowerBound(keys, prefix); at < keys.length && (keys[at] as string).startsWith(prefix); at++) {
     const key = keys[at] as string;
     if (isIn(key, prefix, input as HistoryRange | undefined)) told.push([key, listed.get(key) ?? null]);
   }
   return told;
-}
-
-/** Counts the elements of a sorted list that are below `limit`. */
-function countBefore<T extends number | string>(sorted: readonly T[], limit: T): number {
-  let low = 0;
-  let high = sorted.length;
-  while (low < high) {
-    const middle = (low + high) >> 1;
-    if ((sorted[middle] as T) < limit) low = middle + 1;
-    else high = middle;
-  }
-  return low;
 }

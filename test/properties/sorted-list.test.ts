@@ -5,13 +5,13 @@ import { deepStrictEqual } from "node:assert";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 
-import { bisect } from "../../kvraft/store/history.js";
 import { ITEM_RECORD } from "../../kvraft/store/item-record.js";
 import { sizeOf, type Item } from "../../kvraft/store/items.js";
 import { PriorityList } from "../../kvraft/store/tree/priority-list.js";
 import { readPage, savedPages } from "../../kvraft/store/tree/saved-pages.js";
 import type { SortedItems } from "../../kvraft/store/tree/sorted-items.js";
 import { SortedList } from "../../kvraft/store/tree/sorted-list.js";
+import { bisect } from "../../runtime/index.js";
 import { byDepth } from "../harness/runner/depth.js";
 import { holds } from "./property.js";
 

@@ -1,8 +1,8 @@
 // A view of the keys that the earlier steps of a transaction have neither put nor deleted. It predicts what later steps will read,
 // without changing the store.
 
+import { bisect } from "../../../runtime/index.js";
 import type { ByteString } from "../../etcd-commands.js";
-import { bisect } from "../history.js";
 import type { Item } from "../items.js";
 import type { Keys } from "./ranges.js";
 

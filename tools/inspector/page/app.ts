@@ -1,3 +1,4 @@
+import { lowerBound } from "../../../runtime/index.js";
 import { chainOf } from "./causal.js";
 import { showDetails } from "./details.js";
 import { byId, el, fill } from "./dom.js";
@@ -6,7 +7,6 @@ import { EventList } from "./event-list.js";
 import { hitTest, ticksAt, type Hit } from "./hit.js";
 import { GUTTER, SwimLanes } from "./lanes.js";
 import { showApplied } from "./applied.js";
-import { lowerBound } from "./lower-bound.js";
 import { cellAt, drawMatrix, firstColumn, HEAD_HEIGHT, ROW_HEIGHT } from "./matrix.js";
 import { drawOverview } from "./overview.js";
 import { Run, type MarkKind, type Message } from "./run.js";

@@ -1,6 +1,6 @@
+import { lowerBound } from "../../../runtime/index.js";
 import { EventKind } from "../../../sim/internal.js";
 import { el } from "./dom.js";
-import { lowerBound } from "./lower-bound.js";
 import type { Run } from "./run.js";
 import { eventText, seconds } from "./format.js";
 

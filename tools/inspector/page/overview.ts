@@ -1,6 +1,6 @@
+import { lowerBound } from "../../../runtime/index.js";
 import type { Surface } from "./draw.js";
 import { GUTTER } from "./lanes.js";
-import { lowerBound } from "./lower-bound.js";
 import type { Scene } from "./scene.js";
 import { termColor } from "./theme.js";
 

@@ -1,5 +1,5 @@
+import { bisect, lowerBound } from "../../../runtime/index.js";
 import { checkRecord, EventKind, type RunRecord, type StepData } from "../../../sim/internal.js";
-import { firstPlace, lowerBound } from "./lower-bound.js";
 
 /** A message and its outcome. */
 export interface Message {
@@ -143,7 +143,7 @@ export class Run {
 
   /** Returns the last event at or before `ms`, or the first event if all are later. */
   eventAt(ms: number): number {
-    return Math.max(0, firstPlace(this.length, (event) => this.timeAt(event) > ms) - 1);
+    return Math.max(0, bisect(0, this.length, (event) => this.timeAt(event) > ms) - 1);
   }
 
   /** Returns the first event whose sequence number in the simulation is at least `seq`. */

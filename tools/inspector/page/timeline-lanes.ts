@@ -1,6 +1,6 @@
+import { bisect } from "../../../runtime/index.js";
 import { EventKind } from "../../../sim/internal.js";
 import type { Surface } from "./draw.js";
-import { firstPlace } from "./lower-bound.js";
 import type { Operation } from "./run.js";
 import type { Scene } from "./scene.js";
 import type { Span } from "./state.js";
@@ -20,7 +20,7 @@ export function drawServers(surface: Surface, scene: Scene): void {
     const y = lanes.y(server);
     surface.box(theme.line, viewport.left, y - 0.5, viewport.width, 1);
     let lastRight = -Infinity;
-    const first = firstPlace(spans.length, (i) => (spans[i] as Span).toMs >= viewport.fromMs);
+    const first = bisect(0, spans.length, (i) => (spans[i] as Span).toMs >= viewport.fromMs);
     for (const span of spans.slice(first)) {
       if (span.fromMs > viewport.toMs) break;
       const [x, right] = viewport.clip(span.fromMs, span.toMs);

@@ -1,5 +1,5 @@
+import { lowerBound } from "../../../runtime/index.js";
 import { EventKind, PROGRAM_EVENTS } from "../../../sim/internal.js";
-import { lowerBound } from "./lower-bound.js";
 import type { FaultSpan, Message, Operation, Run } from "./run.js";
 import type { Viewport } from "./viewport.js";
 import { classOf, MESSAGE_CLASSES } from "./format.js";

@@ -1,4 +1,4 @@
-import { firstPlace } from "../lower-bound.js";
+import { bisect } from "../../../../runtime/index.js";
 import type { Message } from "../run.js";
 import { actorName, classOf, messageGist } from "../format.js";
 import { messageLabel, SHAPES } from "./labels.js";
@@ -31,7 +31,7 @@ export class Dots {
     const { messages } = run;
     const crossMs = Math.min(CROSS_MS * speed, MOST_CROSS_MS);
     const sentAt = (place: number): number => run.timeAt(messages[place]!.sent);
-    const first = firstPlace(messages.length, (place) => sentAt(place) >= ms - take.longestMs - crossMs);
+    const first = bisect(0, messages.length, (place) => sentAt(place) >= ms - take.longestMs - crossMs);
     // A sharded run has few messages, and their labels tell its story.
     const isSharded = take.plan.sharding !== undefined;
     const scale = isSharded ? 1 : places.scale;

@@ -1,5 +1,5 @@
+import { lowerBound } from "../../../../runtime/index.js";
 import type { CoreState, ClusterEventOf, ClusterObserver, ClusterState } from "../../../sweep/index.js";
-import { lowerBound } from "../lower-bound.js";
 
 /** A server's election timer: when it was set, and when it expires. */
 export interface Timeout {
