@@ -24,6 +24,6 @@ export {
   pageWith,
 } from "./record/index.js";
 export { actorOf } from "./record/messages.js";
-export { PROGRAM_EVENTS } from "./record/format.js";
+export { PROGRAM_EVENTS, RoleCode } from "./record/format.js";
 export { HistoryStepAt } from "./history.js";
 export { SIGNALS } from "./globals/signals.js";

@@ -102,6 +102,8 @@ export const MESSAGE_KINDS = Object.keys(MESSAGE_FIELDS) as MessageKind[];
 
 /** The server roles. A recorded run stores a role as its index in this list. */
 export const ROLES = ["follower", "precandidate", "candidate", "leader"] as const;
+/** The index of each role in `ROLES`. */
+export const RoleCode = { follower: 0, precandidate: 1, candidate: 2, leader: 3 } as const;
 
 /** The events in the life of a program. A recorded run stores one as its index in this list. */
 export const PROGRAM_EVENTS = ["start", "signal", "exit"] as const;

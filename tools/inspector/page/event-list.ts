@@ -1,5 +1,5 @@
 import { lowerBound } from "../../../runtime/index.js";
-import { EventKind } from "../../../sim/internal.js";
+import { EventKind, RoleCode } from "../../../sim/internal.js";
 import { el } from "./dom.js";
 import type { Run } from "./run.js";
 import { eventText, seconds } from "./format.js";
@@ -90,7 +90,7 @@ function toneOf(run: Run, event: number): string {
     case EventKind.yield:
       return OPERATION_TONES[run.operationOf(event)?.type ?? "call"];
     case EventKind.step:
-      return run.step(event).r === 3 ? "leader" : "state";
+      return run.step(event).r === RoleCode.leader ? "leader" : "state";
     case EventKind.apply:
     case EventKind.start:
     case EventKind.snapshot:

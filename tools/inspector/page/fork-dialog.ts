@@ -1,3 +1,4 @@
+import { RoleCode } from "../../../sim/internal.js";
 import type { App } from "./app.js";
 import { button, byId, el, fill, heading, paragraph } from "./dom.js";
 import { changeMessage, crash, partition, planOf, type Change } from "./fork.js";
@@ -66,7 +67,7 @@ function serverParts(app: App, start: (change: Change) => void): HTMLElement[] {
   const states = loaded.states.at(cursor);
   const leader = Math.max(
     0,
-    states.findIndex(({ isUp, role }) => isUp && role === 3),
+    states.findIndex(({ isUp, role }) => isUp && role === RoleCode.leader),
   );
   const server = el("select", { "aria-label": "Server" }) as HTMLSelectElement;
   for (const id of states.keys()) server.add(new Option(`S${id}`, String(id), false, id === leader));

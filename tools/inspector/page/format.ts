@@ -1,4 +1,4 @@
-import { EventKind, MESSAGE_FIELDS, MESSAGE_KINDS, ROLES, type StepData } from "../../../sim/internal.js";
+import { EventKind, MESSAGE_FIELDS, MESSAGE_KINDS, RoleCode, ROLES, type StepData } from "../../../sim/internal.js";
 import type { Message, Operation, Run } from "./run.js";
 
 export function actorName(actor: number): string {
@@ -311,7 +311,7 @@ function logEnd(step: StepData): number {
 function stepText(step: StepData, run: Run, server: number): string {
   const words: string[] = [];
   const { r, t, v, l, c, g, f, e = [], s, d, m, n = [], h } = step;
-  if (r !== undefined) words.push(r === 3 ? "becomes LEADER" : `becomes ${roleName(r)}`);
+  if (r !== undefined) words.push(r === RoleCode.leader ? "becomes LEADER" : `becomes ${roleName(r)}`);
   if (t !== undefined) words.push(`term ${termNumber(t)}`);
   if (v !== undefined && v >= 0) words.push(`votes for S${v}`);
   if (g !== undefined && g.length > 0) words.push(`has votes of ${g.map((id) => `S${id}`).join(" ")}`);

@@ -1,4 +1,5 @@
 import { lowerBound } from "../../../runtime/index.js";
+import { RoleCode } from "../../../sim/internal.js";
 import type { Surface } from "./draw.js";
 import { GUTTER } from "./lanes.js";
 import type { Scene } from "./scene.js";
@@ -18,7 +19,7 @@ export function drawOverview(surface: Surface, scene: Scene): void {
   drawActivity(surface, scene, width);
   for (const { fromMs, toMs } of loaded.visible.faults) stretch(theme.fault, fromMs, toMs, height - 5, 0.55);
   for (const { role, isUp, term, fromMs, toMs } of states.spans.flat()) {
-    if (role === 3 && isUp && loaded.visible.showsStore) stretch(termColor(theme, term), fromMs, toMs, 3);
+    if (role === RoleCode.leader && isUp && loaded.visible.showsStore) stretch(termColor(theme, term), fromMs, toMs, 3);
   }
   for (const event of run.marks.violation) surface.box(theme.bad, x(run.timeAt(event)) - 1, 2, 2.5, height - 4);
   const from = x(Math.max(0, viewport.fromMs));

@@ -1,5 +1,5 @@
 import { bisect, lowerBound } from "../../../runtime/index.js";
-import { checkRecord, EventKind, type RunRecord, type StepData } from "../../../sim/internal.js";
+import { checkRecord, EventKind, RoleCode, type RunRecord, type StepData } from "../../../sim/internal.js";
 
 /** A message and its outcome. */
 export interface Message {
@@ -182,7 +182,7 @@ export class Run {
           break;
         case EventKind.step: {
           const { r, c } = this.step(i);
-          if (r === 3) this.marks.election.push(i);
+          if (r === RoleCode.leader) this.marks.election.push(i);
           if (c !== undefined && c > committed) {
             committed = c;
             this.marks.commit.push(i);

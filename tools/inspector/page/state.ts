@@ -1,4 +1,4 @@
-import { EventKind, ROLES, type ShardFigures, type StepData, type StoreChange } from "../../../sim/internal.js";
+import { EventKind, RoleCode, type ShardFigures, type StepData, type StoreChange } from "../../../sim/internal.js";
 import type { Run } from "./run.js";
 
 export interface Stored {
@@ -11,7 +11,7 @@ export class ServerState {
   isUp = false;
   isPaused = false;
   /** An index into `ROLES`. */
-  role = 0;
+  role: number = RoleCode.follower;
   term = 0;
   votedFor = -1;
   leader = -1;
@@ -46,7 +46,7 @@ export class ServerState {
   stop(): void {
     this.isUp = false;
     this.isPaused = false;
-    this.role = 0;
+    this.role = RoleCode.follower;
     this.leader = -1;
     this.votes = [];
   }
@@ -83,7 +83,7 @@ export type Standing = "voter" | "learner" | "outside";
 
 /** Returns a server's standing by the member list of the newest leader, or without one, by that of the longest log. */
 export function standingOf(servers: readonly ServerState[], server: number): Standing {
-  const leaders = servers.filter(({ role }) => ROLES[role] === "leader");
+  const leaders = servers.filter(({ role }) => role === RoleCode.leader);
   const { voters, learners } = (leaders.length > 0 ? leaders : servers).reduce((a, b) =>
     (b.term - a.term || b.lastIndex - a.lastIndex) > 0 ? b : a,
   );

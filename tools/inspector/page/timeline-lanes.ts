@@ -1,5 +1,5 @@
 import { bisect } from "../../../runtime/index.js";
-import { EventKind } from "../../../sim/internal.js";
+import { EventKind, RoleCode } from "../../../sim/internal.js";
 import type { Surface } from "./draw.js";
 import type { Operation } from "./run.js";
 import type { Scene } from "./scene.js";
@@ -25,7 +25,7 @@ export function drawServers(surface: Surface, scene: Scene): void {
       if (span.fromMs > viewport.toMs) break;
       const [x, right] = viewport.clip(span.fromMs, span.toMs);
       // Skip spans that are too narrow to see, except a leader's.
-      if (right - lastRight < 0.4 && span.role !== 3) continue;
+      if (right - lastRight < 0.4 && span.role !== RoleCode.leader) continue;
       if (span.isUp) drawSpan(surface, span, x, Math.max(right - x, 0.8), y, scene);
       lastRight = right;
     }
@@ -47,12 +47,13 @@ function drawSpan(surface: Surface, span: Span, x: number, width: number, y: num
   if (isPaused) {
     surface.line(color, thickness, [x, y, right, y], 1, [3, 4]);
     if (width > 48) surface.text(theme.dim, "11px", "paused", x + 5, y - 10);
-  } else if (role === 1 || role === 2) {
+  } else if (role === RoleCode.precandidate || role === RoleCode.candidate) {
+    const dashes = role === RoleCode.precandidate ? [2, 2] : [];
     // A candidate's bar is hollow.
-    surface.line(color, 1.2, [x, top, right, top, right, bottom, x, bottom, x, top], 1, role === 1 ? [2, 2] : []);
+    surface.line(color, 1.2, [x, top, right, top, right, bottom, x, bottom, x, top], 1, dashes);
   } else {
-    surface.box(color, x, top, width, thickness, role === 0 ? 0.75 : 1);
-    if (role === 3 && width > 48)
+    surface.box(color, x, top, width, thickness, role === RoleCode.follower ? 0.75 : 1);
+    if (role === RoleCode.leader && width > 48)
       surface.text(theme["on-term"], "600 9px", `term ${termNumber(term)}`, Math.max(x, 68) + 5, y + 0.5);
   }
 }

@@ -1,4 +1,4 @@
-import { EventKind } from "../../../sim/internal.js";
+import { EventKind, RoleCode } from "../../../sim/internal.js";
 import type { Surface } from "./draw.js";
 import { drawClients, drawServers } from "./timeline-lanes.js";
 import { drawMessages } from "./timeline-messages.js";
@@ -100,7 +100,7 @@ function drawLabels(surface: Surface, { theme, loaded, cursor, caption, lanes }:
   const isRoomy = lanes.serverHeight > 30;
   for (const [server, { isUp, isPaused, role, term }] of loaded.states.at(cursor).entries()) {
     const y = lanes.y(server);
-    const name = `S${server}${isUp && role === 3 ? " ★" : ""}`;
+    const name = `S${server}${isUp && role === RoleCode.leader ? " ★" : ""}`;
     surface.text(theme.text, "600 13px", name, 12, isRoomy ? y - 6 : y);
     const health = isUp ? (isPaused ? "paused" : `term ${termNumber(term)}`) : "down";
     if (isRoomy) surface.text(theme.dim, "11px", health, 12, y + 9);

@@ -1,3 +1,4 @@
+import { RoleCode } from "../../../../sim/internal.js";
 import { byId } from "../dom.js";
 import type { Message } from "../run.js";
 import { standingOf, type ServerState, type Standing } from "../state.js";
@@ -18,7 +19,6 @@ export type Target =
   | { readonly type: "message"; readonly message: Message };
 
 const CROWN = "M-20 0L-24 -20L-11 -10L0 -25L11 -10L24 -20L20 0Z";
-const LEADER = 3;
 const FOLLOWER_LABELS: Readonly<Record<Standing, string>> = {
   voter: "follower",
   learner: "learner",
@@ -154,7 +154,8 @@ export class Picture {
     const isSlow = take.watch.isSlow(server, ms);
     const kind = !isUp ? "down" : isPaused ? "asleep" : roleName(role);
     const voters = state.voters?.length ?? take.plan.servers;
-    const votes = role > 0 && role < LEADER && isUp ? `: ${state.votes.length} of ${voters} votes` : "";
+    const isCampaigning = role === RoleCode.precandidate || role === RoleCode.candidate;
+    const votes = isCampaigning && isUp ? `: ${state.votes.length} of ${voters} votes` : "";
     const label = `${kind === "follower" ? FOLLOWER_LABELS[standing] : kind}${votes}${isSlow && isUp ? ", slow" : ""}`;
     set(figure.group, {
       class: `server ${kind} ${standing}`,
@@ -170,7 +171,9 @@ export class Picture {
     set(figure.term, { style: fontSize(Math.min(radius * 0.4, (radius * 2.7) / time.length)) });
     write(figure.role, label);
     const timeout =
-      isUp && !isPaused && role !== LEADER && standing === "voter" ? take.watch.timeoutAt(server, ms) : undefined;
+      isUp && !isPaused && role !== RoleCode.leader && standing === "voter"
+        ? take.watch.timeoutAt(server, ms)
+        : undefined;
     const longest = take.plan.raft.electionTimeoutMaxMs ?? 1000;
     const left = timeout === undefined ? 0 : Math.max(0, Math.min(1, (timeout.toMs - ms) / longest));
     set(figure.timer, { "stroke-dasharray": `${(left * 100).toFixed(1)} 200`, opacity: left > 0 ? 1 : 0 });

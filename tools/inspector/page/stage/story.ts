@@ -1,4 +1,4 @@
-import { EventKind, type StepData } from "../../../../sim/internal.js";
+import { EventKind, RoleCode, type StepData } from "../../../../sim/internal.js";
 import { isClusterAction, type Plan, type ClusterAction } from "../../../sweep/index.js";
 import type { StagePlan } from "../../sharded-plan.js";
 import type { Run } from "../run.js";
@@ -15,9 +15,6 @@ export interface StoryEvent {
 }
 
 const SMALL: ReadonlySet<number> = new Set([EventKind.invoke, EventKind.return]);
-
-const CANDIDATE = 2;
-const LEADER = 3;
 
 /** A server's state as of the last event that the narrator has processed. */
 interface Known {
@@ -55,7 +52,7 @@ class Narrator {
     this.#actions = byHand.map(({ action }) => action);
     const all = Array.from({ length: plan.servers }, (_, server) => server);
     this.#servers = all.map(() => {
-      return { role: 0, term: 0, votes: 0, lastIndex: 0, isUp: false, voters: all, learners: [] };
+      return { role: RoleCode.follower, term: 0, votes: 0, lastIndex: 0, isUp: false, voters: all, learners: [] };
     });
   }
 
@@ -150,7 +147,7 @@ class Narrator {
     const known = this.#servers[number] as Known;
     Object.assign(known, {
       isUp: true,
-      role: 0,
+      role: RoleCode.follower,
       term: step.t ?? 0,
       votes: 0,
       lastIndex: (step.s ?? 0) + (step.e?.length ?? 0),
@@ -171,9 +168,9 @@ class Narrator {
     const cut = this.#log(known, number, step);
     if (known.role !== was) {
       const { length } = known.voters;
-      if (known.role === LEADER) return `S${number} wins ${inTerm} with ${known.votes} of ${length} votes.`;
-      if (known.role === CANDIDATE) return `S${number} hears from no leader. It asks for votes in ${inTerm}.`;
-      if (was === LEADER) return `S${number} hears of ${inTerm}, and no longer leads.`;
+      if (known.role === RoleCode.leader) return `S${number} wins ${inTerm} with ${known.votes} of ${length} votes.`;
+      if (known.role === RoleCode.candidate) return `S${number} hears from no leader. It asks for votes in ${inTerm}.`;
+      if (was === RoleCode.leader) return `S${number} hears of ${inTerm}, and no longer leads.`;
     }
     if (step.v !== undefined && step.v >= 0 && step.v !== number)
       return `S${number} votes for S${step.v} in ${inTerm}.`;
@@ -222,7 +219,7 @@ function membersSentence(
 ): string | null {
   const before = { ...known };
   Object.assign(known, { voters, learners });
-  if (known.role !== LEADER) return null;
+  if (known.role !== RoleCode.leader) return null;
   const quorum = `A majority is ${(voters.length >> 1) + 1} of ${voters.length} voters.`;
   const promoted = voters.find((id) => !before.voters.includes(id));
   if (promoted !== undefined) return `S${number} makes S${promoted} a voter. ${quorum}`;
