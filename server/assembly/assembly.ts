@@ -3,14 +3,12 @@
 
 import type { EventEmitter } from "node:events";
 
-import type { Member } from "../../consensus/index.js";
-import type { ClientEnd } from "../../labrpc/internal.js";
 import { InvalidArgumentError, KvraftError, realRuntime, refuseIfSimulated } from "../../runtime/index.js";
 import type { Runtime } from "../../runtime/index.js";
+import type { ClusterView } from "../../service/internal.js";
 import { nodeDisk } from "../../storage/index.js";
 import { ConnectionBudget, memoryFor, resolveLimits, silentLogger, type Keyring } from "../../transport/index.js";
 import type { Logger, TransportServer } from "../../transport/index.js";
-import { supports } from "../../service/internal.js";
 import { NodeBackups } from "../backup/node-backups.js";
 import { adviseSalvage } from "../backup/only-copy.js";
 import { addressText } from "../config/address-text.js";
@@ -19,44 +17,36 @@ import type { ResolvedNode } from "../config/config.js";
 import { connectionLimitsOf } from "../config/connection-limits.js";
 import { descriptorLimit } from "../config/descriptors.js";
 import { USERS_GROUP } from "../config/settings.js";
-import { memoryOf, stateLimitsOf } from "../config/state-limits.js";
+import { memoryOf } from "../config/state-limits.js";
 import { addServices } from "../deprecated-options.js";
 import type { GroupClient } from "../group/client.js";
 import { clusterViewOf } from "../group/cluster-view.js";
-import { engineOptionsOf } from "../group/config.js";
-import { DISK_CHECK_MS } from "../group/disk-watch.js";
-import { Group, type AnyStateMachine, type GroupListener } from "../group/group.js";
-import { PREFERENCE_CHECK_MS, prefersOthers } from "../group/leader-preference.js";
+import { Group, type AnyStateMachine } from "../group/group.js";
 import { AdmissionFilter, RemovedError } from "../identity/admission.js";
 import { type Identity } from "../identity/identity.js";
 import { measureCapacity } from "../membership/capacity.js";
 import type { ClusterMembers } from "../membership/cluster-members.js";
-import { GROUP_START_CHECK_MS } from "../membership/group-starts.js";
 import { Joining } from "../membership/joining.js";
 import type { JoiningCluster } from "../membership/joining-options.js";
-import { needsListing } from "../identity/member-state.js";
-import { MEMORY_POLL_MS, MemoryReports } from "../membership/memory-reports.js";
+import { MemoryReports } from "../membership/memory-reports.js";
 import { System } from "../membership/system.js";
 import type { UserRecord } from "../protocol/admin.js";
 import { SystemState } from "../users/system-state.js";
 import { serveHttp, type HttpServer } from "../monitoring/http.js";
 import { NodeMetrics } from "../monitoring/metrics.js";
-import { SLOWNESS_CHECK_MS, SlownessWatch } from "../monitoring/slowness.js";
+import { SlownessWatch } from "../monitoring/slowness.js";
 import { awaitName } from "../peers/await-name.js";
-import { logLoopbackWarning } from "../peers/loopback-name.js";
 import { Peers } from "../peers/peers.js";
 import type { NodeStatus } from "../protocol/status.js";
-import { SHRINK_CHECK_MS } from "../space/shrinker.js";
-import { linkOptionsOf, startMovers } from "../shard-duties/node-shards.js";
+import { linkOptionsOf } from "../shard-duties/node-shards.js";
 import { shareRetiredKeys } from "../shard-duties/retired-keys.js";
 import { Access } from "../users/access.js";
-import { confirmUsers, Dismissals } from "../users/native-port.js";
-import { EXPIRY_CHECK_MS, NodeCredentials } from "../users/node-credentials.js";
+import { Dismissals } from "../users/native-port.js";
+import { NodeCredentials } from "../users/node-credentials.js";
 import { Rotation } from "../users/rotation.js";
 import type { UserStore } from "../users/users.js";
-import { ETCD_MEMBERS_MS } from "./etcd-members.js";
 import { loadEtcdPort } from "./etcd-port.js";
-import { FILE_CHECK_MS, GoneFiles } from "./gone-files.js";
+import { GoneFiles } from "./gone-files.js";
 import { EventRelay } from "../parts/node-events.js";
 import { NodeFiles } from "../parts/node-files.js";
 import { listenFor } from "./node-listener.js";
@@ -66,7 +56,8 @@ import { clusterViews } from "./node-report.js";
 import type { NodeActions } from "./node-service.js";
 import { clusterStatus } from "../parts/node-status.js";
 import { OwnClients } from "../parts/own-clients.js";
-import { startTask, type Task } from "./tasks.js";
+import { isListed, startGroup } from "./start-group.js";
+import { startTask, tasksOf } from "./tasks.js";
 
 const DRAIN_FRACTION = 0.3;
 const CLERK_CLOSE_MS = 500;
@@ -86,7 +77,7 @@ export class Assembly implements NodeParts {
   readonly config: ResolvedNode;
   readonly options: NodeOptions;
   /** The state machines of the groups that are not key/value stores. */
-  readonly #stateMachines: Readonly<Record<string, AnyStateMachine>>;
+  readonly stateMachines: Readonly<Record<string, AnyStateMachine>>;
   /** The replicated users, or null if the cluster has no authentication. */
   readonly users: UserStore | null;
   readonly credentials: NodeCredentials;
@@ -100,15 +91,14 @@ export class Assembly implements NodeParts {
   /** All connections share these, inbound and outbound, and so have one memory budget. */
   readonly transportOptions: NodeParts["transportOptions"];
   readonly files: NodeFiles;
-  readonly #goneFiles: GoneFiles = new GoneFiles(this, (error) => this.#onFatal(error));
+  readonly goneFiles: GoneFiles = new GoneFiles(this, (error) => this.onFatal(error));
   readonly slowness: SlownessWatch;
   readonly startedAt: number;
   readonly groups = new Map<string, Group>();
   readonly listed = new Map<string, Group>();
-  readonly #clusterView = clusterViewOf(this.groups, () => this.#transport?.connections() ?? []);
+  readonly clusterView: ClusterView = clusterViewOf(this.groups, () => this.#transport?.connections() ?? []);
   #peers: Peers | undefined;
   #connectionBudget: ConnectionBudget | undefined;
-  #memoryReports: MemoryReports | null = null;
   #ownClients: OwnClients | undefined;
   readonly metrics: NodeMetrics | undefined;
   /** Aborted by close(). */
@@ -133,8 +123,8 @@ export class Assembly implements NodeParts {
       runtime: this.runtime,
       logger: this.logger,
       peers: () => this.peers,
-      observerOf: (group) => (this.#isListed(group) ? this.metrics?.observerOf(group) : undefined),
-      isStore: (group) => this.#stateMachines[group] === undefined,
+      observerOf: (group) => (isListed(this, group) ? this.metrics?.observerOf(group) : undefined),
+      isStore: (group) => this.stateMachines[group] === undefined,
       logMemoryBytes: options.logMemoryBytes,
     });
     this.slowness = new SlownessWatch({
@@ -146,9 +136,13 @@ export class Assembly implements NodeParts {
     this.startedAt = this.runtime.clock.now();
     const dismissals = new Dismissals(this.runtime.clock, () => this.#transport);
     const isCurrent = (): boolean => !dismissals.arePending && this.groups.get(USERS_GROUP)?.service.isCurrent === true;
-    const users = new SystemState((name) => this.#onUserChange(name, dismissals), isCurrent);
+    const onUserChange = (name: string): void => {
+      dismissals.add(name);
+      this.rotation.afterOverlap(name, () => dismissals.add(name));
+    };
+    const users = new SystemState(onUserChange, isCurrent);
     this.users = config.secret === undefined && config.tls === undefined ? null : users;
-    this.#stateMachines = { ...(options.stateMachines as object), [USERS_GROUP]: users };
+    this.stateMachines = { ...(options.stateMachines as object), [USERS_GROUP]: users };
     this.credentials = new NodeCredentials(config, options, this.runtime.clock, this.logger);
     this.keyring = this.credentials.keyring;
     this.rotation = new Rotation(this, (keys) => shareRetiredKeys(this, keys));
@@ -226,22 +220,22 @@ export class Assembly implements NodeParts {
       const identity = await files.openIdentity();
       this.#peers = new Peers(config, this.transportOptions, identity);
       // A store without a port has no use for members.
-      const names = [...config.groups, ...Object.keys(this.#stateMachines)].filter(
-        (name) => hasPort || this.#isListed(name),
+      const names = [...config.groups, ...Object.keys(this.stateMachines)].filter(
+        (name) => hasPort || isListed(this, name),
       );
       const admission = new AdmissionFilter(identity);
       try {
         await files.open(names);
-        for (const name of names) this.groups.set(name, this.#startGroup(name, admission, hasPort));
+        for (const name of names) this.groups.set(name, startGroup(this, name, admission, hasPort));
       } finally {
         await files.closeExcept(this.groups);
       }
-      for (const [name, group] of this.groups) if (this.#isListed(name)) this.listed.set(name, group);
+      for (const [name, group] of this.groups) if (isListed(this, name)) this.listed.set(name, group);
       addServices(this.options, this.listed, (group) => this.#node.rsm(group));
       const { clock } = this.runtime;
       this.system.starts.update();
       this.#peers.follow(Array.from(this.groups.values(), ({ raft }) => raft));
-      if (hasPort) this.#memoryReports = MemoryReports.start(this);
+      const reports = hasPort ? MemoryReports.start(this) : null;
       const clientFlags = clientFlagsOf(this.options);
       const joining = new Joining({
         identity,
@@ -267,7 +261,8 @@ export class Assembly implements NodeParts {
         this.http = await awaitName(waitFor(http), () => serveHttp(http, this.connectionBudget.limits.handshakes));
       }
       files.watch.start();
-      for (const task of this.#tasks(hasPort, joining)) if (task) startTask(task, this);
+      const userTable = () => this.#node.userTable();
+      for (const task of tasksOf(this, { hasPort, joining, reports, userTable })) if (task) startTask(task, this);
     } catch (error) {
       await this.etcd?.close(0);
       await this.#ownClients?.close(0);
@@ -283,61 +278,6 @@ export class Assembly implements NodeParts {
     this.logger.info({ node: this.id, address, ...etcd, groups: [...this.listed.keys()] }, "the node has started");
   }
 
-  /**
-   * The node's background tasks, in the order in which they start. A reaction to an event, such as a rebuild or an inquiry, is not
-   * listed: it starts with the event, and shares only the policy for errors, `reportTo`.
-   */
-  #tasks(hasPort: boolean, joining: Joining): (Task | false | null | undefined)[] {
-    const { config, etcd, files, runtime, system, users } = this;
-    const { isPersistent } = this.identity;
-    const tls = config.tls ?? config.etcdTls;
-    const onFatal = (error: unknown): void => this.#onFatal(error);
-    const reports = this.#memoryReports;
-    const stored = isPersistent ? [...this.groups.values()] : [];
-    const { preferredLeaders = [] } = config;
-    const yielding = prefersOthers(this.id, preferredLeaders) ? [...this.groups.values()] : [];
-    return [
-      ...Array.from(this.groups.values(), ({ name, integrity }) => ({
-        name: `comparing the replicas of group ${name}`,
-        run: () => integrity.startComparing(),
-      })),
-      hasPort && users && { name: "confirming the users", run: (signal) => confirmUsers(users, runtime.clock, signal) },
-      hasPort && { name: "checking the node's own name", run: () => logLoopbackWarning(this, this.logger) },
-      etcd && { name: "warming up the etcd port", run: etcd.warmUp },
-      etcd && { name: "automatic compaction", run: etcd.compactPeriodically },
-      ...stored.flatMap(({ name, checkDisk, integrity }) => [
-        { name: `watching the disk of group ${name}`, run: checkDisk, everyMs: DISK_CHECK_MS },
-        { name: `scrubbing group ${name}`, run: () => integrity.scrub(), everyMs: config.verifyInterval },
-      ]),
-      etcd && { name: "learning the peers' etcd URLs", run: () => etcd.refreshMembers(), everyMs: ETCD_MEMBERS_MS },
-      hasPort && { name: "beginning a group", run: () => system.starts.check(), everyMs: GROUP_START_CHECK_MS },
-      reports && { name: "learning the members' memory", run: () => reports.poll(), everyMs: MEMORY_POLL_MS },
-      { name: "changing the members", run: (signal) => system.start(signal), onFatal },
-      hasPort && { name: "storing the previous secret's keys", run: () => this.rotation.start() },
-      tls && { name: "checking the certificates", run: () => this.credentials.logExpiries(), everyMs: EXPIRY_CHECK_MS },
-      hasPort && { name: "moving shards", run: () => startMovers(this, () => this.#node.userTable()) },
-      isPersistent && { name: "watching the files", run: () => this.#goneFiles.check(), everyMs: FILE_CHECK_MS },
-      isPersistent && { name: "keeping disk space in reserve", run: () => files.space.keeper.start() },
-      { name: "freeing the space of deleted data", run: (signal) => files.shrink(signal), everyMs: SHRINK_CHECK_MS },
-      isPersistent && { name: "repairing the node's files", run: (signal) => files.maintain(signal), onFatal },
-      isPersistent && hasPort && { name: "sampling the free space", run: (signal) => files.sampleFreeSpace(signal) },
-      (hasPort || isPersistent) && {
-        name: "timing the disk and the links",
-        run: () => this.slowness.check(),
-        everyMs: SLOWNESS_CHECK_MS,
-      },
-      ...yielding.map(({ name, preference }) => ({
-        name: `handing group ${name} to a preferred leader`,
-        run: () => preference.check(preferredLeaders, (id) => this.peers.statusOf(id)),
-        everyMs: PREFERENCE_CHECK_MS,
-      })),
-      // Admission runs in the background, so that a caller who starts nodes one by one does not wait for the next node.
-      hasPort && { name: "joining the cluster", run: (signal) => joining.join(signal), onFatal },
-      hasPort && { name: "naming the cluster", run: (signal) => system.name(signal), onFatal },
-      hasPort && { name: "logging restored members", run: (signal) => system.logRestoredMembers(signal), onFatal },
-    ];
-  }
-
   #joiningCluster(): JoiningCluster {
     const { starts } = this.system;
     return {
@@ -346,7 +286,7 @@ export class Assembly implements NodeParts {
       },
       groups: [...this.groups.keys()],
       version: () => Math.min(...[...this.listed.values()].map(({ service }) => service.versions.cluster)),
-      reachedVersion: () => this.#clusterView.reachedVersion(),
+      reachedVersion: () => this.clusterView.reachedVersion(),
       desired: () => this.system.desired(),
       hear: (desired) => this.system.hear(desired),
       probe: (node) => this.system.relay(node),
@@ -356,38 +296,13 @@ export class Assembly implements NodeParts {
     };
   }
 
-  #onFatal(cause: unknown): void {
+  /** Fails all groups, or closes the node if the cluster has removed it. */
+  onFatal(cause: unknown): void {
     if (!(cause instanceof RemovedError)) return this.groups.forEach((group) => group.fail(cause as Error));
     const reason = cause.message;
     this.logger.warn({ node: this.id }, reason);
     this.events.emit("removed", { reason });
     this.close(this.config.closeTimeout).catch((err: unknown) => this.logger.error({ err }, "closing has failed"));
-  }
-
-  /** Without users, the system group stays out of a program's sight: earlier releases have no such group then. */
-  #isListed(group: string): boolean {
-    return group !== USERS_GROUP || this.users !== null;
-  }
-
-  /** Drops the calls of an unlisted group below the cluster version that has members, because a peer may lack the group. */
-  #fromMembersVersion(end: ClientEnd): ClientEnd {
-    const isAwake = (): boolean => supports(this.#clusterView.reachedVersion(), "memberChanges");
-    return { ...end, call: (method, args, hint) => (isAwake() ? end.call(method, args, hint) : Promise.resolve(null)) };
-  }
-
-  #listenerOf(name: string): GroupListener {
-    const { events } = this;
-    const isListed = this.#isListed(name);
-    return {
-      onElection: (...args) => void (isListed && events.onElection(...args)),
-      onLeader: (...args) => void (isListed && events.onLeader(...args)),
-      onSnapshot: (...args) => void (isListed && events.onSnapshot(...args)),
-      // A failure of the whole node is reported once for each group that the program knows.
-      onFailure: (group, error) => {
-        if (isListed || ![...this.listed.values()].some(({ failure }) => failure === error))
-          events.onFailure(group, error);
-      },
-    };
   }
 
   #warnOfLoss(): void {
@@ -396,67 +311,6 @@ export class Assembly implements NodeParts {
       "enableDataPersistence is off: this node keeps everything in memory. Whenever it stops, it loses its " +
         "data and its vote, so a cluster in which such nodes restart can lose acknowledged writes",
     );
-  }
-
-  #startGroup(group: string, admission: AdmissionFilter, hasPort: boolean): Group {
-    const { config, identity, peers, runtime } = this;
-    const { guard, audit } = this.access;
-    const stateMachine = this.#stateMachines[group];
-    const isListed = this.#isListed(group);
-    const endOf = (member: Member): ClientEnd =>
-      admission.end(peers.endOf(member, group), member, peers.callerEndOf(member.id, group));
-    const isFenced = (): boolean => this.system.starts.isFenced(group);
-    const maxRaftState = this.options.maxRaftStates?.[group] ?? config.maxRaftState;
-    const started = new Group({
-      name: group,
-      runtime,
-      logger: this.logger,
-      listener: this.#listenerOf(group),
-      observer: isListed ? this.metrics?.observerOf(group) : undefined,
-      watcher: isListed ? this.options.watch?.(group) : undefined,
-      storage: this.files.storageOf(group),
-      space: this.files.space,
-      consensus: engineOptionsOf(config, runtime, resolveLimits(this.options.limits).maxFrameBytes, hasPort),
-      peers: {
-        ids: identity.founders,
-        myid: this.id,
-        ends: peers.endsOf(group),
-        members: {
-          endOf: isListed ? endOf : (member) => this.#fromMembersVersion(endOf(member)),
-          incarnation: identity.memberIncarnation,
-          // A node that replaces its lost data learns only from its peers whether it will be added again.
-          isJoining: needsListing(identity.state) || (() => needsListing(identity.state) || isFenced()),
-        },
-        admission,
-        isFenced,
-      },
-      service: {
-        maxRaftState,
-        maxPendingBytes: config.maxPendingBytes,
-        maxSessions: config.maxSessions,
-        limits: stateLimitsOf(config, runtime),
-        maxClusterVersion: config.maxClusterVersion,
-        clusterView: this.#clusterView,
-      },
-      integrity: {
-        intervalMs: config.verifyInterval,
-        ...(group === USERS_GROUP && { scrubOthers: () => this.files.scrubIdentity() }),
-        copyFrom: (id, signal, store) => this.backups.copyOf(group, id, signal, store),
-      },
-      state:
-        stateMachine === undefined
-          ? { kind: "kv", guard: this.users === null ? undefined : guard, audit, settings: config }
-          : { kind: "custom", stateMachine, settings: this.options.groupSettings?.[group] ?? {} },
-    });
-    const { options } = this;
-    const given = options.groupSettings?.[group]?.maxRaftState ?? options.maxRaftStates?.[group];
-    const isByDefault = (given ?? options.maxRaftState) === undefined;
-    return this.files.adopt(started, (given ?? maxRaftState) !== -1, isByDefault);
-  }
-
-  #onUserChange(name: string, dismissals: Dismissals): void {
-    dismissals.add(name);
-    this.rotation.afterOverlap(name, () => dismissals.add(name));
   }
 
   group(name: string): Group {
@@ -488,7 +342,7 @@ export class Assembly implements NodeParts {
     const transferMs = Math.min(left() * (1 - DRAIN_FRACTION), 2 * this.config.electionTimeout);
     const connected = (): number[] => this.peers.ids.filter((id) => this.peers.isConnected(id));
     await Promise.all([...this.groups.values()].map((group) => group.resignation.handOver(transferMs, connected)));
-    await this.#goneFiles.warnAtClose();
+    await this.goneFiles.warnAtClose();
     await this.#stop(left(), diskTimeoutMs);
     this.logger.info({ node: this.id }, "the node has closed");
   }

@@ -1,8 +1,26 @@
+// Lists and runs a node's background tasks.
+
 import { onAbort } from "../../runtime/index.js";
 import { reportTo } from "../../transport/index.js";
+import { DISK_CHECK_MS } from "../group/disk-watch.js";
+import { PREFERENCE_CHECK_MS, prefersOthers } from "../group/leader-preference.js";
+import { GROUP_START_CHECK_MS } from "../membership/group-starts.js";
+import type { Joining } from "../membership/joining.js";
+import { MEMORY_POLL_MS, type MemoryReports } from "../membership/memory-reports.js";
+import type { System } from "../membership/system.js";
+import { SLOWNESS_CHECK_MS } from "../monitoring/slowness.js";
+import { logLoopbackWarning } from "../peers/loopback-name.js";
+import { SHRINK_CHECK_MS } from "../space/shrinker.js";
+import { startMovers } from "../shard-duties/node-shards.js";
+import { confirmUsers } from "../users/native-port.js";
+import { EXPIRY_CHECK_MS } from "../users/node-credentials.js";
+import type { Rotation } from "../users/rotation.js";
+import type { UserTable } from "../users/users.js";
+import { ETCD_MEMBERS_MS } from "./etcd-members.js";
+import { FILE_CHECK_MS, type GoneFiles } from "./gone-files.js";
 import type { NodeParts } from "../parts/node-parts.js";
 
-/** One of the background tasks that `Assembly` lists. It may reject once its signal is aborted. */
+/** One of the background tasks that `tasksOf` lists. It may reject once its signal is aborted. */
 export interface Task {
   /** The subject of the log line "... has failed". */
   readonly name: string;
@@ -27,4 +45,73 @@ export function startTask(task: Task, node: Pick<NodeParts, "runtime" | "logger"
     while (!signal.aborted) await node.runtime.clock.sleep(everyMs, signal).then(runOnce).catch(report);
   };
   (task.everyMs === undefined ? runOnce() : repeat(task.everyMs)).catch(report);
+}
+
+interface TaskParts extends NodeParts {
+  readonly system: System;
+  readonly rotation: Rotation;
+  readonly goneFiles: GoneFiles;
+  onFatal(cause: unknown): void;
+}
+
+interface Start {
+  readonly hasPort: boolean;
+  readonly joining: Joining;
+  readonly reports: MemoryReports | null;
+  readonly userTable: () => Promise<UserTable>;
+}
+
+/**
+ * Returns the node's background tasks, in the order in which they start. A reaction to an event, such as a rebuild or
+ * an inquiry, is not listed: it starts with the event, and shares only the policy for errors, `reportTo`.
+ */
+export function tasksOf(node: TaskParts, start: Start): (Task | false | null | undefined)[] {
+  const { hasPort, joining, reports, userTable } = start;
+  const { config, etcd, files, runtime, system, users } = node;
+  const { isPersistent } = node.identity;
+  const tls = config.tls ?? config.etcdTls;
+  const onFatal = (error: unknown): void => node.onFatal(error);
+  const stored = isPersistent ? [...node.groups.values()] : [];
+  const { preferredLeaders = [] } = config;
+  const yielding = prefersOthers(node.id, preferredLeaders) ? [...node.groups.values()] : [];
+  return [
+    ...Array.from(node.groups.values(), ({ name, integrity }) => ({
+      name: `comparing the replicas of group ${name}`,
+      run: () => integrity.startComparing(),
+    })),
+    hasPort && users && { name: "confirming the users", run: (signal) => confirmUsers(users, runtime.clock, signal) },
+    hasPort && { name: "checking the node's own name", run: () => logLoopbackWarning(node, node.logger) },
+    etcd && { name: "warming up the etcd port", run: etcd.warmUp },
+    etcd && { name: "automatic compaction", run: etcd.compactPeriodically },
+    ...stored.flatMap(({ name, checkDisk, integrity }) => [
+      { name: `watching the disk of group ${name}`, run: checkDisk, everyMs: DISK_CHECK_MS },
+      { name: `scrubbing group ${name}`, run: () => integrity.scrub(), everyMs: config.verifyInterval },
+    ]),
+    etcd && { name: "learning the peers' etcd URLs", run: () => etcd.refreshMembers(), everyMs: ETCD_MEMBERS_MS },
+    hasPort && { name: "beginning a group", run: () => system.starts.check(), everyMs: GROUP_START_CHECK_MS },
+    reports && { name: "learning the members' memory", run: () => reports.poll(), everyMs: MEMORY_POLL_MS },
+    { name: "changing the members", run: (signal) => system.start(signal), onFatal },
+    hasPort && { name: "storing the previous secret's keys", run: () => node.rotation.start() },
+    tls && { name: "checking the certificates", run: () => node.credentials.logExpiries(), everyMs: EXPIRY_CHECK_MS },
+    hasPort && { name: "moving shards", run: () => startMovers(node, userTable) },
+    isPersistent && { name: "watching the files", run: () => node.goneFiles.check(), everyMs: FILE_CHECK_MS },
+    isPersistent && { name: "keeping disk space in reserve", run: () => files.space.keeper.start() },
+    { name: "freeing the space of deleted data", run: (signal) => files.shrink(signal), everyMs: SHRINK_CHECK_MS },
+    isPersistent && { name: "repairing the node's files", run: (signal) => files.maintain(signal), onFatal },
+    isPersistent && hasPort && { name: "sampling the free space", run: (signal) => files.sampleFreeSpace(signal) },
+    (hasPort || isPersistent) && {
+      name: "timing the disk and the links",
+      run: () => node.slowness.check(),
+      everyMs: SLOWNESS_CHECK_MS,
+    },
+    ...yielding.map(({ name, preference }) => ({
+      name: `handing group ${name} to a preferred leader`,
+      run: () => preference.check(preferredLeaders, (id) => node.peers.statusOf(id)),
+      everyMs: PREFERENCE_CHECK_MS,
+    })),
+    // Admission runs in the background, so that a caller who starts nodes one by one does not wait for the next node.
+    hasPort && { name: "joining the cluster", run: (signal) => joining.join(signal), onFatal },
+    hasPort && { name: "naming the cluster", run: (signal) => system.name(signal), onFatal },
+    hasPort && { name: "logging restored members", run: (signal) => system.logRestoredMembers(signal), onFatal },
+  ];
 }

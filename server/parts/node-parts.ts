@@ -28,7 +28,7 @@ export interface EtcdPort extends Pick<Front, "address" | "warmUp" | "compactPer
   refreshMembers(): Promise<void>;
 }
 
-/** The parts of a started node, which `Assembly` owns. Other code never takes them all: it picks the ones that it uses. */
+/** The parts of a started node, which `Assembly` owns. Code outside assembly/ picks the ones that it uses. */
 export interface NodeParts {
   readonly id: number;
   readonly config: ResolvedNode;

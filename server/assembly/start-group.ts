@@ -1,0 +1,99 @@
+// Builds one group from a node's configuration and parts.
+
+import type { Member } from "../../consensus/index.js";
+import type { ClientEnd } from "../../labrpc/internal.js";
+import { resolveLimits } from "../../transport/index.js";
+import { supports, type ClusterView } from "../../service/internal.js";
+import { USERS_GROUP } from "../config/settings.js";
+import { stateLimitsOf } from "../config/state-limits.js";
+import { engineOptionsOf } from "../group/config.js";
+import { Group, type AnyStateMachine, type GroupListener } from "../group/group.js";
+import type { AdmissionFilter } from "../identity/admission.js";
+import { needsListing } from "../identity/member-state.js";
+import type { System } from "../membership/system.js";
+import type { NodeParts } from "../parts/node-parts.js";
+
+interface GroupParts extends NodeParts {
+  readonly system: System;
+  readonly stateMachines: Readonly<Record<string, AnyStateMachine>>;
+  readonly clusterView: ClusterView;
+}
+
+/** Without users, the system group stays out of a program's sight: earlier releases have no such group then. */
+export function isListed({ users }: Pick<NodeParts, "users">, group: string): boolean {
+  return group !== USERS_GROUP || users !== null;
+}
+
+/** Starts a group whose storage the node has opened. */
+export function startGroup(node: GroupParts, group: string, admission: AdmissionFilter, hasPort: boolean): Group {
+  const { config, identity, options, peers, runtime } = node;
+  const { guard, audit } = node.access;
+  const stateMachine = node.stateMachines[group];
+  const listed = isListed(node, group);
+  const endOf = (member: Member): ClientEnd =>
+    admission.end(peers.endOf(member, group), member, peers.callerEndOf(member.id, group));
+  const isFenced = (): boolean => node.system.starts.isFenced(group);
+  const maxRaftState = options.maxRaftStates?.[group] ?? config.maxRaftState;
+  const started = new Group({
+    name: group,
+    runtime,
+    logger: node.logger,
+    listener: listed ? node.events : unlistedListener(node),
+    observer: listed ? node.metrics?.observerOf(group) : undefined,
+    watcher: listed ? options.watch?.(group) : undefined,
+    storage: node.files.storageOf(group),
+    space: node.files.space,
+    consensus: engineOptionsOf(config, runtime, resolveLimits(options.limits).maxFrameBytes, hasPort),
+    peers: {
+      ids: identity.founders,
+      myid: node.id,
+      ends: peers.endsOf(group),
+      members: {
+        endOf: listed ? endOf : (member) => fromMembersVersion(node.clusterView, endOf(member)),
+        incarnation: identity.memberIncarnation,
+        // A node that replaces its lost data learns only from its peers whether it will be added again.
+        isJoining: needsListing(identity.state) || (() => needsListing(identity.state) || isFenced()),
+      },
+      admission,
+      isFenced,
+    },
+    service: {
+      maxRaftState,
+      maxPendingBytes: config.maxPendingBytes,
+      maxSessions: config.maxSessions,
+      limits: stateLimitsOf(config, runtime),
+      maxClusterVersion: config.maxClusterVersion,
+      clusterView: node.clusterView,
+    },
+    integrity: {
+      intervalMs: config.verifyInterval,
+      ...(group === USERS_GROUP && { scrubOthers: () => node.files.scrubIdentity() }),
+      copyFrom: (id, signal, store) => node.backups.copyOf(group, id, signal, store),
+    },
+    state:
+      stateMachine === undefined
+        ? { kind: "kv", guard: node.users === null ? undefined : guard, audit, settings: config }
+        : { kind: "custom", stateMachine, settings: options.groupSettings?.[group] ?? {} },
+  });
+  const given = options.groupSettings?.[group]?.maxRaftState ?? options.maxRaftStates?.[group];
+  const isByDefault = (given ?? options.maxRaftState) === undefined;
+  return node.files.adopt(started, (given ?? maxRaftState) !== -1, isByDefault);
+}
+
+/** Drops an unlisted group's calls below the cluster version that has members, because a peer may lack the group. */
+function fromMembersVersion(view: ClusterView, end: ClientEnd): ClientEnd {
+  const isAwake = (): boolean => supports(view.reachedVersion(), "memberChanges");
+  return { ...end, call: (method, args, hint) => (isAwake() ? end.call(method, args, hint) : Promise.resolve(null)) };
+}
+
+/** A program hears of an unlisted group only if it fails, and no listed group has failed with the same error. */
+function unlistedListener({ events, listed }: GroupParts): GroupListener {
+  return {
+    onElection: () => {},
+    onLeader: () => {},
+    onSnapshot: () => {},
+    onFailure: (group, error) => {
+      if (![...listed.values()].some(({ failure }) => failure === error)) events.onFailure(group, error);
+    },
+  };
+}
