@@ -4,7 +4,6 @@
  */
 import { execFile } from "node:child_process";
 import { statSync } from "node:fs";
-import { availableParallelism, loadavg } from "node:os";
 import { join } from "node:path";
 import { parseArgs, promisify } from "node:util";
 
@@ -15,6 +14,7 @@ import { ask, countElections, finding, findingsTable, MB, megabytes, type Findin
 import { isLeader, Nodes, serving } from "./lib/nodes.js";
 import { PROGRAM } from "./lib/package.js";
 import { residentOf, takePeakOf } from "./lib/resident.js";
+import { describeLoad } from "./lib/sides.js";
 import { fillState, runSteadyLoad } from "./lib/steady-load.js";
 
 const PROBE = new URL("./lib/probe.js", import.meta.url).href;
@@ -141,7 +141,6 @@ for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => 
 if (options.help) console.log(HELP);
 else {
   const findings = await measureAll();
-  const load = (loadavg()[0] as number).toFixed(1);
-  console.log(`${availableParallelism()} cores with a load of ${load}, node ${process.version}`);
+  console.log(describeLoad());
   console.log(findingsTable(findings));
 }

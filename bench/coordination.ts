@@ -7,7 +7,7 @@ import { parseArgs } from "node:util";
 
 import type { Clerk } from "../kvraft/index.js";
 import { hasEtcd, PACKAGES } from "./lib/etcd/cluster.js";
-import { percentile } from "./lib/figures.js";
+import { grouped, percentile } from "./lib/figures.js";
 import { finding, findingsTable, type Finding } from "./lib/goals.js";
 import { isLeader, Nodes, serving } from "./lib/nodes.js";
 import { INSTALLED, loadPackage, PROGRAM } from "./lib/package.js";
@@ -68,7 +68,7 @@ async function besideEtcd(): Promise<Finding[]> {
     const [median, lowest, highest] = [0.5, 0, 1].map((part) => percentile(ratios, part).toFixed(2));
     const speedOf = (side: 0 | 1): string => {
       const speeds = turns[mix].map((turn) => turn[side].perSecond);
-      return Math.round(percentile(speeds, 0.5)).toLocaleString("en");
+      return grouped(percentile(speeds, 0.5));
     };
     const found = `${median} (${lowest} to ${highest}): ${speedOf(0)} / ${speedOf(1)}`;
     const what = `${mix}, ${clients} clients: operations a second / those of etcd`;

@@ -18,7 +18,7 @@ import {
 } from "../consensus/index.js";
 import { SnapshotBlob, SeededRandom } from "../runtime/index.js";
 import { compileGo, hasEtcd, PACKAGES } from "./lib/etcd/cluster.js";
-import { percentile } from "./lib/figures.js";
+import { grouped, percentile } from "./lib/figures.js";
 
 interface Mail {
   readonly from: number;
@@ -173,7 +173,7 @@ for (const [name, makeCore] of ENGINES) {
     const median = sorted[2] as number;
     console.log(
       `core of ${name}, 64 proposals outstanding, ${entries} ${entries === 1 ? "entry" : "entries"} each: ` +
-        `${Math.round(median / 1000).toLocaleString("en")} k commits/s median of 5 ` +
+        `${grouped(median / 1000)} k commits/s median of 5 ` +
         `(${Math.round((sorted[0] as number) / 1000)}-${Math.round((sorted[4] as number) / 1000)} k), ` +
         `${(rates[0] as { messagesPerCommit: number }).messagesPerCommit.toFixed(2)} messages a commit`,
     );

@@ -10,7 +10,7 @@ import { parseArgs } from "node:util";
 
 import { ENGINE_NAMES, type EngineName } from "../server/config/settings.js";
 import { PaxosClient, startPaxosNode, type PaxosConfig } from "kvraft/server";
-import { percentile } from "./lib/figures.js";
+import { grouped, percentile } from "./lib/figures.js";
 import { Nodes } from "./lib/nodes.js";
 
 const GROUP = 1;
@@ -112,7 +112,7 @@ async function run(engine: EngineName): Promise<boolean> {
   await client.close();
   const seen = (await Promise.all(ended)).map(([message]) => message as Seen);
   const at = (part: number): string => percentile(waits, part).toFixed(1);
-  const perSecond = Math.round((count / totalMs) * 1000).toLocaleString("en");
+  const perSecond = grouped((count / totalMs) * 1000);
   const breaks = seen.map(({ orderBreaks }) => orderBreaks);
   console.log(
     `${engine.padEnd(6)} ${perSecond} items/s  p50 ${at(0.5)} ms  p99 ${at(0.99)} ms  ` +

@@ -2,7 +2,6 @@
  * Measures scrubbing and comparing at a large state. Three `kvraft serve` processes with synced disks on loopback are restarted
  * with both off and with both running all the time, in alternating pairs. See --help.
  */
-import { availableParallelism, loadavg } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 
@@ -11,6 +10,7 @@ import { percentile, rateOf } from "./lib/figures.js";
 import { ask, finding, findingsTable, MB, storeOf, type Finding } from "./lib/goals.js";
 import { Nodes, serving } from "./lib/nodes.js";
 import { PROGRAM } from "./lib/package.js";
+import { describeLoad } from "./lib/sides.js";
 import { fillState, keyOf, runSteadyLoad } from "./lib/steady-load.js";
 
 const PROBE = new URL("./lib/probe.js", import.meta.url).href;
@@ -128,7 +128,6 @@ for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => 
 if (options.help) console.log(HELP);
 else {
   const findings = await measure();
-  const load = (loadavg()[0] as number).toFixed(1);
-  console.log(`${availableParallelism()} cores with a load of ${load}, node ${process.version}`);
+  console.log(describeLoad());
   console.log(findingsTable(findings));
 }

@@ -10,14 +10,14 @@ import { join } from "node:path";
 
 import { EntryType, makeEntry } from "../consensus/index.js";
 import { NO_CHANGE, openStorage } from "../storage/index.js";
-import { rateOf } from "./lib/figures.js";
+import { grouped, rateOf } from "./lib/figures.js";
 
 const SECONDS = 2;
 const DATA = Buffer.alloc(256, 7);
 
 async function measure(what: string, writers: number, write: () => Promise<void>): Promise<void> {
   const { perSecond, p50Ms, p99Ms } = await rateOf(writers, SECONDS * 1000, write);
-  const rate = Math.round(perSecond).toLocaleString("en");
+  const rate = grouped(perSecond);
   console.log(`storage, ${what}: ${rate} writes/s, p50 ${p50Ms.toFixed(3)} ms, p99 ${p99Ms.toFixed(3)} ms`);
 }
 

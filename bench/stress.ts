@@ -4,7 +4,6 @@
  * its goal. See --help.
  */
 import { mkdirSync } from "node:fs";
-import { availableParallelism, loadavg } from "node:os";
 import { parseArgs } from "node:util";
 
 import { SeededRandom } from "../runtime/index.js";
@@ -15,6 +14,7 @@ import { findingsTable, type Finding } from "./lib/goals.js";
 import { measureMemory } from "./lib/memory.js";
 import { Nodes, serving } from "./lib/nodes.js";
 import { PROGRAM } from "./lib/package.js";
+import { describeLoad } from "./lib/sides.js";
 import { LARGE_VALUES, measureSlowLink, SMALL_VALUES } from "./lib/slow-link.js";
 import { measureSnapshots } from "./lib/snapshots.js";
 
@@ -77,8 +77,7 @@ async function main(): Promise<void> {
     const started = performance.now();
     const findings = await part();
     const took = ((performance.now() - started) / 1000).toFixed(0);
-    const busy = (loadavg()[0] as number).toFixed(1);
-    console.log(`${name}, ${took} s, ${availableParallelism()} cores with a load of ${busy}, node ${process.version}`);
+    console.log(`${name}, ${took} s, ${describeLoad()}`);
     console.log(`${findingsTable(findings)}\n`);
   }
 }

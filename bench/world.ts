@@ -6,7 +6,7 @@ import { makeService, Network, Server } from "../labrpc/index.js";
 import { decode, encode } from "../runtime/index.js";
 import { EventHeap } from "../sim/heap.js";
 import { simulate, type SimRuntime } from "../sim/index.js";
-import { timed } from "./lib/figures.js";
+import { grouped, timed } from "./lib/figures.js";
 
 const ROUNDS = 5;
 
@@ -14,7 +14,7 @@ const ROUNDS = 5;
 async function report(name: string, times: number, run: (round: number) => unknown): Promise<void> {
   const [bestMs] = (await timed(ROUNDS, run)) as [number];
   const ns = ((bestMs * 1e6) / times).toFixed(0).padStart(7);
-  const perSecond = Math.round((times * 1000) / bestMs).toLocaleString("en");
+  const perSecond = grouped((times * 1000) / bestMs);
   console.log(`${name.padEnd(58)} ${ns} ns  ${perSecond.padStart(12)} /s`);
 }
 

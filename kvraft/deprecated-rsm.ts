@@ -12,7 +12,7 @@ import {
   type Runtime,
 } from "../runtime/index.js";
 import type { ReplicatedLog as FullLog, Storage } from "../consensus/index.js";
-import { invalidOptions, Rsm as RsmCore } from "../service/internal.js";
+import { checkMaxRaftState, invalidOptions, Rsm as RsmCore } from "../service/internal.js";
 import type { OnePieceStateMachine, LogPosition, Replicated, ServerOptions } from "../service/internal.js";
 
 /** @deprecated Use `startService` and `Client` of "kvraft/service", or `GroupClient` on a node. */
@@ -92,11 +92,7 @@ class OnePieceRsm<C, R> implements Rsm<C, R> {
 
   constructor(options: StartRsmOptions<C, R>) {
     const { stateMachine, maxRaftState, runtime } = options;
-    if (maxRaftState !== -1 && !(maxRaftState > 0)) {
-      throw new InvalidArgumentError(
-        `maxRaftState must be a number of bytes, or -1 for no snapshots, not ${maxRaftState}`,
-      );
-    }
+    checkMaxRaftState(maxRaftState);
     this.#machine = stateMachine;
     this.#runtime = runtime;
     this.#dueBytes = maxRaftState === -1 ? Infinity : maxRaftState * SNAPSHOT_FRACTION;

@@ -182,7 +182,7 @@ export function nearest(typed: string, known: readonly string[]): string | undef
   return best;
 }
 
-const plain = (name: string): string => name.toLowerCase().replace(/[-_]/g, "");
+export const plain = (name: string): string => name.toLowerCase().replace(/[-_]/g, "");
 
 /** Returns the Damerau-Levenshtein distance: the number of insertions, deletions, substitutions and adjacent swaps. */
 function editDistance(a: string, b: string): number {

@@ -53,6 +53,7 @@ export {
   formatTimeOfDay,
   monotonicMs,
   processWide,
+  readOrEmpty,
   realClockOf,
   realRuntime,
   refuseIfSimulated,

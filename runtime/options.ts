@@ -2,7 +2,7 @@
 // A name is refused if ignoring it would lose what it asks for: a misspelling of one of the call's options, or an entry of
 // `NEVER_IGNORED`. Any other unknown name only causes a warning, because a program may pass one object to several calls.
 
-import { nearest, unknownField } from "./checks.js";
+import { nearest, plain, unknownField } from "./checks.js";
 import { InvalidArgumentError } from "./errors.js";
 import { emitWarning } from "./real.js";
 
@@ -39,8 +39,6 @@ const FOREIGN_OPTIONS: readonly (readonly [names: string, meant: string])[] = [
   ["ssl", "tls"],
   [`${CONDITIONS} KEEPTTL prevKv prefix reverse offset consistency`, ""],
 ];
-
-const plain = (name: string): string => name.toLowerCase().replace(/[-_]/g, "");
 
 const KEY_READS = words("get getJSON read entry");
 const VALUE_WRITES = words("put putJSON putIf append increment touch set transaction compare tx.put tx.putJSON").concat(

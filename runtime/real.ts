@@ -180,7 +180,8 @@ function memoryBytesOfProcess(): number {
   return Math.min(os.totalmem(), process.constrainedMemory() || Infinity, cgroupBytes);
 }
 
-function readOrEmpty(path: string): string {
+/** Returns the text of a file, or "" if it cannot be read. */
+export function readOrEmpty(path: string): string {
   try {
     return readFileSync(path, "utf8");
   } catch {

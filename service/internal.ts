@@ -12,7 +12,7 @@ export { batchesIn, clusterTag, randomToken } from "./entries.js";
 export { NEVER_OPENED } from "./entries.js";
 export { Method, type Denial } from "./messages.js";
 export type { CopyStore, StateCopy } from "./server/rebuild.js";
-export { DEFAULT_MAX_PENDING_BYTES, Rsm } from "./server/rsm.js";
+export { checkMaxRaftState, DEFAULT_MAX_PENDING_BYTES, Rsm } from "./server/rsm.js";
 export type { Host, Permit } from "./server/host.js";
 export { DEFAULT_MAX_SESSIONS, REPLICA_OPTIONS } from "./server/options.js";
 export { HANDLERS } from "./server/server.js";

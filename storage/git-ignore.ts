@@ -169,7 +169,8 @@ function replace(directory: string, text: string): boolean {
   }
 }
 
-function discard(file: string): void {
+/** Removes a file if it can, and never throws. */
+export function discard(file: string): void {
   try {
     rmSync(file, { force: true });
   } catch {

@@ -27,7 +27,7 @@ export type { LogWitness } from "./open.js";
 export type { DurableStorage, RecoveryReport, StorageHealth, StorageStats } from "./durable-storage.js";
 export * from "./types.js";
 export { openStored, readStored, type OpenedState } from "./read.js";
-export { hideClusterFromGit, hideNodeFromGit, IGNORE_FILE, storesIn } from "./git-ignore.js";
+export { discard, hideClusterFromGit, hideNodeFromGit, IGNORE_FILE, storesIn } from "./git-ignore.js";
 export { absolutePath, joinPath } from "./paths.js";
 export { FILES_ARE_GONE, FilesGoneError, FileWatch } from "./file-watch.js";
 export { checkUnlocked, socketAddressesIn, untilHoldersRun } from "./directory-lock.js";

@@ -1,5 +1,5 @@
 import { readFileSync } from "node:fs";
-import { availableParallelism, cpus, totalmem } from "node:os";
+import { availableParallelism, cpus, loadavg, totalmem } from "node:os";
 
 import type { Clerk } from "../../kvraft/index.js";
 import { realRuntime } from "../../runtime/index.js";
@@ -222,4 +222,9 @@ export function watchHost(): () => string {
     const cores = `${availableParallelism()} cores (${cpus()[0]?.model}), of whose time the host took ${taken.toFixed(1)} %`;
     return `${cores}; ${(totalmem() / 1e9).toFixed(0)} GB of memory; node ${process.version}`;
   };
+}
+
+/** Describes how busy the machine has been in the last minute. */
+export function describeLoad(): string {
+  return `${availableParallelism()} cores with a load of ${(loadavg()[0] as number).toFixed(1)}, node ${process.version}`;
 }

@@ -2,7 +2,7 @@ import { setMaxListeners } from "node:events";
 
 import type { Clerk } from "../../kvraft/index.js";
 import type { KvClient } from "../../server/index.js";
-import { percentile } from "./figures.js";
+import { grouped, percentile } from "./figures.js";
 import { finding, type Finding } from "./goals.js";
 import { isLeader, type Nodes } from "./nodes.js";
 
@@ -44,7 +44,7 @@ export async function measureWatches(nodes: Nodes, seconds: number, rounds: numb
     finding(`p99 from a put to ${WATCHERS / PREFIXES} watchers, idle cluster: median of ${rounds}`, spread(idle)),
     finding(`the same, ${WATCHERS} watchers, ${CHANGES_PER_SECOND} changes a second, each to ten`, spread(busy)),
     finding("added latency", spread(more), `at most ${MOST_MS} ms`, percentile(more, 0.5) <= MOST_MS),
-    finding("seen by watchers, a second", Math.round(seen).toLocaleString("en")),
+    finding("seen by watchers, a second", grouped(seen)),
   ];
 
   /** Measures how long each change takes to reach each of `count` watchers. */

@@ -8,6 +8,7 @@ import { ifLost, MoveBlockedError, ShardMemberAt, stateOf } from "../../shards/i
 import type { ShardController, ShardGroup, ShardMapState } from "../../shards/internal.js";
 import { FILES_ARE_GONE } from "../../storage/index.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
+import { placeOf } from "../protocol/shards.js";
 import { BackupError } from "./errors.js";
 import { type PlannedGroup, type ShardRole } from "./protocol.js";
 
@@ -19,12 +20,10 @@ export interface Closable {
 /** The time for reading the map again, only to explain a failure. */
 const EXPLAIN_MS = 1000;
 
-const describe = ({ name, servers }: ShardGroup): string => `group ${name} at ${servers.join(",")}`;
-
 /** Returns an error of a member's cluster that names the group. */
 export function inGroup(group: ShardGroup, error: unknown): unknown {
   if (!(error instanceof KvraftError)) return error;
-  return new BackupError(error.code, `${describe(group)} cannot be backed up: ${error.message}`, { cause: error });
+  return new BackupError(error.code, `${placeOf(group)} cannot be backed up: ${error.message}`, { cause: error });
 }
 
 /** A sharded store whose mover is paused for a backup. */
@@ -68,7 +67,7 @@ export class PausedStore {
         const advice = "a backup needs every group; start a majority of its nodes, and see `kvraft shards`";
         throw new BackupError(
           "UNAVAILABLE",
-          `${describe(group)} does not reply (${error}); ${advice}; ${ifLost(group.name)}`,
+          `${placeOf(group)} does not reply (${error}); ${advice}; ${ifLost(group.name)}`,
         );
       }
       // A group that is about to join has nothing to back up.
@@ -100,7 +99,7 @@ export class PausedStore {
     const advice = "check its addresses and its data directories";
     throw new BackupError(
       "UNAVAILABLE",
-      `${describe(group)} lacks shards that the map gives it; ${advice}; ${ifLost(group.name)}`,
+      `${placeOf(group)} lacks shards that the map gives it; ${advice}; ${ifLost(group.name)}`,
     );
   }
 

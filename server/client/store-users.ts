@@ -1,6 +1,7 @@
 import { KvraftError, type CallOptions } from "../../runtime/index.js";
 import { NotShardedError, type ShardGroup } from "../../shards/internal.js";
 import type { UserRecord } from "../protocol/admin.js";
+import { placeOf } from "../protocol/shards.js";
 import { holdsMapOf, type NodeStatus } from "../protocol/status.js";
 import { isSameOverlap, isSameUser, removeUser, setUser, type UserCommand } from "../users/users.js";
 
@@ -95,5 +96,3 @@ async function spreadInStore({ name, record, timeoutMs, needsAll }: UserChange, 
     await Promise.all(clusters.map(({ client }) => client.close()));
   }
 }
-
-const placeOf = ({ name, servers }: ShardGroup): string => `group ${name} at ${servers.join(",")}`;

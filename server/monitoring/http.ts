@@ -4,6 +4,7 @@ import type { AddressInfo } from "node:net";
 import { isIP, nodeHttp } from "../../runtime/index.js";
 import { HandshakeLimiter, listenOn } from "../../transport/index.js";
 import type { ClientFlags } from "../config/client-flags.js";
+import { isLoopback } from "../peers/loopback-name.js";
 import { overviewOf } from "./member-overview.js";
 import { notHealthy, notReady, type NodeStatus, type Sample } from "../protocol/status.js";
 import type { Diagnosis } from "./diagnosis.js";
@@ -152,8 +153,6 @@ function isUnknownHost(header: string | undefined, names: readonly string[]): bo
     .toLowerCase();
   return isIP(host) === 0 && host !== "localhost" && !names.some((name) => name.toLowerCase() === host);
 }
-
-const isLoopback = (address: string): boolean => address === "::1" || /^(::ffff:)?127\./.test(address);
 
 /** The content security policy: the page loads nothing from other origins and cannot be framed. */
 const POLICY =

@@ -11,7 +11,7 @@ interface ListeningNode {
   readonly peers: Peers;
 }
 
-const isLoopback = (address: string): boolean => address === "::1" || /^(::ffff:)?127\./.test(address);
+export const isLoopback = (address: string): boolean => address === "::1" || /^(::ffff:)?127\./.test(address);
 
 /** Returns a warning if the node listens on loopback because its own name resolves to that, while a peer is on another machine. */
 export function loopbackWarning({ config, transport, peers }: ListeningNode): string | undefined {

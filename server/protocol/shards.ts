@@ -14,3 +14,6 @@ export interface Admission {
   /** In a dry run, the identity of the cluster that has answered, if it has one. */
   readonly clusterIdentity?: string;
 }
+
+/** Names a group and its addresses, for an error message. */
+export const placeOf = ({ name, servers }: ShardGroup): string => `group ${name} at ${servers.join(",")}`;

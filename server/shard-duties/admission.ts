@@ -20,7 +20,7 @@ import { UnavailableError } from "../protocol/unavailable.js";
 import { alignRemoved, isSameUser, removeUser, setUser, type UserTable } from "../users/users.js";
 import { refusalBy } from "../shards/group-connection.js";
 import { identifyAdmitted, missingShard } from "./identities.js";
-import type { Admission } from "../protocol/shards.js";
+import { placeOf, type Admission } from "../protocol/shards.js";
 import type { StoreRoutes } from "../shards/store-routes.js";
 
 export interface AdmissionContext {
@@ -89,20 +89,18 @@ export async function admitGroup(context: AdmissionContext, given: ShardGroup, d
     if (error instanceof RefusedError && !error.message.startsWith("group ")) throw refusalBy(given, error);
     if (!(error instanceof KvraftError) || !["UNAVAILABLE", "TIMEOUT"].includes(error.code)) throw error;
     const advice = "start a majority of its nodes, and give addresses that the nodes of this cluster can reach";
-    throw new UnavailableError(`${nameOf(given)} does not reply (${error.message}); ${advice}`);
+    throw new UnavailableError(`${placeOf(given)} does not reply (${error.message}); ${advice}`);
   } finally {
     await Promise.all([client.close(), connection.close()]);
   }
 }
-
-const nameOf = ({ name, servers }: ShardGroup): string => `group ${name} at ${servers.join(",")}`;
 
 /** Checks that the cluster has the key/value group, and that the group's log takes the commands for shards. */
 async function checkNodes(client: KvClient, given: ShardGroup, clock: Clock): Promise<void> {
   const { group: name = DEFAULT_GROUP } = given;
   await client.ready({ timeoutMs: STEP_MS });
   const tooOld = (advice: string): Error =>
-    new VersionError(`${nameOf(given)} has cluster version 1, and shards need ${SINCE.shards}; ${advice}`);
+    new VersionError(`${placeOf(given)} has cluster version 1, and shards need ${SINCE.shards}; ${advice}`);
   let hasLeader = false;
   const isReady = await poll(clock, { intervalMs: POLL_MS, timeoutMs: STEP_MS }, async () => {
     const statuses = (await client.statusOfAll(STEP_MS / 4)).flatMap(({ status }) => status ?? []);
@@ -149,7 +147,7 @@ function checkUsers(given: ShardGroup, { own, theirs }: Users): void {
   const byName = new Map(own.users.map((user) => [user.name, user]));
   const other = theirs.users.find((user) => user.name !== DEFAULT_USER && !isSameUser(user, byName.get(user.name)));
   if (other === undefined) return;
-  const what = `${nameOf(given)} cannot join: its cluster has a user "${other.name}" of its own`;
+  const what = `${placeOf(given)} cannot join: its cluster has a user "${other.name}" of its own`;
   throw new GroupInUseError(`${what}, and all clusters of a store share their users; remove that user there`);
 }
 

@@ -5,13 +5,13 @@
 // The file is never synced. It survives a killed process, and no holder survives a crash of the machine. A lease that
 // the file lacks gets its whole TTL, so the file may be deleted at any time.
 
-import { closeSync, openSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { closeSync, openSync, renameSync, writeFileSync } from "node:fs";
 import { uptime } from "node:os";
 import { join } from "node:path";
 
 import { JOBS, LOCKS, type Granted, type RenewalRecord } from "../../kvraft/internal.js";
-import { timeOfDay, type Runtime } from "../../runtime/index.js";
-import { inheritOwner } from "../../storage/index.js";
+import { readOrEmpty, timeOfDay, type Runtime } from "../../runtime/index.js";
+import { discard, inheritOwner } from "../../storage/index.js";
 
 const FILE = "lock-0-leases.sock.log";
 /** The file is rewritten when it has this many lines more than twice its leases. */
@@ -42,7 +42,7 @@ export class LeaseLedger implements RenewalRecord {
   constructor(directory: string, runtime: Runtime) {
     this.#path = join(directory, FILE);
     this.#runtime = runtime;
-    for (const [, id, wallMs, uptimeMs, term] of textOf(this.#path).matchAll(LINE)) {
+    for (const [, id, wallMs, uptimeMs, term] of readOrEmpty(this.#path).matchAll(LINE)) {
       const idleThroughTerm = term === undefined ? undefined : Number(term);
       this.#renewedAt.set(Number(id), { wallMs: Number(wallMs), uptimeMs: Number(uptimeMs), idleThroughTerm });
     }
@@ -141,20 +141,4 @@ function hasHolder(lease: Granted): boolean {
 
 function lineOf([id, { wallMs, uptimeMs, idleThroughTerm }]: readonly [Granted["id"], Renewal]): string {
   return `${id} ${wallMs} ${uptimeMs}${idleThroughTerm === undefined ? "" : ` ${idleThroughTerm}`}\n`;
-}
-
-function textOf(path: string): string {
-  try {
-    return readFileSync(path, "utf8");
-  } catch {
-    return "";
-  }
-}
-
-function discard(path: string): void {
-  try {
-    rmSync(path, { force: true });
-  } catch {
-    // The node reports a failing disk when it writes its log.
-  }
 }

@@ -88,11 +88,7 @@ export class Rsm<E, R> {
    */
   constructor(machine: Replicated<E, R>, options: ServerOptions & Pick<LogOptions, "sendsChecksums">) {
     const { servers: peers, persister, maxRaftState, engine = makeRaft } = options;
-    if (maxRaftState !== -1 && !(maxRaftState > 0)) {
-      throw new InvalidArgumentError(
-        `maxRaftState must be a number of bytes, or -1 for no snapshots, not ${maxRaftState}`,
-      );
-    }
+    checkMaxRaftState(maxRaftState);
     this.#machine = machine;
     this.#runtime = options.runtime;
     this.#slices = new ApplySlices(
@@ -478,3 +474,8 @@ function failed(what: string, cause: unknown): Error {
 }
 
 allowShadowing(Rsm.prototype, ["isBacklogged"]);
+
+export function checkMaxRaftState(bytes: number): void {
+  if (bytes === -1 || bytes > 0) return;
+  throw new InvalidArgumentError(`maxRaftState must be a number of bytes, or -1 for no snapshots, not ${bytes}`);
+}
