@@ -25,7 +25,7 @@ import type { AuthService, Call, Credentials, Rights } from "./rpc.js";
 export type { AuthHost };
 
 /** The name with which the holder of the node secret logs in. It is the name of etcd's administrator. */
-export const ROOT_USER = "root";
+const ROOT_USER = "root";
 
 /** A user's secret takes up to a millisecond to verify for the first time. One is verified per interval, and addresses take turns. */
 const VERIFY_INTERVAL_MS = 10;

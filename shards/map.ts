@@ -102,7 +102,7 @@ type StoredLeftover = Leftover & { readonly isDormant?: true };
 const UNPLACED: StoredPlacement = { owner: null, epoch: 0, to: null };
 
 /** Adds the identity that the map has recorded for a group, if there is one. */
-export function identified({ identities }: Pick<ShardMapState, "identities">, group: ShardGroup): ShardGroup {
+function identified({ identities }: Pick<ShardMapState, "identities">, group: ShardGroup): ShardGroup {
   const clusterIdentity = identities?.get(group.name);
   return clusterIdentity === undefined ? group : { ...group, clusterIdentity };
 }

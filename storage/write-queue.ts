@@ -13,7 +13,7 @@ export interface PendingWrite {
 export const hasSnapshot = (writes: readonly PendingWrite[]): boolean =>
   writes.some(({ write }) => write.snapshot !== null);
 
-export const isInstallation = ({ write }: PendingWrite): boolean => write.isForeign && write.snapshot !== null;
+const isInstallation = ({ write }: PendingWrite): boolean => write.isForeign && write.snapshot !== null;
 
 /** Returns the bytes that these writes put on the disk, including their snapshots. */
 export const bytesToWrite = (writes: readonly PendingWrite[]): number =>

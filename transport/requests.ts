@@ -16,7 +16,7 @@ const MAX_ERROR_LENGTH = 2000;
  */
 const MAX_CLIENT_VALUES = 65_536;
 /** Estimates of the heap that a client's request takes until its reply, apart from its arguments, and that a decoded value takes. */
-export const REQUEST_BYTES = 2048;
+const REQUEST_BYTES = 2048;
 const VALUE_BYTES = 64;
 
 let lastRoute = "";

@@ -1,5 +1,5 @@
 /** Returns a copy in ascending order. */
-export const sorted = (values: readonly number[]): number[] => values.toSorted((a, b) => a - b);
+const sorted = (values: readonly number[]): number[] => values.toSorted((a, b) => a - b);
 
 /** Returns the quantile `part` of the values: 0.5 gives the median, and 0.99 the 99th percentile. */
 export function percentile(values: readonly number[], part: number): number {

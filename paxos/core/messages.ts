@@ -22,7 +22,6 @@ import {
   type MessageOf,
   type Field,
   type ReplicaEffect,
-  type ReplicaEvent,
 } from "../../consensus/core/index.js";
 
 /**
@@ -253,6 +252,5 @@ export const WIRE = new Wire<Request, Reply>(
   (sent) => sent.type === "accept" && sent.entries.length === 0,
 );
 
-export type Event = ReplicaEvent<Request, Reply>;
 /** An action that the Multi-Paxos core asks its driver to perform, such as writing to storage or sending a message. */
 export type Effect = ReplicaEffect<Request, Reply>;

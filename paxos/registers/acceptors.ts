@@ -120,7 +120,7 @@ export class Acceptors {
   }
 }
 
-export function isTrimmed(reply: unknown): reply is Trimmed {
+function isTrimmed(reply: unknown): reply is Trimmed {
   return (reply as Partial<Trimmed>).trimmedBelow !== undefined;
 }
 

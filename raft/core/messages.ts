@@ -16,7 +16,6 @@ import {
   type MessageKind,
   type MessageOf,
   type ReplicaEffect,
-  type ReplicaEvent,
 } from "../../consensus/core/index.js";
 
 export { makeEntry, type Entry, EntryType, type PersistEffect, type Snapshot } from "../../consensus/core/index.js";
@@ -192,6 +191,5 @@ export const WIRE = new Wire<Request, Reply>(
   (sent) => sent.type === "appendEntries" && sent.entries.length === 0,
 );
 
-export type Event = ReplicaEvent<Request, Reply>;
 /** An action that Raft's core asks its driver to perform, such as writing to storage or sending a message. */
 export type Effect = ReplicaEffect<Request, Reply>;

@@ -23,7 +23,7 @@ import { etcdTlsSettings, tlsSettings } from "./tls-settings.js";
 // Every setting of a node is declared here or in tls-settings.ts, once. The types, validation, defaults, flags and environment variables derive from
 // these tables. So does the configuration reference in the manual, which quotes the doc comments below.
 
-export const LOG_LEVELS = ["debug", "info", "warn", "error", "silent"] as const;
+const LOG_LEVELS = ["debug", "info", "warn", "error", "silent"] as const;
 /** The lowest severity that `kvraft serve` logs, or "silent" for no log. */
 export type LogLevel = (typeof LOG_LEVELS)[number];
 

@@ -9,7 +9,7 @@ const ITEM_BYTES = 5;
 const MAX_BUFFER_BYTES = 64 << 10;
 
 /** Returns the encoded size of a command. */
-export function sizeOf(command: Command): number {
+function sizeOf(command: Command): number {
   if (command instanceof Uint8Array) return command.length + ITEM_BYTES;
   return command.reduce((sum, { length }) => sum + length + ITEM_BYTES, 0);
 }

@@ -9,7 +9,7 @@ export const READ_VERSION = 1;
 /** The key does not hold `expected`: a cas that did not swap. */
 export const DIFFERS = 2;
 /** The key is at `version`: a putif that was refused. */
-export const AT_VERSION = 3;
+const AT_VERSION = 3;
 /** Sets the key to `value` unconditionally: a put, or a delete for which it is unknown whether the key existed. */
 export const WRITE = 4;
 /** `value` is appended; creates the key. */
@@ -123,7 +123,7 @@ export interface Beginning {
  * For a key that was created after deletes, the version is "open": only a lower bound, until a step reports it. An absent key
  * keeps the highest version that it had, and its next version is above that.
  */
-export class States {
+class States {
   readonly values = new ValueTree();
   readonly versioned: boolean;
   readonly #hasDeletes: boolean;

@@ -1,7 +1,7 @@
 /** Id of "the key is absent". */
 export const ABSENT = 0;
 /** The id shared by all values that no operation of the history can distinguish. */
-export const DEAD = 1;
+const DEAD = 1;
 
 const ROOT = 0;
 const FIRST_POSITION = 2;

@@ -8,7 +8,7 @@ const EMPTY = new Uint8Array(0);
 const LEAST_BYTES = 1024;
 
 /** A growable byte buffer. */
-export class Content {
+class Content {
   #bytes: Uint8Array;
   size: number;
 

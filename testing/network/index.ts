@@ -8,7 +8,7 @@ import { Names } from "./names.js";
 import { RealWork, type Journal } from "./real-work.js";
 import { standInsOf } from "./stand-ins.js";
 
-export { systemError, type EndRequest, type Endpoint, type Place, type Tap } from "./endpoint.js";
+export { systemError, type Endpoint, type Place, type Tap } from "./endpoint.js";
 export type { Journal, RealWork } from "./real-work.js";
 export { notSimulated, packageOf, programFiles, replaceAdvice } from "./refusal.js";
 export { callbackIn } from "./socket.js";

@@ -4,7 +4,7 @@ import { BUCKET_MS, countDone, type EventLog, type DemoEvent } from "./event-log
 import { isKeyAction } from "./key-controls.js";
 import { count, layOut, seconds, type Piece, type Style } from "./text.js";
 
-export const MAX_WIDTH = 80;
+const MAX_WIDTH = 80;
 
 export interface Canvas {
   readonly width: number;

@@ -4,13 +4,13 @@ import type { Lesson } from "./lesson.js";
 
 export { checkWritable, makeFolders, notWritable, writeText } from "../../sim/output/index.js";
 export { inspectorHtml, InspectorMissingError } from "../../sim/internal.js";
-export { checkLesson, findMoments, momentsOf, planOfLesson, type Lesson, type Step } from "./lesson.js";
-export { lessonNames, readLesson, rehearse, reportLesson, type LessonReport, type Rehearsal } from "./lesson-files.js";
+export { checkLesson, planOfLesson, type Lesson } from "./lesson.js";
+export { lessonNames, readLesson, rehearse, reportLesson } from "./lesson-files.js";
 export { narrateCalls, type CallStep } from "./narration.js";
 export { parseScript, planOfScript, readScript, type ScriptPlan } from "./script-files.js";
 export { leaderOf } from "./script-leaders.js";
 export { recordLines } from "./lines.js";
-export { recordPlan, runStagePlan, type RecordedRun, type RecordPlanOptions } from "./recording.js";
+export { recordPlan, runStagePlan, type RecordedRun } from "./recording.js";
 
 /** The data that the visualizer's page embeds. */
 export interface StageContent {

@@ -10,7 +10,7 @@ const LONGEST = 200;
 const SNAPSHOT = "(snapshot)";
 
 /** Who reaches whom, in words: "S0 S1 | S2" is cut between the two. */
-export function describeSides(sides: readonly number[]): string {
+function describeSides(sides: readonly number[]): string {
   const groups = new Map<number, string[]>();
   for (const [server, side] of sides.entries()) getOrMake(groups, side, () => []).push(`S${server}`);
   if (groups.size === 1) return "all servers reach each other";

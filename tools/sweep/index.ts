@@ -4,7 +4,7 @@ export { generatePlan } from "./plan/generate.js";
 export { ENGINE_NAMES, checkPlan } from "./plan/plan.js";
 export type { EngineName, Plan } from "./plan/plan.js";
 export { describeAction, isClusterAction } from "./plan/actions.js";
-export type { Action, Intervention, ClusterAction, ClusterIntervention } from "./plan/actions.js";
+export type { Action, Intervention, ClusterAction } from "./plan/actions.js";
 export { describeFault, FAULT_KINDS, PASSING_FAULTS, type Fault, type FaultKind } from "./plan/faults.js";
 export { FOLLOWER_READ_FAULTS } from "./plan/faults.js";
 export { describeChange, type MemberChange } from "./plan/members.js";
@@ -17,15 +17,14 @@ export type {
   ClusterEvent,
   ClusterEventOf,
   ClusterEventType,
-  ClusterEvents,
   ClusterObserver,
   ClusterState,
   ServerView,
 } from "./observer.js";
 export { ENGINES } from "./cluster/engine.js";
-export { MARKS, PAXOS_MARKS, SHARD_MARKS, type Mark, type PaxosMark } from "./marks.js";
-export { generateShow, type ShowOptions } from "./plan/show.js";
-export type { MakeProgram, MemberCommands, MembersReport, Program, ProgramWatch } from "./cluster/program.js";
+export { MARKS, PAXOS_MARKS, SHARD_MARKS } from "./marks.js";
+export { generateShow } from "./plan/show.js";
+export type { MakeProgram, MemberCommands, MembersReport, Program } from "./cluster/program.js";
 export { INVARIANTS, type Invariant } from "./invariant-list.js";
 export { WrittenEntries } from "./invariants/logs.js";
 export type { ScenarioName } from "./plan/scenarios.js";
@@ -36,10 +35,10 @@ export { keepGuard } from "../../sim/internal.js";
 export { Nemesis } from "./cluster/nemesis.js";
 export { SimulatedCluster } from "./cluster/simulated-cluster.js";
 export { Load } from "./workload/load.js";
-export { Injector, type ActiveFault, type MachineFault, type Targets } from "./cluster/injector.js";
+export { Injector, type ActiveFault, type Targets } from "./cluster/injector.js";
 export { followLossAdvice, hasLossAdvice, lostPaths } from "./cluster/lost-files.js";
 export { violationOf } from "./outcome.js";
-export { fault, generateFaults, LOST_PARTS, type LostPart } from "./plan/faults.js";
+export { fault, generateFaults, LOST_PARTS } from "./plan/faults.js";
 export { disk as diskPlan, network as networkPlan } from "./plan/plan.js";
 export { ms, type Of } from "./plan/shape.js";
 export { generateDisk, generateNetwork } from "./plan/generate.js";

@@ -13,7 +13,7 @@ const SIZE_STEP = 512;
 const MAX_FREE_BUFFERS = 64;
 
 /** Returns the size of a new buffer for the records of `count` items. There are few sizes, so that buffers can be reused. */
-export function bufferSizeFor(recordBytes: number, count: number): number {
+function bufferSizeFor(recordBytes: number, count: number): number {
   let size = MIN_PAGE_BYTES;
   while (size < PAGE_BYTES && size * FILL < recordBytes * PAGE_BYTES) size *= 2;
   return Math.min(size, Math.ceil((recordBytes + count * FREE_BYTES_PER_ITEM) / SIZE_STEP) * SIZE_STEP);

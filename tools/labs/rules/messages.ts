@@ -57,7 +57,7 @@ export function entriesOf(log: Terms): Entry[] {
   return log.map((term, i) => ({ term, command: commandAt(i + 1, term) }));
 }
 
-export function commandAt(index: number, term: number): string {
+function commandAt(index: number, term: number): string {
   return `command ${index} of term ${term}`;
 }
 

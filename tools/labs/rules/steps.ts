@@ -112,7 +112,7 @@ export async function campaign(script: Script): Promise<Call<RequestVote>> {
 }
 
 /** Sends a request again and again for 5 s. Returns the server's request for a vote if it starts an election meanwhile. */
-export async function electionDespite(script: Script, request: Request): Promise<Call | undefined> {
+async function electionDespite(script: Script, request: Request): Promise<Call | undefined> {
   await script.send(request);
   const { term } = script;
   const firstCall = script.calls.length;

@@ -3,7 +3,7 @@ import type { Part } from "../test.js";
 import { LAB_SIZES, type Solutions, type Subject } from "../subjects.js";
 
 /** The file lacks a function that the tests call. Code `NO_SUBJECT`. */
-export class SubjectError extends errorOf("NO_SUBJECT") {
+class SubjectError extends errorOf("NO_SUBJECT") {
   static kvraftName = "SubjectError";
 }
 

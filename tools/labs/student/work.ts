@@ -6,7 +6,7 @@
 import { errorOf } from "../../../runtime/index.js";
 
 /** The student's code has exceeded a limit on work. The stack names its line. Code `ENDLESS`. */
-export class EndlessError extends errorOf("ENDLESS") {
+class EndlessError extends errorOf("ENDLESS") {
   static kvraftName = "EndlessError";
 }
 

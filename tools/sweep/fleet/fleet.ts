@@ -11,7 +11,7 @@ import type { FleetPlan } from "./plan.js";
 import { Pool } from "./pool.js";
 
 /** Whatever is waited for must happen within this time after the last fault has ended. */
-export const LIVENESS_MS = 45_000;
+const LIVENESS_MS = 45_000;
 /** A fault or a stopped node explains failed commands for this long: an election, a reconnection, and a status that is stale. */
 const AFTERMATH_MS = 8000;
 const RECONNECT_MS = 3000;

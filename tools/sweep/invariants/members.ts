@@ -2,7 +2,7 @@ import type { Member, MemberList } from "../../../consensus/index.js";
 import type { Invariant } from "../invariant-list.js";
 
 /** The members of a server that has not been added yet. */
-export const NO_MEMBERS: MemberList = { generation: 0, members: [] };
+const NO_MEMBERS: MemberList = { generation: 0, members: [] };
 
 type Input = { readonly type: string; readonly read?: number; readonly from?: number };
 type Effect = { readonly type: string; readonly reads?: readonly number[] };

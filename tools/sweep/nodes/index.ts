@@ -1,5 +1,5 @@
 export { NodeCluster, type NodeClusterOptions } from "./cluster.js";
 export { nodeProgram } from "./program.js";
-export { NodeMachine, type NodeFailure, type NodeSettings } from "./machine.js";
+export type { NodeSettings } from "./machine.js";
 export { SECRET } from "./addresses.js";
 export { memoryOfNode, watchLimits } from "./memory.js";

@@ -171,7 +171,7 @@ export function generateRaft(random: Random) {
   };
 }
 
-export function generateKv(random: Random): Plan["kv"] {
+function generateKv(random: Random): Plan["kv"] {
   const maxRaftState = pick(random, [-1, 200, 400, 800, 2000]);
   return {
     maxRaftState,

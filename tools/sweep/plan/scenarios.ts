@@ -17,7 +17,7 @@ interface ScenarioKind {
 const KB = 1024;
 
 /** The scenarios that a seed may select. Each is derived from the ordinary plan. */
-export const SCENARIOS = {
+const SCENARIOS = {
   long: { share: 0.1, make: makeLong },
   calm: { share: 0.15, make: makeCalm },
   heavy: { share: 0.12, make: addStress },

@@ -9,8 +9,8 @@ export {
   type SweepMode,
 } from "./judge.js";
 export { STUCK } from "./pool.js";
-export { shrinkPlan, type Shrunk, type ShrinkOptions } from "./shrink.js";
+export { shrinkPlan, type Shrunk } from "./shrink.js";
 export { shrinkFleet } from "./shrink-fleet.js";
-export { sweep, type Swept, type SweepOptions } from "./sweep.js";
+export { sweep } from "./sweep.js";
 export { Tally } from "./tally.js";
 export type { Unreached } from "./unreached.js";

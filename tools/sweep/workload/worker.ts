@@ -12,7 +12,7 @@ type Of<K extends Task["kind"]> = Extract<Task, { kind: K }>;
 const FIRST_BALANCE = 100;
 export const COUNTER = `${ACCOUNTS}transfers`;
 /** The prefix under which each worker records the number of its latest transfer. */
-export const TRANSFERS = `${ACCOUNTS}by/`;
+const TRANSFERS = `${ACCOUNTS}by/`;
 
 /** A client that holds locks, moves money, and puts keys that expire. */
 export class Worker {

@@ -1,6 +1,6 @@
 import type { Recording } from "./recording.js";
 
-export const SPEEDS = [0.02, 0.05, 0.1, 0.25, 1, 4] as const;
+const SPEEDS = [0.02, 0.05, 0.1, 0.25, 1, 4] as const;
 const FIRST_SPEED = 2;
 /** The most real time that one frame may advance, so that a tab returning from the background does not jump ahead. */
 const LONGEST_FRAME_MS = 100;

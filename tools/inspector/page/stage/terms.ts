@@ -2,7 +2,7 @@ import type { Plan } from "../../../sweep/index.js";
 import { termNumber } from "../format.js";
 
 /** Returns the engine's word for a period of leadership. */
-export const termWord = (plan: Plan): string => (plan.engine === "paxos" ? "ballot" : "term");
+const termWord = (plan: Plan): string => (plan.engine === "paxos" ? "ballot" : "term");
 
 /** Formats a term or ballot in full, such as "term 3". */
 export const termText = (plan: Plan, term: number): string => `${termWord(plan)} ${termNumber(term)}`;
