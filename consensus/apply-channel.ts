@@ -244,7 +244,9 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
       .then(
         (entries) => void (this.#read = { firstIndex, entries }),
         // An installed snapshot may have replaced the entries meanwhile.
-        (error: Error) => void (this.#isClosed || firstIndex <= log.lastIncludedIndex || paged.onFailed(error)),
+        (error: Error) => {
+          if (!this.#isClosed && firstIndex > log.lastIncludedIndex) paged.onFailed(error);
+        },
       )
       .then(() => {
         this.#isReading = false;

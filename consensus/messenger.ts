@@ -95,7 +95,8 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
 
   reply(request: number, message: A, slice?: Slice): void {
     const { wire } = this.#engine;
-    const reply = this.#fill(message, slice)?.then((filled) => wire.encode(filled)) ?? wire.encode(message);
+    const filling = this.#fill(message, slice);
+    const reply = filling === null ? wire.encode(message) : filling.then((filled) => wire.encode(filled));
     if (request === this.#current) {
       this.#currentReply = reply;
       return;
@@ -117,14 +118,16 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
     const { wire } = this.#engine;
     const call = (sent: Q): Promise<unknown> =>
       peer.call(this.#fullNames.get(wire.methodOf(sent)) as string, wire.encode(sent));
-    const replied =
-      (slice === undefined ? this.#fillInOrder(to, message) : this.#fill(message, slice))?.then(call) ?? call(message);
+    const filling = slice === undefined ? this.#fillInOrder(to, message) : this.#fill(message, slice);
+    const replied = filling === null ? call(message) : filling.then(call);
     replied.then(
       (reply) => {
         if (this.#isClosed) return;
         const event = this.#eventOf(to, type, seq, reply);
         if (event.type !== "reply" || !this.#mustWait(event.message)) return this.#step(event);
-        return this.#gate.hold(() => (this.#isClosed ? undefined : this.#step(event)));
+        return this.#gate.hold(() => {
+          if (!this.#isClosed) this.#step(event);
+        });
       },
       // The peer refused the request or is not ready. Treat that as a lost reply, so that its fault cannot stop this server.
       reportLost,
@@ -135,9 +138,10 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
   #fill<M extends Q | A>(message: M, slice?: Slice): Promise<M> | null {
     const { filled, entriesIn, withEntries } = this.#engine;
     if (slice !== undefined) return read(slice).then((data) => filled(message, data));
-    const run = this.#readEntries && entriesIn?.(message);
+    if (!this.#readEntries) return null;
+    const run = entriesIn?.(message);
     if (!run || !run.entries.some(isPaged)) return null;
-    return this.#readEntries?.(run).then((entries) => withEntries?.(message, entries) as M) ?? null;
+    return this.#readEntries(run).then((entries) => withEntries?.(message, entries) as M);
   }
 
   /** Like `#fill`, but entries never overtake earlier ones for the same peer, which would reject them. */
@@ -146,7 +150,9 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
     const fill = (): Promise<Q> | Q => this.#fill(message) ?? message;
     const filling = before && this.#engine.entriesIn?.(message) ? before.then(fill, fill) : this.#fill(message);
     if (filling === null) return null;
-    const forget = (): void => void (this.#reading.get(to) === filling && this.#reading.delete(to));
+    const forget = (): void => {
+      if (this.#reading.get(to) === filling) this.#reading.delete(to);
+    };
     this.#reading.set(to, filling);
     filling.then(forget, forget);
     return filling;

@@ -121,7 +121,9 @@ function observer(queues: Queues, out: Outbound<M.LeaderResponse>, call: Call): 
       if (!hasBegun) observe(name).catch((error: Error) => out.end(error));
       hasBegun = true;
     },
-    onRequestsEnd: () => void (hasBegun || out.end()),
+    onRequestsEnd: () => {
+      if (!hasBegun) out.end();
+    },
     onDrain: () => onDrain(),
     onClose() {
       stop.abort();

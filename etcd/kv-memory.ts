@@ -51,7 +51,10 @@ export function bytesOfWrites(store: KvStore, steps: readonly (RangeStep | PutSt
   let visited = 0;
   const add = (key: ByteString, rangeEnd: ByteString): void => {
     const items = store.view.items.lazy();
-    if (rangeEnd === "") return void (bytes += ROW_BYTES + key.length + (items.get(key)?.bytes ?? 0));
+    if (rangeEnd === "") {
+      bytes += ROW_BYTES + key.length + (items.get(key)?.bytes ?? 0);
+      return;
+    }
     const [from, to] = boundsOfRange(key, rangeEnd);
     for (const item of items.scanFrom(from)) {
       if ((item !== null && to !== "" && item.key >= to) || ++visited > MAX_VISITED_KEYS) return;

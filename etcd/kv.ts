@@ -148,7 +148,8 @@ function writeStep(replica: Replica, step: PutStep | DeleteStep, prevKv: boolean
   const submit = (): Promise<EtcdTxnResult> => replica.write([OpKind.etcdTxn, [], [step], []], call.holder);
   if (!prevKv) return submit();
   const reserved = call.memory.reserveResponse(bytesOfWrites(replica.store, [step]));
-  return (reserved?.then(submit) ?? submit()).then((result) => settle(call, result));
+  const written = reserved ? reserved.then(submit) : submit();
+  return written.then((result) => settle(call, result));
 }
 
 /** Corrects the reservation for a write's result, which is an estimate, and returns the result. */

@@ -62,7 +62,9 @@ function detect(): FakeTimers | null {
   const isOfNode = set.name.startsWith("bound ");
   const setTimer = (fn: () => void, ms: number): (() => void) => {
     const timer = isOfNode ? set(fn, ms) : undefined;
-    return () => timer && clear(timer);
+    return () => {
+      if (timer) clear(timer);
+    };
   };
   if (isFakeDate(date)) return ofReading(date, () => date.now(), setTimer);
   // If node:test fakes only the timers, its time shows in the due time of a new one.

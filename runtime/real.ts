@@ -59,7 +59,9 @@ class RealTimer {
     const options = { signal, ref };
     const elapsed = realScheduler().wait.call(scheduler, ms, options);
     elapsed.then(
-      () => signal.aborted || fn(),
+      () => {
+        if (!signal.aborted) fn();
+      },
       () => {},
     );
   }

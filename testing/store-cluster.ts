@@ -322,7 +322,9 @@ export class StoreCluster implements SimulatedCluster {
         // The test's own libraries keep their state, such as a pool of random bytes, from run to run.
         note: (data) => (program?.isService ? sent.add(name, data) : program && onSpawnSends(data)),
         beginRequest: (side, text) => calls.beginRequest(side, text),
-        onRequestData: () => program && this.#moments.requested(program),
+        onRequestData: () => {
+          if (program) this.#moments.requested(program);
+        },
         // The body is not under test, so it may take each read for a whole message.
         chunking: program && forkRandom(this.random, "chunking"),
         tapTo: (other) => recorder && new TcpRecorder(recorder, actor, actorOf(other)),

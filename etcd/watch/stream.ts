@@ -406,7 +406,10 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
   #notifyNext(round: Iterator<Watch>): void {
     const { feed, replica, slice } = this.#host;
     const watch = round.next().value as Watch | undefined;
-    if (watch === undefined) return void (this.#round = undefined);
+    if (watch === undefined) {
+      this.#round = undefined;
+      return;
+    }
     const { dispatched } = feed;
     const isDue = watch.isIdle && !this.#lagging.has(watch) && watch.next <= dispatched + 1;
     watch.isIdle = true;

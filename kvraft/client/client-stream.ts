@@ -180,8 +180,12 @@ export class ClientStream {
     };
     const routed: InternalCallOptions = { ...options, onBegin, route: this.#shard };
     this.#client.query(query, routed).then(
-      (result) => isCurrent() && onResult(result as never),
-      (error: Error) => isCurrent() && onError(error),
+      (result) => {
+        if (isCurrent()) onResult(result as never);
+      },
+      (error: Error) => {
+        if (isCurrent()) onError(error);
+      },
     );
   }
 

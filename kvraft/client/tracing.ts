@@ -44,7 +44,9 @@ function tracedIterator<T>(tracer: CallTracer, call: TracedCall, inner: AsyncIte
     }
     const step = takeStep();
     step.then(
-      ({ done }) => done && outcome?.end(),
+      ({ done }) => {
+        if (done) outcome?.end();
+      },
       (error: unknown) => outcome?.fail(error),
     );
     return step;

@@ -39,7 +39,9 @@ export function startTask(task: Task, node: Pick<NodeParts, "runtime" | "logger"
   onAbort(node.shutdown, () => stop.abort());
   const onError = task.onFatal ?? reportTo(node, `${task.name} has failed`);
   const runOnce = async (): Promise<unknown> => await task.run(signal);
-  const report = (error: unknown): void => (signal.aborted ? undefined : onError(error));
+  const report = (error: unknown): void => {
+    if (!signal.aborted) onError(error);
+  };
   const repeat = async (everyMs: number): Promise<void> => {
     if (everyMs <= 0) return;
     while (!signal.aborted) await node.runtime.clock.sleep(everyMs, signal).then(runOnce).catch(report);

@@ -191,7 +191,9 @@ async function writeGroup(cluster: NewCluster & WriteContext, dir: string, group
     dir,
     disk,
     runtime,
-    onHealth: (health) => void (health.state !== "ok" && fail(health.error)),
+    onHealth: (health) => {
+      if (health.state !== "ok") fail(health.error);
+    },
   });
   async function* pieces(): AsyncGenerator<Uint8Array> {
     const bytes = group.snapshot();

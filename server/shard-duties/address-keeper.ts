@@ -155,7 +155,8 @@ export class AddressKeeper {
       if (wanted.has(JSON.stringify(connection.group))) continue;
       this.#connections.delete(name);
       const hasLeft = !groups.some((group) => group.name === name);
-      void (hasLeft ? this.#release(connection, state) : connection.close());
+      if (hasLeft) void this.#release(connection, state);
+      else void connection.close();
     }
     for (const group of groups) {
       if (this.#connections.has(group.name)) continue;

@@ -54,7 +54,10 @@ export class NodeMover {
     if (signal.aborted || this.#isWanted === (this.#running !== undefined)) return;
     this.#timer ??= clock.setTimeout(() => {
       this.#timer = undefined;
-      if (this.#isWanted) return void (this.#running ??= this.#start());
+      if (this.#isWanted) {
+        this.#running ??= this.#start();
+        return;
+      }
       this.#running?.abort();
       this.#running = undefined;
     }, ms);

@@ -57,7 +57,9 @@ export class EarlySnapshots {
     if (this.#isTaking || signal.aborted || clock.now() < this.#notBeforeMs || !this.#isDue()) return;
     this.#take()
       .catch(ignoreExpected)
-      .catch((error: unknown) => signal.aborted || report(error));
+      .catch((error: unknown) => {
+        if (!signal.aborted) report(error);
+      });
   }
 
   get #isAlone(): boolean {

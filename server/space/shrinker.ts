@@ -48,7 +48,10 @@ export class Shrinker {
 
   /** Call it periodically. @throws the signal's reason, or what the snapshot throws */
   async check(signal: AbortSignal): Promise<void> {
-    if (!this.isOversized()) return void (this.#oversized = undefined);
+    if (!this.isOversized()) {
+      this.#oversized = undefined;
+      return;
+    }
     const { appliedIndex, lastIndex } = this.#group.raft.status();
     const nowMs = this.#clock.now();
     const oversized = (this.#oversized ??= { dueAtMs: nowMs + SETTLE_MS, waitMs: SETTLE_MS, lastIndex });

@@ -135,9 +135,8 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
   /** The leader or the caller's permissions may change while the host holds a write. */
   readonly #admit: Step<Write<C>> = (write, proceed) => {
     const held = this.host.admit?.(write.calls);
-    return (
-      held?.then(() => this.#checkAccess(write, () => this.#admit(write, proceed)), this.#onError) ?? proceed(write)
-    );
+    if (!held) return proceed(write);
+    return held.then(() => this.#checkAccess(write, () => this.#admit(write, proceed)), this.#onError);
   };
 
   readonly #annotate: Step<Write<C>> = (write, proceed) => {
@@ -154,7 +153,9 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
 
   readonly #answerEarly: Step<Read<Q>> = (read, proceed) => {
     if (!this.#rsm.isBacklogged || this.proposer.refuseUnlessLeader() !== null) return proceed(read);
-    return this.#queries.handleEarly(read)?.then((reply) => reply ?? proceed(read)) ?? proceed(read);
+    const early = this.#queries.handleEarly(read);
+    if (!early) return proceed(read);
+    return early.then((reply) => reply ?? proceed(read));
   };
 
   #propose(write: Write<C>): Promise<Reply> {

@@ -113,7 +113,10 @@ export abstract class Machine {
     this.processor = processor === undefined ? null : new Processor(runtime.clock, processor);
     this.#gate = this.#makeGate();
     const admit = this.#gate ?? ((act: () => void): void => act());
-    const due = (act: () => void): void => (this.isPaused ? void this.#due.push(act) : admit(act));
+    const due = (act: () => void): void => {
+      if (this.isPaused) this.#due.push(act);
+      else admit(act);
+    };
     this.clock = new MachineClock(runtime.clock, due, this.processor);
     this.host = network.host(name ?? serverName(number));
     this.host.computer = this.processor;

@@ -224,7 +224,9 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
   /** Connects once a lookup has succeeded, as Node does with a host name. */
   callAfter(lookup: Promise<unknown>): void {
     lookup.then(
-      () => this.#isClosed || this.call(),
+      () => {
+        if (!this.#isClosed) this.call();
+      },
       ({ code }: { code: string }) => this.#fail("getaddrinfo", code),
     );
   }

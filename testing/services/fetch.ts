@@ -176,7 +176,9 @@ function webStreamOf(source: Readable, signal: AbortSignal | undefined): Readabl
       if (isOpen()) controller.enqueue(new Uint8Array(chunk));
       if ((controller.desiredSize ?? 0) <= 0) source.pause();
     });
-    source.on("end", () => isOpen() && controller.close());
+    source.on("end", () => {
+      if (isOpen()) controller.close();
+    });
     source.on("error", (cause) =>
       controller.error(signal?.aborted ? signal.reason : new TypeError("terminated", { cause: asUndici(cause) })),
     );

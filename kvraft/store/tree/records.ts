@@ -89,7 +89,10 @@ export class RecordWriter {
 
   /** Writes a non-negative safe integer as a varint (LEB128). */
   number(value: number): void {
-    if (!Number.isSafeInteger(value) || value < 0) return void (this.#isExact = false);
+    if (!Number.isSafeInteger(value) || value < 0) {
+      this.#isExact = false;
+      return;
+    }
     const bytes = this.#bytes;
     let rest = value;
     for (; rest >= 0x80; rest = Math.floor(rest / 0x80)) bytes[this.#at++] = rest | 0x80;

@@ -118,7 +118,8 @@ export class KvMachine extends Machine {
     this.process = process;
     this.#isStruck = false;
     this.maxClusterVersion = maxClusterVersionAt(plan, this.number, runtime.clock.now());
-    void (program === null ? this.#recover(process) : this.#runProgram(process, program));
+    if (program === null) void this.#recover(process);
+    else void this.#runProgram(process, program);
   }
 
   async #runProgram(process: Process, program: Program): Promise<void> {

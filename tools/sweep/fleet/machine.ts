@@ -92,7 +92,9 @@ export class FleetMachine extends Machine {
   protected override run(process: Process): void {
     const service = this.service as Service;
     const isCurrent = (): boolean => this.boot === process.boot;
-    const onError = (error: Error): void => void (isCurrent() && this.#onError(service, error));
+    const onError = (error: Error): void => {
+      if (isCurrent()) this.#onError(service, error);
+    };
     const { secrets } = this;
     const { timeOfDay } = this.#context;
     if (timeOfDay !== undefined) process.timeOfDay = () => timeOfDay() + this.wallClock.errorMs;
@@ -103,7 +105,9 @@ export class FleetMachine extends Machine {
       const { heapsMib, fail } = this.#context;
       watchLimits(node, heapsMib, process, (message) => fail("invariant", `in ${service.site.name}, ${message}`));
       node.on("error", onError);
-      node.on("removed", ({ reason }) => void (isCurrent() && this.#onRemoved(service, reason)));
+      node.on("removed", ({ reason }) => {
+        if (isCurrent()) this.#onRemoved(service, reason);
+      });
     }, onError);
   }
 
@@ -172,6 +176,8 @@ export class FleetMachine extends Machine {
 
   #startSoon(): void {
     const { boot } = this;
-    this.runtime.clock.setTimeout(() => void (this.boot === boot && this.start()), RESTART_MS);
+    this.runtime.clock.setTimeout(() => {
+      if (this.boot === boot) this.start();
+    }, RESTART_MS);
   }
 }

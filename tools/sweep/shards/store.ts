@@ -74,7 +74,9 @@ export class ShardedStore {
       now: () => runtime.clock.now(),
       mark: this.mark,
       note: this.note,
-      fail: (rule, message) => void (options.oracles !== false && this.home.fail(rule, message)),
+      fail: (rule, message) => {
+        if (options.oracles !== false) this.home.fail(rule, message);
+      },
       wasFastSince: (atMs) => this.groups.some(({ clocks }) => clocks.wasFastSince(atMs)),
       hasDamagedParts: () => this.#bitFlipper.hasFlipped,
       onStep: (step, source, target) => this.strike(step, source, target),

@@ -70,7 +70,10 @@ export class ClientProcess {
     this.#sim.clock.setTimeout(() => {
       if (this.boot !== boot) return;
       const waiting = this.#wake();
-      for (const act of waiting) this.#sim.clock.setTimeout(() => void (this.boot === boot && act()), 0);
+      for (const act of waiting)
+        this.#sim.clock.setTimeout(() => {
+          if (this.boot === boot) act();
+        }, 0);
     }, ms);
   }
 

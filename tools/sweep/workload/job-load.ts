@@ -89,7 +89,10 @@ export class JobLoad implements ScaleLoad {
     if (earlier !== undefined && (token <= earlier || (!isFalse && dueMs < this.#latestDueMs))) {
       this.#all.fail("jobOnce", `${said} with token ${token}, which token ${earlier} has finished`);
     }
-    if (!isFalse) return void (this.#latestDueMs = Math.max(this.#latestDueMs, dueMs));
+    if (!isFalse) {
+      this.#latestDueMs = Math.max(this.#latestDueMs, dueMs);
+      return;
+    }
     // A runner cannot always know that its clock is wrong. It may then run such periods, but only at the job's usual pace.
     const periods = Math.ceil((nowMs - START_MS) / this.#plan.periodMs);
     if (++this.#falseRuns > periods + 1) {

@@ -80,7 +80,12 @@ export class EtcdWatcher {
     const close = this.#close;
     const { answered } = front;
     let isOpen = true;
-    const later = (act: () => void): void => void front.clock.setTimeout(() => isOpen && act(), random.int(1, 400));
+    const later = (act: () => void): void => {
+      const delayMs = random.int(1, 400);
+      front.clock.setTimeout(() => {
+        if (isOpen) act();
+      }, delayMs);
+    };
     const out: Outbound<WatchResponse> = {
       send: (response) => {
         if (isOpen) this.#check(response, answered);
