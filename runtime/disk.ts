@@ -47,7 +47,7 @@ export interface DiskFile {
   close(): Promise<void>;
 }
 
-/** What a built-in disk offers under `Internal.probe`, so that a node can tell whether its files are still there. */
+/** A built-in disk offers this under `Internal.probe`, so that a node can tell whether its files are still there. */
 export interface FileProbe {
   /** The disk whose paths the probe understands. */
   readonly disk: Disk;

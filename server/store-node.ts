@@ -1,4 +1,4 @@
-// What every `openStore` does with its node, whether it shares the directory or not.
+// Every `openStore` uses these functions on its node, whether it shares the directory or not.
 
 import { closeOptionsOf, remainingOf, StoppedError, type KVClerk } from "../kvraft/internal.js";
 import type { ClientEnd } from "../labrpc/internal.js";

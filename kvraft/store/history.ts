@@ -56,7 +56,7 @@ interface Reserved {
   /** The revision of a bulk delete. A chunk has many. */
   readonly revision: number | undefined;
   readonly takeNext: () => Past;
-  /** What these changes count in `bytes` until they all have records. */
+  /** These changes count this much in `bytes` until they all have records. */
   readonly estimatedBytes: number;
   next: number;
   readonly last: number;

@@ -1,4 +1,4 @@
-// What a node does while its files are gone (storage/file-watch.ts). It suspends its groups, but keeps running, because
+// While its files are gone (storage/file-watch.ts), a node suspends its groups. It keeps running, because
 // its memory may be the last copy of the data.
 
 import { emitWarning } from "../../runtime/index.js";

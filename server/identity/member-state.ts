@@ -12,7 +12,10 @@ type Phase =
   | { readonly name: "removed" | "displaced"; readonly addedAt: number | null };
 
 export type MemberState = Phase & {
-  /** The groups that this node had when it was sealed as a founder. The seal holds in all later states; see group-starts.ts. */
+  /**
+   * The groups that this node had when it was sealed as a founder. The seal holds in all later states; see
+   * ../membership/group-starts.ts.
+   */
   readonly firstGroups: readonly string[] | null;
 };
 

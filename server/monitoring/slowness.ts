@@ -22,7 +22,7 @@ export interface SlownessOptions {
 }
 
 export class SlownessWatch {
-  /** What is slow now. */
+  /** The latest check has found these disks and links slow. */
   found: readonly Slowness[] = [];
   readonly #options: SlownessOptions;
   readonly #syncCounts: number[] = [];

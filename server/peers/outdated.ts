@@ -1,6 +1,7 @@
-// Recognizes an outdated data directory: this node's own, from before the cluster replaced it by another at the same address. That
-// happens if a node starts once before its volume is mounted. The check runs before the logs are opened, so that the node can then take
-// the path of one with damaged files (../parts/node-files.ts). If the check is not sure, the node starts, and staying.ts judges it.
+// Recognizes an outdated data directory: this node's own, from before the cluster replaced it by another at the same
+// address. That happens if a node starts once before its volume is mounted. The check runs before the logs are opened,
+// so that the node can then take the path of one with damaged files (../parts/node-files.ts). If the check is not sure,
+// the node starts, and ../membership/staying.ts judges it.
 
 import { Members, type Member, type MemberList } from "../../consensus/index.js";
 import { addressText } from "../config/address-text.js";

@@ -6,7 +6,7 @@ import { StoppedError } from "../../kvraft/internal.js";
 import { DiskFullError, FilesGoneError, inheritOwner, isDiskFull, nodeDisk } from "../../storage/index.js";
 import { FILE, makeDirectory, read, type StoredContent } from "../identity/identity-file.js";
 
-/** What an owner tells the other processes, in a file that only its user can read. */
+/** The owner publishes this to the other processes, in a file that only its user can read. */
 export interface Announcement {
   /** The name of its socket, which no other owner uses. */
   readonly socket: string;

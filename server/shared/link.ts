@@ -15,7 +15,7 @@ export interface OwnerStatus {
   readonly historyBytes: number;
 }
 
-/** What a process brings to a shared store. */
+/** A process opens a shared store with these settings. */
 export interface Sharing {
   readonly directory: SharedDirectory;
   /** The timers of this runtime do not keep the process alive. */

@@ -28,7 +28,7 @@ const ABSTENTION_MS = 2000;
 const UNSHARED_MS = 200;
 const RETRY_MS = 1000;
 
-/** What a participant knows of one `Store`. */
+/** A participant sees each open `Store` through this interface. */
 export interface Handle {
   isClosing: boolean;
   /** Called with each new link. */

@@ -20,7 +20,10 @@ const JOIN_CHANCE = 0.5;
 const END = Buffer.alloc(0);
 const SETTLED = Promise.resolve();
 
-/** What a simulated socket offers beyond `Socket`. Its class stays private, so that the package's types need none of Node's. */
+/**
+ * A simulated socket offers these members beyond `Socket`. Its class stays private, so that the package's types need
+ * none of Node's.
+ */
 export interface SimulatedSocket extends Socket {
   readonly remoteAddress: string;
   readonly remotePort: number;

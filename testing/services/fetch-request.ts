@@ -1,4 +1,4 @@
-// What Node's `fetch` makes of its arguments, and which requests it refuses to send.
+// This file interprets the arguments of `fetch` as Node does, and refuses the requests that Node refuses to send.
 
 type Body = Buffer | ReadableStream | null;
 

@@ -1,8 +1,8 @@
 // The time of day for a job, which survives a wrong wall clock on one machine.
 //
-// Each process keeps a filtered clock (`steady`): its wall clock without the jumps, which it detects with the monotonic clock. The
-// process that runs the job polls the filtered clocks of the others (job-poll.ts), and follows the majority. All clocks here are
-// offsets from this process's monotonic clock, so a reading stays valid as time passes.
+// Each process keeps a filtered clock (`steady`): its wall clock without the jumps, which it detects with the monotonic
+// clock. The process that runs the job polls the filtered clocks of the others (poll.ts), and follows the majority. All
+// clocks here are offsets from this process's monotonic clock, so a reading stays valid as time passes.
 
 import { errorOf, Internal, type Runtime } from "../../../runtime/index.js";
 

@@ -1,5 +1,5 @@
 // @module-tag slow
-// What a student sees in a debugger, and after a failure under vitest.
+// These tests check what a student sees in a debugger, and after a failure under vitest.
 import { execFileSync, spawnSync } from "node:child_process";
 import { cpSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import inspector from "node:inspector";
