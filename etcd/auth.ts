@@ -289,12 +289,10 @@ class Authenticator {
   }
 
   #parse(certificate: X509Certificate): { readonly isNode: boolean; readonly names: string[] } {
-    let parsed = this.#certificates.get(certificate);
-    if (parsed === undefined) {
-      parsed = { isNode: this.#host.isNode(certificate), names: clientNamesOf(certificate) };
-      this.#certificates.set(certificate, parsed);
-    }
-    return parsed;
+    return getOrMake(this.#certificates, certificate, () => ({
+      isNode: this.#host.isNode(certificate),
+      names: clientNamesOf(certificate),
+    }));
   }
 
   /** Waits until one interval after the previous verification. @throws EtcdError if too many logins are waiting. */

@@ -1,4 +1,4 @@
-import type { Clock, TimerHandle } from "../runtime/index.js";
+import { getOrMake, type Clock, type TimerHandle } from "../runtime/index.js";
 
 /** The fixed cost of a request, in byte equivalents, on top of the bytes of the request and its reply. */
 const REQUEST_COST = 2 << 10;
@@ -141,8 +141,7 @@ export class FairQueue {
 
   /** Adds a flow for a new connection of the user `name`. */
   addFlow(name: string): Flow {
-    let user = this.#users.get(name);
-    if (user === undefined) this.#users.set(name, (user = new User(name)));
+    const user = getOrMake(this.#users, name, () => new User(name));
     const flow = new Flow(user);
     user.flows.add(flow);
     return flow;

@@ -5,7 +5,7 @@ export { clientNamesOf, clientOf, DEFAULT_USER, verifiersOf, type User, type Use
 export { certificatesIn, chainOf, leadsTo, oneLine, type Chain } from "./authorities.js";
 export { namesAnyNode, namesNode } from "./certificates.js";
 export { isSignedStatement, parseUserSecret, randomUserSecret, signStatement, type Secret } from "./credentials.js";
-export { MIN_PROTOCOL_VERSION, PROTOCOL_VERSION, type Role } from "./handshake.js";
+export { MIN_PROTOCOL_VERSION, type Role } from "./handshake.js";
 export {
   ANY_INSTANCE,
   calledIdentityIn,

@@ -1,6 +1,6 @@
 // Ordering barriers on keys and key prefixes, for key-order.ts. Two operations meet at a barrier only if their keys overlap.
 
-import { KeyMap } from "../../runtime/index.js";
+import { getOrMake, KeyMap } from "../../runtime/index.js";
 import { SequenceQueue } from "./sequence-queue.js";
 
 /** An operation that holds barriers or waits at one. */
@@ -54,9 +54,7 @@ class Table {
   readonly barriers = new KeyMap<Barrier>();
 
   open(name: string): Barrier {
-    let barrier = this.barriers.get(name);
-    if (barrier === undefined) this.barriers.set(name, (barrier = new Barrier(this, name)));
-    return barrier;
+    return getOrMake(this.barriers, name, () => new Barrier(this, name));
   }
 
   drop(name: string): void {

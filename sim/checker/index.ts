@@ -1,4 +1,4 @@
-import { checkOptions, InvalidArgumentError, SeededRandom } from "../../runtime/index.js";
+import { checkOptions, getOrMake, InvalidArgumentError, SeededRandom } from "../../runtime/index.js";
 import type { HistoryEvent, HistoryFunction, HistoryValue } from "../history.js";
 import { compile, isDelete, stepOf, type Beginning, type Step } from "./model.js";
 import { pairOperations, type Operation } from "./operations.js";
@@ -84,8 +84,7 @@ interface Partition {
 function partitionByKey(operations: readonly Operation[]): Partition[] {
   const partitions = new Map<string, Partition>();
   for (const operation of operations) {
-    let partition = partitions.get(operation.key);
-    if (!partition) partitions.set(operation.key, (partition = { key: operation.key, steps: [] }));
+    const partition = getOrMake(partitions, operation.key, () => ({ key: operation.key, steps: [] }));
     const step = stepOf(operation);
     if (step) partition.steps.push(step);
   }

@@ -1,3 +1,4 @@
+import { getOrMake } from "../../runtime/index.js";
 import { NEVER, type Operation } from "./operations.js";
 import { ABSENT, ValueTree } from "./values.js";
 
@@ -248,8 +249,7 @@ export function compile(steps: readonly Step[], free: readonly Step[], { value, 
     if (isPure(step.kind)) continue;
     if (step.kind !== APPEND) problem.result[i] = states.values.locate(step.value);
     const name = `${step.kind},${problem.expected[i]},${problem.result[i]},${step.version},${step.next},${problem.piece[i]}`;
-    let id = classes.get(name);
-    if (id === undefined) classes.set(name, (id = classes.size));
+    const id = getOrMake(classes, name, () => classes.size);
     problem.classOf[i] = id;
   }
   problem.classes = classes.size;

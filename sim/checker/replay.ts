@@ -1,3 +1,4 @@
+import { getOrMake } from "../../runtime/index.js";
 import { HistoryValueAt, type HistoryValue } from "../history.js";
 import type { Operation } from "./operations.js";
 import { differenceOf, StoreModel, stepsOf, type Difference, type Held } from "./store-model.js";
@@ -89,8 +90,7 @@ export class Replay {
   }
 
   #admit(timed: Timed, revision: number): void {
-    let slot = this.#slots.get(revision);
-    if (slot === undefined) this.#slots.set(revision, (slot = { maybe: [], readers: [] }));
+    const slot = getOrMake(this.#slots, revision, () => ({ maybe: [], readers: [] }));
     const role = roleOf(timed.operation);
     if (role === "writer") slot.writer = timed;
     else (role === "maybe" ? slot.maybe : slot.readers).push(timed);

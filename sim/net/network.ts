@@ -2,6 +2,7 @@ import {
   checkOptions,
   emitWarning,
   forkRandom,
+  getOrMake,
   InvalidArgumentError,
   type Clock,
   type Random,
@@ -48,9 +49,7 @@ export class LinkNetwork implements Fabric {
 
   /** Returns the host with this name, creating it if necessary. */
   host(name: string): Host {
-    let host = this.#hosts.get(name);
-    if (host === undefined) this.#hosts.set(name, (host = new Host(name, this)));
-    return host;
+    return getOrMake(this.#hosts, name, () => new Host(name, this));
   }
 
   link(from: string, to: string): Link {
