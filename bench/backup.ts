@@ -10,6 +10,7 @@ import { parseArgs, promisify } from "node:util";
 import { readParts } from "../server/backup/format.js";
 import type { KvClient } from "../server/index.js";
 import { freePorts } from "../tools/launcher/index.js";
+import { beginBenchmark } from "./lib/command.js";
 import { ask, countElections, finding, findingsTable, MB, megabytes, type Finding } from "./lib/goals.js";
 import { isLeader, Nodes, serving } from "./lib/nodes.js";
 import { PROGRAM } from "./lib/package.js";
@@ -137,10 +138,7 @@ async function measure(
   ];
 }
 
-for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => process.exit(130));
-if (options.help) console.log(HELP);
-else {
-  const findings = await measureAll();
-  console.log(describeLoad());
-  console.log(findingsTable(findings));
-}
+beginBenchmark(options, HELP);
+const findings = await measureAll();
+console.log(describeLoad());
+console.log(findingsTable(findings));

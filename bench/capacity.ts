@@ -9,6 +9,7 @@ import { measureNode, type Capacity } from "./lib/capacity/one-node.js";
 import { callersOf, putEach, type Data } from "./lib/capacity/puts.js";
 import type { System } from "./lib/capacity/system.js";
 import { MAX_PEAK, measureCluster } from "./lib/capacity/three-nodes.js";
+import { beginBenchmark } from "./lib/command.js";
 import { hasEtcd, PACKAGES } from "./lib/etcd/cluster.js";
 import { grouped, markdownTable } from "./lib/figures.js";
 import { finding, findingsTable, type Finding } from "./lib/goals.js";
@@ -129,10 +130,9 @@ async function problemWithOptions(): Promise<string | null> {
   return parts.includes("etcd") && !(await hasEtcd()) ? `install ${PACKAGES}, or leave etcd out of --parts` : null;
 }
 
-for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => process.exit(130));
-const problem = options.help ? null : await problemWithOptions();
-if (options.help) console.log(HELP);
-else if (problem === null) await main();
+beginBenchmark(options, HELP);
+const problem = await problemWithOptions();
+if (problem === null) await main();
 else {
   console.error(problem);
   process.exitCode = 2;

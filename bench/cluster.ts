@@ -11,6 +11,7 @@ import { realRuntime } from "../runtime/index.js";
 import type { KvClient, NodeConfig, NodeStatus } from "../server/index.js";
 import { fillKeys, MIXES, runLoad, type LoadFigures, type LoadPlan, type Mix } from "../tools/cli/cluster/load.js";
 import { table } from "../tools/cli/table.js";
+import { beginBenchmark } from "./lib/command.js";
 import { measureFailover } from "./lib/failover.js";
 import { isLeader, Nodes, serving } from "./lib/nodes.js";
 import { PROGRAM } from "./lib/package.js";
@@ -182,6 +183,5 @@ async function main(): Promise<void> {
   console.log(`took ${((performance.now() - started) / 1000).toFixed(0)} s; figures are in ${options.out}`);
 }
 
-for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => process.exit(130));
-if (options.help) console.log(HELP);
-else await main();
+beginBenchmark(options, HELP);
+await main();

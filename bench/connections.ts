@@ -5,6 +5,7 @@ import { parseArgs } from "node:util";
 
 import { freePorts, LOOPBACK, until } from "../tools/launcher/index.js";
 import { silentLogger } from "../transport/index.js";
+import { beginBenchmark } from "./lib/command.js";
 import { startEtcd } from "./lib/etcd/cluster.js";
 import { GrpcClient } from "./lib/etcd/grpc-client.js";
 import { grouped, markdownTable, percentile } from "./lib/figures.js";
@@ -132,18 +133,15 @@ async function rowOf(side: string): Promise<string[]> {
   return ["kvraft, native port", ...(await measure(pid, openNative))];
 }
 
-for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => process.exit(130));
-if (options.help) console.log(HELP);
-else {
-  const sides = options.sides.split(",");
-  const unknown = sides.find((side) => !SIDES.includes(side));
-  if (unknown !== undefined) throw new Error(`--sides ${unknown} is unknown; choose from ${SIDES.join(", ")}`);
-  if (sides.includes("etcd") && spawnSync("etcd", ["--version"]).status !== 0) {
-    throw new Error("etcd is not on the PATH; install it with .ci/install-judges, or pass --sides native,port");
-  }
-  const rows = [
-    ["server", "memory", "per connection", "share of a core", "put before, ms", "put beside them, ms", "lost"],
-  ];
-  for (const side of sides) rows.push(await rowOf(side));
-  console.log(markdownTable(rows));
+beginBenchmark(options, HELP);
+const sides = options.sides.split(",");
+const unknown = sides.find((side) => !SIDES.includes(side));
+if (unknown !== undefined) throw new Error(`--sides ${unknown} is unknown; choose from ${SIDES.join(", ")}`);
+if (sides.includes("etcd") && spawnSync("etcd", ["--version"]).status !== 0) {
+  throw new Error("etcd is not on the PATH; install it with .ci/install-judges, or pass --sides native,port");
 }
+const rows = [
+  ["server", "memory", "per connection", "share of a core", "put before, ms", "put beside them, ms", "lost"],
+];
+for (const side of sides) rows.push(await rowOf(side));
+console.log(markdownTable(rows));

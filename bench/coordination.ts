@@ -6,6 +6,7 @@ import { mkdirSync } from "node:fs";
 import { parseArgs } from "node:util";
 
 import type { Clerk } from "../kvraft/index.js";
+import { beginBenchmark } from "./lib/command.js";
 import { hasEtcd, PACKAGES } from "./lib/etcd/cluster.js";
 import { grouped, percentile } from "./lib/figures.js";
 import { finding, findingsTable, type Finding } from "./lib/goals.js";
@@ -122,6 +123,5 @@ async function main(): Promise<void> {
   }
 }
 
-for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => process.exit(130));
-if (options.help) console.log(HELP);
-else await main();
+beginBenchmark(options, HELP);
+await main();

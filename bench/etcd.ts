@@ -6,6 +6,7 @@ import { spawn, type ChildProcess } from "node:child_process";
 import { mkdirSync } from "node:fs";
 import { parseArgs } from "node:util";
 
+import { beginBenchmark } from "./lib/command.js";
 import { hasEtcd, PACKAGES } from "./lib/etcd/cluster.js";
 import type { Expiry } from "./lib/expiry.js";
 import { grouped, markdownTable, percentile } from "./lib/figures.js";
@@ -228,7 +229,6 @@ async function main(): Promise<void> {
   console.log(describeHost());
 }
 
-for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => process.exit(130));
-if (options.help) console.log(HELP);
-else if (options.parts === "regions") await compareRegions();
+beginBenchmark(options, HELP);
+if (options.parts === "regions") await compareRegions();
 else await main();

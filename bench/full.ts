@@ -2,6 +2,7 @@
 import { parseArgs } from "node:util";
 
 import type { Clerk } from "../kvraft/index.js";
+import { beginBenchmark } from "./lib/command.js";
 import { markdownTable } from "./lib/figures.js";
 import { putAll } from "./lib/fill.js";
 import { storeOf } from "./lib/goals.js";
@@ -92,14 +93,11 @@ async function measure(script: string, name: string): Promise<string[]> {
   ];
 }
 
-for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => process.exit(130));
-if (options.help) console.log(HELP);
-else {
-  const { script } = await (options.release === undefined
-    ? loadPackage("kvraft", INSTALLED)
-    : loadRival(options.release));
-  const rows: string[][] = [];
-  for (const name of options.classes.split(",")) rows.push(await measure(script, name));
-  const worstFirst = rows.sort((a, b) => Number(b[3]) - Number(a[3]));
-  console.log(markdownTable([["class", "keys", "counted MiB", "peak MiB", `of ${memoryMib} MiB`], ...worstFirst]));
-}
+beginBenchmark(options, HELP);
+const { script } = await (options.release === undefined
+  ? loadPackage("kvraft", INSTALLED)
+  : loadRival(options.release));
+const rows: string[][] = [];
+for (const name of options.classes.split(",")) rows.push(await measure(script, name));
+const worstFirst = rows.sort((a, b) => Number(b[3]) - Number(a[3]));
+console.log(markdownTable([["class", "keys", "counted MiB", "peak MiB", `of ${memoryMib} MiB`], ...worstFirst]));

@@ -10,6 +10,7 @@ import { parseArgs } from "node:util";
 
 import { ENGINE_NAMES, type EngineName } from "../server/config/settings.js";
 import { PaxosClient, startPaxosNode, type PaxosConfig } from "kvraft/server";
+import { beginBenchmark } from "./lib/command.js";
 import { grouped, percentile } from "./lib/figures.js";
 import { Nodes } from "./lib/nodes.js";
 
@@ -130,7 +131,6 @@ async function main(): Promise<void> {
   for (const engine of options.engine.split(",") as EngineName[]) if (!(await run(engine))) process.exitCode = 1;
 }
 
-for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => process.exit(130));
-if (options.help) console.log(HELP);
-else if (options.node === undefined) await main();
+beginBenchmark(options, HELP);
+if (options.node === undefined) await main();
 else await runNode(JSON.parse(options.node) as PaxosConfig, options.engine as EngineName);

@@ -3,6 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 
 import type { KvClient } from "../server/index.js";
+import { beginBenchmark } from "./lib/command.js";
 import { markdownTable } from "./lib/figures.js";
 import { isLeader, Nodes, serving } from "./lib/nodes.js";
 import { INSTALLED, loadPackage, loadRival, RIVAL_VERSIONS, type Package } from "./lib/package.js";
@@ -55,10 +56,7 @@ async function measure({ name, script, connect }: Package): Promise<string[]> {
   return [name, ...[alone, withClients - alone].map((share) => `${(100 * share).toFixed(1)} %`)];
 }
 
-for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => process.exit(130));
-if (options.help) console.log(HELP);
-else {
-  const packages = [await loadPackage("kvraft", INSTALLED), await loadRival(options.rival)];
-  const header = ["version", "share of a core without clients", `added by ${options.clients} idle clients`];
-  console.log(markdownTable([header, ...(await Promise.all(packages.map(measure)))]));
-}
+beginBenchmark(options, HELP);
+const packages = [await loadPackage("kvraft", INSTALLED), await loadRival(options.rival)];
+const header = ["version", "share of a core without clients", `added by ${options.clients} idle clients`];
+console.log(markdownTable([header, ...(await Promise.all(packages.map(measure)))]));

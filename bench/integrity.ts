@@ -6,6 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 
 import type { KvClient } from "../server/index.js";
+import { beginBenchmark } from "./lib/command.js";
 import { percentile, rateOf } from "./lib/figures.js";
 import { ask, finding, findingsTable, MB, storeOf, type Finding } from "./lib/goals.js";
 import { Nodes, serving } from "./lib/nodes.js";
@@ -124,10 +125,7 @@ function findingsOf(pairs: readonly (readonly [off: Phase, on: Phase])[]): Findi
   ];
 }
 
-for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => process.exit(130));
-if (options.help) console.log(HELP);
-else {
-  const findings = await measure();
-  console.log(describeLoad());
-  console.log(findingsTable(findings));
-}
+beginBenchmark(options, HELP);
+const findings = await measure();
+console.log(describeLoad());
+console.log(findingsTable(findings));

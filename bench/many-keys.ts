@@ -7,6 +7,7 @@ import { embeddedKvraft, servedKvraft } from "./lib/capacity/kvraft.js";
 import { measure, type Plan } from "./lib/capacity/many-keys.js";
 import { hasRedis, redis } from "./lib/capacity/redis.js";
 import { putWith, type Puts } from "./lib/capacity/small-puts.js";
+import { beginBenchmark } from "./lib/command.js";
 import { hasEtcd, PACKAGES } from "./lib/etcd/cluster.js";
 import { grouped, markdownTable } from "./lib/figures.js";
 import { watchHost } from "./lib/sides.js";
@@ -105,10 +106,9 @@ async function problemWithOptions(): Promise<string | null> {
   return (await hasEtcd()) ? null : `install ${PACKAGES}, or leave etcd out of --systems`;
 }
 
-for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => process.exit(130));
-const problem = options.help ? null : await problemWithOptions();
-if (options.help) console.log(HELP);
-else if (problem === null) await main();
+beginBenchmark(options, HELP);
+const problem = await problemWithOptions();
+if (problem === null) await main();
 else {
   console.error(problem);
   process.exitCode = 2;

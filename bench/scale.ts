@@ -6,6 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 
 import { ENGINE_NAMES } from "../server/config/settings.js";
+import { beginBenchmark } from "./lib/command.js";
 import { grouped, markdownTable, rateOf } from "./lib/figures.js";
 import { SMALL_VALUE } from "./lib/fill.js";
 import { ask } from "./lib/goals.js";
@@ -131,10 +132,7 @@ async function main(): Promise<void> {
   console.log([...misses, `${engine}; ${describeHost()}`].join("\n"));
 }
 
-for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => process.exit(130));
-if (options.help) console.log(HELP);
-else {
-  await main();
-  // The calls of a part that has failed may still be waiting.
-  process.exit();
-}
+beginBenchmark(options, HELP);
+await main();
+// The calls of a part that has failed may still be waiting.
+process.exit();

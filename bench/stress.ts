@@ -9,6 +9,7 @@ import { parseArgs } from "node:util";
 import { SeededRandom } from "../runtime/index.js";
 import type { NodeConfig } from "../server/index.js";
 import { measureCatchUp } from "./lib/catch-up.js";
+import { beginBenchmark } from "./lib/command.js";
 import { measureFairness } from "./lib/fairness.js";
 import { findingsTable, type Finding } from "./lib/goals.js";
 import { measureMemory } from "./lib/memory.js";
@@ -82,10 +83,7 @@ async function main(): Promise<void> {
   }
 }
 
-for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => process.exit(130));
-if (options.help) console.log(HELP);
-else {
-  await main();
-  // Exit explicitly, because after the proxies have reset sockets, Node 20 can stay busy forever instead of exiting.
-  process.exit();
-}
+beginBenchmark(options, HELP);
+await main();
+// Exit explicitly, because after the proxies have reset sockets, Node 20 can stay busy forever instead of exiting.
+process.exit();
