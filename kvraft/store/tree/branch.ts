@@ -43,6 +43,7 @@ export class Branch<T extends MapItem> {
 
   /** Returns the index of the child that holds the key, or would hold it. */
   indexOf(key: string): number {
+    // This binary search is written out, because `bisect` makes a lookup about 30 % slower on Node 20.
     const { bounds } = this;
     let low = 0;
     for (let high = bounds.length; high - low > 1;) {
