@@ -98,4 +98,4 @@ export { shell, shellVariables, shellWord } from "./shell.js";
 export { isFakeDate, isFakeTimer, MAX_TIMEOUT_MS, REAL_FUNCTION, realFunction } from "./fake-timers.js";
 export * as Internal from "./internal-keys.js";
 export { ProcessRef } from "./process-ref.js";
-export { crc32, isIP, nodeHttp, nodeNet, nodeTls } from "./lazy-builtins.js";
+export { crc32, isIP } from "./lazy-builtins.js";

@@ -55,20 +55,19 @@ const shipped = [...published, ...Object.values(PROGRAMS)].map((file) => file.re
 const sources = withImports(folders.length > 0 ? folders.flatMap(filesIn) : shipped);
 const modules = sources.filter((path) => target !== "dist" || path !== REPLACED);
 const stale = modules.filter((path) => timeOf(path) !== timeOf(compiled(path)));
-const chunks = [
-  { name: "esm", from: [...shipped, "tools/dashboard"], to: "dist/bundle/esm/index.js" },
-  { name: "cjs", from: [...shipped, "tools/dashboard"], to: "dist/bundle/cjs/index.cjs" },
-];
 const stalePages = PAGES.filter(isStale);
-const staleChunks = chunks.filter(isStale);
+const areChunksStale = isStale({ from: [...shipped, "tools/dashboard"], to: "dist/bundle/cjs/index.cjs" });
 
-if (stale.length > 0 || stalePages.length > 0 || staleChunks.length > 0) {
+if (stale.length > 0 || stalePages.length > 0 || areChunksStale) {
   requireTools();
   // Logs to standard error, because standard output belongs to the command that follows.
   process.stderr.write("compiling ...\n");
   await Promise.all([compile(stale), ...stalePages.map(bundle)]);
   // The chunks are made from the other outputs.
-  for (const each of staleChunks) await bundle(each);
+  if (areChunksStale) {
+    await bundle({ name: "esm" });
+    await bundle({ name: "cjs" });
+  }
 }
 if (isPackage) {
   writeFileSync(NOTICES_FILE, noticesOf(bundledModules));

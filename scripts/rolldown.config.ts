@@ -191,8 +191,8 @@ function chunksIn(format: "esm" | "cjs", extension: string): OutputOptions {
     cleanDir: true,
     codeSplitting: { groups },
     keepNames: true,
-    // One character beyond Latin-1 would double the memory that a chunk's text takes.
-    minify: { compress: false, mangle: false, codegen: { removeWhitespace: false, asciiOnly: true } },
+    // Names and lines stay. ASCII halves the memory of a chunk's text, and compression saves a twentieth of CommonJS.
+    minify: { compress: format === "cjs", mangle: false, codegen: { removeWhitespace: false, asciiOnly: true } },
     minifyInternalExports: false,
     // The declarations have the doc comments.
     comments: { legal: true, annotation: true, jsdoc: false },

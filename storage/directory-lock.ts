@@ -4,14 +4,7 @@ import type { Server } from "node:net";
 import { tmpdir } from "node:os";
 import { resolve as absolute } from "node:path";
 
-import {
-  DirectoryLockedError,
-  InvalidArgumentError,
-  nodeNet,
-  onAbort,
-  processWide,
-  type DiskLock,
-} from "../runtime/index.js";
+import { DirectoryLockedError, InvalidArgumentError, onAbort, processWide, type DiskLock } from "../runtime/index.js";
 import { diagnose } from "./diagnosis.js";
 import { diagnosisOf, DiskFullError, isDiskFull } from "./errors.js";
 import { inheritOwner } from "./file-owner.js";
@@ -116,7 +109,7 @@ async function shortPathTo(directory: string): Promise<Addresses> {
 
 function listen(directory: string, path: string): Promise<Server> {
   return new Promise((resolve, reject) => {
-    const server = nodeNet().createServer((socket) => socket.destroy());
+    const server = process.getBuiltinModule("node:net").createServer((socket) => socket.destroy());
     server.unref();
     server.on("error", (cause: NodeJS.ErrnoException) => {
       void diagnose(cause, `${directory}/lock`).then(() => reject(lockError(directory, cause)));
@@ -138,7 +131,7 @@ const PIPE_EXISTS = new Set(["EACCES", "EBUSY", "EPERM", "ETIMEDOUT"]);
 
 function isAlive(path: string, isPipe: boolean): Promise<boolean> {
   return new Promise((resolve, reject) => {
-    const socket = nodeNet().connect(path);
+    const socket = process.getBuiltinModule("node:net").connect(path);
     socket.once("connect", () => {
       socket.destroy();
       resolve(true);
@@ -180,7 +173,8 @@ export async function untilHoldersRun(directory: string, signal: AbortSignal): P
   const names = await fs.readdir(directory).catch(() => []);
   const probe = async (name: string): Promise<void> => {
     if (signal.aborted) return;
-    const socket = nodeNet()
+    const socket = process
+      .getBuiltinModule("node:net")
       .connect(addresses.prefix + name)
       .unref();
     const stopListening = onAbort(signal, () => socket.destroy());

@@ -1,4 +1,3 @@
-import { nodeTls } from "../runtime/index.js";
 import type { Socket } from "../runtime/index.js";
 import { chainOf, type Chain } from "./authorities.js";
 import { Channel, type ChannelOwner } from "./channel.js";
@@ -104,7 +103,7 @@ export class Dial implements ChannelOwner {
       this.#socket = address ? sockets.connect({ host, port }, [address]) : sockets.connect({ host, port });
       this.#socket.once("connect", () => this.#onConnect());
     } else {
-      const socket = nodeTls().connect({
+      const socket = process.getBuiltinModule("node:tls").connect({
         host,
         port,
         ...resolvedTo(address),

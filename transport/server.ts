@@ -7,7 +7,6 @@ import {
   checkOptions,
   heaviestGroup,
   InvalidArgumentError,
-  nodeTls,
   portNumber,
   timeOfDay,
 } from "../runtime/index.js";
@@ -251,7 +250,9 @@ class TcpServer implements TransportServer, SessionHost {
       listener = this.endpoint.sockets.makeListener();
       listener.on("connection", (socket: Socket) => this.#onConnection(socket));
     } else {
-      const server = nodeTls().createServer({ ...serverTls(tls), handshakeTimeout: handshakeMs, noDelay: true });
+      const server = process
+        .getBuiltinModule("node:tls")
+        .createServer({ ...serverTls(tls), handshakeTimeout: handshakeMs, noDelay: true });
       server.on("secureConnection", (socket) => this.#onSecureConnection(socket));
       server.on("tlsClientError", (error, socket) => this.#refuseHandshake(socket, handshakeFailure(error, socket)));
       listener = this.#tlsServer = server;

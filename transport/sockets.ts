@@ -1,6 +1,6 @@
 import type { LookupFunction, Socket } from "node:net";
 
-import { isIP, MICROTASK, nodeNet, type Sockets } from "../runtime/index.js";
+import { isIP, MICROTASK, type Sockets } from "../runtime/index.js";
 
 /**
  * The read buffer that all outgoing connections share, which saves Node's allocation per read. A listener may use the bytes
@@ -26,7 +26,7 @@ export function resolvedTo(address: string | undefined): { lookup?: LookupFuncti
 export const nodeSockets: Sockets = {
   connect: ({ host, port }, addresses) => {
     const callback = (bytes: number): boolean => socket.emit("data", buffer.subarray(0, bytes));
-    const socket: Socket = nodeNet().connect({
+    const socket: Socket = process.getBuiltinModule("node:net").connect({
       host,
       port,
       ...resolvedTo(addresses?.[0]),
@@ -35,5 +35,5 @@ export const nodeSockets: Sockets = {
     });
     return socket;
   },
-  makeListener: () => nodeNet().createServer({ noDelay: true }),
+  makeListener: () => process.getBuiltinModule("node:net").createServer({ noDelay: true }),
 };

@@ -4,7 +4,7 @@ import { constants, X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
 import type { ConnectionOptions, TlsOptions, TLSSocket } from "node:tls";
 
-import { isIP, nodeTls } from "../runtime/index.js";
+import { isIP } from "../runtime/index.js";
 import { asTrustAnchors, oneLine, type Chain } from "./authorities.js";
 import { namesAnyNode, namesNode } from "./certificates.js";
 import { RefusedError } from "./errors.js";
@@ -37,7 +37,7 @@ export function clientTls(tls: TransportTls, calledHost: string, expectNodeId: s
   if (expectNodeId !== "") options.servername = expectNodeId;
   else if (isIP(calledHost) === 0) options.servername = calledHost.replace(/\.$/, "");
   options.checkServerIdentity = (host, peer) => {
-    const mismatch = nodeTls().checkServerIdentity(host, peer);
+    const mismatch = process.getBuiltinModule("node:tls").checkServerIdentity(host, peer);
     if (mismatch === undefined && nodeName === undefined) return undefined;
     const certificate = new X509Certificate(peer.raw);
     // Node 26 takes a host name that is all digits for an IP address, so the id is compared here.

@@ -2,7 +2,7 @@
 
 import { createPrivateKey, type X509Certificate } from "node:crypto";
 
-import { mustBe, nodeTls } from "../../runtime/index.js";
+import { mustBe } from "../../runtime/index.js";
 import { certificatesIn, leadsTo, namesNode, oneLine, type TransportTls } from "../../transport/index.js";
 import { ConfigError } from "./error.js";
 import { textOf } from "./setting-files.js";
@@ -52,7 +52,7 @@ const namesAuthority = ({ ca, caFile }: TlsConfig): boolean => ca !== undefined 
 /** Validates PEM data at once, so that the error names the setting instead of surfacing in the first handshake. */
 function checkPem(name: TlsSetting, part: Part, pem: Partial<ResolvedTls>): void {
   try {
-    nodeTls().createSecureContext(pem);
+    process.getBuiltinModule("node:tls").createSecureContext(pem);
   } catch (cause) {
     const what = part === "key" ? `the private key of ${name}.cert, without a passphrase,` : "certificates";
     throw invalid(name, part, `must hold ${what} in PEM form: ${(cause as Error).message}`);

@@ -1,7 +1,7 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 
-import { isIP, nodeHttp } from "../../runtime/index.js";
+import { isIP } from "../../runtime/index.js";
 import { HandshakeLimiter, listenOn } from "../../transport/index.js";
 import type { ClientFlags } from "../config/client-flags.js";
 import { isLoopback } from "../peers/loopback-name.js";
@@ -56,7 +56,7 @@ export interface HttpServer {
  */
 export async function serveHttp(options: HttpOptions, maxConnections = MAX_CONNECTIONS): Promise<HttpServer> {
   const { host, port } = options;
-  const server = nodeHttp().createServer((request, response) => {
+  const server = process.getBuiltinModule("node:http").createServer((request, response) => {
     handle(options, request, response).catch((error: unknown) => {
       if (response.headersSent) response.destroy();
       else send(response, 500, "text/plain", `${String(error)}\n`);

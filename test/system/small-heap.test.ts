@@ -25,7 +25,7 @@ const keysIn = (megabytes: number): number => (megabytes * 1_000_000) / KEY_BYTE
 const WRITES = keysIn(32);
 const BATCH = 200;
 /** The range in which the tests look for the smallest heap that holds a snapshot. */
-const MIN_HEAP_MIB = 27;
+const MIN_HEAP_MIB = 21;
 const MAX_HEAP_MIB = 48;
 const keyOf = (i: number): string => String(i).padEnd(KEY_BYTES, "x");
 
@@ -89,8 +89,8 @@ test("a log that cannot fit fails the calls of openStore, and loses nothing", as
 });
 
 test.each([
-  ["no log", 0, 31],
-  ["a log", keysIn(3.2), 35],
+  ["no log", 0, 27],
+  ["a log", keysIn(3.2), 31],
 ])(
   "a snapshot with %s after it is refused in every heap up to the first that holds it",
   async (_, logged, likelyMiB) => {
