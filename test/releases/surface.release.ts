@@ -32,10 +32,10 @@ const TYPES = /\.d\.ts$/;
 const DAMAGES: readonly (readonly [string, Damage])[] = [
   [
     "export: function inspect of kvraft/server",
-    { files: /^bundle.esm.server\.js$/, from: /^(export \{.*) inspect,/gm, to: "$1" },
+    { files: /^server.index\.js$/, from: /^export \{ inspect \}.*/gm, to: "" },
   ],
-  ["command: kvraft completion", { files: CODE, from: /\bcompletion(?=: \{| <shell>|",)/g, to: "complete" }],
-  ["flag: kvraft list --keys-only", { files: CODE, from: "keysOnly", to: "namesOnly" }],
+  ["command: kvraft completion", { files: CODE, from: "completion <shell>", to: "complete <shell>" }],
+  ["flag: kvraft list --keys-only", { files: /kvraft\.cjs$/, from: "keysOnly", to: "namesOnly" }],
   ["route: /healthz (text/plain)", { files: CODE, from: '"/healthz"', to: '"/health"' }],
   ["field: /status.uptimeMs", { files: CODE, from: "uptimeMs", to: "ageMs" }],
   ["metric: kvraft_store_bytes (gauge)", { files: CODE, from: "store_bytes", to: "store_size" }],
