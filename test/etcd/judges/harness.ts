@@ -12,7 +12,6 @@ import {
 } from "../../../tools/launcher/index.js";
 import { ROOT } from "../../harness/documents.js";
 import { PROGRAM } from "../../harness/process/processes.js";
-import { mainOf } from "../../releases/directories.js";
 import { adopt, Child, eventually, scratchDirectory, whileRunning } from "./children.js";
 import { gateway, type Identity } from "./gateway.js";
 import { program } from "./programs.js";
@@ -67,7 +66,7 @@ export class Cluster extends LocalCluster {
   }
 
   protected async begin({ engine = "raft", isMixed = false }: ClusterOptions): Promise<this> {
-    if (isMixed) this.scripts.set(1, mainOf(releaseDirectory(ROOT, RELEASE_0_5)));
+    if (isMixed) this.scripts.set(1, join(releaseDirectory(ROOT, RELEASE_0_5), "kvraft.cjs"));
     for (const [i, etcdPort] of this.#etcdPorts.entries())
       this.configure(i + 1, { engine, etcdPort, electionTimeout: ELECTION_TIMEOUT, ...this.credentialsOf(i + 1) });
     await this.restart(...this.ids);
