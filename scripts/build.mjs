@@ -108,37 +108,39 @@ async function compile(paths) {
     const [helper] = target === "dist" ? Object.keys(helpersUsed) : [];
     if (helper !== undefined)
       throw new Error(`${path}: Node 20 lacks what needs ${helper}; write \`using\` as try and finally`);
-    mkdirSync(dirname(compiled(path)), { recursive: true });
-    // A process that starts meanwhile must not import a module that is still empty.
-    const temporary = `${compiled(path)}.${process.pid}.tmp`;
-    writeFileSync(temporary, code + writeMap(path, map));
-    if (code.startsWith("#!")) chmodSync(temporary, 0o755);
+    replaceFile(compiled(path), code + writeMap(path, map));
+    if (code.startsWith("#!")) chmodSync(compiled(path), 0o755);
     // The output gets its source's modification time. Testing for equality also detects an older version that git restores.
     const seconds = timeOf(path) / 1000;
-    utimesSync(temporary, seconds, seconds);
-    renameSync(temporary, compiled(path));
+    utimesSync(compiled(path), seconds, seconds);
   }
+}
+
+/** Replaces a file atomically, because several commands in a clone may build and start at once. */
+function replaceFile(path, text) {
+  const temporary = join(target, `${process.pid}.tmp`);
+  mkdirSync(dirname(path), { recursive: true });
+  writeFileSync(temporary, text);
+  renameSync(temporary, path);
 }
 
 /** Writes the source map of a module, and returns the comment by which a debugger finds it. */
 function writeMap(path, { version, names, mappings }) {
   const file = `${compiled(path)}.map`;
   const source = slashed(relative(dirname(file), path));
-  writeFileSync(file, JSON.stringify({ version, sources: [source], names, mappings }));
+  replaceFile(file, JSON.stringify({ version, sources: [source], names, mappings }));
   return `//# sourceMappingURL=${basename(file)}\n`;
 }
 
 async function bundle({ name }) {
   const [{ rolldown }, { loadConfig }] = await Promise.all([import("rolldown"), import("rolldown/config")]);
   const { output, ...input } = (await (configs ??= loadConfig(BUNDLER_CONFIG)))[name];
-  const collect = {
-    name: "collect-modules",
-    renderChunk(_code, chunk) {
-      bundledModules.push(...chunk.moduleIds);
-    },
-  };
-  const build = await rolldown({ ...input, plugins: [input.plugins, collect] });
-  await build.write(output);
+  const { output: files } = await (await rolldown(input)).generate(output);
+  bundledModules.push(...files.flatMap(({ moduleIds = [] }) => moduleIds));
+  for (const { fileName, code, source } of files) replaceFile(join(output.dir, fileName), code ?? source);
+  if (!output.dir.startsWith("dist/bundle/")) return;
+  const outdated = readdirSync(output.dir).filter((file) => !files.some(({ fileName }) => fileName === file));
+  for (const file of outdated) rmSync(join(output.dir, file), { force: true });
 }
 
 /** Returns these files and all that they reference, by import or as the URL of a worker. */

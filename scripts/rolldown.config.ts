@@ -188,7 +188,6 @@ function chunksIn(format: "esm" | "cjs", extension: string): OutputOptions {
     format,
     entryFileNames: `[name].${extension}`,
     chunkFileNames: `[name]-[hash].${extension}`,
-    cleanDir: true,
     codeSplitting: { groups },
     keepNames: true,
     // Names and lines stay. ASCII halves the memory of a chunk's text, and compression saves a twentieth of CommonJS.
