@@ -104,7 +104,7 @@ const SOURCE_GUIDES = /^(README\.md$|docs\/README\.md$|docs\/learn\/tour\.md$|do
 test("every link of a published page leads to a file that its reader has, and to an existing heading", () => {
   const published = ["README.md", ...manifest.files].filter((path) => !path.startsWith("!"));
   const pages = published
-    .filter((path) => path !== "dist")
+    .filter((path) => !path.startsWith("dist/"))
     .flatMap((path) =>
       statSync(join(ROOT, path)).isDirectory()
         ? readdirSync(join(ROOT, path), { recursive: true, encoding: "utf8" }).map((file) => `${path}/${file}`)
