@@ -18,7 +18,8 @@ const FOOTER = `
 
 /**
  * Turns each module's exports into plain properties once it has run. Otherwise vitest calls a getter at every use of an
- * imported name, and another one for each index file in between, which slows the simulator down.
+ * imported name, and another one for each index file in between. This saves a quarter of the CPU time of lab 3A, and
+ * without the loop above it would save a sixth.
  */
 export function staticExports(): Plugin {
   return {
