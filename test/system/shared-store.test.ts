@@ -297,7 +297,7 @@ describe("trouble", () => {
     const report =
       'process.stdin.on("data", () => kv.increment("n").then(console.log, ({ code }) => console.log(code)))';
     const small = await sharer(dataDir, report, {
-      flags: ["--max-old-space-size=32"],
+      flags: ["--max-old-space-size=25"],
       store: { maxClusterVersion: 1 },
     });
     const ask = () => (small.child.stdin.write("\n"), small.nextLine());

@@ -10,7 +10,7 @@ const [esbuild] = process.argv.slice(2);
 const PACKAGE = "node_modules/kvraft";
 const CHUNKS = `${PACKAGE}/dist/bundle/esm`;
 
-const files = readdirSync(PACKAGE, { recursive: true })
+const files = readdirSync(PACKAGE, { recursive: true, encoding: "utf8" })
   .map((name) => `${PACKAGE}/${name}`)
   .filter((path) => statSync(path).isFile());
 
