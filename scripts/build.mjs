@@ -21,16 +21,6 @@ import { fileURLToPath } from "node:url";
 import { NOTICES_FILE, noticesOf } from "./notices.mjs";
 import { entryPoints, PROGRAMS } from "./package-layout.mjs";
 
-const BUNDLER_CONFIG = "scripts/rolldown.config.ts";
-/** A change to one of these makes every bundle stale. */
-const RECIPE = [
-  BUNDLER_CONFIG,
-  "scripts/notices.mjs",
-  "scripts/rewrite.ts",
-  "scripts/package-layout.mjs",
-  "package.json",
-  "package-lock.json",
-];
 /** The sources and one output of each page, by the name of the bundler's configuration. */
 const PAGES = [
   { name: "inspector", from: ["tools/inspector/page"], to: "dist/tools/inspector/page.html" },
@@ -54,7 +44,12 @@ const published = Object.values(entryPoints());
 const shipped = [...published, ...Object.values(PROGRAMS)].map((file) => file.replace(/^\.\/dist\/(.*)js$/, "$1ts"));
 const sources = withImports(folders.length > 0 ? folders.flatMap(filesIn) : shipped);
 const modules = sources.filter((path) => target !== "dist" || path !== REPLACED);
-const stale = modules.filter((path) => timeOf(path) !== timeOf(compiled(path)));
+// A map has the time of its compilation. An earlier version of this script may have written other code.
+const isFromOldScript = (path) => timeOf(`${compiled(path)}.map`) < timeOf("scripts/build.mjs");
+const stale = modules.filter((path) => timeOf(path) !== timeOf(compiled(path)) || isFromOldScript(path));
+// A change to one of these makes every bundle stale. The .js files are the bundler's temporary ones.
+const scripts = readdirSync("scripts").filter((name) => !name.endsWith(".js"));
+const recipe = ["package.json", "package-lock.json", ...scripts.map((name) => `scripts/${name}`)];
 const stalePages = PAGES.filter(isStale);
 const areChunksStale = isStale({ from: [...shipped, "tools/dashboard"], to: "dist/bundle/cjs/index.cjs" });
 
@@ -78,7 +73,7 @@ if (isPackage) {
 
 function isStale({ from, to }) {
   if (target !== "dist") return false;
-  const parts = [...RECIPE, ...withImports(from.flatMap(filesIn))];
+  const parts = [...recipe, ...withImports(from.flatMap(filesIn))];
   const builtAt = timeOf(to);
   return parts.some((path) => stale.includes(path) || timeOf(path) > builtAt);
 }
@@ -134,7 +129,7 @@ function writeMap(path, { version, names, mappings }) {
 
 async function bundle({ name }) {
   const [{ rolldown }, { loadConfig }] = await Promise.all([import("rolldown"), import("rolldown/config")]);
-  const { output, ...input } = (await (configs ??= loadConfig(BUNDLER_CONFIG)))[name];
+  const { output, ...input } = (await (configs ??= loadConfig("scripts/rolldown.config.ts")))[name];
   const { output: files } = await (await rolldown(input)).generate(output);
   bundledModules.push(...files.flatMap(({ moduleIds = [] }) => moduleIds));
   for (const { fileName, code, source } of files) replaceFile(join(output.dir, fileName), code ?? source);
