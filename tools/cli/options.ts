@@ -19,8 +19,6 @@ import { flagsGiven, withFlags } from "./suggestions.js";
 import type { CommandName } from "./summaries.js";
 import { visible } from "./visible.js";
 
-export { CLUSTER_FILE };
-
 /** Returns a check for a duration such as "10s", "5m" or a bare number of milliseconds. Bounds and result are in milliseconds. */
 export const duration = (min = 0, max = Number.MAX_SAFE_INTEGER): Check<number> =>
   setting(integer(min, max, "milliseconds"), undefined, "<ms>");

@@ -47,7 +47,10 @@ export function lossy(
 ): (line: string) => void {
   let dropped = 0;
   return (line) => {
-    if (stream.writableLength > (dropped > 0 ? 0 : MAX_BACKLOG)) return void dropped++;
+    if (stream.writableLength > (dropped > 0 ? 0 : MAX_BACKLOG)) {
+      dropped++;
+      return;
+    }
     stream.write(dropped > 0 ? notice(dropped) + line : line);
     dropped = 0;
   };

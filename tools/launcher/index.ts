@@ -1,6 +1,6 @@
 // Starts real processes for the tests, the judges, the benchmarks and the checks of deploy/. The package does not ship it.
 
-export { Child, type ChildOptions } from "./child.js";
+export { Child } from "./child.js";
 export { LocalCluster, type LocalClusterOptions } from "./cluster.js";
 export { copyPackedFiles, installedDirectory, installPackage } from "./package.js";
 export { addresses, freePorts, LOOPBACK } from "./ports.js";

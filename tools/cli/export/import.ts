@@ -75,7 +75,8 @@ export function importCommand(program: Command, outside: Outside): void {
 function putInOrder(batch: readonly KeyRecord[], write: (record: KeyRecord) => Promise<Outcome>): Promise<Outcome>[] {
   const latest = new KeyMap<Promise<Outcome>>();
   return batch.map((record) => {
-    const outcome = latest.get(record.key)?.then(() => write(record)) ?? write(record);
+    const previous = latest.get(record.key);
+    const outcome = previous === undefined ? write(record) : previous.then(() => write(record));
     latest.set(record.key, outcome);
     return outcome;
   });

@@ -5,7 +5,7 @@ import type { Entry, Value } from "../../../kvraft/internal.js";
 import { table } from "../table.js";
 
 /** The cell of a key that a transaction did not find. */
-export const ABSENT = "(absent)";
+const ABSENT = "(absent)";
 
 const NAMED: Readonly<Record<string, string>> = { "\\": "\\\\", "\n": "\\n", "\t": "\\t" };
 
