@@ -37,6 +37,7 @@ const MODES: Readonly<Record<string, TestUserConfig>> = {
   // These need Chromium, which paints on all cores.
   browser: {
     include: ["test/**/*.browser.ts"],
+    globalSetup: compile,
     isolate: false,
     maxWorkers: 1,
     provide: { limitMs: 60_000 },

@@ -102,8 +102,9 @@ export const output = {
 const dashboard = defineConfig({
   input: "tools/dashboard/main.ts",
   platform: "browser",
+  shimMissingExports: true,
   logLevel: "silent",
-  plugins: [writePage(`${root}tools/dashboard/`, ["page.css"], "statusPage")],
+  plugins: [shimNode(), writePage(`${root}tools/dashboard/`, ["page.css"], "statusPage")],
   output: {
     dir: "dist/server/monitoring",
     entryFileNames: "script.js",
