@@ -1,6 +1,6 @@
 // @module-tag slow
 
-import { execFileSync } from "node:child_process";
+import { spawnSync } from "node:child_process";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 
@@ -22,8 +22,10 @@ function project() {
   for (const path of ["README.md", "raft/a.ts", "examples/minimal/b.ts", "examples/c.ts"]) write(path, "");
   write("package.json", JSON.stringify({ files: ["docs", "examples", "!examples/minimal"] }));
   write("docs/page.md", PAGE);
-  const pageAfter = (command) => {
-    execFileSync(process.execPath, [join(ROOT, "scripts/source-links.mjs"), command], { cwd });
+  const pageAfter = (command, warning = /^$/) => {
+    const { status, stderr } = spawnSync(process.execPath, [join(ROOT, "scripts/source-links.mjs"), command], { cwd });
+    expect(String(stderr)).toMatch(warning);
+    expect(status).toBe(0);
     return readFileSync(join(cwd, "docs/page.md"), "utf8");
   };
   return { write, pageAfter };
@@ -31,12 +33,13 @@ function project() {
 
 test("links to sources become text for packing, and return also after an interrupted packing", () => {
   const { pageAfter } = project();
-  expect(["remove", "remove", "restore", "restore"].map(pageAfter)).toEqual([PACKED, PACKED, PAGE, PAGE]);
+  const pages = ["remove", "remove", "restore", "restore"].map((command) => pageAfter(command));
+  expect(pages).toEqual([PACKED, PACKED, PAGE, PAGE]);
 });
 
-test("restoring the links never overwrites an edit", () => {
+test("restoring the links never overwrites an edit, and names the page that it skips", () => {
   const { write, pageAfter } = project();
   pageAfter("remove");
   write("docs/page.md", "edited");
-  expect(pageAfter("restore")).toBe("edited");
+  expect(pageAfter("restore", /^docs\/page.md was edited/)).toBe("edited");
 });
