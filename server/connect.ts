@@ -31,8 +31,7 @@ import type { ClientOptions, ClientSettings, SeedOptions } from "./client/option
 import { Router } from "./client/router.js";
 import { transfer, type TransferRoute } from "./client/transfer.js";
 import { verify, type Verification, type VerifyOptions, type VerifyRoute } from "./client/verification.js";
-import { nodeOf } from "./config/address-text.js";
-import { addressText } from "./config/address-text.js";
+import { addressText, nodeOf } from "./config/address-text.js";
 import { resolveCluster } from "./config/config.js";
 import { clientKeyring } from "./config/credential-files.js";
 import { ConfigError, configured } from "./config/error.js";

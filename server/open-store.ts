@@ -1,7 +1,6 @@
 // `openStore` runs a cluster of one node without a port, and returns a Clerk that owns the node.
 
-import { facadeOf, KV_SERVICE, KVClerk } from "../kvraft/internal.js";
-import type { Clerk, KVServer } from "../kvraft/internal.js";
+import { facadeOf, KV_SERVICE, KVClerk, type Clerk, type KVServer } from "../kvraft/internal.js";
 import {
   checkOptions,
   followingRuntime,

@@ -2,14 +2,13 @@ import { KvraftError } from "../runtime/index.js";
 import { CorruptLogError, isUnreadable } from "./errors.js";
 import type { Directory } from "./files.js";
 import { parseNames, segmentName, snapshotName, type Names } from "./format.js";
-import type { Checksum } from "./types.js";
+import type { Checksum, PagingOptions, StoredSnapshot, StoredState } from "./types.js";
 import { LogReader } from "./log-reader.js";
 import { PagedReplay } from "./paged-replay.js";
 import { decodeBase, type LogEnd } from "./records.js";
 import { Replay, scanSegment, type ScannedSegment } from "./replay.js";
 import type { DataFile } from "./snapshot-file.js";
 import { openSnapshot, type FoundSnapshot } from "./snapshots.js";
-import type { PagingOptions, StoredSnapshot, StoredState } from "./types.js";
 import type { Segment } from "./wal.js";
 
 /** A scanned file, with either its content or the error that makes it unusable. */

@@ -3,9 +3,8 @@ import { DiskFullError, isDiskFull } from "./errors.js";
 import { writeAll, type Directory } from "./files.js";
 import { encodeFrames, encodeHeader, HEADER_BYTES, segmentName } from "./format.js";
 import type { Extent, LogReader } from "./log-reader.js";
-import type { Checksum } from "./types.js";
+import type { Checksum, StorageWrite } from "./types.js";
 import { encodeBase, encodeSeal, type Base, type LogEnd } from "./records.js";
-import type { StorageWrite } from "./types.js";
 
 /** One file of the log. */
 export interface Segment {

@@ -20,7 +20,7 @@ import { identityRefusal, instanceRefusal, isNamedRestore, type InstanceId } fro
 import type { NameCache } from "./name-cache.js";
 import type { Endpoint } from "./settings.js";
 import { resolvedTo } from "./sockets.js";
-import { hostAndPort } from "./text.js";
+import { addressText } from "./text.js";
 import { clientTls } from "./tls.js";
 
 /** The server to call, and the identity with which to call it. */
@@ -238,7 +238,7 @@ export class Dial implements ChannelOwner {
     const called = this.#called.clusterIdentity;
     const own = clusterIdentity();
     if (called === own || (role === "client" && isNamedRestore(this.#called.instanceId))) return null;
-    return identityRefusal(called, own, hostAndPort(host, port));
+    return identityRefusal(called, own, addressText({ host, port }));
   }
 
   #onWelcome(channel: Channel, body: Buffer): void {

@@ -11,7 +11,7 @@ import { LongPolls } from "./long-polls.js";
 import type { WatchedName } from "./name-cache.js";
 import { nameCacheFor } from "./resolver.js";
 import { checkName, resolveEndpoint, type EndpointOptions } from "./settings.js";
-import { hostAndPort } from "./text.js";
+import { addressText } from "./text.js";
 
 export interface ConnectOptions extends EndpointOptions {
   host: string;
@@ -273,7 +273,7 @@ class MultiConnectionEnd implements NodeEnd {
   #noConnection({ timeoutMs }: CallOptions): TimeoutError {
     const { host, port } = this.#target;
     const why = this.#trouble() ?? "it does not answer";
-    return new TimeoutError(`no connection to ${hostAndPort(host, port)} within ${timeoutMs} ms: ${why}`, false);
+    return new TimeoutError(`no connection to ${addressText({ host, port })} within ${timeoutMs} ms: ${why}`, false);
   }
 
   state(): EndState {
@@ -291,7 +291,7 @@ class MultiConnectionEnd implements NodeEnd {
 
   about(): { readonly name: string; readonly trouble: string | null } {
     const { host, port, expectNodeId } = this.#target;
-    const address = hostAndPort(host, port);
+    const address = addressText({ host, port });
     const name = expectNodeId === "" ? address : `node ${expectNodeId} (${address})`;
     return { name, trouble: this.#trouble() };
   }

@@ -1,6 +1,6 @@
 import { heaviestGroup, type Socket } from "../runtime/index.js";
 import type { ConnectionBudget, CountedConnection } from "./connection-budget.js";
-import { hostAndPort } from "./text.js";
+import { addressText } from "./text.js";
 
 /** The socket members that the limiter uses. The sockets of an HTTP server have them too. */
 type PendingSocket = Pick<Socket, "remoteAddress" | "remotePort" | "destroy"> & {
@@ -12,7 +12,7 @@ export function addressOf({
   remoteAddress = "?",
   remotePort = 0,
 }: Pick<PendingSocket, "remoteAddress" | "remotePort">): string {
-  return hostAndPort(remoteAddress, remotePort);
+  return addressText({ host: remoteAddress, port: remotePort });
 }
 
 /**

@@ -28,5 +28,5 @@ export type { SigningKeys } from "./signing-keys.js";
 export { listen, type ConnectionInfo, type ListenOptions, type TransportServer } from "./server.js";
 export { checkName } from "./settings.js";
 export { certificateRefusal, handshakeFailure, serverTls, type HandshakeFailure } from "./tls.js";
-export { clip, quote } from "./text.js";
+export { addressText, clip, quote } from "./text.js";
 export { reportTo, singleFlight, type SingleFlight } from "./task-errors.js";

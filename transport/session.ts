@@ -24,7 +24,7 @@ import { identityRefusal, instanceRefusal, isNamedRestore, trialRefusal } from "
 import { HANDSHAKE_FRAME_BYTES } from "./limits.js";
 import { holderOf } from "./memory.js";
 import { Requests, type RequestHost } from "./requests.js";
-import { clip, hostAndPort, MAX_QUOTED_LENGTH } from "./text.js";
+import { addressText, clip, MAX_QUOTED_LENGTH } from "./text.js";
 
 /** The server state that all incoming connections share. */
 export interface SessionHost extends RequestHost {
@@ -256,7 +256,7 @@ export class Session implements ChannelOwner, CountedConnection {
     if (isOldClient) return trialRefusal(endpoint.instanceId());
     // Only the client can tell whether such a restore is one of its cluster.
     if (role === "client" && onBehalfOf === undefined && isNamedRestore(endpoint.instanceId())) return null;
-    return identityRefusal(own, clusterIdentity, hostAndPort(advertised.host, advertised.port));
+    return identityRefusal(own, clusterIdentity, addressText(advertised));
   }
 
   #authMethods(hello: Hello): readonly AuthMethod[] {
@@ -297,7 +297,7 @@ export class Session implements ChannelOwner, CountedConnection {
     this.#channel.watch(limits.idleMs, null);
     const welcome = encodeWelcome({
       proof: method.credential.prove("called", text),
-      advertised: hostAndPort(advertised.host, advertised.port),
+      advertised: addressText(advertised),
       maxFrameBytes,
       idleMs: limits.idleMs,
       bootId: this.#host.forwarding?.bootId,

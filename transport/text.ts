@@ -22,6 +22,6 @@ export function describeValue(value: unknown, length: number): string {
 }
 
 /** Formats "host:port", with brackets around an IPv6 address. */
-export function hostAndPort(host: string, port: number): string {
+export function addressText({ host, port }: { host: string; port: number }): string {
   return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
 }

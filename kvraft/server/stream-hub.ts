@@ -19,9 +19,8 @@ import {
   type Runtime,
   type TimerHandle,
 } from "../../runtime/index.js";
-import type { ReadableState } from "../../service/internal.js";
+import type { Guard, ReadableState } from "../../service/internal.js";
 import type { Caller } from "../../labrpc/internal.js";
-import type { Guard } from "../../service/internal.js";
 import { QueryKind, type Query, type WriteOp } from "../commands.js";
 import type { KvStore } from "../store/kv-store.js";
 import { LockWaiter, QueueIndexes } from "./lock-waiters.js";

@@ -1,8 +1,6 @@
 import type { NodeAddress } from "./settings.js";
 
-export function addressText({ host, port }: { host: string; port: number }): string {
-  return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
-}
+export { addressText } from "../../transport/index.js";
 
 /** The inverse of `addressText`, for a node whose address is known. */
 export function nodeOf({ id, address }: { readonly id: number; readonly address: string }): NodeAddress {

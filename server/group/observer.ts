@@ -1,8 +1,7 @@
 import type { KVServer } from "../../kvraft/internal.js";
 import { Internal, runToEnd, type Clock, type Disk, type DiskFile, type Steps } from "../../runtime/index.js";
 import { stepsOfEntry, type LogPosition, type MakeLog, type Replicated } from "../../service/internal.js";
-import { fieldsOf, withWrite } from "../../storage/index.js";
-import type { DurableStorage, Storage, StorageWrite } from "../../storage/index.js";
+import { fieldsOf, withWrite, type DurableStorage, type Storage, type StorageWrite } from "../../storage/index.js";
 
 /** Receives the latencies of one group, in milliseconds. */
 export interface GroupObserver {

@@ -5,6 +5,7 @@ import { KvraftError } from "../../runtime/index.js";
 import { calledIdentityIn, quote } from "../../transport/index.js";
 import { addressText, nodeOf } from "../config/address-text.js";
 import { nodeSettings, type NodeAddress } from "../config/settings.js";
+import { memberOf } from "../monitoring/group-views.js";
 import type { Target } from "../protocol/admin.js";
 import type { Capacity } from "../protocol/standing.js";
 import { allGroups, type NodeStatus } from "../protocol/status.js";
@@ -96,16 +97,16 @@ export async function planChange(request: MemberRequest, survey: Survey): Promis
   const members = (await membersAfter(request, survey)).toSorted((a, b) => a.id - b.id);
   if (members.length === target.members.length && members.every((each) => target.members.includes(each))) return target;
   await checkMajority(members, survey);
-  const removed = [...target.removed, ...target.members.map(({ id }) => id)].filter((id) => !withId(members, id));
+  const removed = [...target.removed, ...target.members.map(({ id }) => id)].filter((id) => !memberOf({ members }, id));
   return { generation: target.generation + 1, members, removed: removed.slice(-MAX_REMOVED_IDS) };
 }
 
 async function membersAfter({ add, kind, remove }: MemberRequest, survey: Survey): Promise<readonly DesiredMember[]> {
   const { members, removed } = survey.target;
   if (remove === null) return withAdded(add as NodeAddress, kind === "add", survey);
-  const old = withId(members, remove);
+  const old = memberOf(survey.target, remove);
   if (old === undefined) {
-    const isDone = kind === "remove" || (add !== null && withId(members, add.id)?.address === addressText(add));
+    const isDone = kind === "remove" || (add !== null && memberOf(survey.target, add.id)?.address === addressText(add));
     if (isDone && removed.includes(remove)) return members;
     const ids = members.map(({ id }) => id).join(", ");
     throw new MemberChangeError("NO_SUCH_MEMBER", `node ${remove} is not a member; the members are ${ids}`);
@@ -113,7 +114,7 @@ async function membersAfter({ add, kind, remove }: MemberRequest, survey: Survey
   const others = members.filter((member) => member !== old);
   if (kind === "remove") return others;
   const node = add ?? nodeOf(old);
-  if (withId(others, node.id)?.isVoter === false) {
+  if (memberOf({ members: others }, node.id)?.isVoter === false) {
     // A learner has the data already, so it only needs the vote.
     return withAdded(node, old.isVoter, { ...survey, target: { ...survey.target, members: others } });
   }
@@ -146,7 +147,7 @@ async function withVacated(
 
 async function withAdded(node: NodeAddress, isVoter: boolean, survey: Survey): Promise<readonly DesiredMember[]> {
   const { members } = survey.target;
-  const known = withId(members, node.id);
+  const known = memberOf({ members }, node.id);
   const isKnown = known?.address === addressText(node) && (isVoter || !known.isVoter);
   if (!isKnown) checkIsFree(node, members);
   if (known?.isVoter !== isVoter && members.filter((member) => member.isVoter === isVoter).length >= MAX_MEMBERS) {
@@ -163,7 +164,7 @@ async function withAdded(node: NodeAddress, isVoter: boolean, survey: Survey): P
 }
 
 function checkIsFree(node: NodeAddress, members: readonly Member[]): void {
-  const other = withId(members, node.id) ?? members.find(({ address }) => address === addressText(node));
+  const other = memberOf({ members }, node.id) ?? members.find(({ address }) => address === addressText(node));
   if (other === undefined) return;
   const what = `node ${other.id} at ${other.address} is a ${other.isVoter ? "voter" : "learner"} already`;
   throw new MemberChangeError("MEMBER_EXISTS", `${what}; choose another id and address, or replace that node`);
@@ -264,10 +265,6 @@ async function problemOf(member: DesiredMember, survey: Survey): Promise<string 
 /** Whether the node that answered holds the data of `member`. If a founder's incarnation is unknown, any node with a vote does. */
 function isServer({ incarnation, hasJoined }: DesiredMember, probe: Probe): boolean {
   return incarnation === "" && hasJoined !== true ? !probe.isWaiting : incarnation === probe.incarnation;
-}
-
-function withId<M extends Member>(members: readonly M[], id: number): M | undefined {
-  return members.find((member) => member.id === id);
 }
 
 /** Describes a request for the audit log. */

@@ -1,5 +1,4 @@
-import { isIP } from "../../runtime/index.js";
-import type { Clock } from "../../runtime/index.js";
+import { isIP, type Clock } from "../../runtime/index.js";
 import { ListenError, type Logger } from "../../transport/index.js";
 
 const RETRY_MS = 500;

@@ -1,8 +1,7 @@
 // The RPC with which a client learns the members of a cluster from any node.
 
-import { crc32 } from "../../runtime/index.js";
+import { crc32, type Clock } from "../../runtime/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
-import type { Clock } from "../../runtime/index.js";
 import type { InstanceId } from "../../transport/index.js";
 import { NODE_GROUP, type NodeAddress } from "../config/settings.js";
 import { ParkedPolls } from "./parked-polls.js";

@@ -1,5 +1,4 @@
-import { Network, Server } from "../../labrpc/internal.js";
-import type { ClientEnd, Service } from "../../labrpc/internal.js";
+import { Network, Server, type ClientEnd, type Service } from "../../labrpc/internal.js";
 import { Persister } from "../../storage/index.js";
 import type { Runtime } from "../../runtime/index.js";
 import type { Raft } from "./contract.js";

@@ -1,6 +1,6 @@
 import { STREAM_TIMEOUT_MS } from "../../kvraft/internal.js";
 import { InvalidArgumentError } from "../../runtime/index.js";
-import { checkLinearizable, simulate, type Pace, type SimRuntime } from "../../sim/internal.js";
+import { checkLinearizable, simulate, type HistoryEvent, type Pace, type SimRuntime } from "../../sim/internal.js";
 import type { Intervention, ClusterAction } from "./plan/actions.js";
 import { Budget } from "./coverage/budget.js";
 import { scheduleClockFaults } from "./cluster/clock-faults.js";
@@ -18,7 +18,6 @@ import type { Plan } from "./plan/plan.js";
 import { hasCoordination } from "./plan/scale.js";
 import { leftOver } from "./cluster/left-over.js";
 import { hashBytes } from "./hash.js";
-import type { HistoryEvent } from "../../sim/internal.js";
 import { violationOf, type Outcome, type Violation } from "./outcome.js";
 import type { MakeProgram, Program } from "./cluster/program.js";
 import type { Invariant } from "./invariant-list.js";

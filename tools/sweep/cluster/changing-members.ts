@@ -1,8 +1,7 @@
 import type { KVServer } from "../../../kvraft/internal.js";
-import { Reconciler, resolveReplicaConfig, type MemberOptions } from "../../../consensus/index.js";
+import { Reconciler, resolveReplicaConfig, type DesiredMembers, type MemberOptions } from "../../../consensus/index.js";
 import { CLUSTER_VERSION } from "../../../service/internal.js";
 import { serverName, type Host, type Process } from "../../../sim/internal.js";
-import type { DesiredMembers } from "../../../consensus/index.js";
 import type { Plan } from "../plan/plan.js";
 
 // The wiring that a bare server needs if the members change. A whole node gets the same from its transport and its system group.
