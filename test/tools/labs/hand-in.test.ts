@@ -42,6 +42,8 @@ test("a project runs in another folder, from the copy of the package that it hol
   expect(status).toBe(1);
   expect(existsSync(join(installed, "dist/tools/labs/index.d.ts"))).toBe(true);
   expect(["examples/minimal", "dist/examples"].filter((path) => existsSync(join(installed, path)))).toEqual([]);
+  const links = execFileSync(process.execPath, [join(ROOT, "test/package/smoke/links.mjs")], { cwd: project });
+  expect(String(links)).toContain("links lead to a file");
 
   // An installed package can create projects too, and passes on all of its files.
   const unpacked = (bytes: Buffer) =>

@@ -22,6 +22,9 @@ const PACKED = [
   "tools/labs/project",
 ];
 
+const MANUAL_PAGE = /^(README|docs\/.*)\.md$/;
+const RELATIVE_LINK = /\[([^[\]]+)\]\(([\w./-]+)(?:#[\w-]*)?\)/g;
+
 /** Only a checkout has this file. */
 const DECLARATIONS_CONFIG = "scripts/tsconfig.build.json";
 
@@ -33,12 +36,22 @@ type File = readonly [path: string, content: Buffer];
 /** Returns the gzipped tarball of the package in the folder `home`, which may be an installed package or a built checkout. */
 export function packPackage(home: string): Buffer {
   const files = new Map([manifestOf(home), ...PACKED.flatMap((path) => readTree(home, path)), ...declarationsOf(home)]);
+  for (const [path, content] of files) {
+    if (MANUAL_PAGE.test(path)) files.set(path, withoutDeadLinks(path, content, files));
+  }
   const blocks = [...files].flatMap(([path, content]) => [
     tarHeader(`package/${path}`, content.length),
     content,
     Buffer.alloc((BLOCK_BYTES - (content.length % BLOCK_BYTES)) % BLOCK_BYTES),
   ]);
   return gzipSync(Buffer.concat([...blocks, Buffer.alloc(2 * BLOCK_BYTES)]));
+}
+
+/** Turns a page's links into text if the tarball lacks their targets, such as the sources and most examples. */
+function withoutDeadLinks(page: string, content: Buffer, files: ReadonlyMap<string, Buffer>): Buffer {
+  const replace = (link: string, text: string, target: string): string =>
+    files.has(posix.join(posix.dirname(page), target)) ? link : text;
+  return Buffer.from(content.toString().replaceAll(RELATIVE_LINK, replace));
 }
 
 /** Returns package.json without its scripts, which need a checkout. */
