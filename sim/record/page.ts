@@ -47,5 +47,6 @@ function builtTemplate(): string {
 }
 
 function missing(cause: unknown): InspectorMissingError {
-  return new InspectorMissingError("the inspector's page is not built; run `node scripts/build.mjs` first", { cause });
+  const remedy = "in a clone, run `node scripts/build.mjs` first; if you bundle your tests, mark kvraft as external";
+  return new InspectorMissingError(`the inspector's page is not built, or was left out; ${remedy}`, { cause });
 }
