@@ -205,6 +205,7 @@ const esm = defineConfig({
   ...forNode,
   input: { ...entryPoints(), ...PROGRAMS },
   external: [DEPENDENCIES, ...Object.keys(PARSERS)],
+  optimization: { inlineConst: false },
   output: { ...chunksIn("esm", "js"), paths: PARSERS },
 });
 
