@@ -25,7 +25,7 @@ for (const node of nodes) {
 }
 
 const client = new PaxosClient();
-client.setRemoteAddress("localhost", 33333);
+client.setRemoteAddress("localhost", 31333);
 client.setSendBufferSize(20);
 const answers = [
   client.submit(JSON.stringify({ type: "put", key: "name", value: "Mike" }), 1),
