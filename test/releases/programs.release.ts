@@ -58,7 +58,7 @@ async function fromManual(page: string, number: number): Promise<Project> {
   const onFreePorts = (text: string): string =>
     text
       .replace("7100 + id", `${JSON.stringify(ports)}[id - 1]`)
-      .replaceAll(/\b3[13]33[345]\b/g, (port) => String(ports[(Number(port) % 10) - 3]));
+      .replaceAll(/\b3333[345]\b/g, (port) => String(ports[Number(port) - 33333]));
   const project = new Project(onFreePorts([...blocks][number - 1]![1]!));
   for (const file of first.files("docs/paxos-groups", /\.json$/))
     writeFileSync(join(project.directory, basename(file)), onFreePorts(readFileSync(file, "utf8")));
