@@ -1,4 +1,5 @@
-// Functions of Node's modules that are slow to load, and that many programs never use. Each loads its module when called.
+// Functions of Node's modules that are slow to load, and that many programs never use. Each loads its module when
+// called.
 
 export function isIP(text: string): number {
   return process.getBuiltinModule("node:net").isIP(text);

@@ -166,8 +166,8 @@ const forNode = {
 } satisfies InputOptions;
 
 /**
- * The large chunks. Each takes the matching modules and what they import, unless an earlier chunk has that. Without them,
- * a program would load dozens of small chunks, at a millisecond each.
+ * The large chunks. Each takes the matching modules and what they import, unless an earlier chunk has that. Without
+ * them, a program would load dozens of small chunks, at a millisecond each.
  */
 const LAYERS: Readonly<Record<string, RegExp>> = {
   base: /^(runtime\/(settings|gc-pacing)|transport\/logger|server\/config\/typed-files)\.js/,

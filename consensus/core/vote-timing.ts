@@ -36,7 +36,9 @@ export class VoteTiming {
     this.#allow(now - (this.#requestedAt.get(term) ?? now));
   }
 
-  /** Backs off, because without pre-vote a candidate may raise its term faster than a slow server can win an election. */
+  /**
+   * Backs off, because without pre-vote a candidate may raise its term faster than a slow server can win an election.
+   */
   onStaleLeader(term: number, timeoutMs: number): void {
     if (term <= this.#staleTerm) return;
     this.#staleTerm = term;

@@ -1,4 +1,5 @@
-// The parts of prom-client that a node uses. Its index also loads a push gateway client, node:cluster and OpenTelemetry.
+// The parts of prom-client that a node uses. Its index also loads a push gateway client, node:cluster and
+// OpenTelemetry.
 
 import type * as Prom from "prom-client";
 // @ts-expect-error -- Only the index has types.

@@ -45,7 +45,9 @@ export async function addCommands(program: Command, outside: Outside, name = "")
   for (const add of adds) add(program, own.length > 0 ? { ...outside, called: name } : outside);
 }
 
-/** Adds what the command line `argv` needs. The overview, the version and a mistyped command need only the summaries. */
+/**
+ * Adds what the command line `argv` needs. The overview, the version and a mistyped command need only the summaries.
+ */
 export async function addCommandsFor(program: Command, outside: Outside, argv: readonly string[]): Promise<void> {
   const isCommand = (word: string): boolean => FILES.some(([commands]) => commands.split(" ").includes(word));
   const [first, second] = argv;

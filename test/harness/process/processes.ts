@@ -16,7 +16,9 @@ export const PROGRAM = join(installedDirectory(root), "kvraft.cjs");
 /** The URL of `kvraft/server` in the same package. */
 export const BUILT_SERVER = pathToFileURL(join(installedDirectory(root), "dist/bundle/esm/server.js")).href;
 
-/** The command as a shell script. It names the compile cache, because the tests give their shells almost no variables. */
+/**
+ * The command as a shell script. It names the compile cache, because the tests give their shells almost no variables.
+ */
 const KVRAFT_SCRIPT = shell`NODE_COMPILE_CACHE=${process.env["NODE_COMPILE_CACHE"] ?? ""} exec ${process.execPath} ${PROGRAM} "$@"`;
 
 /** Returns a script that runs `line`. If that begins with `kvraft` or `npx kvraft`, the program replaces the shell. */

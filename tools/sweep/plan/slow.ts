@@ -39,7 +39,9 @@ function hasLeases(plan: Plan): boolean {
   return ["workers", "clocks", ...Object.keys(scaleLoads)].some((load) => load in plan);
 }
 
-/** Makes a group read as a node does. If the movers' polls went through the log, they alone would overload its disks. */
+/**
+ * Makes a group read as a node does. If the movers' polls went through the log, they alone would overload its disks.
+ */
 function withBarrierReads<T extends GroupPlan>(group: T): T {
   return { ...group, kv: { ...group.kv, readMode: "barrier" } };
 }
