@@ -5,6 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import type { Random } from "../../runtime/index.js";
 import { crashTest, MAX_RAFT_STATE, type Scene } from "../harness/process/crash-story.js";
+import { until } from "../harness/waiting.js";
 
 const TIMEOUT_MS = 300;
 /** Longer than the longest election timeout, so that a fault has time to take full effect. */
@@ -72,13 +73,22 @@ crashTest(
   },
 );
 
+/** Waits until all nodes follow one leader. If two campaign at once, the first winner may lead only for a moment. */
+function settledLeader(cluster: Scene["cluster"]) {
+  return until(10 * STEADY_TIMEOUT_MS, "all nodes follow one leader", async () => {
+    const leader = await cluster.leader();
+    const groups = await Promise.all(cluster.runningIds.map((id) => cluster.statusOf(id)));
+    return groups.every((group) => group?.leader === leader.id && group.term === leader.term) && leader;
+  });
+}
+
 // A leader rightly steps down if it or its last follower stalls for an election timeout. So only the disturbed follower has a
 // short timeout here: it soon calls for an election, and nothing else can explain a new term.
 crashTest(
   "a follower that is cut off does not depose the leader, even when it returns",
   { settings: { timeout: STEADY_TIMEOUT_MS, heartbeatInterval: TIMEOUT_MS / 5, maxRaftState: MAX_RAFT_STATE } },
   async ({ cluster, links, load }) => {
-    const leader = await cluster.leader();
+    const leader = await settledLeader(cluster);
     const [follower, other] = cluster.others(leader.id) as [number, number];
     await cluster.terminate(follower);
     await cluster.start(follower, "--timeout", String(TIMEOUT_MS));
