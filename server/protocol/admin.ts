@@ -109,8 +109,8 @@ export interface UserRecord extends User {
   readonly read: readonly string[];
   readonly write: readonly string[];
   /**
-   * @internal The nodes' public key in the user's secret. It is unknown if the secret was issued below cluster version
-   * 3.
+   * @internal The nodes' public key in the user's secret.
+   * It is unknown if the secret was issued below cluster version 3.
    */
   readonly nodesKey?: Uint8Array;
 }
