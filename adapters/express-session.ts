@@ -36,7 +36,10 @@ export interface OptionalMethods {
 }
 
 const DAY_MS = 86_400_000;
-/** A key's expiry lags behind its cookie's by the latency of a call. Up to this time, and this part of the time left, they count as equal. */
+/**
+ * A key's expiry lags behind its cookie's by the latency of a call. The two count as equal if the lag is within both
+ * this time and this fraction of the time left.
+ */
 const MAX_LAG_MS = 1000;
 const MAX_LAG_FRACTION = 0.1;
 
@@ -75,7 +78,10 @@ export function sessionStore<Store extends object>(
   const set = async (id: string, session: StoredSession): Promise<void> =>
     await keys.put(id, JSON.stringify(session), ttlOf(session, ttlMs));
   const destroy = async (id: string): Promise<void> => void (await keys.delete(id));
-  /** Renews only the TTL and the cookie. A slow request therefore cannot undo a later change of the session's data, or a logout. */
+  /**
+   * Renews only the TTL and the cookie. A slow request therefore cannot undo a later change of the session's data, or a
+   * logout.
+   */
   const touch = async (kv: Clerk, id: string, session: StoredSession): Promise<void> => {
     const leftMs = ttlOf(session, ttlMs);
     if (leftMs <= 0) return await destroy(id);
@@ -126,7 +132,10 @@ async function allSessions(keys: PrefixedKeys, withTtl = true): Promise<Record<s
   return Object.fromEntries(found);
 }
 
-/** Takes the cookie's expiry from the key, which `touch` renews. `session.save()` writes that date back, so it must be current. */
+/**
+ * Takes the cookie's expiry from the key, which `touch` renews. `session.save()` writes that date back, so it must be
+ * current.
+ */
 function sessionOf({ key, value, ttlMs, remainingMs }: Entry): StoredSession {
   const session = fromJson("sessionStore", key, value) as StoredSession;
   if (!session?.cookie?.expires || remainingMs === undefined) return session;

@@ -5,7 +5,10 @@ import { isLocalLeaseId, type Granted, type KVServer } from "../kvraft/internal.
 import type { ClientEnd } from "../labrpc/internal.js";
 import { KvraftError } from "../runtime/index.js";
 
-/** A lease of etcd's API has an owner, whatever its id. A shared store uses ordinary ids, because its holders outlive it. */
+/**
+ * A lease of etcd's API has an owner, whatever its id. A shared store uses ordinary ids, because its holders outlive
+ * it.
+ */
 export const isOfClosedStore = ({ id, owner }: Granted): boolean => isLocalLeaseId(id) && owner === undefined;
 
 /** An endpoint that says whether it still holds calls back. */

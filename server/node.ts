@@ -202,8 +202,8 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
 
   /**
    * Shuts down gracefully: transfers leadership and finishes the requests in flight within `timeoutMs` (default `closeTimeout`),
-   * then waits up to `diskTimeoutMs` (default 5000, or eight slow syncs) for the disk. Acknowledged writes are durable. Repeated calls return the same
-   * promise.
+   * then waits up to `diskTimeoutMs` (default 5000, or eight slow syncs) for the disk. Acknowledged writes are durable.
+   * Repeated calls return the same promise.
    * @throws CloseTimeoutError (CLOSE_TIMEOUT) if the disk hangs. Everything else is closed by then.
    */
   close(options: CloseOptions = {}): Promise<void> {

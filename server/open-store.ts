@@ -68,21 +68,22 @@ export interface Store extends Clerk {
  *
  * TTLs also run while the directory is closed. The leases and locks of an earlier `openStore` of it end at once.
  *
- * With `shared: true`, several processes use one directory. Closing is then optional, and ends only this handle. The locks of a
- * process that has died end after their TTL.
+ * With `shared: true`, several processes use one directory. Closing is then optional, and ends only this handle. The
+ * locks of a process that has died end after their TTL.
  *
  * A store in memory follows the fake timers of vitest, Jest and node:test: advancing them expires its keys and runs its jobs.
  *
  * To serve the directory to other processes later, run `kvraft serve --nodes 1=127.0.0.1:7001 --myid 1 --data-dir DIR`.
- * If the disk fails or the files are gone, calls fail with STOPPED, and the error's `cause` is the reason. The data is loaded in the background, so
- * if it does not fit into the heap, `openStore` or else every call fails with HEAP_TOO_SMALL.
+ * If the disk fails or the files are gone, calls fail with STOPPED, and the error's `cause` is the reason. The data is
+ * loaded in the background, so if it does not fit into the heap, `openStore` or else every call fails with
+ * HEAP_TOO_SMALL.
  *
  * @example
  * await using kv = await openStore({ dataDir: "data" });
  * await kv.put("greeting", "hello");
  *
- * @throws ConfigError (CONFIG) naming the option; DirectoryLockedError (DIRECTORY_LOCKED) if the directory is already open, unless both share it; the
- * other errors of `startNode` about a data directory.
+ * @throws ConfigError (CONFIG) naming the option; DirectoryLockedError (DIRECTORY_LOCKED) if the directory is already
+ * open, unless both share it; the other errors of `startNode` about a data directory.
  */
 export async function openStore(options: WithUnits<StoreOptions> = {}): Promise<Store> {
   checkStoreOptions(options);

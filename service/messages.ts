@@ -1,8 +1,8 @@
 /** The RPC methods of every service. The full name of a method is "<service>.<method>". */
 export const Method = {
   /**
-   * Takes `[token]`, and returns the id of a new session, its idle timeout in milliseconds, and whether the server takes
-   * pipelined requests. It waits while the session limit is reached.
+   * Takes `[token]`, and returns the id of a new session, its idle timeout in milliseconds, and whether the server
+   * takes pipelined requests. It waits while the session limit is reached.
    */
   register: "Register",
   /**

@@ -78,7 +78,9 @@ interface Addresses {
 
 const PIPES: Addresses = { prefix: "\\\\.\\pipe\\kvraft-", close: () => Promise.resolve() };
 
-/** Returns the addresses of the sockets in a directory, whose path must be absolute. On Windows they are named pipes. */
+/**
+ * Returns the addresses of the sockets in a directory, whose path must be absolute. On Windows they are named pipes.
+ */
 export function socketAddressesIn(directory: string): Promise<Addresses> {
   return process.platform === "win32" ? Promise.resolve(PIPES) : shortPathTo(directory);
 }

@@ -79,7 +79,10 @@ export interface SimulatedService extends SimulatedMachine {
   kill(signal?: string | number): void;
   /** Waits for the end of the present boot, and resolves to `exitCode`. @throws TimeoutError, AbortError */
   exited(options?: CallOptions): Promise<number | null>;
-  /** Waits until the program listens on a port. @throws KvraftError (PROCESS_EXITED) if it exits for good; TimeoutError, AbortError */
+  /**
+   * Waits until the program listens on a port.
+   * @throws KvraftError (PROCESS_EXITED) if it exits for good; TimeoutError, AbortError
+   */
   listening(options?: CallOptions): Promise<void>;
 }
 

@@ -45,7 +45,10 @@ export class TcpRecorder implements Tap {
   }
 }
 
-/** Returns the text in the bytes as one line, with a dot for each run of binary data. Without any, it returns their number. */
+/**
+ * Returns the text in the bytes as one line, with a dot for each run of binary data. If there is no text, it returns
+ * the number of bytes.
+ */
 function readableText(bytes: Buffer): string {
   const line = bytes.toString("utf8", 0, MAX_SHOWN_BYTES).replaceAll(/[\t\n\r ]+/g, " ");
   const text = line.replaceAll(/[\p{C}\uFFFD]+/gu, "·").trim();

@@ -271,7 +271,8 @@ export class ServerCore<
     const { state } = this;
     state.heartbeatAt = state.now + state.config.heartbeatMs;
     if (state.config.leaseReads) state.reads.renewLease(state.now);
-    // Retransmissions must leave room for plain heartbeats, which are all that a follower with a slow disk answers in time.
+    // Retransmissions must leave room for plain heartbeats, which are all that a follower with a slow disk answers in
+    // time.
     const overdueMs = Math.max(state.config.electionTimeoutMinMs / 2, 1.5 * state.config.heartbeatMs);
     for (const follower of state.followers) {
       const isOverdue = state.now - follower.oldestSentAt >= overdueMs;
@@ -338,7 +339,8 @@ export class ServerCore<
 
   /**
    * Stops accepting proposals, waits until the target is ready, and tells it to take over. The transfer is aborted after an
-   * election timeout, or later if the target is slow. The default target is the first active voter with the longest log.
+   * election timeout, or later if the target is slow. The default target is the first active voter with the longest
+   * log.
    */
   transfer(now: number, target?: number): boolean {
     const state = this.#at(now);

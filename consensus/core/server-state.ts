@@ -186,12 +186,18 @@ export abstract class ServerState<
     this.electionDeadline = this.now + min + allowance + this.random.next() * (max - min + allowance);
   }
 
-  /** @internal Whether a slow disk is still syncing the term or the vote. The election that they belong to is then not over. */
+  /**
+   * @internal Whether a slow disk is still syncing the term or the vote. The election that they belong to is then not
+   * over.
+   */
   get isSyncingVote(): boolean {
     return this.durableWrite < this.#hardStateWrite && this.now - this.#hardStateWrittenAt > this.config.heartbeatMs;
   }
 
-  /** @internal Call it for each reply to a vote request. If this server has given up that campaign, its next one waits longer. */
+  /**
+   * @internal Call it for each reply to a vote request. If this server has given up that campaign, its next one waits
+   * longer.
+   */
   noteVoteTime(term: number): void {
     if (this.isCampaigning(term, false)) return;
     const before = this.#voteTiming.allowanceMs;

@@ -26,8 +26,8 @@ export interface FollowOptions {
    */
   readonly coalesce?: boolean | undefined;
   /**
-   * An AbortSignal that ends the loop with an AbortError. Under `exactOptionalPropertyTypes`, no stricter type lets callers pass
-   * `undefined` and also lets wrappers pass these options on to other calls.
+   * An AbortSignal that ends the loop with an AbortError. Under `exactOptionalPropertyTypes`, no stricter type lets
+   * callers pass `undefined` and also lets wrappers pass these options on to other calls.
    */
   // eslint-disable-next-line typescript/no-explicit-any -- see above
   readonly signal?: any;

@@ -3,7 +3,8 @@
 // The first page fixes the revision. If that is compacted before the last page, the reader continues at the latest revision: a key
 // that was not modified since is still the same, and a key that was created since is skipped. The first page's count of the whole
 // range reveals a key that was deleted, so a list with a limit then counts on to the end of the range. A scan must know
-// before it yields a page, so it asks `RemainingKeys`. Only a change to a key that has not been read yet fails the read.
+// before it yields a page, so it asks `RemainingKeys`. Only a change to a key that has not been read yet fails the
+// read.
 
 import { InvalidArgumentError, type CallOptions, type Clock } from "../../runtime/index.js";
 import type { ServiceCallOptions } from "../../service/internal.js";

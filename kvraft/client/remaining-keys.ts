@@ -1,8 +1,9 @@
 // Proves that a page of a scan lacks no key, after the scan's revision has been compacted.
 //
-// A deleted key leaves no trace, so only a count of the whole rest of the range can reveal it. Counting for each page would take
-// quadratic time, and keeping all keys would take linear memory. So one pass counts the keys and leaves a checkpoint for each page
-// of them. When the scan reaches a checkpoint, those keys are read again, and the scan's rows are compared with them.
+// A deleted key leaves no trace, so only a count of the whole rest of the range can reveal it. Counting for each page
+// would take quadratic time, and keeping all keys would take linear memory. So one pass counts the keys and leaves a
+// checkpoint for each page of them. When the scan reaches a checkpoint, those keys are read again, and the scan's rows
+// are compared with them.
 
 import { KeyValueAt, type Span, type TimedKeyValue } from "../commands.js";
 

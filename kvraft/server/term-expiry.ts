@@ -213,7 +213,10 @@ export class TermExpiry {
     this.isCaughtUp = false;
   }
 
-  /** Starts to catch up again after a pause, if the machine was suspended, or if wall clocks that were behind have been corrected. */
+  /**
+   * Starts to catch up again after a pause, if the machine was suspended, or if wall clocks that were behind have been
+   * corrected.
+   */
   checkClocks(): void {
     this.#checkPause();
     const { clock, wallClocks } = this.#options;

@@ -51,7 +51,9 @@ interface WholeText {
   readonly value: Item["value"];
 }
 
-/** The positions from `next` to `last` are reserved for a bulk delete or a snapshot's chunk, and have no records yet. */
+/**
+ * The positions from `next` to `last` are reserved for a bulk delete or a snapshot's chunk, and have no records yet.
+ */
 interface Reserved {
   /** The revision of a bulk delete. A chunk has many. */
   readonly revision: number | undefined;
@@ -157,7 +159,9 @@ export class History {
     this.#offHeapBytes += sign * offHeapBytes;
   }
 
-  /** Builds up to `count` records of bulk deletes, and compacts to make room for them. Returns whether more are left. */
+  /**
+   * Builds up to `count` records of bulk deletes, and compacts to make room for them. Returns whether more are left.
+   */
   fill(count: number): boolean {
     const first = this.#reserved.find(isBulkDelete);
     if (first !== undefined) this.#fillTo(first, first.next + count - 1);

@@ -80,7 +80,9 @@ export class KeyRefs {
     if (this.#refs.get(lease) !== undefined) this.#refs.delete(lease);
   }
 
-  /** Returns a pointer to a stored item's key, if that is long. It is for a lease that is an object, and can hold it. */
+  /**
+   * Returns a pointer to a stored item's key, if that is long. It is for a lease that is an object, and can hold it.
+   */
   pointerTo(item: Item): KeyPointer | undefined {
     if (!isLongKey(item.key.length)) return undefined;
     const pointer = new KeyPointer(item);

@@ -8,7 +8,9 @@ import type { NodeParts } from "../parts/node-parts.js";
 import { clusterStatus } from "../parts/node-status.js";
 
 export const FILE_CHECK_MS = 1000;
-/** The peers may have lost their files at the same moment, so their health counts only after they would have noticed. */
+/**
+ * The peers may have lost their files at the same moment, so their health counts only after they would have noticed.
+ */
 const REPLACE_AFTER_MS = 5000;
 const REPLACEMENT = "a majority has the data, so start this node again, and it will get a fresh copy";
 

@@ -2,8 +2,8 @@
 //
 // `Plan` lists the groups. `Open` makes a group's leader capture its state under a token that the client chose, `Pull` returns
 // the capture's numbered pieces, and `Close` releases it. Every request can be repeated after a lost reply.
-// If the third argument of `Open` is "etcd", the pieces are a file in etcd's format. If the fourth is true, a node whose
-// files are gone captures its memory, although it does not lead.
+// If the third argument of `Open` is "etcd", the pieces are a file in etcd's format. If the fourth is true, a node
+// whose files are gone captures its memory, although it does not lead.
 
 import type { GroupKind } from "./format.js";
 

@@ -390,7 +390,9 @@ export const nodeSettings = {
   etcdMaxTxnOps: setting(integer(1, MAX_TXN_STEPS), 128, "<count>", "maximum operations in an etcd transaction"),
   /** The maximum size of a request to etcd's API, up to 15 MiB. `maxValueBytes` also applies to each value in it. */
   etcdMaxRequestBytes: setting(payloadBytes, 1.5 * MIB, "<bytes>", "maximum size of an etcd request"),
-  /** The version of etcd that the port reports, for a client that demands another. It adds no feature. Default: 3.6.9. */
+  /**
+   * The version of etcd that the port reports, for a client that demands another. It adds no feature. Default: 3.6.9.
+   */
   etcdVersion: setting(etcdVersion, undefined, "<x.y.z>", `version of etcd to report (default: ${ETCD_VERSION})`),
   /**
    * The pause between two scrubs, in which a node reads its files back to find damage, and between two comparisons of the

@@ -9,7 +9,9 @@ export const SLOWNESS_CHECK_MS = 1000;
 const SYNC_SAMPLES = 3;
 const PING_SAMPLES = 5;
 const SLOW_SYNC_MS = 200;
-/** A link is slow if fewer round trips than this fit into an election timeout, and one takes at least `SLOW_LINK_MS`. */
+/**
+ * A link is slow if fewer round trips than this fit into an election timeout, and one takes at least `SLOW_LINK_MS`.
+ */
 const ROUND_TRIPS_PER_TIMEOUT = 5;
 const SLOW_LINK_MS = 100;
 

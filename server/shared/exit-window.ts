@@ -1,5 +1,6 @@
 // Node does not exit while a write to the disk is in flight, and busy guests may always have one. So the owner holds
-// their requests back for a moment at intervals, until its disk is idle. If nothing else is left to do, the process ends.
+// their requests back for a moment at intervals, until its disk is idle. If nothing else is left to do, the process
+// ends.
 
 import { RemoteError, type Services } from "../../labrpc/internal.js";
 import { poll, type Clock } from "../../runtime/index.js";

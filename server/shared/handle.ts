@@ -15,7 +15,10 @@ import { SharedDirectory } from "./directory.js";
 import type { Link, Sharing } from "./link.js";
 import { Participant, type Handle } from "./participant.js";
 
-/** If another process stalls the opening for this long, the handle is returned, and its calls wait within their timeouts. */
+/**
+ * If another process stalls the opening for this long, the handle is returned, and its calls wait within their
+ * timeouts.
+ */
 const OPEN_WAIT_MS = 2000;
 const WAITING_WARNING_MS = 30_000;
 

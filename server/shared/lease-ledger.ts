@@ -1,6 +1,6 @@
-// Keep-alives are not in the log, so a new leader must give each lease its whole TTL. With owners that live for a moment,
-// a dead holder's lock would then never end. The owner therefore notes the time of each grant and renewal in a file,
-// before it replies, and the next owner counts from there.
+// Keep-alives are not in the log, so a new leader must give each lease its whole TTL. With owners that live for a
+// moment, a dead holder's lock would then never end. The owner therefore notes the time of each grant and renewal in a
+// file, before it replies, and the next owner counts from there.
 //
 // The file is never synced. It survives a killed process, and no holder survives a crash of the machine. A lease that
 // the file lacks gets its whole TTL, so the file may be deleted at any time.
@@ -49,9 +49,9 @@ export class LeaseLedger implements RenewalRecord {
   }
 
   /**
-   * Begins to record, once the log is replayed. An unknown lease, such as a restored one, counts from now. Its holder may
-   * be a client of `kvraft serve`, which notes no renewals, so that count starts again after a term of another leader.
-   * `term` rises by one with each election.
+   * Begins to record, once the log is replayed. An unknown lease, such as a restored one, counts from now. Its holder
+   * may be a client of `kvraft serve`, which notes no renewals, so that count starts again after a term of another
+   * leader. `term` rises by one with each election.
    */
   begin(leases: readonly Granted[], term: number): void {
     const known = this.#renewedAt;

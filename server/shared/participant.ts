@@ -1,8 +1,8 @@
 // A participant is one thread's part in a shared store, which all its handles use.
 //
 // It runs one loop: join the announced owner, or else take the directory and become the owner; use that link until it
-// ends; begin again. The closed socket of an owner wakes the loop. While there is no link, requests wait, and then count
-// as lost, so the Clerks repeat them in their sessions.
+// ends; begin again. The closed socket of an owner wakes the loop. While there is no link, requests wait, and then
+// count as lost, so the Clerks repeat them in their sessions.
 
 import { existsSync } from "node:fs";
 import { join } from "node:path";

@@ -51,7 +51,9 @@ export class EarlySnapshots {
     void Promise.resolve().then(() => this.check());
   };
 
-  /** Begins a snapshot if one is due. Also call it periodically, for a log that is applied long after it was written. */
+  /**
+   * Begins a snapshot if one is due. Also call it periodically, for a log that is applied long after it was written.
+   */
   check(): void {
     const { clock, report, signal } = this.#options;
     if (this.#isTaking || signal.aborted || clock.now() < this.#notBeforeMs || !this.#isDue()) return;

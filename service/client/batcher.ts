@@ -1,9 +1,9 @@
 // The client's request batching and retry loop, shared by commands, queries and long polls.
 //
-// A batcher waits for one request at a time. Calls that arrive meanwhile queue up and form the next request. Each attempt
-// sends a copy of the request to the presumed leader. After a refusal or an adaptive timeout the batcher tries the next server
-// (route.ts), with exponential backoff after each full round, until a server replies or every call has been cancelled.
-// Over a long link, later requests with commands are sent meanwhile (pipeline.ts).
+// A batcher waits for one request at a time. Calls that arrive meanwhile queue up and form the next request. Each
+// attempt sends a copy of the request to the presumed leader. After a refusal or an adaptive timeout the batcher tries
+// the next server (route.ts), with exponential backoff after each full round, until a server replies or every call has
+// been cancelled. Over a long link, later requests with commands are sent meanwhile (pipeline.ts).
 
 import pRetry from "p-retry";
 

@@ -24,8 +24,8 @@ export class Session extends Linked {
   /** The log time at which the session was last used. */
   usedAtMs: number;
   /**
-   * The cached results of the last request that applied a command, ending at sequence number `last`. A client never needs an
-   * older result: it has one request in flight, or each of its entries spans all that are (sequencer.ts).
+   * The cached results of the last request that applied a command, ending at sequence number `last`. A client never
+   * needs an older result: it has one request in flight, or each of its entries spans all that are (sequencer.ts).
    */
   results: readonly Result[] = [];
 

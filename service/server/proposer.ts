@@ -71,7 +71,9 @@ export class Proposer<C, R> {
     return gate.isOpen ? this.propose(entry, onResults) : gate.hold(() => this.propose(entry, onResults));
   }
 
-  /** Like `proposeCommands`, but the entry is in the log when this returns. Returns null, and drops it, if it is not. */
+  /**
+   * Like `proposeCommands`, but the entry is in the log when this returns. Returns null, and drops it, if it is not.
+   */
   appendNow<T>(entry: Entry<C>, onResults: (results: Results) => T): Promise<T | Reply> | null {
     const rsm = this.#rsm;
     if (this.refuseUnlessLeader() !== null || !rsm[Internal.gate].isOpen) return null;

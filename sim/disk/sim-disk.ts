@@ -127,7 +127,9 @@ export class SimDisk {
     parent.pending = [];
   }
 
-  /** @internal Renames a directory tree. Returns the function that moves it back, in place of whatever is there then. */
+  /**
+   * @internal Renames a directory tree. Returns the function that moves it back, in place of whatever is there then.
+   */
   [Internal.moveAway](path: string): () => void {
     const moved = [...this.#directories].filter(([name]) => name === path || name.startsWith(`${path}/`));
     this.lose(path);

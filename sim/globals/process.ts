@@ -58,7 +58,8 @@ function* answersFor(callingRun: CallingRun): Generator<[name: string, answer: A
       return simulated({ ...call, proceed: () => forward(`${name} ${signal}`, call) });
     };
   };
-  // A test's stub gets its calls. If it passes one on to Node's function, that is stopped at the event "exit", or at `_kill`.
+  // A test's stub gets its calls. If it passes one on to Node's function, that is stopped at the event "exit", or at
+  // `_kill`.
   yield ["exit", ifSimulated(callingRun, isStub("exit") ? (call) => forward("exit", call) : exit)];
   if (isStub("kill")) yield ["_kill", ifSimulated(callingRun, rawKill)];
   else yield ["kill", ifSimulated(callingRun, kill)];
@@ -74,7 +75,10 @@ function* answersFor(callingRun: CallingRun): Generator<[name: string, answer: A
   yield ["emit", (call) => reportsUnwinding(call) || (beginsRealExit(call) ? emitExit(call) : emit(call))];
 }
 
-/** Whether a test has replaced the function. A hand-written stub has no mark, so this recognizes the functions that are none. */
+/**
+ * Whether a test has replaced the function. A hand-written stub has no mark, so any function counts as a stub unless it
+ * is recognized as a standard one.
+ */
 function isStub(name: "exit" | "kill"): boolean {
   const present: unknown = Reflect.get(process, name);
   if (typeof present !== "function" || wrappers.has(present)) return false;

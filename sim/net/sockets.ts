@@ -164,7 +164,9 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
   writableNeedDrain = false;
   /** Whether the socket stays writable after the other side has ended. */
   allowHalfOpen = false;
-  /** If present, it splits and joins the data that this socket receives. Otherwise a short write arrives as one read. */
+  /**
+   * If present, it splits and joins the data that this socket receives. Otherwise a short write arrives as one read.
+   */
   chunking: Random | undefined;
   observer: WriteObserver | undefined;
   readonly #stack: TcpStack;

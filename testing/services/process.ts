@@ -136,8 +136,8 @@ export function makeConsole({ stdout, stderr }: ProgramProcess): Console {
 }
 
 /**
- * The package reflect-metadata keeps a registry on `Reflect`, which would hold every boot in memory. The copy leaves out
- * what the test's own instance of that package has added.
+ * The package reflect-metadata keeps a registry on `Reflect`, which would hold every boot in memory. The copy leaves
+ * out what the test's own instance of that package has added.
  */
 function copyOfReflect(): object {
   const members = Object.entries(Object.getOwnPropertyDescriptors(Reflect));

@@ -1,4 +1,5 @@
-// Separates kvraft's flags from those of the command that `lock` or `elect` runs, if the user has not written "--" before it.
+// Separates kvraft's flags from those of the command that `lock` or `elect` runs, if the user has not written "--"
+// before it.
 
 import type { Command } from "commander";
 
@@ -8,8 +9,9 @@ import type { Outside } from "./outside.js";
 const isOption = (word: string): boolean => /^-./.test(word) && Number.isNaN(Number(word));
 
 /**
- * Returns the arguments of `command` with "--" before its argument `[command...]`, if it has one. After the first word of that
- * argument, only the flags that `command` declares stay kvraft's, because scripts rely on that. Each causes a warning.
+ * Returns the arguments of `command` with "--" before its argument `[command...]`, if it has one. After the first word
+ * of that argument, only the flags that `command` declares stay kvraft's, because scripts rely on that. Each causes a
+ * warning.
  */
 export function separateTrailingCommand(
   command: Command,

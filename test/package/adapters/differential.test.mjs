@@ -26,7 +26,9 @@ const LIFETIMES = [0.5, 1.5, 3.5].map((ticks) => ticks * TICK_MS);
 const KEYS = ["a", "a:b", "a/b", "é%2F"];
 const VALUES = ["", "text", "1", 0, false, null, [1], { nested: { a: "😀" } }];
 
-/** `open` returns the library's store and the adapter. Each of `calls` gets one of them, and the same random arguments. */
+/**
+ * `open` returns the library's store and the adapter. Each of `calls` gets one of them, and the same random arguments.
+ */
 async function compare(open, calls) {
   const options = { servers: 1, limitMs: 2 * TICKS * TICK_MS, shrink: false };
   const run = async (cluster) => {

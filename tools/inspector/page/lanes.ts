@@ -7,7 +7,10 @@ export const GUTTER = 64;
 export const AXIS_HEIGHT = 22;
 export const FAULT_ROW = 15;
 
-/** A program's lane has a row for its name, starts and exits, then for its TCP and output if any, and then for its operations. */
+/**
+ * A program's lane has a row for its name, starts and exits, then for its TCP and output if any, and then for its
+ * operations.
+ */
 export const LIFE_ROW = -3;
 export const TCP_ROW = -2;
 export const OUTPUT_ROW = -1;

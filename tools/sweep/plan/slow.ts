@@ -9,12 +9,16 @@ const SHARE = 0.2;
 const SYNC_MS = [400, 700, 1100, 3000];
 /** Every operation takes seconds, which cost heartbeats, so the clients have only a few. */
 const MAX_OPERATIONS = 10;
-/** How many syncs and round trips a run may take in addition: for any plan, and for each change of members or shards. */
+/**
+ * How many syncs and round trips a run may take in addition: for any plan, and for each change of members or shards.
+ */
 const STEPS = 150;
 const STEPS_PER_CHANGE = 100;
 const CLEAN_UP_STEPS = 20;
 
-/** Makes some plans slow. Those that measure speed stay fast, and so do those whose leases are shorter than a slow sync. */
+/**
+ * Makes some plans slow. Those that measure speed stay fast, and so do those whose leases are shorter than a slow sync.
+ */
 export function withSlowness(plan: Plan): Plan {
   const random = forkRandom(new SeededRandom(plan.seed), "lasting slowness");
   const { livenessMs, eventsPerSecond, firstAnswerMs: _, ...measured } = plan.limits;
@@ -58,7 +62,9 @@ function slowGroup<T extends GroupPlan>(random: Random, group: T, syncMs: number
   };
 }
 
-/** Returns the time that a slow group needs in addition to finish a snapshot, and to remove the files that it replaces. */
+/**
+ * Returns the time that a slow group needs in addition to finish a snapshot, and to remove the files that it replaces.
+ */
 export function cleanUpMs({ slow }: GroupPlan): number {
   return slow === undefined ? 0 : CLEAN_UP_STEPS * (Math.max(...slow.syncMs) + slow.delayMs);
 }

@@ -93,7 +93,9 @@ async function misapply(site: Site, context: StepContext, canary: Canary, wrong:
   follower.close();
 }
 
-/** A new node that has copied a wrong leader may tie the votes. It catches up once the operator lets a right one lead. */
+/**
+ * A new node that has copied a wrong leader may tie the votes. It catches up once the operator lets a right one lead.
+ */
 async function addDespiteConflict(site: Site, context: StepContext, canary: Canary): Promise<void> {
   const { fleet } = context;
   const added = new AbortController();
