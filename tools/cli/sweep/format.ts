@@ -137,6 +137,9 @@ export function codeLines(unreached: readonly Unreached[] | null): string[] {
   return [
     "",
     `code that no seed has reached (${unreached.length})`,
-    ...unreached.map(({ file, line, text }) => `  ${`${file}:${line}`.padEnd(36)} ${text}`),
+    ...unreached.map(({ file, chunk, line, text }) => {
+      const place = chunk === undefined ? `${file}:${line}` : `${file}: ${chunk}:${line}`;
+      return `  ${place.padEnd(36)} ${text}`;
+    }),
   ];
 }

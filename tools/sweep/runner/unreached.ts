@@ -7,7 +7,8 @@ import type { RunCode } from "./code-watch.js";
 export interface Unreached {
   /** The path of the compiled file, such as "raft/core/leader.js". */
   readonly file: string;
-  /** In a chunk of the bundle, lines count from the comment that names the file. */
+  /** If the file has been bundled: the path of its chunk, to which `line` then refers. */
+  readonly chunk?: string;
   readonly line: number;
   /** The beginning of the unreached code. */
   readonly text: string;
@@ -50,7 +51,9 @@ export class CodeTally {
       .flatMap(([file, ran]) => modulesIn(file, ran, readFileSync(new URL(file, ROOT), "utf8")))
       .filter(({ file }) => this.#isInScope(file))
       .sort((a, b) => (a.file < b.file ? -1 : 1))
-      .flatMap(({ file, ran, source }) => gapsIn(ran, source).map((gap) => ({ file, ...gap })));
+      .flatMap(({ ran, source, linesBefore, ...place }) =>
+        gapsIn(ran, source).map(({ line, text }) => ({ ...place, line: linesBefore + line, text })),
+      );
   }
 
   #isInScope(file: string): boolean {
@@ -59,8 +62,8 @@ export class CodeTally {
   }
 }
 
-interface CoveredModule {
-  readonly file: string;
+interface CoveredModule extends Pick<Unreached, "file" | "chunk"> {
+  readonly linesBefore: number;
   readonly ran: Uint8Array;
   readonly source: string;
 }
@@ -68,12 +71,13 @@ interface CoveredModule {
 /** Splits a chunk of the bundle into its modules. Any other file is one module. */
 function modulesIn(file: string, ran: Uint8Array, source: string): CoveredModule[] {
   const headers = [...source.matchAll(MODULE_HEADER)];
-  if (headers.length === 0) return [{ file, ran, source }];
+  if (headers.length === 0) return [{ file, linesBefore: 0, ran, source }];
   return headers.map((header, i) => {
     const [line, name = ""] = header;
     const start = header.index + line.length;
     const end = headers[i + 1]?.index;
-    return { file: name, ran: ran.subarray(start, end), source: source.slice(start, end) };
+    const linesBefore = source.slice(0, start).split("\n").length - 1;
+    return { file: name, chunk: file, linesBefore, ran: ran.subarray(start, end), source: source.slice(start, end) };
   });
 }
 
