@@ -1,5 +1,6 @@
 /** The base class of every error that this package throws on purpose. `code` is stable, and the message says what to do. */
 export class KvraftError extends Error {
+  /** @internal The name of the class, which no bundler changes. A user's subclass does not need one. */
   static kvraftName = "KvraftError";
   readonly code: string;
   /** Whether the failed write may have been applied, or may still be. If false, it certainly has no effect. */

@@ -171,7 +171,7 @@ const forNode = {
  */
 const LAYERS: Readonly<Record<string, RegExp>> = {
   base: /^(runtime\/(settings|gc-pacing)|transport\/logger|server\/config\/typed-files)\.js/,
-  engine: /^(runtime|labrpc|consensus|raft|paxos|service|kvraft|shards)\/(?!index\.js)/,
+  engine: /^(runtime|labrpc|consensus|raft|paxos|service|kvraft|shards)\/(?!index\.js)|^storage\/persister\.js/,
   client: /^server\/connect\.js/,
   node: /^server\/(node|open-store)\.js/,
   simulator: /^sim\/(?!index\.js)/,

@@ -69,6 +69,13 @@ await test("a bundler finds nothing of them behind kvraft/server either", () => 
   assertOnlyServer(chunks.flatMap(modulesIn));
 });
 
+await test("the import paths of the labs load no node and no TCP client", () => {
+  for (const entry of ["index.js", "raft.js", "kvraft.js", "labrpc.js"]) {
+    const strangers = loadedBy(entry).filter((module) => /^server\/(node|connect)\.js/.test(module));
+    assert.deepEqual(strangers, [], entry);
+  }
+});
+
 await test("the command loads no engine before it knows what to run", () => {
   const modules = loadedBy("main.js");
   assert.ok(modules.includes("tools/cli/summaries.js"));
