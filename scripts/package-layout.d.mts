@@ -1,4 +1,3 @@
 export const INLINED: readonly string[];
 export const PROGRAMS: Readonly<Record<string, string>>;
 export function entryPoints(): Record<string, string>;
-export function conditionsOf(name: string, module: string): object;

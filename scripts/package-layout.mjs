@@ -32,19 +32,3 @@ export function entryPoints() {
     modules.map(([subpath, { types }]) => [subpath.slice(2) || "index", types.default.replace(".d.ts", ".js")]),
   );
 }
-
-/**
- * Returns the entry of `exports` for an import path. Node (`module-sync`) and bundlers (`module`) take the ES module for `require`
- * too, so that a program has one copy of each class. Only a loader that cannot do that, such as Jest's, takes CommonJS.
- */
-export function conditionsOf(name, module) {
-  const esm = `./dist/bundle/esm/${name}.js`;
-  return {
-    types: { require: `./dist/bundle/cjs/${name}.d.cts`, default: module.replace(/\.js$/, ".d.ts") },
-    "module-sync": esm,
-    module: esm,
-    import: esm,
-    require: `./dist/bundle/cjs/${name}.cjs`,
-    default: esm,
-  };
-}

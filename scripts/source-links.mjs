@@ -24,13 +24,18 @@ if (process.argv[2] === "remove") {
   mkdirSync("build", { recursive: true });
   writeFileSync(BACKUP, JSON.stringify(changes));
   for (const { page, packed } of changes) writeFileSync(page, packed);
+  console.error('Packing edits the links in the manual. If it fails, restore them with "npm run postpack".');
 }
 
+/** Only the first link to a file says where that is. */
 function withoutSourceLinks(page) {
+  const named = new Set();
   return read(page).replaceAll(/\[([^[\]]+)\]\(([\w./-]+)(?:#[\w-]*)?\)(\w*)/g, (link, text, target, suffix) => {
     const path = posix.join(posix.dirname(page), target);
     if (!existsSync(path) || isPacked(path)) return link;
-    return text.includes(path) ? text + suffix : `${text}${suffix} (\`${path}\` in a clone)`;
+    const isKnown = named.has(path) || text.includes(path.replace(/README\.md$/, ""));
+    named.add(path);
+    return isKnown ? text + suffix : `${text}${suffix} (\`${path}\` in a clone)`;
   });
 }
 

@@ -1,9 +1,26 @@
 import { expect, test } from "vitest";
 
-import { conditionsOf, entryPoints, INLINED } from "../../scripts/package-layout.mjs";
+import { entryPoints, INLINED } from "../../scripts/package-layout.mjs";
 import { readText } from "../harness/documents.js";
 
 const manifest = JSON.parse(readText("package.json"));
+
+/**
+ * Returns the entry of `exports` for an import path. Node (`module-sync`) and bundlers (`module`) take the ES module
+ * for `require` too, so that a program has one copy of each class. Only a loader that cannot do that, such as Jest's,
+ * takes CommonJS.
+ */
+function conditionsOf(name, module) {
+  const esm = `./dist/bundle/esm/${name}.js`;
+  return {
+    types: { require: `./dist/bundle/cjs/${name}.d.cts`, default: module.replace(/\.js$/, ".d.ts") },
+    "module-sync": esm,
+    module: esm,
+    import: esm,
+    require: `./dist/bundle/cjs/${name}.cjs`,
+    default: esm,
+  };
+}
 
 test.each(Object.entries(entryPoints()))("the import path %s has every condition, in order", (name, module) => {
   const entry = manifest.exports[name === "index" ? "." : `./${name}`];

@@ -10,8 +10,10 @@ import { ROOT } from "../harness/documents.js";
 import { scratch } from "../harness/process/nodes.js";
 
 const PAGE =
-  "It [`send`](../raft/a.ts)s. See [`examples/minimal/b.ts`](../examples/minimal/b.ts), [c](../examples/c.ts).";
-const PACKED = "It `send`s (`raft/a.ts` in a clone). See `examples/minimal/b.ts`, [c](../examples/c.ts).";
+  "It [`send`](../raft/a.ts)s. See [`examples/minimal/b.ts`](../examples/minimal/b.ts), [c](../examples/c.ts)." +
+  " Then it [waits](../raft/a.ts), in [`raft/`](../raft/README.md).";
+const PACKED =
+  "It `send`s (`raft/a.ts` in a clone). See `examples/minimal/b.ts`, [c](../examples/c.ts). Then it waits, in `raft/`.";
 
 function project() {
   const cwd = scratch();
@@ -19,10 +21,11 @@ function project() {
     mkdirSync(dirname(join(cwd, path)), { recursive: true });
     writeFileSync(join(cwd, path), text);
   };
-  for (const path of ["README.md", "raft/a.ts", "examples/minimal/b.ts", "examples/c.ts"]) write(path, "");
+  for (const path of ["README.md", "raft/README.md", "raft/a.ts", "examples/minimal/b.ts", "examples/c.ts"])
+    write(path, "");
   write("package.json", JSON.stringify({ files: ["docs", "examples", "!examples/minimal"] }));
   write("docs/page.md", PAGE);
-  const pageAfter = (command, warning = /^$/) => {
+  const pageAfter = (command, warning = command === "remove" ? /^Packing .*"npm run postpack"/ : /^$/) => {
     const { status, stderr } = spawnSync(process.execPath, [join(ROOT, "scripts/source-links.mjs"), command], { cwd });
     expect(String(stderr)).toMatch(warning);
     expect(status).toBe(0);
