@@ -65,6 +65,12 @@ interface Waiter {
   readonly reject: (error: Error) => void;
 }
 
+/** The time at which a write began, and the last entry that this replica had applied then. */
+interface WriteStart {
+  readonly atMs: number;
+  readonly lastApplied: number;
+}
+
 /** The call for which a read runs. */
 interface Reader {
   readonly holder: string;
@@ -133,7 +139,8 @@ export class Replica {
   /** Submits a command, and returns its result. @throws EtcdError, after which the command may still take effect if it timed out. */
   async write<T extends number | EtcdTxnResult>(op: EtcdOp, holder = ""): Promise<T> {
     const work = op[0] === OpKind.etcdTxn ? estimateWork(this.store, branchesOf(op)) : 0;
-    const submitted = work < CHEAP_WORK ? this.#submit(op, REQUEST_TIMEOUT_MS) : this.#submitCostly(op, work, holder);
+    const start = { atMs: this.runtime.clock.now(), lastApplied: this.server.lastApplied };
+    const submitted = work < CHEAP_WORK ? this.#submit(op, start) : this.#submitCostly(op, start, work, holder);
     const result = await submitted.catch(rethrowAsEtcd);
     if (isFailed(result)) throw errorOfFailure(result.failure);
     // The store has become sharded between the leader's check of the command and its log entry.
@@ -145,20 +152,29 @@ export class Replica {
     return result as T;
   }
 
-  /** Submits a command. It outlasts `timeoutMs` only while this node has a leader, and has applied entries since. */
-  #submit(op: EtcdOp, timeoutMs: number): ReturnType<StoreClient["submit"]> {
+  /**
+   * Returns the time until a write's timeout must be checked again, or 0 if it has passed. A write outlasts the usual
+   * timeout only while this node has a leader, and has applied entries since the write began.
+   */
+  #timeLeftMs({ atMs, lastApplied }: WriteStart): number {
+    const elapsedMs = this.runtime.clock.now() - atMs;
+    const leftMs = Math.floor(REQUEST_TIMEOUT_MS - elapsedMs);
+    if (leftMs > 0) return leftMs;
+    const isCommitting = this.leader !== null && this.server.lastApplied > lastApplied;
+    return isCommitting && elapsedMs < SLOW_WRITE_TIMEOUT_MS ? SWEEP_MS : 0;
+  }
+
+  #submit(op: EtcdOp, start: WriteStart): ReturnType<StoreClient["submit"]> {
     const { clock } = this.runtime;
-    const { lastApplied } = this.server;
-    const deadlineMs = clock.now() + SLOW_WRITE_TIMEOUT_MS;
     return this.#options.client.submit(op, {
       name: CALL_OPTIONS.name,
       onBegin: (call) => {
         const check = (): void => {
-          const isCommitting = this.leader !== null && this.server.lastApplied > lastApplied;
-          if (isCommitting && clock.now() < deadlineMs) timer = clock.setTimeout(check, SWEEP_MS);
+          const leftMs = this.#timeLeftMs(start);
+          if (leftMs > 0) timer = clock.setTimeout(check, leftMs);
           else endEarly(call, (maybeApplied) => new TimeoutError("the etcd call timed out", maybeApplied));
         };
-        let timer = clock.setTimeout(check, timeoutMs);
+        let timer = clock.setTimeout(check, this.#timeLeftMs(start));
         const { release } = call;
         call.release = () => {
           clock.clearTimeout(timer);
@@ -169,14 +185,11 @@ export class Replica {
   }
 
   /** Waits for admission and then submits, both within one timeout. Earlier commands time out first, which ends the wait. */
-  async #submitCostly(op: EtcdOp, work: number, holder: string): ReturnType<StoreClient["submit"]> {
-    const { clock } = this.runtime;
-    const deadlineMs = clock.now() + REQUEST_TIMEOUT_MS;
+  async #submitCostly(op: EtcdOp, start: WriteStart, work: number, holder: string): ReturnType<StoreClient["submit"]> {
     await this.#writeWork.take(holder, work);
     try {
-      const timeoutMs = Math.floor(deadlineMs - clock.now());
-      if (timeoutMs <= 0) throw etcdError("timeout");
-      return await this.#submit(op, timeoutMs);
+      if (this.#timeLeftMs(start) === 0) throw etcdError("timeout");
+      return await this.#submit(op, start);
     } finally {
       this.#writeWork.change(holder, -work);
     }

@@ -7,6 +7,7 @@ import { ENGINE_NAMES } from "../../server/config/settings.js";
 import { simulate } from "../../sim/index.js";
 import { NodeCluster } from "../../tools/sweep/nodes/index.js";
 import { socketlessEtcd } from "../harness/sim/etcd-ports.js";
+import { put as putRequest, range, txn } from "../harness/sim/etcd-requests.js";
 import { callOf } from "../harness/sim/etcd-story.js";
 
 describe.each(ENGINE_NAMES)("%s", (engine) => {
@@ -39,6 +40,16 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
       await Promise.all(rounds);
     }),
   );
+
+  test("costly transactions that wait for each other succeed with syncs of 3 s", () =>
+    withPorts(async ({ cluster, ports, leader, slowDown }) => {
+      const { clerk } = cluster.node(leader);
+      await Promise.all(Array.from({ length: 20_000 }, (_, i) => clerk.put(`a/${i}`, "")));
+      slowDown(cluster.ids);
+      const request = txn([range("a/", { rangeEnd: "a0", countOnly: true }), putRequest("b", "v")]);
+      const replies = await Promise.all(Array.from({ length: 8 }, () => ports[leader].txn(request, callOf())));
+      expect(new Set(replies.map(({ header }) => header.revision)).size).toBe(8);
+    }));
 
   test.each(["leader", "follower"])("a %s with a slow disk and no majority fails a write after 7 s", (role) =>
     withPorts(async ({ cluster, clock, leader, others, slowDown, put }) => {
