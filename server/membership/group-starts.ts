@@ -5,7 +5,7 @@
 // as the founders'. In any other group a sealed founder neither campaigns nor votes until the system group has recorded its first
 // members, which are the desired ones at that time. So founders that were removed while they were down cannot begin it too.
 
-import { firstMemberList, Members, type MemberList } from "../../consensus/index.js";
+import { firstMemberList, Members, type Member, type MemberList } from "../../consensus/index.js";
 import { ignoreExpected } from "../../runtime/index.js";
 import type { NodeParts } from "../parts/node-parts.js";
 import { clusterStatus, type StatusParts } from "../parts/node-status.js";
@@ -58,17 +58,11 @@ export class GroupStarts {
 
   /** Seals the founders and records their groups. It must precede the first target. @throws MemberChangeError */
   async seal({ members }: MemberList): Promise<void> {
-    const { groups, id, identity, peers } = this.#parts;
-    const replies = await Promise.all(
-      members.map(async (member) => {
-        // A node without persistence cannot keep a promise.
-        if (!identity.isPersistent) return [...groups.keys()];
-        if (member.id === id) return identity.seal([...groups.keys()]);
-        const node = member.incarnation === "" ? undefined : peers.addressOf(member);
-        return node === undefined ? null : peers.callAt<string[]>(node, `${JOINING_SERVICE}.Seal`, member.incarnation);
-      }),
-    );
+    const { id, identity } = this.#parts;
     const founders = new Members(identity.founders, id);
+    let replies = await Promise.all(members.map((member) => this.#sealOne(member, false)));
+    if (!founders.isMajority(replies.filter((reply) => reply !== null).length))
+      replies = await Promise.all(members.map(async (member, i) => replies[i] ?? (await this.#sealOne(member, true))));
     const sealed = replies.filter((reply) => reply !== null);
     if (!founders.isMajority(sealed.length)) {
       const what = `only ${sealed.length} of ${members.length} nodes have stored that the members may change, and another does not answer`;
@@ -77,6 +71,22 @@ export class GroupStarts {
     const mayHaveBegun = (name: string): boolean =>
       name !== USERS_GROUP && founders.isMajority(replies.filter((reply) => reply?.includes(name) ?? true).length);
     await this.#record([...new Set(sealed.flat())].filter(mayHaveBegun));
+  }
+
+  /**
+   * Resolves to a founder's groups, or to null if it does not answer. With `waitsForDisk`, a founder that answers
+   * another call gets the time of a write, because a seal takes several syncs.
+   */
+  async #sealOne(member: Member, waitsForDisk: boolean): Promise<readonly string[] | null> {
+    const { groups, id, identity, peers } = this.#parts;
+    // A node without persistence cannot keep a promise.
+    if (!identity.isPersistent) return [...groups.keys()];
+    if (member.id === id) return await identity.seal([...groups.keys()]);
+    const node = member.incarnation === "" ? undefined : peers.addressOf(member);
+    if (node === undefined) return null;
+    if (waitsForDisk && typeof (await peers.standingOf(node)) === "string") return null;
+    const timeoutMs = waitsForDisk ? WRITE_DEADLINE.timeoutMs : undefined;
+    return await peers.callAt<string[]>(node, `${JOINING_SERVICE}.Seal`, member.incarnation, timeoutMs);
   }
 
   async #record(names: readonly string[]): Promise<void> {

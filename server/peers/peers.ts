@@ -293,8 +293,8 @@ export class Peers {
   }
 
   /** Like `call`, for a node that need not be a member. */
-  callAt<R>(node: NodeAddress, method: string, args: unknown): Promise<R | null> {
-    return this.#send<R>(node, method, args).catch(() => null);
+  callAt<R>(node: NodeAddress, method: string, args: unknown, timeoutMs?: number): Promise<R | null> {
+    return this.#send<R>(node, method, args, timeoutMs).catch(() => null);
   }
 
   /** Asks a peer for its status. Resolves to null if it does not answer. */
@@ -336,10 +336,10 @@ export class Peers {
     }
   }
 
-  async #send<R>(node: NodeAddress, method: string, args: unknown): Promise<R | null> {
+  async #send<R>(node: NodeAddress, method: string, args: unknown, timeoutMs = ADMIN_TIMEOUT_MS): Promise<R | null> {
     const end = this.#connections.to(node)?.end;
     if (end === undefined) return null;
-    const deadline = { timeoutMs: ADMIN_TIMEOUT_MS };
+    const deadline = { timeoutMs };
     // A connection that was opened for this call, or by a node that is still starting, may need longer than a call waits for it.
     const { status, error } = end.state();
     const isNew = this.#logs.length === 0 || !this.#peers.some((peer) => peer.end === end);

@@ -3,13 +3,16 @@ import { groupsOf, type ShardGroup, type ShardMapState } from "../../shards/inte
 import { reportTo, singleFlight, type Logger, type SingleFlight } from "../../transport/index.js";
 import { addressText } from "../config/address-text.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
+import { WRITE_DEADLINE } from "../protocol/admin.js";
 import type { GroupConnection } from "../shards/group-connection.js";
 import { identifyJoined } from "./identities.js";
 import type { StoreRoutes } from "../shards/store-routes.js";
 
 /** The map is read at this interval, and whenever its groups or their members change. */
 const POLL_MS = 5000;
+/** A write on slow disks needs longer than this, so its timeout doubles with each attempt that runs out of time. */
 const CALL_TIMEOUT_MS = 3000;
+const MAX_CALL_TIMEOUT_MS = 24_000;
 /** The pause after an acknowledgement that a group could not log. */
 const RETRY_MS = 1000;
 
@@ -33,6 +36,8 @@ export class AddressKeeper {
   readonly #inBackground: SingleFlight<GroupConnection>;
   /** The summary of each group at its last acknowledgement. */
   readonly #confirmed = new WeakMap<GroupConnection, string>();
+  /** The timeout of each group's next acknowledgement, if the last one has timed out. */
+  readonly #receiptTimeouts = new WeakMap<GroupConnection, number>();
   #isStale = false;
   #wake: (() => void) | undefined;
 
@@ -53,23 +58,21 @@ export class AddressKeeper {
   async run(signal: AbortSignal): Promise<void> {
     onAbort(signal, () => this.#onChange());
     try {
+      let timeoutMs = CALL_TIMEOUT_MS;
       while (!signal.aborted) {
         this.#isStale = false;
-        await this.#update(signal).catch((error: unknown) => {
-          ignoreExpected(error);
-          // A group may be waiting for this update. A timeout has paused the keeper for long enough.
-          this.#isStale ||= (error as KvraftError).code === "TIMEOUT";
-        });
-        if (!this.#isStale) await this.#pause();
+        const hasTimedOut = await this.#update({ signal, timeoutMs }).catch(isTimeout);
+        timeoutMs = hasTimedOut ? doubled(timeoutMs) : CALL_TIMEOUT_MS;
+        // A group may be waiting for this update. A timeout has paused the keeper for long enough.
+        if (!this.#isStale && !hasTimedOut) await this.#pause();
       }
     } finally {
       await Promise.all(Array.from(this.#connections.values(), (connection) => connection.close()));
     }
   }
 
-  async #update(signal: AbortSignal): Promise<void> {
+  async #update(limits: CallOptions): Promise<void> {
     const controller = this.#options.routes.controller();
-    const limits = { signal, timeoutMs: CALL_TIMEOUT_MS };
     const state = await controller.state(limits);
     this.#follow(state);
     const connections = [...this.#connections.values()];
@@ -89,7 +92,8 @@ export class AddressKeeper {
     if (discovery.home.identity === null || !keepsIdentities()) return;
     const clusterIdentity = await connection.lastingIdentity(CALL_TIMEOUT_MS);
     if (clusterIdentity === undefined) return;
-    if (!(await identifyJoined(routes.controller(), state, { ...group, clusterIdentity }, limits))) return;
+    const identified = { ...group, clusterIdentity };
+    if (!(await identifyJoined(routes.controller(), state, identified, { ...limits, ...WRITE_DEADLINE }))) return;
     logger.info({ shardGroup: group.name, clusterIdentity }, `the shard map has the identity of group ${group.name}`);
     this.#onChange();
   }
@@ -98,9 +102,11 @@ export class AddressKeeper {
   async #confirm(connection: GroupConnection, state: ShardMapState): Promise<void> {
     const summary = summaryOf(connection);
     if (connection.discovery.listed === null || this.#confirmed.get(connection) === summary) return;
-    const isLogged = await connection
-      .sendReceipt(state, connection.group.servers, CALL_TIMEOUT_MS)
-      .catch(ignoreExpected);
+    const timeoutMs = this.#receiptTimeouts.get(connection) ?? CALL_TIMEOUT_MS;
+    this.#receiptTimeouts.delete(connection);
+    const isLogged = await connection.sendReceipt(state, connection.group.servers, timeoutMs).catch((error) => {
+      if (isTimeout(error)) this.#receiptTimeouts.set(connection, doubled(timeoutMs));
+    });
     if (isLogged) this.#confirmed.set(connection, summary);
     else if (isReachable(connection)) await connection.discovery.until(() => false, RETRY_MS);
     // The members may have changed during the call. The return of a group that is down wakes the keeper by itself.
@@ -181,6 +187,14 @@ export class AddressKeeper {
     await woken;
     this.#options.clock.clearTimeout(timer);
   }
+}
+
+const doubled = (timeoutMs: number): number => Math.min(2 * timeoutMs, MAX_CALL_TIMEOUT_MS);
+
+/** Returns whether an expected error is a timeout. @throws any unexpected one */
+function isTimeout(error: unknown): boolean {
+  ignoreExpected(error);
+  return (error as KvraftError).code === "TIMEOUT";
 }
 
 const isReachable = ({ discovery }: GroupConnection): boolean => discovery.links.some(({ isUsable }) => isUsable);
