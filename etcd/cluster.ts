@@ -116,7 +116,6 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
     const target = (await host.members()).find(({ id }) => memberIdOf(id) === targetId);
     if (replica.leader !== host.id) throw etcdError("notLeader");
     if (target?.isVoter !== true) throw etcdError("badLeaderTransferee");
-    if (target.id === host.id) return;
     await host.transfer(target.id, signal, deadlineMs - REPLY_MS).catch(rethrowAsEtcd);
     // The transfer ends when this node steps down. As in etcd, the response waits until the target has won its election.
     const hasWon = (): boolean => replica.leader === target.id;

@@ -278,18 +278,23 @@ export class KvClient implements AsyncDisposable {
     const timeoutMs = timeoutOf("transferLeadership", options);
     const { clock } = this.#runtime;
     const deadline = clock.now() + timeoutMs;
-    const before = await this.#leader(deadline, null);
-    if (target === before) return before;
+    const { id: before, preferredLeaders = [] } = await this.#leader(deadline, null);
+    // A leader with a preference must hear of the request, or it would hand over all the same.
+    if (target === before && preferredLeaders.length === 0) return before;
     const args = [this.#group, target ?? null];
     const isTarget = ({ id }: NodeAddress): boolean => (target === undefined ? id !== before : id === target);
     const route: TransferRoute = {
       clock,
       group: this.#group,
       request: async (leader = before) => statusOf(await this.#call(leader, "Transfer", args, deadline - clock.now())),
+      isDeposed: async (ms) => {
+        const reply = await this.#call(before, "Status", [], ms).catch(() => null);
+        return reply?.ok === true && reply.status.groups[this.#group]?.role !== "leader";
+      },
       targets: (ms) => this.#statusOf(this.#discovery.members.filter(isTarget), ms),
     };
     await transfer(route, deadline);
-    return this.#leader(deadline, before);
+    return target === before ? before : (await this.#leader(deadline, before)).id;
   }
 
   /** Makes a node take a snapshot of the group immediately. @throws RequestRefusedError, UnavailableError */
@@ -361,18 +366,23 @@ export class KvClient implements AsyncDisposable {
     return this.close();
   }
 
-  /** Polls until a node other than `not` reports that it is the leader, and returns its id. */
-  async #leader(deadline: number, not: number | null): Promise<number> {
+  /** Polls until a node other than `not` reports that it is the leader, and returns its status. */
+  async #leader(deadline: number, not: number | null): Promise<NodeStatus> {
     const { clock } = this.#runtime;
     const leader = await poll(clock, { intervalMs: RETRY_MS, timeoutMs: deadline - clock.now() }, async (leftMs) => {
       if (leftMs <= 0) return undefined;
-      const answers = await this.#statusOfAll(Math.min(leftMs, DEFAULT_TIMEOUT_MS / 5));
-      for (const { id, status } of answers) {
-        const group = status?.groups[this.#group];
-        if (status !== null && group === undefined) this.#unknownGroup(id, status);
-        if (group?.role === "leader" && id !== not) return id;
-      }
-      return undefined;
+      const timeoutMs = Math.min(leftMs, DEFAULT_TIMEOUT_MS / 5);
+      await this.#members(timeoutMs);
+      // The leader's answer ends the round, so that a silent node delays nothing.
+      return await new Promise<NodeStatus | undefined>((resolve, reject) => {
+        const asked = this.#discovery.members.map(async (node) => {
+          const [{ id, status }] = (await this.#statusOf([node], timeoutMs)) as [Sample];
+          if (status === null) return;
+          const { role } = status.groups[this.#group] ?? this.#unknownGroup(id, status);
+          if (role === "leader" && id !== not) resolve(status);
+        });
+        Promise.all(asked).then(() => resolve(undefined), reject);
+      });
     });
     if (leader !== undefined) return leader;
     throw new UnavailableError(`no ${not === null ? "" : "new "}leader was found in time. ${this.whyNot()}`);

@@ -1,6 +1,7 @@
 import { Server } from "../../labrpc/internal.js";
 import { listen, type TransportServer } from "../../transport/index.js";
 import { NODE_GROUP } from "../config/settings.js";
+import { makePreferenceService } from "../group/leader-preference.js";
 import type { Announcements } from "../membership/announcements.js";
 import type { Joining } from "../membership/joining.js";
 import { makePeerService } from "../protocol/admin.js";
@@ -37,6 +38,7 @@ export function listenFor(parts: ListenerParts, actions: NodeActions, joining: J
   for (const server of [node.peer, node.client]) server.addService(parts.backups.service);
   node.peer.addService(joining.service);
   node.peer.addService(parts.files.space.service);
+  node.peer.addService(makePreferenceService(parts.groups));
   node.peer.addService(makePeerService((...who) => joining.meet(...who)));
   const { service: announcements, followers: observer } = parts.system.announcements;
   for (const server of [node.peer, node.client]) server.addService(announcements);

@@ -44,6 +44,7 @@ export function transferFrom(
       if (leader === undefined) return raft.transferLeadership(target, options);
       return withDeadline(clock, "the retry", { timeoutMs: Math.max(0, deadlineMs - clock.now()) }, retryOn(leader));
     },
+    isDeposed: () => !raft.getState().isLeader,
     targets: async (timeoutMs) => {
       if (signal?.aborted === true || raft.status().killed) return [];
       return await Promise.all((target === undefined ? peers.ids : [target]).map((id) => sampleOf(id, timeoutMs)));

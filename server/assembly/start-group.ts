@@ -8,6 +8,7 @@ import { USERS_GROUP } from "../config/settings.js";
 import { stateLimitsOf } from "../config/state-limits.js";
 import { engineOptionsOf } from "../group/config.js";
 import { Group, type AnyStateMachine, type GroupListener } from "../group/group.js";
+import { PREFERENCE_SERVICE } from "../group/leader-preference.js";
 import type { AdmissionFilter } from "../identity/admission.js";
 import { needsListing } from "../identity/member-state.js";
 import type { System } from "../membership/system.js";
@@ -33,6 +34,10 @@ export function startGroup(node: GroupParts, group: string, admission: Admission
   const endOf = (member: Member): ClientEnd =>
     admission.end(peers.endOf(member, group), member, peers.callerEndOf(member.id, group));
   const isFenced = (): boolean => node.system.starts.isFenced(group);
+  const announcePause = (): void => {
+    if ((config.preferredLeaders ?? []).length === 0) return;
+    for (const id of peers.ids) void peers.call(id, `${PREFERENCE_SERVICE}.Pause`, group);
+  };
   const maxRaftState = options.maxRaftStates?.[group] ?? config.maxRaftState;
   const started = new Group({
     name: group,
@@ -56,6 +61,7 @@ export function startGroup(node: GroupParts, group: string, admission: Admission
       },
       admission,
       isFenced,
+      announcePause,
     },
     service: {
       maxRaftState,

@@ -14,6 +14,8 @@ export interface TransferRoute {
   readonly group: string;
   /** Asks the leader for the transfer. A retry names the present leader. */
   readonly request: (leader?: number) => Promise<unknown>;
+  /** Whether the node that was asked first says that it no longer leads. */
+  readonly isDeposed: (timeoutMs: number) => boolean | Promise<boolean>;
   /** Returns the statuses of the nodes that may take over. */
   readonly targets: (timeoutMs: number) => Promise<readonly Pick<Sample, "status" | "error">[]>;
 }
@@ -29,19 +31,25 @@ export async function transfer(route: TransferRoute, deadline: number): Promise<
   }
 }
 
-async function takesOverLate({ clock, group, request, targets }: TransferRoute, deadline: number): Promise<boolean> {
+async function takesOverLate(route: TransferRoute, deadline: number): Promise<boolean> {
+  const { clock, group, request, isDeposed, targets } = route;
   const failedAtMs = clock.now();
   const limits = { intervalMs: POLL_MS, timeoutMs: Math.min(deadline - failedAtMs, STALL_MS) };
   let hasRetried = false;
   const outcome = await poll(clock, limits, async (leftMs) => {
     if (leftMs <= 0) return undefined;
-    const samples = await targets(Math.min(leftMs, STATUS_TIMEOUT_MS));
+    const timeoutMs = Math.min(leftMs, STATUS_TIMEOUT_MS);
+    const wasDeposed = isDeposed(timeoutMs);
+    const samples = await targets(timeoutMs);
     const replicas = samples.flatMap(({ status }) => (status && allGroups(status)[group]) ?? []);
     const roles = replicas.map(({ role }) => role);
     if (roles.includes("leader")) return "done";
     if (roles.includes("candidate")) return undefined;
-    if (samples.every(({ status }) => status === null))
-      return samples.some(({ error }) => isSilence(error ?? "")) ? undefined : "failed";
+    if (samples.every(({ status }) => status === null)) {
+      const isStalled = samples.some(({ error }) => isSilence(error ?? ""));
+      // If the leadership has moved without the target, a retry could undo another operator's later transfer.
+      return isStalled && !(await wasDeposed) ? undefined : "failed";
+    }
     // A target that answers at once was not paused, so another attempt would only stall the writes again.
     if (hasRetried || clock.now() - failedAtMs < POLL_MS) return "failed";
     // A target that resumes with an outdated log campaigns and loses, and then any node may be elected.

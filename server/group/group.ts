@@ -102,7 +102,12 @@ export class Group {
     this.name = name;
     this.#options = options;
     this.#durable = durable;
-    this.preference = new LeaderPreference(() => this.raft, { group: name, clock: runtime.clock, logger });
+    this.preference = new LeaderPreference(() => this.raft, {
+      group: name,
+      clock: runtime.clock,
+      logger,
+      onPause: options.peers.announcePause,
+    });
     this.resignation = new Resignation(() => this.raft, {
       group: name,
       myid,

@@ -2,14 +2,17 @@
 //
 // A leader that its own setting does not name hands over to a preferred voter that has been healthy for a while. It
 // skips a node whose own setting would pass the leadership on, so different settings cause no cycle. A node that gives
-// up leadership for a reason pauses the preference. Its successors learn of that from its status.
+// up leadership for a reason pauses the preference, and tells its peers, because it may be stopped next. A successor
+// that has missed that learns of the pause from the others' statuses.
 
 import type { ReplicatedLog } from "../../consensus/index.js";
+import { makeService, type Service } from "../../labrpc/internal.js";
 import type { Clock } from "../../runtime/index.js";
 import type { Logger } from "../../transport/index.js";
 import { allGroups, notReady, type NodeStatus } from "../protocol/status.js";
 
 export const PREFERENCE_CHECK_MS = 1000;
+export const PREFERENCE_SERVICE = "Preference";
 const HEALTHY_FOR_MS = 10_000;
 const PAUSE_MS = 600_000;
 /** A transfer stalls writes, so one that fails, or a preferred node that keeps crashing, must not cause many. */
@@ -19,6 +22,18 @@ export interface PreferenceOptions {
   readonly group: string;
   readonly clock: Clock;
   readonly logger: Logger;
+  /** Called when this node, as the leader, pauses the preference. */
+  readonly onPause: (() => void) | undefined;
+}
+
+/** Creates the RPC with which a leader pauses the preference on its peers. Its argument is the name of a group. */
+export function makePreferenceService(groups: ReadonlyMap<string, { readonly preference: LeaderPreference }>): Service {
+  return makeService(PREFERENCE_SERVICE, {
+    Pause: (group: string) => {
+      groups.get(group)?.preference.followPause();
+      return {};
+    },
+  });
 }
 
 /** Whether a node with this setting passes its leadership on. */
@@ -46,7 +61,14 @@ export class LeaderPreference {
 
   /** Call it before this node gives up leadership for an operator, or over its disk. */
   pause(): void {
-    if (this.#logOf().getState().isLeader) this.#pauseFor(PAUSE_MS);
+    if (!this.#logOf().getState().isLeader) return;
+    this.#pauseFor(PAUSE_MS);
+    this.#options.onPause?.();
+  }
+
+  /** Call it when the leader has paused the preference. */
+  followPause(): void {
+    this.#pauseFor(PAUSE_MS);
   }
 
   /** Call it every `PREFERENCE_CHECK_MS` on a node that prefers others. @throws what a transfer throws */

@@ -65,6 +65,8 @@ export interface GroupPeerOptions {
   readonly admission: AdmissionFilter;
   /** Whether the group must not begin with `ids`; see group-starts.ts. */
   readonly isFenced: () => boolean;
+  /** @internal Tells the peers that this leader has paused the preference for other leaders. */
+  readonly announcePause?: () => void;
 }
 
 /** The options that the replicated service of every group takes, whatever its state machine. */

@@ -105,7 +105,7 @@ export async function retry(what: string, attempt: () => Promise<unknown>): Prom
   });
 }
 
-/** A transfer can fail while the target catches up, so this retries. */
+/** Retries, because the clients and nodes of earlier releases give up on a target that is slow or still catching up. */
 export function makeLeader(client: KvClient, id: number): Promise<void> {
   return retry(`node ${id} leads`, async () => {
     const leader = await client.transferLeadership(id, { timeoutMs: 5000 });

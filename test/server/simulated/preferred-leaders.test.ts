@@ -31,7 +31,6 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
       expect(await leaderAfter(9000)).not.toBe(3);
       expect(await leaderAfter(6000)).toBe(3);
       await client.transferLeadership(1);
-      await leaderAfter(2000);
       cluster.crash(3);
       await start(3);
       expect(await leaderAfter(9 * MINUTE_MS)).toBe(1);
@@ -39,6 +38,13 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
         { severity: "note", text: expect.stringMatching(/preferredLeaders is paused for \d+ s/) },
       ]);
       expect(await leaderAfter(MINUTE_MS + 5000)).toBe(3);
+    }));
+
+  test("an operator's transfer to the present leader holds too", () =>
+    withPreferences([[3], [3], [3]], async ({ client, leaderAfter }) => {
+      const leader = await leaderAfter(5000);
+      expect(await client.transferLeadership(leader)).toBe(leader);
+      expect(await leaderAfter(3 * MINUTE_MS)).toBe(leader);
     }));
 
   test("a leader that has resigned over its disk does not get the leadership back soon", () =>

@@ -104,6 +104,16 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
       expect(await CALLS.transfer(world)).toBe(true);
     }));
 
+  test.each([[[1, 2, 3]], [[1, 2]], [[2, 3]], [[1, 3]]])(
+    "the first change of members works if nodes %j take 5 s for a sync",
+    (slow) =>
+      withCluster({ settings: { engine } }, async ({ client, slowDown }) => {
+        // Before that change, each founder replaces a file, which takes several syncs.
+        slowDown(5000, ...slow);
+        expect((await client.members.remove(3, LONG)).members).toHaveLength(2);
+      }),
+  );
+
   test("a learner with a slow disk gets its vote in a busy cluster", () =>
     withCluster({ spares: 1, settings: { engine } }, async ({ cluster, client, slowDown, keepWriting }) => {
       slowDown(3000, 4);
@@ -127,7 +137,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
 });
 
 test("with syncs of 3 s, another cluster joins a sharded store, gets its users, and replaces a node", () =>
-  withCluster({ spares: 4 }, async ({ cluster, client, pool, slowDown }) => {
+  withCluster({ spares: 4 }, async ({ cluster, client, clock, pool, slowDown }) => {
     await pool.found(4, 5, 6);
     await client.clerk.delete("k");
     for (const name of ["ada", "bob"]) await client.users.set(name);
@@ -140,6 +150,13 @@ test("with syncs of 3 s, another cluster joins a sharded store, gets its users, 
     expect(await ofGroup.users.list()).toMatchObject([{ name: "bob" }, { name: "default" }, { name: "eve" }]);
     await pool.join(7, 4);
     expect((await ofGroup.members.replace(6, cluster.addressOf(7), LONG)).members.at(-1).id).toBe(7);
+    // A background task that always times out would repeat its write without end.
+    const logEnds = () =>
+      [1, 4].map((id) => Object.values(allGroups(cluster.node(id).status())).map((g) => g.lastIndex));
+    await clock.sleep(120_000);
+    const settled = logEnds();
+    await clock.sleep(30_000);
+    expect(logEnds()).toEqual(settled);
   }));
 
 test("a lock's holder gives up with a tenth of its TTL left, however slow the disks are", () =>
@@ -257,6 +274,30 @@ describe("a short stall", () => {
       expect(clock.now() - begun).toBeLessThan(500);
     }));
 
+  test.each(["client", "node"])("of its target does not let a %s's transfer undo a later one", (caller) =>
+    withCluster({}, async ({ cluster, client, clock, leader, others: [paused, living] }) => {
+      const [node, second] = [cluster.node(leader), cluster.connect()];
+      await second.clerk.get("k");
+      cluster.machine(paused).pause();
+      await client.clerk.put("k", "missed");
+      clock.setTimeout(() => void second.transferLeadership(living, LONG), 3000);
+      clock.setTimeout(() => cluster.machine(paused).resume(), 7000);
+      const earlier =
+        caller === "node" ? node.transferLeadership("kv", paused) : client.transferLeadership(paused, LONG);
+      await expect(earlier).rejects.toMatchObject({ code: "TRANSFER_FAILED" });
+      await clock.sleep(10_000);
+      expect((await cluster.leader()).id).toBe(living);
+    }),
+  );
+
+  test("of a bystander does not delay a transfer", () =>
+    withCluster({}, async ({ cluster, client, clock, others: [paused, living] }) => {
+      cluster.machine(paused).pause();
+      const begun = clock.now();
+      expect(await client.transferLeadership(living)).toBe(living);
+      expect(clock.now() - begun).toBeLessThan(1500);
+    }));
+
   test("of one call does not make the next time out", () =>
     withCluster({ settings: { electionTimeout: 1500 } }, async ({ cluster, client, others: [dead, living] }) => {
       cluster.crash(dead);
@@ -290,3 +331,17 @@ test.each([
     },
   );
 });
+
+test("an idle node stops calling its disk slow, until a sync is slow again", () =>
+  withCluster({}, async ({ cluster, client, clock, leader, slowDown }) => {
+    const slowAfterPut = async (waitMs) => {
+      await client.clerk.put("k", "v");
+      await clock.sleep(waitMs);
+      return cluster.node(leader).status().slow ?? [];
+    };
+    slowDown(1000, leader);
+    for (let i = 0; i < 3; i++) await slowAfterPut(3000);
+    expect(await slowAfterPut(50_000)).toHaveLength(1);
+    expect(await slowAfterPut(70_000)).toEqual([]);
+    expect(await slowAfterPut(3000)).toHaveLength(1);
+  }));
