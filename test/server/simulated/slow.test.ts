@@ -32,6 +32,15 @@ const withCluster = (options, tell, seed = FIXED_SEED) =>
     return tell({ cluster, client, clock, leader, others, slowDown, keepWriting, pool: new Pool(cluster) });
   });
 
+/** Checks that all logs stop growing. A background task that always times out would repeat its write without end. */
+async function expectRest({ running, runtime: { clock } }) {
+  const logEnds = () => running.flatMap((node) => Object.values(allGroups(node.status())).map((g) => g.lastIndex));
+  await clock.sleep(120_000);
+  const settled = logEnds();
+  await clock.sleep(30_000);
+  expect(logEnds()).toEqual(settled);
+}
+
 describe.each(ENGINE_NAMES)("%s", (engine) => {
   test.each([
     [0, 0, 2250],
@@ -137,7 +146,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
 });
 
 test("with syncs of 3 s, another cluster joins a sharded store, gets its users, and replaces a node", () =>
-  withCluster({ spares: 4 }, async ({ cluster, client, clock, pool, slowDown }) => {
+  withCluster({ spares: 4 }, async ({ cluster, client, pool, slowDown }) => {
     await pool.found(4, 5, 6);
     await client.clerk.delete("k");
     for (const name of ["ada", "bob"]) await client.users.set(name);
@@ -150,13 +159,45 @@ test("with syncs of 3 s, another cluster joins a sharded store, gets its users, 
     expect(await ofGroup.users.list()).toMatchObject([{ name: "bob" }, { name: "default" }, { name: "eve" }]);
     await pool.join(7, 4);
     expect((await ofGroup.members.replace(6, cluster.addressOf(7), LONG)).members.at(-1).id).toBe(7);
-    // A background task that always times out would repeat its write without end.
-    const logEnds = () =>
-      [1, 4].map((id) => Object.values(allGroups(cluster.node(id).status())).map((g) => g.lastIndex));
-    await clock.sleep(120_000);
-    const settled = logEnds();
-    await clock.sleep(30_000);
-    expect(logEnds()).toEqual(settled);
+    await expectRest(cluster);
+  }));
+
+test("with syncs of 3 s, a node replaces its lost data", () =>
+  withCluster({}, async ({ cluster, client, slowDown }) => {
+    slowDown(3000, 1, 2, 3);
+    cluster.crash(3);
+    cluster.machine(3).disk.lose("/data/node-3/node.json");
+    await cluster.start(3, { replaceLostData: true });
+    await expectRest(cluster);
+    expect((await client.members.list()).failuresTolerated).toBe(1);
+  }));
+
+test("with syncs of 3 s, the nodes of a sharded store change their secret", () =>
+  withCluster({ spares: 3 }, async ({ cluster, client, clock, pool, slowDown }) => {
+    await pool.found(4, 5, 6);
+    await client.clerk.delete("k");
+    await client.users.set("ada");
+    await client.shards.init({ count: 2 });
+    await client.shards.join("a", [pool.at(4), pool.at(5), pool.at(6)]);
+    slowDown(3000, 1, 2, 3, 4, 5, 6);
+    const secrets = { secret: "the second secret of the nodes", previousSecret: cluster.secret };
+    for (const node of cluster.running) node.reload(secrets);
+    await clock.sleep(60_000);
+    expect(cluster.running.map((node) => node.status().previousSecret)).toEqual(Array(6).fill("removable"));
+    await expectRest(cluster);
+  }));
+
+test("with syncs of 3 s, a group that is lost is abandoned", () =>
+  withCluster({ spares: 3 }, async ({ cluster, client, pool, slowDown }) => {
+    await pool.found(4, 5, 6);
+    await client.clerk.delete("k");
+    await client.shards.init({ count: 2 });
+    await client.shards.join("a", [pool.at(4), pool.at(5), pool.at(6)]);
+    await client.shards.join("b", [pool.at(1), pool.at(2), pool.at(3)]);
+    slowDown(3000, 1, 2, 3);
+    for (const id of [4, 5, 6]) cluster.crash(id);
+    await client.shards.leave("a", { abandon: true, empty: true, ...LONG });
+    await expectRest(cluster);
   }));
 
 test("a lock's holder gives up with a tenth of its TTL left, however slow the disks are", () =>
