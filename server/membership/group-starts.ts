@@ -20,6 +20,9 @@ import { beginGroups, type SystemState } from "../users/system-state.js";
 /** How often a node with a group that has not begun checks whether a majority runs that group. */
 export const GROUP_START_CHECK_MS = 500;
 
+/** A seal replaces a file, which takes several syncs, and may wait for an earlier change of that file. */
+const SEAL_TIMEOUT_MS = 30_000;
+
 export type StartParts = StatusParts & Pick<NodeParts, "logger" | "clients">;
 
 export class GroupStarts {
@@ -75,7 +78,7 @@ export class GroupStarts {
 
   /**
    * Resolves to a founder's groups, or to null if it does not answer. With `waitsForDisk`, a founder that answers
-   * another call gets the time of a write, because a seal takes several syncs.
+   * another call gets `SEAL_TIMEOUT_MS`.
    */
   async #sealOne(member: Member, waitsForDisk: boolean): Promise<readonly string[] | null> {
     const { groups, id, identity, peers } = this.#parts;
@@ -85,7 +88,7 @@ export class GroupStarts {
     const node = member.incarnation === "" ? undefined : peers.addressOf(member);
     if (node === undefined) return null;
     if (waitsForDisk && typeof (await peers.standingOf(node)) === "string") return null;
-    const timeoutMs = waitsForDisk ? WRITE_DEADLINE.timeoutMs : undefined;
+    const timeoutMs = waitsForDisk ? SEAL_TIMEOUT_MS : undefined;
     return await peers.callAt<string[]>(node, `${JOINING_SERVICE}.Seal`, member.incarnation, timeoutMs);
   }
 
