@@ -2,7 +2,7 @@
 // group, a reconciler then takes the steps while this node leads.
 
 import { hasReached, Reconciler, type DesiredMembers, type Member, type MemberStep } from "../../consensus/index.js";
-import { ignoreExpected, onAbort, poll, withDeadline } from "../../runtime/index.js";
+import { getOrMake, ignoreExpected, onAbort, poll, withDeadline } from "../../runtime/index.js";
 import { reportTo } from "../../transport/index.js";
 import { SINCE, StoppedError, supports, VersionError, versionTooLow } from "../../service/internal.js";
 import { clusterStatus, nodeStatus } from "../parts/node-status.js";
@@ -41,6 +41,8 @@ export class System {
   readonly announcements: Announcements;
   readonly #parts: StartParts;
   readonly #state: SystemState;
+  /** The writes in flight, by their target. A repeated request joins its write, or slow disks would build a backlog. */
+  readonly #storing = new Map<string, Promise<boolean>>();
   #reconcilers: Reconciler[] = [];
   #heard: DesiredMembers | null = null;
 
@@ -194,11 +196,15 @@ export class System {
         probeNew: (node) => this.#probeNew(node, before),
       });
       if (target === before || request.dryRun) return { target, isNew: target !== before };
-      if (stored === null) await this.starts.seal(before);
-      if (await client.submit(setTarget(target), WRITE_DEADLINE)) {
+      const store = async (): Promise<boolean> => {
+        if (stored === null) await this.starts.seal(before);
+        if (!(await client.submit(setTarget(target), WRITE_DEADLINE))) return false;
         logger.info({ audit: true, generation: target.generation }, `accepted: ${describeRequest(request)}`);
-        return { target, isNew: true };
-      }
+        return true;
+      };
+      const key = JSON.stringify(target);
+      const storing = getOrMake(this.#storing, key, () => store().finally(() => this.#storing.delete(key)));
+      if (await storing) return { target, isNew: true };
       // Another command has set a target meanwhile. This one is checked again on top of it.
     }
   }

@@ -170,6 +170,8 @@ test("with syncs of 3 s, a node replaces its lost data", () =>
     await cluster.start(3, { replaceLostData: true });
     await expectRest(cluster);
     expect((await client.members.list()).failuresTolerated).toBe(1);
+    // The node repeats its request every second, and the repetitions must not become writes.
+    expect(allGroups(cluster.node(1).status()).users.lastIndex).toBeLessThan(20);
   }));
 
 test("with syncs of 3 s, the nodes of a sharded store change their secret", () =>
@@ -317,7 +319,8 @@ describe("a short stall", () => {
 
   test.each(["client", "node"])("of its target does not let a %s's transfer undo a later one", (caller) =>
     withCluster({}, async ({ cluster, client, clock, leader, others: [paused, living] }) => {
-      const [node, second] = [cluster.node(leader), cluster.connect()];
+      const node = cluster.node(leader);
+      const second = cluster.connect();
       await second.clerk.get("k");
       cluster.machine(paused).pause();
       await client.clerk.put("k", "missed");
