@@ -9,8 +9,6 @@ export const SLOWNESS_CHECK_MS = 1000;
 const SYNC_SAMPLES = 3;
 const PING_SAMPLES = 5;
 const SLOW_SYNC_MS = 200;
-/** After this many checks without a sync, the disk may have recovered unnoticed, so it is no longer called slow. */
-const MAX_IDLE_CHECKS = 60;
 /**
  * A link is slow if fewer round trips than this fit into an election timeout, and one takes at least `SLOW_LINK_MS`.
  */
@@ -32,7 +30,6 @@ export class SlownessWatch {
   readonly #syncCounts: number[] = [];
   readonly #syncs: number[] = [];
   readonly #pings = new Map<number, number[]>();
-  #idleChecks = 0;
 
   constructor(options: SlownessOptions) {
     this.#options = options;
@@ -50,15 +47,11 @@ export class SlownessWatch {
   }
 
   #slowDisk(): Slowness[] {
-    this.#idleChecks++;
     for (const [i, { syncs, lastSyncMs }] of this.#options.storages().entries()) {
-      if (syncs > (this.#syncCounts[i] ?? 0)) {
-        addSample(this.#syncs, lastSyncMs, SYNC_SAMPLES);
-        this.#idleChecks = 0;
-      }
+      if (syncs > (this.#syncCounts[i] ?? 0)) addSample(this.#syncs, lastSyncMs, SYNC_SAMPLES);
       this.#syncCounts[i] = syncs;
     }
-    return this.#idleChecks > MAX_IDLE_CHECKS ? [] : this.#judge(null, this.#syncs, SYNC_SAMPLES, SLOW_SYNC_MS);
+    return this.#judge(null, this.#syncs, SYNC_SAMPLES, SLOW_SYNC_MS);
   }
 
   #slowLinks(): Slowness[] {
