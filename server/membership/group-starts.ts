@@ -63,11 +63,20 @@ export class GroupStarts {
   async seal({ members }: MemberList): Promise<void> {
     const { id, identity } = this.#parts;
     const founders = new Members(identity.founders, id);
-    let replies = await Promise.all(members.map((member) => this.#sealOne(member, false)));
-    if (!founders.isMajority(replies.filter((reply) => reply !== null).length))
-      replies = await Promise.all(members.map(async (member, i) => replies[i] ?? (await this.#sealOne(member, true))));
+    const replies = await Promise.all(members.map((member) => this.#sealOne(member, false)));
+    const hasMajority = (): boolean => founders.isMajority(replies.filter((reply) => reply !== null).length);
+    if (!hasMajority()) {
+      // The second round ends with the majority, because one of the slow disks may hang.
+      await new Promise((resolve, reject) => {
+        const sealings = members.map(async (member, i) => {
+          replies[i] ??= await this.#sealOne(member, true);
+          if (hasMajority()) resolve(undefined);
+        });
+        Promise.all(sealings).then(resolve, reject);
+      });
+    }
     const sealed = replies.filter((reply) => reply !== null);
-    if (!founders.isMajority(sealed.length)) {
+    if (!hasMajority()) {
       const what = `only ${sealed.length} of ${members.length} nodes have stored that the members may change, and another does not answer`;
       throw new MemberChangeError("NO_MAJORITY", `${what}; check the others and their disks, and try again`);
     }

@@ -203,8 +203,9 @@ export class System {
         return true;
       };
       const key = JSON.stringify(target);
+      const isNew = !this.#storing.has(key);
       const storing = getOrMake(this.#storing, key, () => store().finally(() => this.#storing.delete(key)));
-      if (await storing) return { target, isNew: true };
+      if (await storing) return { target, isNew };
       // Another command has set a target meanwhile. This one is checked again on top of it.
     }
   }
