@@ -29,6 +29,7 @@ import { Discovery } from "./client/discovery.js";
 import { CLIENT_OPTIONS, optionsForGroup, runningJobsIn, withFoundCluster } from "./client/options.js";
 import type { ClientOptions, ClientSettings, SeedOptions } from "./client/options.js";
 import { Router } from "./client/router.js";
+import { leaderAmong } from "./client/leader-round.js";
 import { transfer, type TransferRoute } from "./client/transfer.js";
 import { verify, type Verification, type VerifyOptions, type VerifyRoute } from "./client/verification.js";
 import { addressText, nodeOf } from "./config/address-text.js";
@@ -281,19 +282,16 @@ export class KvClient implements AsyncDisposable {
     const { id: before, preferredLeaders = [] } = await this.#leader(deadline, null);
     // A leader with a preference must hear of the request, or it would hand over all the same.
     if (target === before && preferredLeaders.length === 0) return before;
-    const args = [this.#group, target ?? null];
-    const isTarget = ({ id }: NodeAddress): boolean => (target === undefined ? id !== before : id === target);
-    const route: TransferRoute = {
-      clock,
-      group: this.#group,
-      request: async (leader = before) => statusOf(await this.#call(leader, "Transfer", args, deadline - clock.now())),
-      isDeposed: async (ms) => {
-        const reply = await this.#call(before, "Status", [], ms).catch(() => null);
-        return reply?.ok === true && reply.status.groups[this.#group]?.role !== "leader";
-      },
-      targets: (ms) => this.#statusOf(this.#discovery.members.filter(isTarget), ms),
+    const request: TransferRoute["request"] = async (retry) => {
+      const args = [this.#group, target ?? null, ...(retry === undefined ? [] : [retry.ageMs])];
+      const reply = await this.#call(retry?.leader ?? before, "Transfer", args, deadline - clock.now());
+      // Any user may ask for the leader that the group already has.
+      if (!reply.ok && reply.code === "NOT_PERMITTED" && target === before) return;
+      accepted(reply);
     };
-    await transfer(route, deadline);
+    const isTarget = ({ id }: NodeAddress): boolean => (target === undefined ? id !== before : id === target);
+    const targets: TransferRoute["targets"] = (ms) => this.#statusOf(this.#discovery.members.filter(isTarget), ms);
+    await transfer({ clock, group: this.#group, request, targets }, deadline);
     return target === before ? before : (await this.#leader(deadline, before)).id;
   }
 
@@ -373,16 +371,13 @@ export class KvClient implements AsyncDisposable {
       if (leftMs <= 0) return undefined;
       const timeoutMs = Math.min(leftMs, DEFAULT_TIMEOUT_MS / 5);
       await this.#members(timeoutMs);
-      // The leader's answer ends the round, so that a silent node delays nothing.
-      return await new Promise<NodeStatus | undefined>((resolve, reject) => {
-        const asked = this.#discovery.members.map(async (node) => {
-          const [{ id, status }] = (await this.#statusOf([node], timeoutMs)) as [Sample];
-          if (status === null) return;
-          const { role } = status.groups[this.#group] ?? this.#unknownGroup(id, status);
-          if (role === "leader" && id !== not) resolve(status);
-        });
-        Promise.all(asked).then(() => resolve(undefined), reject);
+      const answers = this.#discovery.members.map(async (node) => {
+        const [{ id, status }] = (await this.#statusOf([node], timeoutMs)) as [Sample];
+        if (status !== null && status.groups[this.#group] === undefined) this.#unknownGroup(id, status);
+        return status;
       });
+      const found = await leaderAmong(answers, this.#group);
+      return found?.id === not ? undefined : found;
     });
     if (leader !== undefined) return leader;
     throw new UnavailableError(`no ${not === null ? "" : "new "}leader was found in time. ${this.whyNot()}`);

@@ -124,8 +124,8 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
   }
 
   /** @internal For `KvClient.transferLeadership`, which waits for a stalled target itself. */
-  transferOnce(group: string, target?: number): Promise<void> {
-    return this.#transfer({ group, target, options: {}, deadlineMs: -Infinity });
+  transferOnce(group: string, target?: number, ageMs?: number): Promise<void> {
+    return this.#transfer({ group, target, options: {}, deadlineMs: -Infinity, ageMs });
   }
 
   async #transfer(request: NodeTransfer): Promise<void> {

@@ -25,7 +25,7 @@ export interface NodeActions {
   /** Returns the id of the group's leader, or null if none is known. */
   leaderOf(group: string): number | null;
   /** @throws NotLeaderError, TransferError */
-  transferOnce(group: string, target?: number): Promise<void>;
+  transferOnce(group: string, target?: number, ageMs?: number): Promise<void>;
   snapshot(group: string): Promise<void>;
   /** Begins a comparison of the replicas in every group, and returns the index of each one's entry. @throws UnavailableError */
   beginComparisons(): Promise<Record<string, number>>;
@@ -54,7 +54,9 @@ export function makeNodeService(node: NodeActions, access: Access, rotation: Pic
     Transfer: (args: unknown, caller) => {
       const [group, target] = parse(args);
       const what = `transfer leadership of group ${quote(group)} to ${target === null ? "another node" : `node ${target}`}`;
-      const act = (): Promise<void> => node.transferOnce(group, target ?? undefined);
+      const [, , third] = args as unknown[];
+      const ageMs = typeof third === "number" ? third : undefined;
+      const act = (): Promise<void> => node.transferOnce(group, target ?? undefined, ageMs);
       return toReply(group, () => access.operate(caller, what, act));
     },
     Snapshot: (args: unknown, caller) => {

@@ -35,7 +35,6 @@ export function startGroup(node: GroupParts, group: string, admission: Admission
     admission.end(peers.endOf(member, group), member, peers.callerEndOf(member.id, group));
   const isFenced = (): boolean => node.system.starts.isFenced(group);
   const announcePause = (): void => {
-    if ((config.preferredLeaders ?? []).length === 0) return;
     for (const id of peers.ids) void peers.call(id, `${PREFERENCE_SERVICE}.Pause`, group);
   };
   const maxRaftState = options.maxRaftStates?.[group] ?? config.maxRaftState;

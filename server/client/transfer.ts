@@ -9,13 +9,18 @@ const STALL_MS = 10_000;
 const STATUS_TIMEOUT_MS = 1000;
 const POLL_MS = 50;
 
+export interface TransferRetry {
+  /** The present leader. */
+  readonly leader: number;
+  /** The time since the first attempt failed. The leader refuses the retry if another transfer has begun since. */
+  readonly ageMs: number;
+}
+
 export interface TransferRoute {
   readonly clock: Clock;
   readonly group: string;
-  /** Asks the leader for the transfer. A retry names the present leader. */
-  readonly request: (leader?: number) => Promise<unknown>;
-  /** Whether the node that was asked first says that it no longer leads. */
-  readonly isDeposed: (timeoutMs: number) => boolean | Promise<boolean>;
+  /** Asks the leader for the transfer. */
+  readonly request: (retry?: TransferRetry) => Promise<unknown>;
   /** Returns the statuses of the nodes that may take over. */
   readonly targets: (timeoutMs: number) => Promise<readonly Pick<Sample, "status" | "error">[]>;
 }
@@ -31,32 +36,26 @@ export async function transfer(route: TransferRoute, deadline: number): Promise<
   }
 }
 
-async function takesOverLate(route: TransferRoute, deadline: number): Promise<boolean> {
-  const { clock, group, request, isDeposed, targets } = route;
+async function takesOverLate({ clock, group, request, targets }: TransferRoute, deadline: number): Promise<boolean> {
   const failedAtMs = clock.now();
   const limits = { intervalMs: POLL_MS, timeoutMs: Math.min(deadline - failedAtMs, STALL_MS) };
   let hasRetried = false;
   const outcome = await poll(clock, limits, async (leftMs) => {
     if (leftMs <= 0) return undefined;
-    const timeoutMs = Math.min(leftMs, STATUS_TIMEOUT_MS);
-    const wasDeposed = isDeposed(timeoutMs);
-    const samples = await targets(timeoutMs);
+    const samples = await targets(Math.min(leftMs, STATUS_TIMEOUT_MS));
     const replicas = samples.flatMap(({ status }) => (status && allGroups(status)[group]) ?? []);
     const roles = replicas.map(({ role }) => role);
     if (roles.includes("leader")) return "done";
     if (roles.includes("candidate")) return undefined;
-    if (samples.every(({ status }) => status === null)) {
-      const isStalled = samples.some(({ error }) => isSilence(error ?? ""));
-      // If the leadership has moved without the target, a retry could undo another operator's later transfer.
-      return isStalled && !(await wasDeposed) ? undefined : "failed";
-    }
+    if (samples.every(({ status }) => status === null))
+      return samples.some(({ error }) => isSilence(error ?? "")) ? undefined : "failed";
     // A target that answers at once was not paused, so another attempt would only stall the writes again.
     if (hasRetried || clock.now() - failedAtMs < POLL_MS) return "failed";
     // A target that resumes with an outdated log campaigns and loses, and then any node may be elected.
     const [leader] = replicas.flatMap((replica) => replica.leader ?? []);
     if (leader === undefined) return undefined;
     try {
-      await request(leader);
+      await request({ leader, ageMs: clock.now() - failedAtMs });
       return "done";
     } catch (error) {
       if (!(error instanceof KvraftError)) throw error;

@@ -45,6 +45,7 @@ export class LeaderPreference {
   readonly #logOf: () => ReplicatedLog;
   readonly #options: PreferenceOptions;
   #healthySince = new Map<number, number>();
+  #pausedAtMs = -Infinity;
   #pausedUntilMs = -Infinity;
   /** A node has caught up if it has stored what was committed at the previous check. */
   #lastCommitIndex = 0;
@@ -62,13 +63,19 @@ export class LeaderPreference {
   /** Call it before this node gives up leadership for an operator, or over its disk. */
   pause(): void {
     if (!this.#logOf().getState().isLeader) return;
-    this.#pauseFor(PAUSE_MS);
+    this.followPause();
     this.#options.onPause?.();
   }
 
   /** Call it when the leader has paused the preference. */
   followPause(): void {
+    this.#pausedAtMs = this.#options.clock.now();
     this.#pauseFor(PAUSE_MS);
+  }
+
+  /** Whether this node or an earlier leader has paused the preference in the last `ms`. */
+  hasPausedWithin(ms: number): boolean {
+    return this.#options.clock.now() - this.#pausedAtMs < ms;
   }
 
   /** Call it every `PREFERENCE_CHECK_MS` on a node that prefers others. @throws what a transfer throws */

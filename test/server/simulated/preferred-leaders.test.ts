@@ -47,6 +47,23 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
       expect(await leaderAfter(3 * MINUTE_MS)).toBe(leader);
     }));
 
+  test("the pause outlasts an old leader that has no setting itself", () =>
+    withPreferences([[3], [3]], async ({ cluster, client, start, leaderAfter }) => {
+      expect(await leaderAfter(15_000)).toBe(3);
+      await client.transferLeadership(1);
+      cluster.crash(3);
+      await start(3);
+      expect(await leaderAfter(3 * MINUTE_MS)).toBe(1);
+    }));
+
+  test("an ordinary user may still ask for the present leader, which pauses nothing", () =>
+    withPreferences([[3], [3], [3]], async ({ cluster, client, leaderAfter }) => {
+      const user = cluster.connect({ secret: await client.users.set("app", { read: [""] }) });
+      const leader = await leaderAfter(1000);
+      expect([leader === 3, await user.transferLeadership(leader)]).toEqual([false, leader]);
+      expect(await leaderAfter(20_000)).toBe(3);
+    }));
+
   test("a leader that has resigned over its disk does not get the leadership back soon", () =>
     withPreferences([[3], [3], [3]], async ({ cluster, client, clock, leaderAfter }) => {
       expect(await leaderAfter(15_000)).toBe(3);

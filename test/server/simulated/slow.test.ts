@@ -317,29 +317,40 @@ describe("a short stall", () => {
       expect(clock.now() - begun).toBeLessThan(500);
     }));
 
-  test.each(["client", "node"])("of its target does not let a %s's transfer undo a later one", (caller) =>
-    withCluster({}, async ({ cluster, client, clock, leader, others: [paused, living] }) => {
-      const node = cluster.node(leader);
+  test.each([
+    ["client", 3020, "runs on"],
+    ["client", 7000, "runs on"],
+    ["client", 7000, "stops"],
+    ["node", 3300, "runs on"],
+    ["node", 7000, "runs on"],
+  ])("does not let a %s's transfer undo a later one (it ends at %i ms, and the old leader %s)", (caller, ms, fate) =>
+    withCluster({ nodes: 5 }, async ({ cluster, client, clock, leader, others: [paused, living] }) => {
       const second = cluster.connect();
       await second.clerk.get("k");
       cluster.machine(paused).pause();
       await client.clerk.put("k", "missed");
-      clock.setTimeout(() => void second.transferLeadership(living, LONG), 3000);
-      clock.setTimeout(() => cluster.machine(paused).resume(), 7000);
+      const later = clock.sleep(3000).then(async () => {
+        await second.transferLeadership(living, LONG);
+        if (fate === "stops") cluster.crash(leader);
+      });
+      void Promise.all([later, clock.sleep(ms)]).then(() => cluster.machine(paused).resume());
       const earlier =
-        caller === "node" ? node.transferLeadership("kv", paused) : client.transferLeadership(paused, LONG);
+        caller === "node"
+          ? cluster.node(leader).transferLeadership("kv", paused)
+          : client.transferLeadership(paused, LONG);
       await expect(earlier).rejects.toMatchObject({ code: "TRANSFER_FAILED" });
       await clock.sleep(10_000);
       expect((await cluster.leader()).id).toBe(living);
     }),
   );
 
-  test("of a bystander does not delay a transfer", () =>
-    withCluster({}, async ({ cluster, client, clock, others: [paused, living] }) => {
+  test("of a bystander costs a transfer only one status timeout", () =>
+    withCluster({}, async ({ cluster, client, clock, slowDown, others: [paused, living] }) => {
+      slowDown(5, 1, 2, 3);
       cluster.machine(paused).pause();
       const begun = clock.now();
       expect(await client.transferLeadership(living)).toBe(living);
-      expect(clock.now() - begun).toBeLessThan(1500);
+      expect(clock.now() - begun).toBeLessThan(1200);
     }));
 
   test("of one call does not make the next time out", () =>
@@ -376,7 +387,7 @@ test.each([
   );
 });
 
-test("an idle node stops calling its disk slow, until a sync is slow again", () =>
+test("an idle node calls its disk slow until its next sync is fast", () =>
   withCluster({}, async ({ cluster, client, clock, leader, slowDown }) => {
     const slowAfterPut = async (waitMs) => {
       await client.clerk.put("k", "v");
@@ -385,7 +396,38 @@ test("an idle node stops calling its disk slow, until a sync is slow again", () 
     };
     slowDown(1000, leader);
     for (let i = 0; i < 3; i++) await slowAfterPut(3000);
-    expect(await slowAfterPut(50_000)).toHaveLength(1);
-    expect(await slowAfterPut(70_000)).toEqual([]);
-    expect(await slowAfterPut(3000)).toHaveLength(1);
+    expect(await slowAfterPut(120_000)).toHaveLength(1);
+    slowDown(0, leader);
+    expect(await slowAfterPut(2000)).toEqual([]);
+  }));
+
+test.each([1, 2, 3])("a transfer does not believe leader %i once it has been replaced", (stale) =>
+  withCluster({}, async ({ cluster, client, clock }) => {
+    await client.transferLeadership(stale);
+    await clock.sleep(2000);
+    const node = cluster.node(stale);
+    const outdated = node.status();
+    const successor = await client.transferLeadership((stale % 3) + 1);
+    await clock.sleep(2000);
+    vi.spyOn(node, "status").mockReturnValueOnce(outdated);
+    expect(await client.transferLeadership(stale)).toBe(stale);
+    expect((await cluster.leader()).id).not.toBe(successor);
+  }),
+);
+
+test("of two equal changes of members that overlap, only the first is new", () =>
+  withCluster({}, async ({ cluster, slowDown }) => {
+    const node = await cluster.leader("users");
+    slowDown(500, 1, 2, 3);
+    const changes = await Promise.all([1, 2].map(() => node.members.remove((node.id % 3) + 1, LONG)));
+    expect(changes.map(({ isNew }) => isNew)).toEqual([true, false]);
+  }));
+
+test("the first change of members waits for a slow disk, but not for a hung one", () =>
+  withCluster({}, async ({ cluster, client, clock, slowDown }) => {
+    const leader = (await cluster.leader("users")).id;
+    const [slow, hung] = cluster.ids.filter((id) => id !== leader);
+    slowDown(600, slow);
+    cluster.machine(hung).timing.hungUntil = clock.now() + 600_000;
+    expect((await client.members.remove(hung, { wait: false, timeoutMs: 10_000 })).isNew).toBe(true);
   }));

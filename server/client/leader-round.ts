@@ -1,0 +1,25 @@
+import type { NodeStatus } from "../protocol/status.js";
+
+/**
+ * Resolves to the leader with the highest term among the nodes' answers, each of which is null for a node that is
+ * silent. It waits for a silent node only if the others leave a doubt, because a leader that is cut off may not know
+ * yet that it has been replaced.
+ */
+export function leaderAmong(
+  answers: readonly Promise<NodeStatus | null>[],
+  group: string,
+): Promise<NodeStatus | undefined> {
+  const statuses: NodeStatus[] = [];
+  const termOf = (status: NodeStatus): number => status.groups[group]?.term ?? 0;
+  const newestLeader = (): NodeStatus | undefined =>
+    statuses.filter((status) => status.groups[group]?.role === "leader").sort((a, b) => termOf(b) - termOf(a))[0];
+  return new Promise((resolve, reject) => {
+    const onAnswer = (status: NodeStatus | null): void => {
+      if (status !== null) statuses.push(status);
+      const leader = newestLeader();
+      if (leader === undefined || 2 * statuses.length <= answers.length) return;
+      if (statuses.every((other) => termOf(other) <= termOf(leader))) resolve(leader);
+    };
+    Promise.all(answers.map((answer) => answer.then(onAnswer))).then(() => resolve(newestLeader()), reject);
+  });
+}
