@@ -2,7 +2,7 @@
 
 import { posix } from "node:path";
 
-import type { Random } from "../../../runtime/index.js";
+import { getOrMake, type Random } from "../../../runtime/index.js";
 import type { SimDisk } from "../../../sim/internal.js";
 import { segmentLayoutOf, snapshotPaddingOf, type ByteRange, type SegmentLayout } from "../../../storage/index.js";
 import { pick } from "../index.js";
@@ -29,6 +29,8 @@ export class Corrupter {
   readonly #random: Random;
   /** The contents that files have had, which a disk may return for a block that it has reused. */
   readonly #earlier: Uint8Array[] = [];
+  /** The content of each file before its first damage, by inode. */
+  readonly #intact = new Map<object, Uint8Array>();
 
   constructor(disk: SimDisk, directories: readonly string[], random: Random) {
     this.#disk = disk;
@@ -63,8 +65,10 @@ export class Corrupter {
     const isPadding = (i: number): boolean =>
       right[i] === 0 && padding.some(([start, end]) => position + i >= start && position + i < end);
     const isHarmless = wrong.every((byte, i) => byte === right[i] || isPadding(i));
+    const intact = getOrMake(this.#intact, inode, () => disk.peek(path));
     disk.overwrite(path, position, wrong);
-    if (isHarmless) return null;
+    // A stale block can undo earlier damage.
+    if (isHarmless || Buffer.compare(disk.peek(path), intact) === 0) return null;
     const hasWrong = (each: string): boolean =>
       Buffer.compare(disk.peek(each).subarray(position, position + wrong.length), wrong) === 0;
     return { kind, path, position, remains: () => existing().some(hasWrong) };

@@ -59,6 +59,8 @@ export class Fleet {
   /** The time at which the last failing DNS lookup ends. Like a stopped node, it explains failed commands. */
   lookupFailsAtMs = -Infinity;
   #stoppedAtMs = -Infinity;
+  /** When a replica last learned that it is wrong. It then recalls its reads, which fails the backups that it sends. */
+  #recalledAtMs = -Infinity;
   #break: () => void = () => {};
   #hosts = 0;
   #streams = 0;
@@ -211,6 +213,7 @@ export class Fleet {
           this.note(`${what} fails with ${state}`);
           const isDisturbed =
             Math.max(this.calmAtMs, this.#stoppedAtMs, this.lookupFailsAtMs) + AFTERMATH_MS > beganAtMs;
+          if (codeOf(error) === "BACKUP_INTERRUPTED" && this.#recalledAtMs >= beganAtMs) continue;
           if (!isDisturbed || !PASSING_CODES.includes(codeOf(error))) {
             return this.abandon("commandsWork", `${what} has failed with ${state}`);
           }
@@ -234,7 +237,9 @@ export class Fleet {
       logger.error(fields, text);
       const isFalse = WRONG_CHECKSUM.test(text) || (DIVERGED.test(text) && !service.site.store.mayDiverge);
       if (isFalse) this.fail("replicasAgree", `${nameOf(service)} has logged: ${text}`);
-      if (text.startsWith("this replica differs")) service.site.onRebuild?.(service);
+      if (!text.startsWith("this replica differs")) return;
+      this.#recalledAtMs = this.clock.now();
+      service.site.onRebuild?.(service);
     };
     return { ...logger, error };
   }
