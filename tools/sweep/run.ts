@@ -5,6 +5,7 @@ import type { Intervention, ClusterAction } from "./plan/actions.js";
 import { Budget } from "./coverage/budget.js";
 import { scheduleClockFaults } from "./cluster/clock-faults.js";
 import { cleanUpMs } from "./plan/slow.js";
+import { forwardingMs } from "./plan/stress.js";
 import { checkNodeClocks, CLOCK_CHECK_MS } from "./workload/node-clocks.js";
 import { Coordination } from "./workload/coordination.js";
 import type { Coverage } from "./coverage/coverage.js";
@@ -204,11 +205,13 @@ class Run {
     // The leader learns only by a timeout that a stream's client has crashed, or that a late copy of a request has opened one.
     let streamsEndAt = hasWatches() ? clock.now() + STREAM_TIMEOUT_MS : undefined;
     while (clock.now() < (streamsEndAt ?? 0) && hasWatches()) await clock.sleep(LOOK_MS);
+    // The copies that a client has resent may still be queued on a thin link, and each of them is logged.
+    const copiesMs = plan.hidesLeader === true ? forwardingMs(plan) : 0;
     for (let covered = -1, until = 0; ;) {
       // Slow snapshots may follow one another, and each leaves its predecessor to be removed.
       const before = covered;
       covered = machines.reduce((sum, { kv }) => sum + (kv?.raft.status().lastIncludedIndex ?? 0), 0);
-      if (covered > before) until = clock.now() + LEFT_OVER_MS + cleanUpMs(plan);
+      if (covered > before) until = clock.now() + LEFT_OVER_MS + cleanUpMs(plan) + copiesMs;
       if (hasWatches()) until = Math.max(until, (streamsEndAt ??= clock.now() + STREAM_TIMEOUT_MS) + LEFT_OVER_MS);
       const left = leftOver(machines, plan);
       // A late message may have added to the log again.
