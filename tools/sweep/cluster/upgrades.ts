@@ -49,12 +49,15 @@ export class Upgrades implements ClusterObserver {
     this.#mayBeNew ||= stored.snapshot === null && stored.rows.length === 0;
   }
 
-  applied({ index, entry }: ClusterEventOf<"applied">): void {
+  applied({ server, index, entry }: ClusterEventOf<"applied">): void {
     if (index <= this.#lastApplied) return;
     this.#lastApplied = index;
     if (entry[0] === EntryKind.rules && entry.length === 4) {
       this.#version = entry[TaggedRulesEntryAt.clusterVersion];
-      const [pinned] = this.#mayBeNew ? [] : this.#pinned;
+      // A server that has been removed no longer holds the version back.
+      const members = this.#sim.cluster.machine(server).kv?.raft.members().committed.members;
+      const isMember = (each: number): boolean => members?.some(({ id }) => id === each) ?? true;
+      const pinned = this.#mayBeNew ? undefined : [...this.#pinned].find(isMember);
       const { upgradeFrom = 1 } = this.#sim.plan;
       if (pinned !== undefined && this.#version > upgradeFrom) {
         this.#fail(`entry ${index} begins version ${this.#version}, but server ${pinned} supports only ${upgradeFrom}`);
