@@ -35,6 +35,8 @@ export class Reserve {
   #draws = 0;
   /** The bytes that unfinished snapshots have written, and so no longer need. */
   #snapshotBytes = 0;
+  /** The writes in flight to other files than logs. */
+  readonly #otherWrites = new Set<Promise<number>>();
   #isClosed = false;
   /** Serializes the operations on the file. */
   #last: Promise<unknown> = Promise.resolve();
@@ -160,7 +162,9 @@ export class Reserve {
         if (isLog) return this.#append(step, bytes.length);
         if (isOwnSnapshot) count(position);
         const isTooLarge = (): boolean => isOwnSnapshot && position + bytes.length > this.maxSnapshotBytes();
-        return this.#withRoom(step, () => (isTooLarge() ? Infinity : 0), bytes.length);
+        const writing = this.#withRoom(step, () => (isTooLarge() ? Infinity : 0), bytes.length);
+        this.#otherWrites.add(writing);
+        return writing.finally(() => this.#otherWrites.delete(writing));
       };
     return {
       size: () => file.size(),
@@ -184,8 +188,11 @@ export class Reserve {
     const floor = (): number => Math.max(0, this.logFloor() - this.#snapshotBytes);
     const append = (): Promise<number> => this.#withRoom(step, floor, bytes);
     this.onLogWrite(bytes);
+    if (this.bytes >= floor()) return append();
+    // Space that is free now may have been drawn for a snapshot, whose write must get it first.
+    const appendLast = (): Promise<number> => Promise.allSettled(this.#otherWrites).then(append);
     // A fault of the reserve is not one of the log, so the write goes ahead either way.
-    return this.bytes >= floor() ? append() : this.fill(floor()).then(append, append);
+    return this.fill(floor()).then(appendLast, appendLast);
   }
 }
 

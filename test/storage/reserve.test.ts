@@ -1,0 +1,33 @@
+import { expect, test } from "vitest";
+
+import { Internal, poll } from "../../runtime/index.js";
+import { SimDisk, simulate } from "../../sim/index.js";
+import { Reserve } from "../../storage/index.js";
+
+const SNAPSHOT = new Uint8Array(40_000).fill(1);
+
+/** Writes all of `bytes`, which may take several short writes. */
+async function writeAll(file, bytes) {
+  for (let done = 0; done < bytes.length;) done += await file.write(bytes.subarray(done), done);
+}
+
+test("a log that is below its floor leaves a snapshot the space that it has drawn", async () => {
+  for (let seed = 1; seed <= 100; seed++) {
+    const outcomes = await simulate({ seed }, async (runtime) => {
+      const { clock, random } = runtime;
+      const disk = new SimDisk(runtime, { latency: () => random.int(1, 10) });
+      const reserve = new Reserve("/data", disk.mount());
+      await reserve.disk.makeDirectory("/data");
+      await (await reserve.disk.open("/data/wal-1.log", "create")).close();
+      const log = await reserve.disk.open("/data/wal-1.log", "existing");
+      const snapshot = await reserve.disk.open("/data/snapshot-1.data-1.tmp", "create");
+      await reserve.fill(SNAPSHOT.length);
+      reserve.logFloor = () => SNAPSHOT.length;
+      disk.faults.capacityBytes = disk[Internal.usedBytes];
+      const hasDrawn = poll(clock, { intervalMs: 1 }, () => reserve.bytes < SNAPSHOT.length);
+      const appending = hasDrawn.then(() => writeAll(log, new Uint8Array(20_000)));
+      return Promise.allSettled([writeAll(snapshot, SNAPSHOT), appending]);
+    });
+    expect(outcomes, `seed ${seed}`).toMatchObject([{ status: "fulfilled" }, { reason: { code: "ENOSPC" } }]);
+  }
+});
