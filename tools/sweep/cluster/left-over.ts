@@ -36,12 +36,19 @@ function leftIn({ host, kv, snapshotFiles, storage }: KvMachine, plan: Plan): st
   const [call] = host.handling;
   if (call !== undefined) return `is not done: ${call.describe()}`;
   // After a disk failure, old files are not removed until the next start.
-  if (snapshotFiles.length > 1 && storage.stats().health !== "failed") return `has kept ${snapshotFiles.join(" and ")}`;
+  const kept = withoutLastTransfer(snapshotFiles, storage.stats().snapshotIndex);
+  if (kept.length > 1 && storage.stats().health !== "failed") return `has kept ${kept.join(" and ")}`;
   const bytes = kv.raft.stateSize();
   // A snapshot ends at a command, so the no-ops and member changes after the last one stay in the log until the next command.
   const trailing = plan.members === undefined ? 0 : kv.raft.status().lastIndex - kv.lastApplied;
   const most = mostLogBytes(plan, storage.stats().snapshotBytes) + trailing * CONTROL_BYTES;
   return bytes > most ? `has a log of ${bytes} bytes, where ${most} would do` : null;
+}
+
+/** Leaves out the file of one unfinished transfer, which stays until the next one, or until a snapshot covers it. */
+function withoutLastTransfer(files: readonly string[], snapshotIndex: number): readonly string[] {
+  const partial = files.findLast((name) => Number(/^snapshot-(\d+)\.data\.tmp$/.exec(name)?.[1]) > snapshotIndex);
+  return files.filter((name) => name !== partial);
 }
 
 /** Returns the maximum log size. A log may exceed its limit by the latest writes, and in proportion to a snapshot's size. */
