@@ -4,7 +4,8 @@
 import { Backoff, forkRandom, type Runtime } from "../../runtime/index.js";
 import type { ShardMapState } from "../map.js";
 
-export type MapView = Pick<ShardMapState, "config" | "placements" | "identities" | "abandoned">;
+export type MapView = Pick<ShardMapState, "config" | "placements" | "identities" | "abandoned"> &
+  Partial<Pick<ShardMapState, "store">>;
 
 export interface DirectoryOptions {
   readonly runtime: Runtime;

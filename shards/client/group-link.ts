@@ -52,9 +52,12 @@ export class GroupLink {
     return new Client(this.#clientOptions, this.pool);
   }
 
-  /** Takes the group's addresses from a newer map. */
-  update(group: ShardGroup): void {
-    if (JSON.stringify(group) === JSON.stringify(this.#group)) return;
+  /**
+   * Takes the group's addresses from a newer map. If that `isRestored`, it connects anew even to the same addresses,
+   * because the old connection ignores those whose members have been removed.
+   */
+  update(group: ShardGroup, isRestored = false): void {
+    if (!isRestored && JSON.stringify(group) === JSON.stringify(this.#group)) return;
     const old = this.#ends;
     this.#group = group;
     this.pool.servers = this.#ends = this.#options.endsOf(group);

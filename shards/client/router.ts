@@ -55,6 +55,8 @@ export class Router implements CallRouter {
   /** For each shard, the epoch that its owner has refused, and when. */
   readonly #refused = new Map<number, { readonly epoch: number; readonly at: number }>();
   readonly #closing = new Set<Promise<void>>();
+  /** The store's id in the last map that was read. A restore changes it. */
+  #storeId: string | undefined;
   #waitingTicks = 0;
   #timer: TimerHandle | undefined;
   readonly #ends: Pick<Call, "resolve" | "reject"> = {
@@ -275,9 +277,11 @@ export class Router implements CallRouter {
       if (placement?.epoch !== epoch || (placement.to === null && now - at >= REFUSED_MS)) this.#refused.delete(shard);
     }
     const groups = groupsOf(view);
+    const isRestored = this.#storeId !== undefined && this.#storeId !== view.store?.id;
+    this.#storeId = view.store?.id;
     for (const target of this.#targets.values()) {
       const group = groups.get(target.link.name);
-      if (group !== undefined) target.link.update(group);
+      if (group !== undefined) target.link.update(group, isRestored);
       target.leftAt = group === undefined ? (target.leftAt ?? this.#options.runtime.clock.now()) : undefined;
       this.#recall(target, view.placements);
     }
