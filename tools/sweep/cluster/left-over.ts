@@ -47,7 +47,10 @@ function leftIn({ host, kv, snapshotFiles, storage }: KvMachine, plan: Plan): st
 
 /** Leaves out the file of one unfinished transfer, which stays until the next one, or until a snapshot covers it. */
 function withoutLastTransfer(files: readonly string[], snapshotIndex: number): readonly string[] {
-  const partial = files.findLast((name) => Number(/^snapshot-(\d+)\.data\.tmp$/.exec(name)?.[1]) > snapshotIndex);
+  const partial = files.findLast((name) => {
+    const [, index] = /^snapshot-(\d+)\.data\.tmp$/.exec(name) ?? [];
+    return Number(index) > snapshotIndex;
+  });
   return files.filter((name) => name !== partial);
 }
 
