@@ -5,7 +5,7 @@ import { silentLogger, type Logger } from "../../../transport/index.js";
 import { dnsDelayMs, INVARIANTS, type Invariant, type Violation } from "../index.js";
 import { SECRET } from "../nodes/index.js";
 import { Interruptions } from "./interruptions.js";
-import { nameOf, type Service, type Site, type Store } from "./inventory.js";
+import { nameOf, textOf, type Service, type Site, type Store } from "./inventory.js";
 import { FleetMachine } from "./machine.js";
 import type { FleetPlan } from "./plan.js";
 import { Pool } from "./pool.js";
@@ -192,7 +192,10 @@ export class Fleet {
     const what = `"${name}" on ${site.name}`;
     let state = "it has reported nothing";
     const attempt = async (signal: AbortSignal, onStep: () => void): Promise<T> => {
-      const client = this.connect(site, { secret });
+      // A new client needs the address of a present member, and the replacement of the only one may have finished.
+      const haveLeft = site.members.every((member) => member.isRemoved && this.pool.machineOf(member).node === null);
+      const successors = haveLeft ? Array.from(site.joiners, ({ address }) => textOf(address)) : [];
+      const client = this.connect(site, { secret, nodes: [...site.addresses, ...successors] });
       const report = (progress: string): void => {
         state = progress;
         onStep();
