@@ -17,6 +17,7 @@ const NO_DATA = new Uint8Array(0);
  */
 export function becomeLeader(state: PaxosState): void {
   state.preparedAt = -Infinity;
+  state.electedAt = state.now;
   const { adopted, log, term: ballot } = state;
   const chosenBefore = Math.max(state.chosenBefore, state.commitIndex);
   state.becomeLeader();

@@ -65,6 +65,8 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
   handover = 0;
 
   // Leaders, in phase 2.
+  /** @internal The time at which this server last became the leader. */
+  electedAt = -Infinity;
   /** For each instance not known to be chosen, a bit mask of the other servers that have voted in this ballot. */
   readonly acks = new Map<number, number>();
   /** Instances up to this one were chosen under earlier leaders. The learner fetches their values. */
