@@ -183,7 +183,8 @@ export abstract class ServerState<
     const { electionTimeoutMinMs: min, electionTimeoutMaxMs: max } = this.config;
     // A pre-vote needs no sync.
     const allowance = this.role === "precandidate" ? 0 : this.#voteTiming.allowanceMs;
-    this.electionDeadline = this.now + min + allowance + this.random.next() * (max - min + allowance);
+    const spread = max - min + allowance * this.#voteTiming.spreadFactor;
+    this.electionDeadline = this.now + min + allowance + this.random.next() * spread;
   }
 
   /**

@@ -9,6 +9,9 @@
 const MAX_VOTE_MS = 20_000;
 /** Up to this many leaders in a row may have a stale term by chance, as after a partition. */
 const MAX_STALE_LEADERS = 2;
+/** After this many slow syncs without a leader, each further one doubles the random part of the timer, up to a limit. */
+const MAX_PLAIN_SYNCS = 4;
+const MAX_SPREAD_FACTOR = 8;
 
 export class VoteTiming {
   /** The time that an election needs beyond its timeout. It is 0 again once this server knows a leader. */
@@ -18,6 +21,16 @@ export class VoteTiming {
   /** The number of leaders that this server has refused since it last knew one, and the term of the latest. */
   #staleLeaders = 0;
   #staleTerm = 0;
+  /** The number of slow syncs of this server's term or vote since it last knew a leader. */
+  #slowSyncs = 0;
+
+  /**
+   * The multiple of the allowance over which the timers are spread. Without pre-vote, all servers that time out during
+   * one candidate's sync split the vote, so a spread that is only as long as that sync can fail again and again.
+   */
+  get spreadFactor(): number {
+    return Math.min(2 ** Math.max(0, this.#slowSyncs - MAX_PLAIN_SYNCS), MAX_SPREAD_FACTOR);
+  }
 
   onRequested(term: number, now: number): void {
     this.#requestedAt.set(term, now);
@@ -29,6 +42,7 @@ export class VoteTiming {
 
   /** The voters' disks may well be as slow as this server's own. */
   onSlowSync(ms: number): void {
+    this.#slowSyncs++;
     this.#allow(ms);
   }
 
@@ -48,6 +62,7 @@ export class VoteTiming {
 
   onLeader(): void {
     this.#staleLeaders = 0;
+    this.#slowSyncs = 0;
     this.allowanceMs = 0;
     if (this.#requestedAt.size > 0) this.#requestedAt.clear();
   }

@@ -151,7 +151,7 @@ export const electionMutants: readonly Mutant[] = [
     edits: [
       [
         STATE,
-        "this.electionDeadline = this.now + min + allowance + this.random.next() * (max - min + allowance);",
+        "this.electionDeadline = this.now + min + allowance + this.random.next() * spread;",
         "this.electionDeadline = this.now + min + allowance;",
       ],
     ],
