@@ -70,7 +70,11 @@ test.each([
         expectEqual(is, was, op);
       }
       const query = randomQuery(random, stores[0].revision, false);
-      expectEqual(answerOf(stores[1], query), stores[0].query(query), query);
+      // An ended lease shows its terms until the replica has collected it, which each does at its own pace.
+      const [kind, key] = query;
+      const mayHaveEnded = kind === QueryKind.entry && stores[0].query([kind, key, 0]).length === 2;
+      const compared = (answer) => (mayHaveEnded ? answer.slice(0, 2) : answer);
+      expectEqual(compared(answerOf(stores[1], query)), compared(stores[0].query(query)), query);
       if (random.next() < 0.05) for (const store of stores) store.work?.();
       if (round % (rounds / 3) !== 0) continue;
       // Each restores the other's snapshot.
