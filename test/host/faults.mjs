@@ -25,8 +25,11 @@ export const FIRST_FAULTS = {
       assert.match(node.log, cause);
     };
     const useUpInodes = () => sh(`cd ${node.disk}; touch $(seq -f empty%g 500) 2>/dev/null || true`);
-    useUpInodes();
-    await until("the log names the inodes", () => node.log.includes("no free inodes"));
+    // A new node may still be replacing its node.json, which frees an inode. So the other program keeps taking them.
+    await until("the log names the inodes", () => {
+      useUpInodes();
+      return node.log.includes("no free inodes");
+    });
     assert.match((await kvraft("status")).output, /node 1: .* no free inodes/);
     await assert.rejects(operator.snapshot(node.id), /no free inodes/);
     await node.stop();
