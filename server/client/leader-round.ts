@@ -1,4 +1,4 @@
-import type { NodeStatus } from "../protocol/status.js";
+import { newestLeader, termIn, type NodeStatus } from "../protocol/status.js";
 
 /**
  * Resolves to the leader with the highest term among the nodes' answers, each of which is null for a node that is
@@ -10,16 +10,14 @@ export function leaderAmong(
   group: string,
 ): Promise<NodeStatus | undefined> {
   const statuses: NodeStatus[] = [];
-  const termOf = (status: NodeStatus): number => status.groups[group]?.term ?? 0;
-  const newestLeader = (): NodeStatus | undefined =>
-    statuses.filter((status) => status.groups[group]?.role === "leader").sort((a, b) => termOf(b) - termOf(a))[0];
   return new Promise((resolve, reject) => {
     const onAnswer = (status: NodeStatus | null): void => {
       if (status !== null) statuses.push(status);
-      const leader = newestLeader();
+      const leader = newestLeader(statuses, group);
       if (leader === undefined || 2 * statuses.length <= answers.length) return;
-      if (statuses.every((other) => termOf(other) <= termOf(leader))) resolve(leader);
+      if (statuses.every((other) => termIn(other, group) <= termIn(leader, group))) resolve(leader);
     };
-    Promise.all(answers.map((answer) => answer.then(onAnswer))).then(() => resolve(newestLeader()), reject);
+    const allAnswered = Promise.all(answers.map((answer) => answer.then(onAnswer)));
+    allAnswered.then(() => resolve(newestLeader(statuses, group)), reject);
   });
 }

@@ -13,7 +13,7 @@ import { NotPermittedError, SINCE, supports, VersionError, versionTooLow } from 
 import { nodeSettings, USERS_GROUP, type NodeAddress } from "../config/settings.js";
 import { CATCH_UP_TIMEOUT_MS, checkReadiness } from "../monitoring/readiness.js";
 import type { AdminReply, MemberReply } from "../protocol/admin.js";
-import { allGroups, type Sample } from "../protocol/status.js";
+import { newestLeader, type Sample } from "../protocol/status.js";
 import { isSilence, UnavailableError } from "../protocol/unavailable.js";
 import { changeOf, desiredOf, memberOf } from "../monitoring/group-views.js";
 import { loneFounderWarnings } from "../monitoring/lone-founders.js";
@@ -174,10 +174,8 @@ export class ClusterMembers {
     const reply = await poll(clock, { intervalMs: POLL_INTERVAL_MS, timeoutMs: giveUpAt - clock.now() }, async () => {
       const samples = await statuses(STATUS_TIMEOUT_MS);
       isTooOld = checkVersion(samples);
-      const termOf = ({ status }: Sample): number => allGroups(status)[USERS_GROUP]?.term ?? 0;
-      const [leader] = samples
-        .filter(({ status }) => allGroups(status)[USERS_GROUP]?.role === "leader")
-        .sort((a, b) => termOf(b) - termOf(a));
+      const answers = samples.flatMap(({ status }) => status ?? []);
+      const leader = newestLeader(answers, USERS_GROUP);
       call.state = isTooOld ? TOO_OLD : `${NO_LEADER}. ${errorsOf(samples)}`;
       if (leader !== undefined && !isTooOld && !call.isOver) {
         const accepted = await this.#ask(leader.id, request, call);

@@ -239,6 +239,17 @@ export function allGroups(status: NodeStatus | null): Readonly<Record<string, Gr
   return { ...status?.groups, ...(status?.system && { [USERS_GROUP]: status.system }) };
 }
 
+/** Returns a node's term in `group`, or 0 if it does not run that group. */
+export function termIn(status: NodeStatus, group: string): number {
+  return allGroups(status)[group]?.term ?? 0;
+}
+
+/** Returns the node that leads `group` in the highest term. A leader that is cut off may still claim an older one. */
+export function newestLeader(statuses: readonly NodeStatus[], group: string): NodeStatus | undefined {
+  const leaders = statuses.filter((status) => allGroups(status)[group]?.role === "leader");
+  return leaders.sort((a, b) => termIn(b, group) - termIn(a, group))[0];
+}
+
 /** Returns a copy of a status in which `change` has replaced each group, including an unlisted system group. */
 export function withGroups(status: NodeStatus, change: (name: string, group: GroupStatus) => GroupStatus): NodeStatus {
   const groups = Object.fromEntries(Object.entries(status.groups).map(([name, group]) => [name, change(name, group)]));
