@@ -5,6 +5,7 @@ import { describe, expect, test } from "vitest";
 import { RefusedMessageError, type RequestVoteReply } from "../../raft/core/index.js";
 import { CoreCluster } from "../harness/core/core-cluster.js";
 import { appendEntries, appendReply, requestVote, terms } from "../harness/core/core-messages.js";
+import { SEED } from "../harness/runner/depth.js";
 
 const granted = (reply: unknown): boolean => (reply as RequestVoteReply).granted;
 
@@ -21,6 +22,33 @@ describe("election timers (§5.2)", () => {
     }
     expect(drawn.size).toBeGreaterThan(190);
     expect(Math.max(...drawn) - Math.min(...drawn)).toBeGreaterThan(130);
+  });
+
+  test("timeouts spread out after four failed elections on a slow disk, up to a limit and until a leader is known", () => {
+    const syncMs = 3000;
+    const config = { preVote: false, electionTimeoutMinMs: 300, electionTimeoutMaxMs: 450 };
+    const cluster = new CoreCluster(3, { config, seed: SEED });
+    const { state } = cluster.core(0);
+    const drawTimeout = (): number => {
+      state.resetElectionTimer();
+      return state.electionDeadline - cluster.now;
+    };
+    /** Starts an election that gets no reply. Returns the range of the timeouts that may follow, in syncs. */
+    const spreadAfterElection = (): number => {
+      cluster.holdDisk(0);
+      cluster.now = state.electionDeadline;
+      cluster.tick(0);
+      cluster.now += syncMs;
+      cluster.releaseDisk(0);
+      const timeouts = Array.from({ length: 500 }, drawTimeout);
+      expect(Math.min(...timeouts)).toBeGreaterThan(syncMs);
+      return Math.round((Math.max(...timeouts) - Math.min(...timeouts)) / syncMs);
+    };
+    // Each server that times out during a candidate's sync splits the vote, so a range of one sync can fail for minutes.
+    expect(Array.from({ length: 9 }, spreadAfterElection)).toEqual([1, 1, 1, 1, 2, 4, 8, 8, 8]);
+    cluster.ask(0, appendEntries({ term: state.term, leader: 1 }));
+    expect(drawTimeout()).toBeLessThan(450);
+    expect(spreadAfterElection()).toBe(1);
   });
 
   test("an append or a granted vote resets the election timer, and a denied vote does not", () => {

@@ -29,6 +29,22 @@ describe("a restored sharded store", () => {
   );
 
   test(
+    "takes a connected client back to a group's address whose node had been removed",
+    restoreStory(async (nodes) => {
+      const client = await nodes.startStore();
+      await fill(client.clerk);
+      const backup = await collect(client.backup());
+      // The client follows the group to node 4 without reading the map, so its map has the same addresses as the restored one.
+      await nodes.machines.join(4, {}, [2]);
+      await nodes.connect([2]).members.replace(2, nodes.machines.addressOf(4));
+      await nodes.sleep(1000);
+      await nodes.stop(1, 2, 3, 4);
+      await (await nodes.restore(backup, OLD)).startAll();
+      expect(await valuesOf(client.clerk)).toEqual(["saved"]);
+    }),
+  );
+
+  test(
     "creates its first shards above the old store's tokens",
     restoreStory(async (nodes) => {
       await nodes.start([1]);

@@ -56,6 +56,24 @@ test(
 );
 
 test(
+  "the address keeper waits for its write of a group's identity with syncs of 3 s",
+  restoreStory(async (nodes) => {
+    const [, east] = await Promise.all([nodes.start([1]), nodes.start([2], { maxClusterVersion: 2 })]);
+    const client = nodes.connect([1]);
+    await client.shards.init({ count: SHARDS });
+    await client.shards.join("east", east);
+    expect(await recorded(client)).toEqual({});
+    await nodes.stop(2);
+    for (const id of [1, 2]) nodes.machines.machine(id).timing.extraSyncMs = 3000;
+    await nodes.start([2]);
+    await nodes.sleep(90_000);
+    expect(await recorded(client)).toEqual({ east: identityOf(nodes, 2) });
+    // A write that has timed out commits too, so only this message shows that the keeper has waited for it.
+    expect(nodes.log).toContain("1: the shard map has the identity of group east");
+  }),
+);
+
+test(
   "strangers at most addresses of a group get no call, no user and no place in the map",
   restoreStory(async (nodes) => {
     await nodes.start([1]);
