@@ -86,7 +86,7 @@ async function expectOnEveryNode(cluster: MixedCluster, groups: readonly Stored[
   const expectGroup = async ({ group, samples, views }: Stored): Promise<void> => {
     const client = cluster.clientOf(current, { group });
     for (const id of cluster.ids) {
-      await makeLeader(client, id);
+      expect(await client.transferLeadership(id)).toBe(id);
       for (const [i, sample] of samples.entries()) await expectSample(client.clerk, sample, views[i]!);
     }
   };

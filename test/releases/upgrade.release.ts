@@ -147,7 +147,7 @@ test.each(
     // The attempt has done no harm to the node's data.
     cluster.scripts.set(1, current.script);
     await cluster.start(1);
-    await makeLeader(client, 1);
+    expect(await client.transferLeadership(1)).toBe(1);
     expect(await client.clerk.get("key", LIMIT)).toBe("old, new");
   },
 );
