@@ -24,8 +24,12 @@ export class BusyError extends errorOf("BUSY") {
 const COOLDOWN_FACTOR = 9;
 const MIN_COOLDOWN_MS = 100;
 const MAX_COOLDOWN_MS = 5000;
-/** One long cooldown in this time is waived, so that a single slow command does not make the next one time out. */
+/**
+ * A token bucket waives some long cooldowns, so that a single slow command does not make the next one time out. It
+ * gains one waiver in each interval, and holds two, because a transfer and its retry are two commands.
+ */
 const WAIVER_INTERVAL_MS = 30_000;
+const MAX_WAIVERS = 2;
 /** A shorter cooldown needs no waiver. */
 const HARMLESS_COOLDOWN_MS = 2000;
 /** A command holds the queue at most this long, so that the snapshot of a large state does not block all others for minutes. */
@@ -61,7 +65,8 @@ export class Access {
   /** Resolves when the last queued operator command has finished. */
   #queueTail: Promise<void> = Promise.resolve();
   #cooldownUntilMs = 0;
-  #waivedAtMs = -Infinity;
+  /** The time at which the bucket of waivers is full again. */
+  #waiversFullAtMs = -Infinity;
   #waiting = 0;
 
   /** `readUsers` is a linearizable read. By default it reads `users`, which is right only without other nodes. */
@@ -124,8 +129,9 @@ export class Access {
 
   #cooldownAfter(busyMs: number, now: number): number {
     const ms = Math.min(Math.max(COOLDOWN_FACTOR * busyMs, MIN_COOLDOWN_MS), MAX_COOLDOWN_MS);
-    if (ms <= HARMLESS_COOLDOWN_MS || now < this.#waivedAtMs + WAIVER_INTERVAL_MS) return ms;
-    this.#waivedAtMs = now;
+    const refillMs = Math.max(0, this.#waiversFullAtMs - now) + WAIVER_INTERVAL_MS;
+    if (ms <= HARMLESS_COOLDOWN_MS || refillMs > MAX_WAIVERS * WAIVER_INTERVAL_MS) return ms;
+    this.#waiversFullAtMs = now + refillMs;
     return MIN_COOLDOWN_MS;
   }
 
