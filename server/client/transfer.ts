@@ -1,5 +1,5 @@
 // An operator's transfer of leadership. The leader takes no writes during a transfer, so it gives up soon. The caller
-// waits longer for a target that is only paused, or that is still syncing its vote.
+// waits longer for a target that is only paused, is catching up, or is still syncing its vote.
 
 import { KvraftError, poll, type Clock } from "../../runtime/index.js";
 import { allGroups, type Sample } from "../protocol/status.js";
@@ -40,6 +40,7 @@ async function takesOverLate({ clock, group, request, targets }: TransferRoute, 
   const failedAtMs = clock.now();
   const limits = { intervalMs: POLL_MS, timeoutMs: Math.min(deadline - failedAtMs, STALL_MS) };
   let hasRetried = false;
+  let backlogEnd = Infinity;
   const outcome = await poll(clock, limits, async (leftMs) => {
     if (leftMs <= 0) return undefined;
     const samples = await targets(Math.min(leftMs, STATUS_TIMEOUT_MS));
@@ -49,11 +50,13 @@ async function takesOverLate({ clock, group, request, targets }: TransferRoute, 
     if (roles.includes("candidate")) return undefined;
     if (samples.every(({ status }) => status === null))
       return samples.some(({ error }) => isSilence(error ?? "")) ? undefined : "failed";
-    // A target that answers at once was not paused, so another attempt would only stall the writes again.
-    if (hasRetried || clock.now() - failedAtMs < POLL_MS) return "failed";
+    if (hasRetried) return "failed";
+    // Another attempt would only stall the writes again until the target has stored the entries that it lacked.
+    const followers = replicas.filter(({ leader, isCaughtUp }) => leader !== null && isCaughtUp !== false);
+    backlogEnd = Math.min(backlogEnd, ...followers.map(({ lastIndex }) => lastIndex));
     // A target that resumes with an outdated log campaigns and loses, and then any node may be elected.
-    const [leader] = replicas.flatMap((replica) => replica.leader ?? []);
-    if (leader === undefined) return undefined;
+    const leader = followers.find(({ durableIndex }) => durableIndex >= backlogEnd)?.leader ?? null;
+    if (leader === null) return undefined;
     try {
       await request({ leader, ageMs: clock.now() - failedAtMs });
       return "done";

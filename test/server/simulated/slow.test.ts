@@ -13,24 +13,7 @@ import { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import { silentLogger } from "../../../transport/index.js";
 import { FIXED_SEED, seedsOf } from "../../harness/runner/depth.js";
 import { Pool } from "../../harness/sim/pool.js";
-
-const LONG = { timeoutMs: 300_000 };
-
-const withCluster = (options, tell, seed = FIXED_SEED) =>
-  simulate({ seed, limitMs: 3_600_000 }, async (runtime) => {
-    const { clock } = runtime;
-    const cluster = await NodeCluster.start(runtime, options);
-    const client = cluster.connect();
-    await client.clerk.put("k", "first");
-    await clock.sleep(2000);
-    const leader = (await cluster.leader()).id;
-    const others = cluster.ids.filter((id) => id !== leader);
-    const slowDown = (ms, ...ids) => ids.forEach((id) => (cluster.machine(id).timing.extraSyncMs = ms));
-    const keepWriting = async () => {
-      for (;;) await Promise.all([client.clerk.increment("n"), clock.sleep(200)]);
-    };
-    return tell({ cluster, client, clock, leader, others, slowDown, keepWriting, pool: new Pool(cluster) });
-  });
+import { LONG, withCluster } from "./slow-cluster.js";
 
 /** Checks that all logs stop growing. A background task that always times out would repeat its write without end. */
 async function expectRest({ running, runtime: { clock } }) {
@@ -198,7 +181,7 @@ test("with syncs of 3 s, a group that is lost is abandoned", () =>
     await client.shards.join("b", [pool.at(1), pool.at(2), pool.at(3)]);
     slowDown(3000, 1, 2, 3);
     for (const id of [4, 5, 6]) cluster.crash(id);
-    await client.shards.leave("a", { abandon: true, empty: true, ...LONG });
+    await client.shards.leave("a", { abandon: true, ...LONG });
     await expectRest(cluster);
   }));
 

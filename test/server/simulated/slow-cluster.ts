@@ -1,0 +1,24 @@
+// A running cluster with a leader and a client, whose disks a test can slow down.
+
+import { simulate } from "../../../sim/index.js";
+import { NodeCluster } from "../../../tools/sweep/nodes/index.js";
+import { FIXED_SEED } from "../../harness/runner/depth.js";
+import { Pool } from "../../harness/sim/pool.js";
+
+export const LONG = { timeoutMs: 300_000 };
+
+export const withCluster = (options, tell, seed = FIXED_SEED) =>
+  simulate({ seed, limitMs: 3_600_000 }, async (runtime) => {
+    const { clock } = runtime;
+    const cluster = await NodeCluster.start(runtime, options);
+    const client = cluster.connect();
+    await client.clerk.put("k", "first");
+    await clock.sleep(2000);
+    const leader = (await cluster.leader()).id;
+    const others = cluster.ids.filter((id) => id !== leader);
+    const slowDown = (ms, ...ids) => ids.forEach((id) => (cluster.machine(id).timing.extraSyncMs = ms));
+    const keepWriting = async () => {
+      for (;;) await Promise.all([client.clerk.increment("n"), clock.sleep(200)]);
+    };
+    return tell({ cluster, client, clock, leader, others, slowDown, keepWriting, pool: new Pool(cluster) });
+  });

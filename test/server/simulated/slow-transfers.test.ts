@@ -1,0 +1,87 @@
+// @module-tag slow
+// Transfers to a target that answers at once, but whose log lags for longer than the leader waits.
+
+import { describe, expect, test, vi } from "vitest";
+
+import { ENGINE_NAMES } from "../../../server/config/settings.js";
+import { LONG, withCluster } from "./slow-cluster.js";
+
+async function stallTarget({ cluster, client, clock, others: [target] }, ms) {
+  cluster.machine(target).timing.hungUntil = clock.now() + ms;
+  await client.clerk.put("k", "missed");
+}
+
+const LAGS = {
+  "its disk stalls for 3 s": (world) => stallTarget(world, 3000),
+
+  async "it has just restarted on a slow disk"({ cluster, client, slowDown, others: [target] }) {
+    cluster.crash(target);
+    await client.clerk.put("k", "missed");
+    slowDown(1500, target);
+    await cluster.start(target);
+  },
+
+  async "all disks have just become slow"({ client, clock, slowDown }) {
+    slowDown(3000, 1, 2, 3);
+    void client.clerk.put("k", "in flight");
+    await clock.sleep(20);
+  },
+};
+
+describe.each(ENGINE_NAMES)("%s", (engine) => {
+  describe.each([
+    ["client", "idle"],
+    ["client", "loaded"],
+    ["node", "loaded"],
+  ])("a %s's transfer in a cluster that is %s", (caller, load) => {
+    test.each(Object.keys(LAGS))("waits for the target if %s", (lag) =>
+      withCluster({ settings: { engine } }, async (world) => {
+        const { cluster, client, clock, leader, others } = world;
+        const [target] = others;
+        if (load === "loaded") void world.keepWriting();
+        await LAGS[lag](world);
+        if (caller === "node") await cluster.node(leader).transferLeadership("kv", target);
+        else await client.transferLeadership(target, LONG);
+        await clock.sleep(15_000);
+        expect((await cluster.leader()).id).toBe(target);
+      }),
+    );
+  });
+});
+
+test("the default timeout outlasts a target's disk that stalls for 3 s", () =>
+  withCluster({}, async (world) => {
+    const [target] = world.others;
+    await stallTarget(world, 3000);
+    expect(await world.client.transferLeadership(target)).toBe(target);
+  }));
+
+test("a target whose disk hangs for good fails the transfer, and stalls the writes only once", () =>
+  withCluster({}, async (world) => {
+    const attempts = vi.spyOn(world.cluster.node(world.leader), "transferOnce");
+    await stallTarget(world, 600_000);
+    await expect(world.client.transferLeadership(world.others[0])).rejects.toMatchObject({ code: "TRANSFER_FAILED" });
+    expect(attempts).toHaveBeenCalledOnce();
+  }));
+
+test("a slow transfer with a slow retry does not make the next call time out", () =>
+  withCluster({}, async (world) => {
+    const { client, leader, others } = world;
+    await LAGS["it has just restarted on a slow disk"](world);
+    await client.transferLeadership(others[0], LONG);
+    expect((await client.snapshot(leader, { timeoutMs: 2000 })).groups.kv.snapshotIndex).toBeGreaterThan(0);
+  }));
+
+test("a flood of slow transfers is still spaced by the cooldown", () =>
+  withCluster({}, async ({ cluster, client, clock, leader, others: [dead] }) => {
+    const attempts = vi.spyOn(cluster.node(leader), "transferOnce");
+    cluster.crash(dead);
+    const flood = async () => {
+      for (;;) await client.transferLeadership(dead, LONG).catch(() => {});
+    };
+    for (let i = 0; i < 8; i++) void flood();
+    await clock.sleep(120_000);
+    // An attempt and its cooldown take 6 s, and each waiver makes room for less than one more.
+    expect(attempts.mock.calls.length).toBeGreaterThanOrEqual(20);
+    expect(attempts.mock.calls.length).toBeLessThanOrEqual(26);
+  }));
