@@ -73,7 +73,8 @@ async function moveToKvraft(): Promise<void> {
   servers = start.trim().split("\n").map(serve);
   for (const node of servers) await node.prints("listens on");
   // A busy machine may take longer for the first election than a command waits.
-  for (const line of addUsers.trim().split("\n")) await shell(`${line} --timeout 60s`);
+  await shell("npx kvraft user list --config kvraft.json --timeout 60s");
+  for (const line of addUsers.trim().split("\n")) await shell(line);
   await startApi(3);
 }
 
