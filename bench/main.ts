@@ -47,6 +47,10 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     about: "openStore beside SQLite and lmdb",
     programs: [new URL("./embedded.js", import.meta.url)],
   },
+  "small-store": {
+    about: "the memory and the restart of a store with 100 keys, after a million writes",
+    programs: [new URL("./small-store.js", import.meta.url)],
+  },
   full: {
     about: "the peak memory of a full node under load, for each class of keys",
     programs: [new URL("./full.js", import.meta.url)],

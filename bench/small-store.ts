@@ -1,0 +1,102 @@
+/** Measures the memory and the restart of an `openStore` with 100 keys, after about a million writes. See --help. */
+import { execFileSync } from "node:child_process";
+import { cpSync, mkdirSync, mkdtempSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { parseArgs } from "node:util";
+
+import { beginBenchmark } from "./lib/command.js";
+import { grouped, markdownTable, percentile } from "./lib/figures.js";
+import type { StepOptions, StepResults } from "./lib/small-store-step.js";
+
+const STEP = fileURLToPath(new URL("./lib/small-store-step.js", import.meta.url));
+const PUTS = 1_000_000;
+const IDLE_SECONDS = 90;
+const SMALL_HISTORY_BYTES = 100_000;
+const SMALL_HEAP_FLAGS = ["--max-semi-space-size=4", "--heap-growing-percent=30"];
+/** The time of a replay depends on where the kill falls between two snapshots. These counts span one such interval. */
+const INCREMENTS = [960_000, 1_020_000, 1_080_000, 1_140_000];
+const ROUNDS = 5;
+
+const HELP = `npm run bench -- small-store [options]
+
+  --parts memory,restart   the memory under puts, and a start after a kill beside one after a close
+  --dir build/bench        where the data are, on a disk; removed afterwards
+`;
+
+const { values: options } = parseArgs({
+  options: {
+    parts: { type: "string", default: "memory,restart" },
+    dir: { type: "string", default: "build/bench" },
+    help: { type: "boolean", default: false },
+  },
+});
+beginBenchmark(options, HELP);
+
+function run<Name extends keyof StepResults>(
+  name: Name,
+  step: StepOptions,
+  nodeFlags: readonly string[] = [],
+): StepResults[Name] {
+  const args = [...nodeFlags, STEP, name, JSON.stringify(step)];
+  return JSON.parse(execFileSync(process.execPath, args, { encoding: "utf8" })) as StepResults[Name];
+}
+
+function measureMemory(): string[][] {
+  const usual = run("put", { store: {}, writes: PUTS, idleMs: IDLE_SECONDS * 1000 }, ["--expose-gc"]);
+  const smallHistory = run("put", { store: { maxHistoryBytes: SMALL_HISTORY_BYTES }, writes: PUTS });
+  const smallHeap = run("put", { store: {}, writes: PUTS }, SMALL_HEAP_FLAGS);
+  const megabytes = (bytes: number): string => grouped(bytes / 1e6);
+  const peakOf = ({ peakBytes, cpuMs }: StepResults["put"]): string[] => [megabytes(peakBytes), grouped(cpuMs)];
+  return [
+    ["", "MB", "CPU ms"],
+    ["before the puts", megabytes(usual.startBytes)],
+    ["peak", ...peakOf(usual)],
+    [`after ${IDLE_SECONDS} idle seconds`, megabytes(usual.idleBytes)],
+    ["live data", megabytes(usual.liveBytes)],
+    [`peak, with maxHistoryBytes: ${SMALL_HISTORY_BYTES}`, ...peakOf(smallHistory)],
+    [`peak, with node ${SMALL_HEAP_FLAGS.join(" ")}`, ...peakOf(smallHeap)],
+  ];
+}
+
+/** Each round starts twice from a copy of the killed store. Returns a row with the medians. */
+function restartAfter(writes: number, folder: string): string[] {
+  const original = mkdtempSync(join(folder, "killed-"));
+  run("increment", { store: { dataDir: original }, writes });
+  const pairs = Array.from({ length: ROUNDS }, () => {
+    const dataDir = mkdtempSync(join(folder, "copy-"));
+    // The directory's lock is a socket, which cannot be copied.
+    cpSync(original, dataDir, { recursive: true, filter: (path) => !path.endsWith(".sock") });
+    const killed = run("start", { store: { dataDir }, writes });
+    const closed = run("start", { store: { dataDir }, writes });
+    rmSync(dataDir, { recursive: true });
+    return { killed, closed };
+  });
+  const medianOf = (pick: (pair: (typeof pairs)[number]) => number): number => percentile(pairs.map(pick), 0.5);
+  return [
+    grouped(writes),
+    grouped(medianOf(({ killed }) => killed.ms)),
+    grouped(medianOf(({ closed }) => closed.ms)),
+    medianOf(({ killed, closed }) => killed.ms / closed.ms).toFixed(1),
+    medianOf(({ killed, closed }) => killed.cpuMs / closed.cpuMs).toFixed(1),
+  ];
+}
+
+function measureRestart(): string[][] {
+  mkdirSync(options.dir, { recursive: true });
+  const folder = mkdtempSync(join(options.dir, "small-store-"));
+  process.once("exit", () => rmSync(folder, { recursive: true, force: true }));
+  return [
+    ["increments", "ms after a kill", "ms after a close", "ratio", "ratio of CPU time"],
+    ...INCREMENTS.map((writes) => restartAfter(writes, folder)),
+  ];
+}
+
+const PARTS = { memory: measureMemory, restart: measureRestart };
+const parts = options.parts.split(",") as (keyof typeof PARTS)[];
+const unknown = parts.find((part) => !Object.hasOwn(PARTS, part));
+if (unknown !== undefined) {
+  console.error(`there is no part "${unknown}"\n\n${HELP}`);
+  process.exit(2);
+}
+for (const part of parts) console.log(`${markdownTable(PARTS[part]())}\n`);
