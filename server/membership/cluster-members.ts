@@ -61,6 +61,8 @@ const REQUEST_TIMEOUT_MS = 10_000;
 const STATUS_TIMEOUT_MS = 1000;
 /** How long a change waits for a silent node before it is refused, and how long a list does. */
 const STALL_MS = 10_000;
+/** The leader reconnects with backoff, so for this long it may still report a node as down that has restarted. */
+const RECONNECT_MS = 1500;
 const LIST_STALL_MS = 3000;
 const POLL_INTERVAL_MS = 100;
 
@@ -202,7 +204,10 @@ export class ClusterMembers {
       // A node that stays silent must give this refusal, so the next attempt has to end within the caller's time.
       const attemptMs = clock.now() - sentAtMs + 2 * STATUS_TIMEOUT_MS;
       call.retriesUntilMs = Math.min(call.retriesUntilMs ?? Infinity, clock.now() + STALL_MS);
-      if (!isSilence(reply.message) || clock.now() + attemptMs > call.retriesUntilMs)
+      call.refusedAtMs ??= clock.now();
+      const isUnconnected = refusal === "NO_MAJORITY" && reply.message.includes("cannot connect");
+      const mayPass = isSilence(reply.message) || (isUnconnected && sentAtMs < call.refusedAtMs + RECONNECT_MS);
+      if (!mayPass || clock.now() + attemptMs > call.retriesUntilMs)
         throw new MemberChangeError(refusal, reply.message);
     }
     if (reply.code === "NOT_PERMITTED") throw new NotPermittedError(reply.message);
@@ -246,6 +251,8 @@ interface Call {
   state: string;
   /** Until when a refusal over a silent node is retried. */
   retriesUntilMs?: number;
+  /** The time of the first refusal. */
+  refusedAtMs?: number;
 }
 
 interface Goal {

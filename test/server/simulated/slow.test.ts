@@ -414,3 +414,15 @@ test("the first change of members waits for a slow disk, but not for a hung one"
     cluster.machine(hung).timing.hungUntil = clock.now() + 600_000;
     expect((await client.members.remove(hung, { wait: false, timeoutMs: 10_000 })).isNew).toBe(true);
   }));
+
+test.each([0, 300, 600, 900])("a voter that has just restarted after %i ms does not count as dead", (downMs) =>
+  withCluster({}, async ({ cluster, client, clock, slowDown }) => {
+    const leader = await cluster.leader("users");
+    const [restarted, removed] = cluster.ids.filter((id) => id !== leader.id);
+    cluster.crash(restarted);
+    await clock.sleep(downMs);
+    slowDown(1500, restarted);
+    await cluster.start(restarted);
+    expect((await client.members.remove(removed, LONG)).members).toHaveLength(2);
+  }),
+);
