@@ -54,9 +54,11 @@ export function makeNodeService(node: NodeActions, access: Access, rotation: Pic
     Transfer: (args: unknown, caller) => {
       const [group, target] = parse(args);
       const what = `transfer leadership of group ${quote(group)} to ${target === null ? "another node" : `node ${target}`}`;
-      const [, , third] = args as unknown[];
-      const ageMs = typeof third === "number" ? third : undefined;
-      const act = (): Promise<void> => node.transferOnce(group, target ?? undefined, ageMs);
+      const [, , sentAgeMs] = args as unknown[];
+      const act = (queuedMs: number): Promise<void> => {
+        const ageMs = typeof sentAgeMs === "number" ? sentAgeMs + queuedMs : undefined;
+        return node.transferOnce(group, target ?? undefined, ageMs);
+      };
       return toReply(group, () => access.operate(caller, what, act));
     },
     Snapshot: (args: unknown, caller) => {

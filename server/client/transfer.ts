@@ -2,7 +2,7 @@
 // waits longer for a target that is only paused, is catching up, or is still syncing its vote.
 
 import { KvraftError, poll, type Clock } from "../../runtime/index.js";
-import { allGroups, type Sample } from "../protocol/status.js";
+import { allGroups, type GroupStatus, type NodeStatus, type Sample } from "../protocol/status.js";
 import { isSilence } from "../protocol/unavailable.js";
 
 const STALL_MS = 10_000;
@@ -25,7 +25,10 @@ export interface TransferRoute {
   readonly targets: (timeoutMs: number) => Promise<readonly Pick<Sample, "status" | "error">[]>;
 }
 
-/** Resolves once the leader has given way. @throws the leader's first refusal, by `deadline` at the latest */
+/**
+ * Resolves once the leader has given way.
+ * @throws the leader's first refusal, by `deadline` at the latest; TimeoutError if an attempt is in flight by then
+ */
 export async function transfer(route: TransferRoute, deadline: number): Promise<void> {
   try {
     await route.request();
@@ -44,7 +47,7 @@ async function takesOverLate({ clock, group, request, targets }: TransferRoute, 
   const outcome = await poll(clock, limits, async (leftMs) => {
     if (leftMs <= 0) return undefined;
     const samples = await targets(Math.min(leftMs, STATUS_TIMEOUT_MS));
-    const replicas = samples.flatMap(({ status }) => (status && allGroups(status)[group]) ?? []);
+    const replicas = samples.flatMap(({ status }) => (status && voterOf(status, group)) ?? []);
     const roles = replicas.map(({ role }) => role);
     if (roles.includes("leader")) return "done";
     if (roles.includes("candidate")) return undefined;
@@ -61,10 +64,18 @@ async function takesOverLate({ clock, group, request, targets }: TransferRoute, 
       await request({ leader, ageMs: clock.now() - failedAtMs });
       return "done";
     } catch (error) {
-      if (!(error instanceof KvraftError)) throw error;
+      // A retry that is still in flight may yet succeed, so the first refusal would mislead the caller.
+      if (!(error instanceof KvraftError) || error.code === "TIMEOUT") throw error;
       hasRetried = error.code !== "NOT_LEADER";
       return undefined;
     }
   });
   return outcome === "done";
+}
+
+/** Returns a node's replica of `group`, unless that is a learner, which cannot take over. */
+function voterOf(status: NodeStatus, group: string): GroupStatus | undefined {
+  const replica = allGroups(status)[group];
+  const isLearner = replica?.members?.members.some(({ id, isVoter }) => id === status.id && !isVoter);
+  return isLearner ? undefined : replica;
 }

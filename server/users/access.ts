@@ -90,20 +90,21 @@ export class Access {
   /**
    * Runs an operator command. Commands run one at a time with a cooldown after each, so that no number of them can keep the
    * cluster busy. Calls from other nodes skip the queue. A command that `isCheap` spends its time waiting for other nodes, so it
-   * gets the shortest cooldown.
+   * gets the shortest cooldown. `act` gets the time for which the command has waited for its turn.
    * @throws NotPermittedError, BusyError
    */
   async operate<T>(
     caller: Caller | undefined,
     what: string,
-    act: () => Promise<T>,
+    act: (queuedMs: number) => Promise<T>,
     { isCheap = false } = {},
   ): Promise<T> {
-    if (caller === undefined) return act();
+    if (caller === undefined) return act(0);
     if (caller.role === "node") {
       this.audit.recordOnce(caller, what);
-      return act();
+      return act(0);
     }
+    const queuedAt = this.#clock.now();
     await this.#requireOperator(caller, what);
     if (this.#waiting >= MAX_WAITING)
       throw new BusyError(`${MAX_WAITING} operator commands are already queued; try again later`);
@@ -111,7 +112,7 @@ export class Access {
     const startedAt = this.#clock.now();
     const timer = this.#clock.setTimeout(end, MAX_HOLD_MS);
     try {
-      const result = await act();
+      const result = await act(startedAt - queuedAt);
       this.audit.record(caller, what);
       return result;
     } catch (error) {

@@ -85,3 +85,48 @@ test("a flood of slow transfers is still spaced by the cooldown", () =>
     expect(attempts.mock.calls.length).toBeGreaterThanOrEqual(20);
     expect(attempts.mock.calls.length).toBeLessThanOrEqual(26);
   }));
+
+test("a retry that has waited for a cooldown does not undo a later transfer", () =>
+  withCluster({}, async (world) => {
+    const { cluster, client, clock, others } = world;
+    const [stalled, chosen] = others;
+    const second = cluster.connect();
+    await stallTarget(world, 3000);
+    const earlier = client.transferLeadership(stalled, LONG).catch((error) => error.code);
+    await clock.sleep(1200);
+    await second.transferLeadership(chosen);
+    await second.clerk.put("k", "later");
+    await clock.sleep(1000);
+    // The cooldown after this snapshot outlasts the stall.
+    cluster.machine(chosen).timing.hungUntil = clock.now() + 200;
+    await second.snapshot(chosen);
+    expect(await earlier).toBe("TRANSFER_FAILED");
+    expect((await cluster.leader()).id).toBe(chosen);
+  }));
+
+test.each(["client", "node"])("a %s whose time ends during the retry learns that it may yet take effect", (caller) =>
+  withCluster({}, async (world) => {
+    const { cluster, client, clock, leader, others } = world;
+    const [target] = others;
+    const limits = { timeoutMs: 4000 };
+    void world.keepWriting();
+    await LAGS["it has just restarted on a slow disk"](world);
+    const transferring =
+      caller === "node"
+        ? cluster.node(leader).transferLeadership("kv", target, limits)
+        : client.transferLeadership(target, limits);
+    await expect(transferring).rejects.toMatchObject({ code: "TIMEOUT", maybeApplied: true });
+    await clock.sleep(10_000);
+    expect((await cluster.leader()).id).toBe(target);
+  }),
+);
+
+test("a transfer without a target waits for a voter, although a learner is up to date", () =>
+  withCluster({ spares: 1 }, async ({ cluster, client, clock, others }) => {
+    await cluster.join(4);
+    await client.members.add(cluster.addressOf(4), { learner: true });
+    for (const id of others) cluster.machine(id).timing.hungUntil = clock.now() + 3000;
+    void client.clerk.put("k", "in flight");
+    await clock.sleep(20);
+    expect(others).toContain(await client.transferLeadership(undefined, LONG));
+  }));
