@@ -332,7 +332,9 @@ export class Discovery {
       const hasChanged = listed !== null && listed.generation > 0 && nodeId !== undefined;
       const isListed = listed?.members.some((member) => seed.isAt(member));
       // Without a live connection, `nodeId` is that of the last node at the address, which a new member may have taken since.
-      const hasSuccessor = isListed === true && !seed.end.isResponsive && seed.address.id === undefined;
+      // A new connection may lead to a member that only a newer list names, so it must last until its node has sent one.
+      const isUnsure = !seed.end.isResponsive || this.#asking.has(seed);
+      const hasSuccessor = isListed === true && isUnsure && seed.address.id === undefined;
       seed.isRemoved = hasChanged && !hasSuccessor && !listed.members.some(({ id }) => id === nodeId);
       if (isListed === true) this.#advertised.add(seed);
       if (isListed !== undefined) seed.isRetired = !isListed && this.#advertised.has(seed);
