@@ -113,10 +113,11 @@ function tryNextSource(state: PaxosState): void {
  * Whether a new leader has failed to fetch the values up to `chosenBefore` from any server: the one that reported them as
  * chosen is down, or has restarted with a lower commit index. A majority still has the votes, so a new phase 1 finds them.
  * Failures within an election timeout do not suffice, because over a long link the connections may still be opening.
+ * For the same reason the first source, which may be the only one with the values, gets a second attempt.
  */
 export function isLearningStuck(state: PaxosState): boolean {
   if (state.now - state.electedAt < state.config.electionTimeoutMinMs) return false;
-  return state.commitIndex < state.chosenBefore && state.learnFailures >= state.members.others.length;
+  return state.commitIndex < state.chosenBefore && state.learnFailures > state.members.others.length;
 }
 
 export function handleLearn(state: PaxosState, request: number, message: Learn): void {
