@@ -120,8 +120,7 @@ class SizedDisks {
   /** The space that is in use already comes on top, because most of it belongs to earlier nodes. */
   limit(members: readonly Service[], bytes: number): void {
     this.#fleet.note(`the disks of ${members.map(nameOf).join(", ")} have ${bytes} bytes`);
-    for (const member of members)
-      void this.#keepLimit(member, this.#fleet.pool.machineOf(member).disk[Internal.usedBytes] + bytes);
+    for (const member of members) void this.#keepLimit(member, bytes);
   }
 
   isLimited(member: Service): boolean {
@@ -133,18 +132,32 @@ class SizedDisks {
     this.#limited.clear();
   }
 
+  /**
+   * Returns the room for two of the peers' largest snapshot, if that exceeds `bytes`, and otherwise 0. A peer that has
+   * freed earlier data has a larger disk in effect, and may keep a long history in its snapshot. A replacement must
+   * hold that (docs/operate/members.md).
+   */
+  #roomForLargerPeers({ site }: Service, bytes: number): number {
+    const statuses = site.members.map((peer) => this.#fleet.pool.machineOf(peer).node?.status());
+    const neededBytes = 2 * Math.max(...statuses.map((status) => status?.groups["kv"]?.snapshotBytes ?? 0));
+    return neededBytes > bytes ? neededBytes : 0;
+  }
+
   async #keepLimit(member: Service, bytes: number): Promise<void> {
     const machine = this.#fleet.pool.machineOf(member);
     const { faults } = machine.disk;
+    const baseBytes = machine.disk[Internal.usedBytes] + bytes;
     let keptBytes = 0;
+    let peerBytes = 0;
     this.#limited.add(member);
     while (this.#limited.has(member)) {
       const { isDamaged = false, keptFiles, reserveBytes = 0 } = machine.node?.status() ?? {};
       // A node that waits to be replaced has yet to rename its files.
       const waitingBytes = isDamaged ? machine.disk[Internal.usedBytes] - reserveBytes : 0;
       keptBytes = Math.max(keptBytes, waitingBytes, keptFiles?.operatorBytes ?? 0);
+      if (isDamaged) peerBytes = Math.max(peerBytes, this.#roomForLargerPeers(member, bytes));
       // A retired member's machine may serve another store.
-      const capacityBytes = member.site.members.includes(member) ? bytes + keptBytes : Infinity;
+      const capacityBytes = member.site.members.includes(member) ? baseBytes + keptBytes + peerBytes : Infinity;
       faults.capacityBytes = capacityBytes;
       if (capacityBytes < Infinity) await this.#fleet.clock.sleep(LOOK_MS);
       if (capacityBytes === Infinity || faults.capacityBytes !== capacityBytes) this.#limited.delete(member);
