@@ -9,6 +9,8 @@ import type { NameCache, WatchedName } from "./name-cache.js";
 
 /** How long an attempt waits for a lookup before it relies on the previous one. A healthy resolver answers sooner. */
 const HEAD_START_MS = 50;
+/** The head start for a client that could not tell its own cluster from another one at an outdated address. */
+const CAUTIOUS_HEAD_START_MS = 1000;
 
 const isWrongServer = (error: Error): boolean =>
   error instanceof RefusedError && (error.reason === "node" || error.reason === "cluster");
@@ -36,7 +38,7 @@ export class NamedDial implements DialOwner {
     this.#name.refresh();
     // An attempt that gives up only reports the delay. The lookup goes on, and a later attempt gets its answer.
     const isFirstLookup = this.#name.addresses().length === 0 && this.#name.error() === null;
-    const waitMs = isFirstLookup ? target.limits.handshakeMs : HEAD_START_MS;
+    const waitMs = isFirstLookup ? target.limits.handshakeMs : this.#headStartMs();
     this.#timer = target.runtime.clock.setTimeout(() => this.#connect(), waitMs);
   }
 
@@ -86,6 +88,14 @@ export class NamedDial implements DialOwner {
     if (isConfirmed || this.#target.clusterIdentity() !== null) return false;
     const last = this.#name.clusters.get(this.#target.port) ?? null;
     return last !== null && last !== called.clusterIdentity;
+  }
+
+  /** A resolver that is known to be slow or failing is not worth the longer wait. */
+  #headStartMs(): number {
+    const { port, role } = this.#target;
+    const expected = this.#target.clusterIdentity() ?? this.#name.clusters.get(port) ?? null;
+    const isCautious = role === "client" && expected === null && this.#name.trouble() === null;
+    return isCautious ? CAUTIOUS_HEAD_START_MS : HEAD_START_MS;
   }
 
   #onAnswer(): void {
