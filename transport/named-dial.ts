@@ -119,9 +119,18 @@ export class NamedDial implements DialOwner {
 
   /** Adds the failure of the lookup to an error that an outdated address may have caused. */
   #explain(error: Error): Error {
-    if (this.#name.error() === null || !(error instanceof DisconnectedError || isWrongServer(error))) return error;
+    if (this.#name.error() === null) return this.#doubtIfSlow(error);
+    if (!(error instanceof DisconnectedError || isWrongServer(error))) return error;
     const message = `${this.#name.trouble()}, and so does its last known address: ${error.message}`;
     return new DisconnectedError(message, { cause: error });
+  }
+
+  /** A slow answer may be outdated when it arrives, so a wrong server there must not end a new client's calls. */
+  #doubtIfSlow(error: Error): Error {
+    const trouble = this.#name.trouble();
+    const isNewClient = this.#target.role === "client" && this.#target.clusterIdentity() === null;
+    if (trouble === null || !isNewClient || !isWrongServer(error)) return error;
+    return new DisconnectedError(`${trouble}, so its answer may be outdated: ${error.message}`, { cause: error });
   }
 
   #stopWaiting(): void {
