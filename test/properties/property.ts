@@ -17,7 +17,8 @@ function parameters<T>(runs: number): fc.Parameters<T> {
 function failure<T>(details: fc.RunDetails<T>): Error {
   const { currentTestName = "", testPath = "" } = expect.getState();
   const file = relative(process.cwd(), testPath);
-  const variables = { TEST_SEED: String(details.seed), PROPERTY_PATH: String(details.counterexamplePath) };
+  // fast-check reports its seed as a signed 32-bit integer, and TEST_SEED must not be negative.
+  const variables = { TEST_SEED: String(details.seed >>> 0), PROPERTY_PATH: String(details.counterexamplePath) };
   const replay = vitestCommand(variables, file, currentTestName.split(" > ").at(-1));
   const cause = details.errorInstance;
   return new Error(`${fc.defaultReportMessage(details)}\n\nreplay: ${replay}`, { cause });
