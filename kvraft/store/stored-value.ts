@@ -3,6 +3,7 @@
 
 import { BytePool, chargeBytes, isWellFormed, utf8Length } from "../../runtime/index.js";
 import type { Value } from "../values.js";
+import { asPageBytes } from "./tree/records.js";
 
 export type StoredValue = Value | LongText;
 
@@ -11,8 +12,15 @@ export const LONG_TEXT_BYTES = 1024;
 /** An append that needs a new buffer leaves room for more, so that a series of them takes linear time. */
 const GROWTH_FACTOR = 9 / 8;
 
-const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
+
+/**
+ * Encodes `text` into a buffer of exactly its size. TextEncoder's `encodeInto` cannot do that, because from Node 25.4
+ * on it may leave out the last characters (https://github.com/nodejs/node/issues/65994).
+ */
+function writeUtf8(text: string, target: Uint8Array): void {
+  asPageBytes(target).utf8Write(text, 0);
+}
 
 /**
  * Immutable text in UTF-8. Its bytes are contiguous, so that no reader has to copy them. As with a slice in Go, an append and a prefix
@@ -48,7 +56,7 @@ export class LongText {
       new Uint8Array(buffer).set(this.utf8);
     }
     const utf8 = new Uint8Array(buffer, 0, bytes);
-    encoder.encodeInto(text, utf8.subarray(this.byteLength));
+    writeUtf8(text, utf8.subarray(this.byteLength));
     return new LongText(this.length + text.length, utf8, capacity - bytes);
   }
 
@@ -76,7 +84,7 @@ export function toStored(value: StoredValue, bytes: number): StoredValue {
   if (typeof value !== "string") return value instanceof LongText ? value : BytePool.copy(value);
   if (bytes < LONG_TEXT_BYTES || !isWellFormed(value)) return value;
   const utf8 = BytePool.allocate(bytes);
-  encoder.encodeInto(value, utf8);
+  writeUtf8(value, utf8);
   return new LongText(value.length, utf8);
 }
 

@@ -8,10 +8,16 @@ import { join } from "node:path";
 
 import { connect, openStore, startNode } from "kvraft/server";
 
+// Each runtime has its own UTF-8 encoder, with other paths for long text.
+const LONG_TEXT = "Жизнь".repeat(300);
+
 async function useStore(dataDir) {
   for (const visits of [1, 2]) {
     const store = await openStore({ dataDir });
     assert.equal(await store.increment("visits"), visits);
+    await store.append("text", LONG_TEXT);
+    await store.append("text", "");
+    assert.equal(await store.get("text"), LONG_TEXT.repeat(visits));
     await assert.rejects(openStore({ dataDir }), { name: "DirectoryLockedError" });
     await store.close();
   }
