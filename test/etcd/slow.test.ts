@@ -79,6 +79,14 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
     }),
   );
 
+  test("MoveLeader waits for a target that answers, but whose log lags behind a stalled disk", () =>
+    withPorts(async ({ cluster, clock, leader, others: [target], put, move }) => {
+      cluster.machine(target).timing.hungUntil = clock.now() + 3000;
+      await put(leader);
+      await move(target, 30_000);
+      expect((await cluster.leader()).id).toBe(target);
+    }));
+
   test.each([5000, 15_000])(
     "MoveLeader names a silent target within a deadline of %i ms, and the next one works",
     (ms) =>

@@ -130,3 +130,19 @@ test("a transfer without a target waits for a voter, although a learner is up to
     await clock.sleep(20);
     expect(others).toContain(await client.transferLeadership(undefined, LONG));
   }));
+
+test("a transfer in a shard group waits for a target whose disk stalls, and loses no write", () =>
+  withCluster({ spares: 3 }, async ({ cluster, client, clock, pool }) => {
+    const ids = [4, 5, 6];
+    await pool.found(...ids);
+    await client.clerk.delete("k");
+    await client.shards.init({ count: 2 });
+    const servers = ids.map((id) => pool.at(id));
+    await client.shards.join("a", servers);
+    const leader = (await cluster.leader("kv", ids)).id;
+    const others = ids.filter((id) => id !== leader);
+
+    await stallTarget({ cluster, client, clock, others }, 3000);
+    expect(await pool.connect(...ids).transferLeadership(others[0])).toBe(others[0]);
+    expect(await client.clerk.get("k")).toBe("missed");
+  }));
