@@ -202,3 +202,24 @@ test.each(["before it leads again", "after that"])(
     expect(core.state.commitIndex).toBe(1);
   },
 );
+
+test("a leader that lacks a chosen value asks its first source again before it prepares anew", () => {
+  const proposer = new Proposer();
+  const { core } = proposer;
+  proposer.persisted();
+  proposer.promise(1, [], { commitIndex: 1 });
+  const asked: number[] = [];
+  // Each request fails, and the next heartbeat comes an election timeout later.
+  for (let round = 1; round <= 4; round++) {
+    proposer.voted(2, 100_000, { count: 0, wholeTo: 0 });
+    const now = core.state.now + defaultReplicaConfig.electionTimeoutMinMs;
+    core.step(now, { type: "tick" });
+    for (const effect of core.takeEffects()) {
+      if (effect.type !== "send" || effect.message.type !== "learn") continue;
+      asked.push(effect.to);
+      core.step(now, { type: "unanswered", to: effect.to, seq: effect.message.seq });
+    }
+  }
+  expect(asked).toEqual([1, 2, 1]);
+  expect(core.state).toMatchObject({ role: "candidate", term: 200_000 });
+});

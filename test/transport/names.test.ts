@@ -197,9 +197,13 @@ describe("a new client of a name whose last address has gone to another cluster"
   const THEIRS = { clusterIdentity: () => "fedcba9876543210" };
 
   /** An earlier client has found our node on machine 0. The node then moves to machine 1, and a stranger takes its address. */
-  async function moveAway(world: TwoAddresses, stranger: Partial<ListenOptions>): Promise<void> {
+  async function moveAway(
+    world: TwoAddresses,
+    stranger: Partial<ListenOptions>,
+    before: Partial<ListenOptions> = OURS,
+  ): Promise<void> {
     world.resolveTo(["s0"]);
-    const old = await world.serve(0, OURS);
+    const old = await world.serve(0, before);
     await world.connect({ expectNodeId: "" }).ready();
     await old.close();
     await world.serve(0, stranger);
@@ -219,6 +223,15 @@ describe("a new client of a name whose last address has gone to another cluster"
     }),
   );
 
+  test("waits for the lookup if no earlier handshake has shown an identity", () =>
+    withTwoAddresses(async (world, { clock }) => {
+      await moveAway(world, THEIRS, { clusterIdentity: () => null });
+      world.resolveTo(["s1"], () => clock.sleep(900));
+      const end = world.connect({ expectNodeId: "" });
+      await end.ready();
+      expect(await end.call("Test.Where", {})).toEqual({ machine: 1 });
+    }));
+
   test("does not use that cluster while lookups fail", () =>
     withTwoAddresses(async (world) => {
       await moveAway(world, THEIRS);
@@ -237,3 +250,37 @@ describe("a new client of a name whose last address has gone to another cluster"
       expect(await end.call("Test.Where", {})).toEqual({ machine: 0 });
     }));
 });
+
+test("a new client waits one second for the lookup of a cached name, unless the resolver is known to be slow", () =>
+  withTwoAddresses(async (world, { clock }) => {
+    const secondsToConnect = async (): Promise<number> => {
+      const startMs = clock.now();
+      await world.connect().ready();
+      return Math.round((clock.now() - startMs) / 1000);
+    };
+    await world.serve(0);
+    await world.connect().ready();
+    world.resolveTo(["s0"], () => clock.sleep(10_000));
+    expect(await secondsToConnect()).toBe(1);
+    expect(await secondsToConnect()).toBe(0);
+  }));
+
+test.each([
+  ["node", { nodeId: "n2" }],
+  ["cluster", { clusterId: "another" }],
+])("a new client retries if a slow lookup leads to another %s, but not if a quick one does", (reason, stranger) =>
+  withTwoAddresses(async (world, { clock }) => {
+    await world.serve(0, stranger);
+    await world.serve(1);
+    world.resolveTo(["s0"], () => clock.sleep(2000));
+    const end = world.connect();
+    // The address changes while the first lookup is in flight.
+    await clock.sleep(1000);
+    world.resolveTo(["s1"], () => clock.sleep(2000));
+    await end.ready();
+    expect(await end.call("Test.Where", {})).toEqual({ machine: 1 });
+
+    world.resolveTo(["s0"]);
+    await expect(world.connect().ready()).rejects.toMatchObject({ reason });
+  }),
+);

@@ -53,3 +53,30 @@ test("a client that has added nodes can do without its only address at once", ()
     },
     { nodes: 1, spares: 2 },
   ));
+
+test("a client that has missed a change of members follows a new member at an old member's address", () =>
+  withNodes(
+    async (cluster) => {
+      await cluster.startAll();
+      const { host, port } = cluster.addressOf(2);
+      const { members } = cluster.connect();
+      await cluster.join(2);
+      await members.add({ id: 2, host, port });
+      const client = cluster.connect({ nodes: [`${host}:${port}`] });
+      // The client never reaches node 1, which would tell it of the change.
+      cluster.cluster.network.link(cluster.cluster.client(1).name, cluster.addressOf(1).host).cut();
+      await client.clerk.put("k", "a");
+      const link = cluster.cluster.network.link(host, cluster.cluster.client(1).name);
+      link.cut();
+      await members.remove(2);
+      cluster.crash(2);
+      await cluster.join(2, { myid: 3, dataDir: "/new" });
+      await members.add({ id: 3, host, port });
+      expect(client.nodes).toEqual([1, 2]);
+
+      link.heal();
+      expect(await client.clerk.get("k", { timeoutMs: 20_000 })).toBe("a");
+      expect(client.nodes).toEqual([1, 3]);
+    },
+    { nodes: 1, spares: 1 },
+  ));
