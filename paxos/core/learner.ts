@@ -117,7 +117,10 @@ function tryNextSource(state: PaxosState): void {
  */
 export function isLearningStuck(state: PaxosState): boolean {
   if (state.now - state.electedAt < state.config.electionTimeoutMinMs) return false;
-  return state.commitIndex < state.chosenBefore && state.learnFailures > state.members.others.length;
+  // A stalled source gets no second attempt, because the group would wait twice as long again.
+  const hasStalled = !state.config.lossyNetwork && state.learnTimeouts > 0;
+  const attempts = state.members.others.length + (hasStalled ? 0 : 1);
+  return state.commitIndex < state.chosenBefore && state.learnFailures >= attempts;
 }
 
 export function handleLearn(state: PaxosState, request: number, message: Learn): void {

@@ -13,9 +13,9 @@ const textOf = ({ data, type }: Entry): string => (type === EntryType.noop ? "no
 /** Returns server 0 of `size`, which has just started its first campaign, in ballot 100000. */
 class Proposer {
   readonly core: PaxosCore;
-  constructor(size = 3, preVote = false) {
+  constructor(size = 3, preVote = false, settings = {}) {
     const members = Array.from({ length: size }, (_, i) => i);
-    const config = { ...defaultReplicaConfig, preVote };
+    const config = { ...defaultReplicaConfig, preVote, ...settings };
     this.core = new PaxosCore({ me: 0, members, config, random: new SeededRandom(1), stored: EMPTY, now: 0 });
     this.core.step(5000, { type: "tick" });
   }
@@ -222,4 +222,24 @@ test("a leader that lacks a chosen value asks its first source again before it p
   }
   expect(asked).toEqual([1, 2, 1]);
   expect(core.state).toMatchObject({ role: "candidate", term: 200_000 });
+});
+
+test("a leader does not wait a second time for a source that has stalled", () => {
+  const proposer = new Proposer(3, false, { lossyNetwork: false, checkQuorum: false });
+  const { core } = proposer;
+  proposer.persisted();
+  proposer.promise(1, [], { commitIndex: 1 });
+  const asked: number[] = [];
+  // Server 1 keeps its connection open and never replies.
+  for (let round = 1; round <= 30 && core.state.role === "leader"; round++) {
+    const now = core.state.now + defaultReplicaConfig.electionTimeoutMinMs;
+    core.step(now, { type: "tick" });
+    for (const effect of core.takeEffects()) {
+      if (effect.type !== "send" || effect.message.type !== "learn") continue;
+      asked.push(effect.to);
+      if (effect.to === 2) core.step(now, { type: "unanswered", to: 2, seq: effect.message.seq });
+    }
+  }
+  expect(asked).toEqual([1, 2]);
+  expect(core.state.role).toBe("candidate");
 });
