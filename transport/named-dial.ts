@@ -12,6 +12,9 @@ const HEAD_START_MS = 50;
 /** The head start for a client that could not tell its own cluster from another one at an outdated address. */
 const CAUTIOUS_HEAD_START_MS = 1000;
 
+/** The addresses at which a connection's earlier attempt has met a wrong server after a slow lookup. */
+const doubtedAddresses = new WeakMap<DialOwner, readonly string[]>();
+
 const isWrongServer = (error: Error): boolean =>
   error instanceof RefusedError && (error.reason === "node" || error.reason === "cluster");
 
@@ -25,15 +28,18 @@ export class NamedDial implements DialOwner {
   readonly #owner: DialOwner;
   readonly #name: WatchedName;
   readonly #timer: TimerHandle;
+  readonly #startedAtMs: number;
   #dial: AddressRace | null = null;
   #dialled: readonly string[] = [];
   #hasAnswer = false;
+  #wasLookupSlow = false;
   #isReady = false;
 
   constructor(names: NameCache, target: DialTarget, credential: Credential, owner: DialOwner) {
     this.#target = target;
     this.#credential = credential;
     this.#owner = owner;
+    this.#startedAtMs = target.runtime.clock.now();
     this.#name = names.watch(target.host, () => this.#onAnswer());
     this.#name.refresh();
     // An attempt that gives up only reports the delay. The lookup goes on, and a later attempt gets its answer.
@@ -60,6 +66,7 @@ export class NamedDial implements DialOwner {
     if (this.#isStranger(called))
       return this.#dial?.close(new RefusedError("cluster", "another cluster answers there"));
     this.#name.clusters.set(this.#target.port, called.clusterIdentity);
+    doubtedAddresses.delete(this.#owner);
     this.#isReady = true;
     this.#stopWaiting();
     this.#owner.onReady(channel, welcome, called);
@@ -92,14 +99,16 @@ export class NamedDial implements DialOwner {
 
   /** A resolver that is known to be slow or failing is not worth the longer wait. */
   #headStartMs(): number {
-    const { port, role } = this.#target;
+    const { checksIdentity, port, role } = this.#target;
     const expected = this.#target.clusterIdentity() ?? this.#name.clusters.get(port) ?? null;
-    const isCautious = role === "client" && expected === null && this.#name.trouble() === null;
+    const isCautious = role === "client" && checksIdentity && expected === null && this.#name.trouble() === null;
     return isCautious ? CAUTIOUS_HEAD_START_MS : HEAD_START_MS;
   }
 
   #onAnswer(): void {
     this.#hasAnswer = true;
+    const waitedMs = this.#target.runtime.clock.now() - this.#startedAtMs;
+    this.#wasLookupSlow = waitedMs > HEAD_START_MS || this.#name.trouble() !== null;
     this.#stopWaiting();
     const isCurrent = this.#name.addresses().some((address) => this.#dialled.includes(address));
     if (this.#dial !== null && isCurrent) return;
@@ -125,12 +134,17 @@ export class NamedDial implements DialOwner {
     return new DisconnectedError(message, { cause: error });
   }
 
-  /** A slow answer may be outdated when it arrives, so a wrong server there must not end a new client's calls. */
+  /**
+   * A slow answer may be outdated when it arrives. So a wrong server there ends a new client's calls only if the next
+   * lookup leads to the same address.
+   */
   #doubtIfSlow(error: Error): Error {
-    const trouble = this.#name.trouble();
     const isNewClient = this.#target.role === "client" && this.#target.clusterIdentity() === null;
-    if (trouble === null || !isNewClient || !isWrongServer(error)) return error;
-    return new DisconnectedError(`${trouble}, so its answer may be outdated: ${error.message}`, { cause: error });
+    if (!this.#wasLookupSlow || !isNewClient || !isWrongServer(error)) return error;
+    if (doubtedAddresses.get(this.#owner)?.some((address) => this.#dialled.includes(address))) return error;
+    doubtedAddresses.set(this.#owner, this.#dialled);
+    const doubt = `the DNS lookup of ${this.#target.host} was slow, so its answer may be outdated`;
+    return new DisconnectedError(`${doubt}: ${error.message}`, { cause: error });
   }
 
   #stopWaiting(): void {

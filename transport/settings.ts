@@ -44,6 +44,8 @@ export interface Endpoint {
   readonly engine: string;
   readonly instanceId: () => InstanceId;
   readonly clusterIdentity: () => string | null;
+  /** Whether this side belongs to one cluster, even if it has yet to learn that cluster's identity. */
+  readonly checksIdentity: boolean;
   readonly keyring: Keyring;
   readonly limits: TransportLimits;
   readonly logger: Logger;
@@ -68,6 +70,7 @@ export function resolveEndpoint(options: EndpointOptions): Endpoint {
     engine,
     instanceId,
     clusterIdentity,
+    checksIdentity: options.clusterIdentity !== undefined,
     keyring,
     limits,
     logger,

@@ -227,7 +227,7 @@ describe("a new client of a name whose last address has gone to another cluster"
     withTwoAddresses(async (world, { clock }) => {
       await moveAway(world, THEIRS, { clusterIdentity: () => null });
       world.resolveTo(["s1"], () => clock.sleep(900));
-      const end = world.connect({ expectNodeId: "" });
+      const end = world.connect({ expectNodeId: "", clusterIdentity: () => null });
       await end.ready();
       expect(await end.call("Test.Where", {})).toEqual({ machine: 1 });
     }));
@@ -255,7 +255,7 @@ test("a new client waits one second for the lookup of a cached name, unless the 
   withTwoAddresses(async (world, { clock }) => {
     const secondsToConnect = async (): Promise<number> => {
       const startMs = clock.now();
-      await world.connect().ready();
+      await world.connect({ clusterIdentity: () => null }).ready();
       return Math.round((clock.now() - startMs) / 1000);
     };
     await world.serve(0);
@@ -266,21 +266,42 @@ test("a new client waits one second for the lookup of a cached name, unless the 
   }));
 
 test.each([
-  ["node", { nodeId: "n2" }],
-  ["cluster", { clusterId: "another" }],
-])("a new client retries if a slow lookup leads to another %s, but not if a quick one does", (reason, stranger) =>
-  withTwoAddresses(async (world, { clock }) => {
-    await world.serve(0, stranger);
-    await world.serve(1);
-    world.resolveTo(["s0"], () => clock.sleep(2000));
-    const end = world.connect();
-    // The address changes while the first lookup is in flight.
-    await clock.sleep(1000);
-    world.resolveTo(["s1"], () => clock.sleep(2000));
-    await end.ready();
-    expect(await end.call("Test.Where", {})).toEqual({ machine: 1 });
+  [300, "node", { nodeId: "n2" }],
+  [2000, "node", { nodeId: "n2" }],
+  [2000, "cluster", { clusterId: "another" }],
+])(
+  "a new client retries if a lookup of %i ms leads to another %s, but not if a quick one does",
+  (ms, reason, stranger) =>
+    withTwoAddresses(async (world, { clock }) => {
+      await world.serve(0, stranger);
+      await world.serve(1);
+      world.resolveTo(["s0"], () => clock.sleep(ms));
+      const end = world.connect();
+      // The address changes while the first lookup is in flight.
+      await clock.sleep(ms / 2);
+      world.resolveTo(["s1"], () => clock.sleep(ms));
+      await end.ready();
+      expect(await end.call("Test.Where", {})).toEqual({ machine: 1 });
 
-    world.resolveTo(["s0"]);
-    await expect(world.connect().ready()).rejects.toMatchObject({ reason });
+      world.resolveTo(["s0"]);
+      await expect(world.connect().ready()).rejects.toMatchObject({ reason });
+    }),
+);
+
+test.each([300, 2000])("a new client is refused once a second lookup of %i ms leads to the same wrong cluster", (ms) =>
+  withTwoAddresses(async (world, { clock }) => {
+    await world.serve(0, { clusterId: "another" });
+    world.resolveTo(["s0"], () => clock.sleep(ms));
+    await expect(world.connect().ready({ timeoutMs: 3 * ms })).rejects.toMatchObject({ reason: "cluster" });
   }),
 );
+
+test("a caller that never checks a cluster's identity does not wait for the lookup of a cached name", () =>
+  withTwoAddresses(async (world, { clock }) => {
+    await world.serve(0);
+    await world.connect().ready();
+    world.resolveTo(["s0"], () => clock.sleep(800));
+    const end = world.connect();
+    await end.ready({ timeoutMs: 500 });
+    expect(await end.call("Test.Where", {})).toEqual({ machine: 0 });
+  }));
