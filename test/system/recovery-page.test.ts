@@ -26,12 +26,13 @@ const LIMIT = { timeoutMs: WAIT_MS };
 const SECTIONS = new Map(
   readText("docs/operate/recovery.md")
     .split(/^#+ /m)
-    .map((section) => [section.split("\n")[0], section.match(/^(npx kvraft|diff|mv) .*/gm) ?? []] as const)
+    .map((section) => [section.split("\n")[0], section.match(/(?<=^ *)(npx kvraft|diff|mv) .*/gm) ?? []] as const)
     .filter(([, commands]) => commands.length > 0),
 );
 
 const PLAIN = ["When something breaks", "A damaged file", "A full disk", "A node does not start", "A lost majority"];
 const CONFLICT = "A conflict that remains";
+const DAMAGED_TEXT = "Text that an old release has damaged";
 const SINGLE = ["A damaged only copy"];
 const SHARDED = ["A move that does not finish", "A lost shard group"];
 
@@ -74,7 +75,7 @@ function damage(cwd: string, id: number, from: string): void {
 }
 
 test("each section with commands is run below", () => {
-  expect([...SECTIONS.keys()].sort()).toEqual([...PLAIN, CONFLICT, ...SINGLE, ...SHARDED].sort());
+  expect([...SECTIONS.keys()].sort()).toEqual([...PLAIN, CONFLICT, DAMAGED_TEXT, ...SINGLE, ...SHARDED].sort());
 });
 
 test("three nodes: a damaged file, a node that does not start, and a lost majority", async () => {
@@ -144,6 +145,19 @@ test("a conflict: the operator sees the key that differs, and keeps one replica"
   }
   expect(await run(verify)).toContain("all replicas agree");
   expect(await client.clerk.get("account")).toBe("right");
+});
+
+test("damaged text: the operator finds each value with a zero byte, also if it has a TTL", async () => {
+  const [find] = SECTIONS.get(DAMAGED_TEXT)!;
+  const [port] = await freePorts(1);
+  const { run, serve, client } = terminal(`1=127.0.0.1:${port}`);
+  serve(1);
+  const text = "Жизнь".repeat(300);
+  await client.clerk.put("whole", text, LIMIT);
+  await client.clerk.put("damaged", `${text}\0\0`);
+  await client.clerk.put("expiring", `${text}\0\0${text}`, { ttlMs: 3_600_000 });
+  const lines = (await run(find)).trim().split("\n");
+  expect(lines.map((line) => JSON.parse(line).key)).toEqual(["damaged", "expiring"]);
 });
 
 test("one node: a damaged only copy", async () => {
