@@ -6,9 +6,10 @@ import { MAX_TRANSACTION_RANGES, RANGE } from "../../kvraft/commands.js";
 import { KvStore, OpKind, type RangeCondition, type SimpleOp, type WriteOp } from "../../kvraft/index.js";
 import { SortedList } from "../../kvraft/store/tree/sorted-list.js";
 import { NO_LIMITS } from "../../service/index.js";
+import { simulate } from "../../sim/index.js";
 import { ModelStore } from "../../tools/sweep/invariants/model-store.js";
 import { randomWrites } from "../harness/random-writes.js";
-import { forSeeds } from "../harness/sim/seeds.js";
+import { FIRST_SEEDS, FIXED_SEED } from "../harness/runner/depth.js";
 
 test("checking a range again reads only the blocks that have changed", () => {
   const list = new SortedList<{ key: string; modified: number }>();
@@ -36,11 +37,11 @@ test("a range condition and an increment need the right to read, and a transacti
   expect([0, 1].map((more) => isWriteOp(withRanges(MAX_TRANSACTION_RANGES + more)))).toEqual([true, false]);
 });
 
-test(
-  "range conditions, increments and puts with a TTL agree with the model, also after a restore",
+test.each(FIRST_SEEDS)(
+  "range conditions, increments and puts with a TTL agree with the model, also after a restore (seed %i)",
   { tags: "slow" },
-  () =>
-    forSeeds(1, async ({ random }) => {
+  (seed) =>
+    simulate({ seed }, async ({ random }) => {
       const context = { rules: 2, limits: { ...NO_LIMITS, historyBytes: 1e6 } };
       const model = new ModelStore();
       let store = new KvStore();
@@ -68,6 +69,6 @@ test(
         const chunks = Array.from(store.snapshot(), (chunk) => new Uint8Array(chunk));
         await (store = new KvStore()).restore(chunks);
       }
-      expect(outcomes.size).toBe(3);
+      if (seed === FIXED_SEED) expect(outcomes.size).toBe(3);
     }),
 );
