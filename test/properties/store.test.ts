@@ -3,7 +3,7 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 
-import { isWriteOp, ITEM_BYTES, KvStore, type WriteOp } from "../../kvraft/index.js";
+import { isWriteOp, ITEM_BYTES, KvStore, OpKind, type WriteOp } from "../../kvraft/index.js";
 import { decode, encode, EncodeError } from "../../runtime/index.js";
 import type { StateLimits } from "../../service/index.js";
 import { byDepth } from "../harness/runner/depth.js";
@@ -56,10 +56,10 @@ function sent(list: readonly unknown[]): WriteOp[] {
   });
 }
 
-const contentOf = (store: KvStore): unknown[] => [
+const contentOf = (store: KvStore, leases = store.leases.rows()): unknown[] => [
   store.revision,
   store.bytes,
-  store.leases.rows(),
+  leases,
   ...Array.from(store.entries(), (item) => ({ ...item })),
 ];
 
@@ -110,24 +110,36 @@ const limits: fc.Arbitrary<StateLimits> = fc.record({
 const largestIn = (store: KvStore): number =>
   Math.max(0, ...Array.from(store.entries(), (item) => Buffer.byteLength(item.value)));
 
-test("no command that a client may send makes the store throw, or exceed its limits", () => {
+/**
+ * Returns what a refusal of `op` must leave unchanged. In cluster version 1, a rollback can lose a lease that is
+ * dedicated to a key, because its replicas must agree with release 0.1.0.
+ */
+function keptByRefusal(store: KvStore, op: WriteOp, rules: number): unknown[] {
+  if (rules > 1 || op[0] !== OpKind.transaction) return contentOf(store);
+  const sharedLeases = store.leases.rows().filter(([, , isOwn]) => !isOwn);
+  return contentOf(store, sharedLeases);
+}
+
+test.each([1, 2, 3, 4])("no client's command makes a store of version %i throw, or exceed its limits", (rules) => {
   let refused = 0;
   holds(
     fc.property(fc.array(fc.tuple(limits, fc.array(command, { maxLength: 20 })), { maxLength: 3 }), (phases) => {
       const store = new KvStore();
       for (const [allowed, list] of phases) {
         for (const op of sent(list)) {
-          const before = { size: store.size, bytes: store.bytes, content: contentOf(store) };
+          const before = { size: store.size, bytes: store.bytes, content: keptByRefusal(store, op, rules) };
           const largest = largestIn(store);
-          const result = store.apply(op, { rules: 1, limits: allowed });
+          const result = store.apply(op, { rules, limits: allowed });
           // What was stored before the limits were lowered may stay, and shrink.
           expect(store.size).toBeLessThanOrEqual(Math.max(allowed.keys, before.size));
           expect(store.bytes).toBeLessThanOrEqual(Math.max(allowed.stateBytes, before.bytes));
           expect(largestIn(store)).toBeLessThanOrEqual(Math.max(allowed.valueBytes, largest));
           if (typeof result === "number" || typeof result[0] === "boolean" || result.length === 2) continue;
           refused++;
-          expect(contentOf(store)).toEqual(before.content);
+          expect(keptByRefusal(store, op, rules)).toEqual(before.content);
         }
+        // Later versions add surcharges to this sum.
+        if (rules > 1) continue;
         let counted = 0;
         for (const item of store.entries()) {
           counted += ITEM_BYTES + Buffer.byteLength(item.key) + Buffer.byteLength(item.value);
