@@ -162,7 +162,10 @@ test.each(RECENT)(
   async (_, release) => {
     const cluster = await MixedCluster.create({});
     cluster.scripts.set(1, current.script).set(2, current.script).set(3, Build.of(release).script);
-    await cluster.startAll();
+    // A new cluster takes the highest version of its running nodes, so the old node must be part of the first majority.
+    await Promise.all([1, 3].map((id) => cluster.start(id)));
+    await cluster.leader();
+    await cluster.start(2);
     const client = cluster.clientOf(current);
     for (const id of cluster.ids) {
       await client.clerk.append("key", String(id), LIMIT);
