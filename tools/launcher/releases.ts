@@ -62,6 +62,13 @@ export const RELEASES: readonly Release[] = [
     dataFormat: 2,
     clusterVersion: 4,
   },
+  {
+    name: "0.6.0",
+    version: "0.6.0",
+    commit: "913a24b7604ec4b682f8de8b1df4550cd119c4bf",
+    dataFormat: 2,
+    clusterVersion: 4,
+  },
 ];
 
 /** The releases that share a protocol with the current code. Their versions are distinct. */
