@@ -7,6 +7,7 @@ import { BadMessageError, KilledError, NotLeaderError, type Raft } from "../../r
 import { SnapshotBlob, encode, forkRandom } from "../../runtime/index.js";
 import { simulate, SimulationDeadlock, type SimRuntime } from "../../sim/index.js";
 import { NO_CHANGE, Persister, type StorageWrite } from "../../storage/index.js";
+import { SEED } from "../harness/runner/depth.js";
 import { DriverCluster, HeldStorage, story } from "../harness/sim/driver-cluster.js";
 
 /** A simulation of three servers whose disk writes the test can hold back. */
@@ -14,7 +15,7 @@ function slowDisks(
   tell: (cluster: DriverCluster, disks: HeldStorage[], leader: number, runtime: SimRuntime) => Promise<void>,
 ): () => Promise<void> {
   return () =>
-    simulate({ seed: 3, limitMs: 300_000 }, async (runtime) => {
+    simulate({ seed: SEED + 2, limitMs: 300_000 }, async (runtime) => {
       const disks: HeldStorage[] = [];
       const cluster = new DriverCluster(runtime, 3, {
         storage: (i, persister) => (disks[i] = new HeldStorage(persister)),
@@ -97,7 +98,7 @@ describe("storage that completes later", () => {
   );
 
   test("without onFailure, a failed write is an unhandled rejection", async () => {
-    const run = simulate({ seed: 1 }, async (runtime) => {
+    const run = simulate({ seed: SEED }, async (runtime) => {
       const disk = new HeldStorage(new Persister());
       const options = { servers: [{ call: () => Promise.resolve(null) }], me: 0, persister: disk, runtime };
       const { raft } = startKVServer({ ...options, maxRaftState: -1 });
@@ -110,7 +111,7 @@ describe("storage that completes later", () => {
   });
 
   test("a log keeps the bytes of its commands in memory, and not those of what was encoded beside them", () =>
-    simulate({ seed: 1 }, async (runtime) => {
+    simulate({ seed: SEED }, async (runtime) => {
       const writes: StorageWrite[] = [];
       const cluster = new DriverCluster(runtime, 1, {
         storage: (_, persister) => ({
@@ -189,7 +190,7 @@ describe("kill", () => {
 
   test("killed servers leave no timers behind", async () => {
     let killedAt = 0;
-    const run = simulate({ seed: 1 }, async (runtime) => {
+    const run = simulate({ seed: SEED }, async (runtime) => {
       const cluster = new DriverCluster(runtime, 3);
       const leader = await cluster.leader();
       const barrier = cluster.rafts[leader]!.readBarrier({ timeoutMs: 1e6 }).catch(() => undefined);
@@ -206,7 +207,7 @@ describe("kill", () => {
   });
 
   test("a deadlocked simulation names the consumers that wait for applyCh", async () => {
-    const run = simulate({ seed: 1, limitMs: 2000 }, async (runtime) => {
+    const run = simulate({ seed: SEED, limitMs: 2000 }, async (runtime) => {
       await new DriverCluster(runtime, 1).nodes[0]!.ended;
     });
     await expect(run).rejects.toThrow("applyCh of Raft server 0 after index 0");
@@ -224,7 +225,7 @@ describe("invalid messages", () => {
   }
 
   async function follower(tell: (cluster: DriverCluster) => Promise<void> | void): Promise<void> {
-    await simulate({ seed: 1, limitMs: 60_000 }, async (runtime) => {
+    await simulate({ seed: SEED, limitMs: 60_000 }, async (runtime) => {
       const cluster = new DriverCluster(runtime, 3);
       for (const i of [0, 1, 2]) cluster.kill(i);
       cluster.persisters[0] = stored();
@@ -280,7 +281,7 @@ describe("invalid messages", () => {
   );
 
   test("a malformed reply counts as lost", async () => {
-    await simulate({ seed: 2, limitMs: 60_000 }, async (runtime) => {
+    await simulate({ seed: SEED + 1, limitMs: 60_000 }, async (runtime) => {
       const random = forkRandom(runtime.random, "nonsense");
       const nonsense = [{}, [], "x", [1], [1, 2, 3, 4], [NaN, 0, 0, true, 0, 0, 0], [99, 0, 0, "yes", 0, 0, 0]];
       const cluster = new DriverCluster(runtime, 3);

@@ -10,6 +10,7 @@ import { startService, type ReplicatedService } from "../../service/index.js";
 import { simulate, type SimRuntime } from "../../sim/index.js";
 import { ServiceCluster } from "../../tools/labs/service-cluster.js";
 import { listOf } from "../harness/core/member-cluster.js";
+import { SEED } from "../harness/runner/depth.js";
 import { eventually } from "../harness/waiting.js";
 
 type Service = ReplicatedService<null, null, null, null>;
@@ -64,7 +65,7 @@ describe.each([
   ["Paxos", makePaxos],
 ] as const)("the members of a log over %s", (_, engine) => {
   const story = (tell: (pool: Pool) => Promise<void>) => () =>
-    simulate({ seed: 3, limitMs: 300_000 }, (runtime) => tell(new Pool(runtime, engine)));
+    simulate({ seed: SEED + 2, limitMs: 300_000 }, (runtime) => tell(new Pool(runtime, engine)));
 
   test(
     "grow from one server, and the new ones carry on without it after a restart",

@@ -11,6 +11,7 @@ import {
   type MemberStep,
 } from "../../consensus/reconciler.js";
 import { SeededRandom } from "../../runtime/index.js";
+import { seedsOf } from "../harness/runner/depth.js";
 
 const voter = (id: number, more: Partial<DesiredMember> = {}): DesiredMember => ({
   id,
@@ -110,7 +111,7 @@ test(
   { tags: "slow" },
   () => {
     let finished = 0;
-    for (let seed = 1; seed <= 1500; seed++) {
+    for (const seed of seedsOf(1500)) {
       const random = new SeededRandom(seed);
       const chance = (probability: number): boolean => random.next() < probability;
       const ids = [1, 2, 3, 4, 5, 6, 7];

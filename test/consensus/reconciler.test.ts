@@ -8,6 +8,7 @@ import { makePaxos } from "../../paxos/index.js";
 import { makeRaft } from "../../raft/index.js";
 import type { Clock } from "../../runtime/index.js";
 import { simulate, type SimRuntime } from "../../sim/index.js";
+import { SEED } from "../harness/runner/depth.js";
 import { DriverCluster } from "../harness/sim/driver-cluster.js";
 
 const FOUNDERS = 3;
@@ -63,7 +64,7 @@ describe.each([
   { name: "Paxos", makeLog: makePaxos },
 ])("the reconciler over $name", ({ makeLog }) => {
   const story = (tell: (group: Group, leader: number, runtime: SimRuntime) => Promise<void>) => (): Promise<void> =>
-    simulate({ seed: 7, limitMs: 300_000 }, async (runtime) => {
+    simulate({ seed: SEED + 6, limitMs: 300_000 }, async (runtime) => {
       const group = new Group(runtime, makeLog);
       await tell(group, await group.leader([0, 1, 2]), runtime);
     });
@@ -121,7 +122,7 @@ describe.each([
 });
 
 test("a learner is promoted when it has what was committed an election timeout ago, though it never has everything", () =>
-  simulate({ seed: 1 }, async ({ clock }) => {
+  simulate({ seed: SEED }, async ({ clock }) => {
     const members = [0, 1].map((id) => ({ id, incarnation: "", address: "", isVoter: true }));
     const committed = { generation: 1, members: [members[0]!, { ...members[1]!, isVoter: false }] };
     let lagMs = 700;

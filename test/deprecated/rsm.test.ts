@@ -12,6 +12,7 @@ import * as service from "../../service/index.js";
 import { ROOT } from "../harness/documents.js";
 import { scratch } from "../harness/process/nodes.js";
 import { stallFreeRuntime } from "../harness/process/stalls.js";
+import { SEED } from "../harness/runner/depth.js";
 import { blockingDisk } from "../server/blocking-disk.js";
 import { Counter } from "./counter.js";
 
@@ -19,7 +20,7 @@ test.each([
   ["Raft", makeRaft],
   ["Paxos", makePaxos],
 ])("startRsm on %s replicates, compacts, and brings a server that was down up to date", (_name, engine) =>
-  simulate({ seed: 1, limitMs: 600_000 }, async (runtime) => {
+  simulate({ seed: SEED, limitMs: 600_000 }, async (runtime) => {
     const network = new Network(runtime);
     const start = (me: number) => {
       const servers = [0, 1, 2].map((to) => network.makeEnd(`${me} to ${to}`, `server ${to}`));
@@ -55,7 +56,7 @@ test.each([
 );
 
 test("makeRsm restores the given snapshot, and startService takes over its data", () =>
-  simulate({ seed: 1, limitMs: 600_000 }, async (runtime) => {
+  simulate({ seed: SEED, limitMs: 600_000 }, async (runtime) => {
     const network = new Network(runtime);
     const peers = [network.makeEnd("self", "server")];
     let persister = new Persister();

@@ -6,13 +6,14 @@ import { describe, expect, test } from "vitest";
 import { ENGINE_NAMES } from "../../server/config/settings.js";
 import { simulate } from "../../sim/index.js";
 import { NodeCluster } from "../../tools/sweep/nodes/index.js";
+import { SEED } from "../harness/runner/depth.js";
 import { socketlessEtcd } from "../harness/sim/etcd-ports.js";
 import { put as putRequest, range, txn } from "../harness/sim/etcd-requests.js";
 import { callOf } from "../harness/sim/etcd-story.js";
 
 describe.each(ENGINE_NAMES)("%s", (engine) => {
   const withPorts = (tell) =>
-    simulate({ seed: 1, limitMs: 600_000 }, async (runtime) => {
+    simulate({ seed: SEED, limitMs: 600_000 }, async (runtime) => {
       const { clock } = runtime;
       const cluster = new NodeCluster(runtime, { settings: { engine } });
       const ports = {};

@@ -4,6 +4,7 @@ import { OpKind } from "../../kvraft/commands.js";
 import { KvStore } from "../../kvraft/index.js";
 import { LARGE_LEASE_KEYS } from "../../kvraft/store/leases.js";
 import { Internal, SeededRandom } from "../../runtime/index.js";
+import { seedsOf } from "../harness/runner/depth.js";
 
 const context = { rules: 3, limits: { valueBytes: Infinity, stateBytes: Infinity, keys: Infinity, historyBytes: 1e5 } };
 const SHARED_LEASE = 1;
@@ -18,7 +19,7 @@ function copyOf(store: KvStore): KvStore {
   return copy;
 }
 
-test.each([1, 2])(
+test.each(seedsOf(2))(
   "replicas have the same bytes, however much garbage and history they keep (seed %i)",
   { tags: "slow" },
   (seed) => {

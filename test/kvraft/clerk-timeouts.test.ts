@@ -6,6 +6,7 @@ import { Clerks, makeClerk } from "../../kvraft/index.js";
 import { Client, NO_LIMITS, Status } from "../../service/index.js";
 import { LEAVE } from "../../service/messages.js";
 import { simulate } from "../../sim/index.js";
+import { SEED } from "../harness/runner/depth.js";
 import { clerkStory } from "../harness/sim/clerk-story.js";
 import { track } from "../harness/waiting.js";
 
@@ -124,7 +125,7 @@ test("without streams, an unread watch sends no polls and misses nothing", () =>
   }));
 
 test("a client stops retrying queries whose replies saturate the link for seconds", () =>
-  simulate({ seed: 1 }, async (runtime) => {
+  simulate({ seed: SEED }, async (runtime) => {
     let link = Promise.resolve();
     let calls = 0;
     const call = async <Reply>(): Promise<Reply> => {
@@ -140,7 +141,7 @@ test("a client stops retrying queries whose replies saturate the link for second
   }));
 
 test("a batcher that was idle starts with the timeout that the client's other batchers have learned", () =>
-  simulate({ seed: 1 }, async (runtime) => {
+  simulate({ seed: SEED }, async (runtime) => {
     let calls = 0;
     const call = async <Reply>(): Promise<Reply> => {
       calls++;

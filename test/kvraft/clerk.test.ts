@@ -16,6 +16,7 @@ import {
 import { type Reply, Status } from "../../service/index.js";
 import { simulate } from "../../sim/index.js";
 import { ServiceCluster } from "../../tools/labs/service-cluster.js";
+import { SEED } from "../harness/runner/depth.js";
 import { clerkStory } from "../harness/sim/clerk-story.js";
 import { forSeeds } from "../harness/sim/seeds.js";
 import { Tap } from "../harness/sim/tapped-end.js";
@@ -51,7 +52,7 @@ describe("clerk: operations", () => {
     }));
 
   test("without a timeout it keeps retrying, and reports the reason after three seconds", () =>
-    simulate({ seed: 1 }, async (runtime) => {
+    simulate({ seed: SEED }, async (runtime) => {
       const waiting: Waiting[] = [];
       const answers: (Reply | null)[] = [null, [Status.notLeader, 1, null]];
       const ends = answers.map((reply): ClientEnd => ({ call: () => Promise.resolve(reply as never) }));

@@ -11,6 +11,7 @@ import { Client, NO_LIMITS } from "../../service/index.js";
 import { simulate } from "../../sim/index.js";
 import { ServiceCluster } from "../../tools/labs/service-cluster.js";
 import { PAXOS, RAFT } from "../../tools/labs/subjects.js";
+import { SEED } from "../harness/runner/depth.js";
 import { shardStory, type ShardScene } from "../harness/sim/shard-story.js";
 
 const EPOCH_MS = 1.9e12;
@@ -33,7 +34,7 @@ interface World {
 const story =
   (tell: (world: World) => Promise<void>, initial: Partial<KVServerOptions> = {}) =>
   () =>
-    simulate({ seed: 1, limitMs: 1e12 }, async (runtime) => {
+    simulate({ seed: SEED, limitMs: 1e12 }, async (runtime) => {
       const { clock } = runtime;
       const errors = [0, 0, 0];
       let options = initial;

@@ -6,6 +6,7 @@ import { nextPeriod } from "../../kvraft/client/jobs/schedule.js";
 import type { Clerk, EveryOptions, Job, JobRun } from "../../kvraft/index.js";
 import type { Runtime } from "../../runtime/index.js";
 import { simulate } from "../../sim/index.js";
+import { SEED } from "../harness/runner/depth.js";
 import { oneServer, type OneServer } from "../harness/sim/distant-clerks.js";
 
 const PERIOD = 20_000;
@@ -66,7 +67,7 @@ function expectOnTime(s: Scene): void {
 }
 
 const scene = (tell: (scene: Scene) => Promise<void>): Promise<void> =>
-  simulate({ seed: 1 }, async (runtime) => {
+  simulate({ seed: SEED }, async (runtime) => {
     const made = new Scene(runtime);
     await made.clerk.put("warm", "");
     await tell(made);

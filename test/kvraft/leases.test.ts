@@ -18,9 +18,10 @@ import { Client, NO_LIMITS } from "../../service/index.js";
 import { simulate } from "../../sim/index.js";
 import { ServiceCluster } from "../../tools/labs/service-cluster.js";
 import { PAXOS, RAFT, type Subject } from "../../tools/labs/subjects.js";
+import { SEED } from "../harness/runner/depth.js";
 import { stamped } from "../harness/stamped-store.js";
 
-const seed = 1;
+const seed = SEED;
 
 interface LeaseStory {
   readonly clerk: Clerk;

@@ -13,6 +13,7 @@ import { partOfMemory, stateLimitsOf } from "../../server/config/state-limits.js
 import { openStore } from "../../server/index.js";
 import { NO_LIMITS } from "../../service/index.js";
 import { simulate } from "../../sim/index.js";
+import { SEED, seedsOf } from "../harness/runner/depth.js";
 
 const KB = 1000;
 const GB = 1e9;
@@ -25,7 +26,7 @@ function storeWith(limits: object) {
 }
 
 describe("long text", () => {
-  test.each([1, 2, 3, 4])("reads back after any appends, and so does each earlier text (seed %i)", (seed) => {
+  test.each(seedsOf(4))("reads back after any appends, and so does each earlier text (seed %i)", (seed) => {
     const random = new SeededRandom(seed);
     const letters = ["\ufeff", "x", "é", "€", "😀"].slice(seed === 1 ? 1 : 0, seed + 1);
     const piece = (length: number) => Array.from({ length }, () => letters[random.int(0, letters.length - 1)]).join("");
@@ -181,7 +182,7 @@ test.each([
 ])(
   "at cluster version %i, a store with a small heap takes %i to %i bytes of long text",
   (maxClusterVersion, ...range) =>
-    simulate({ seed: 1 }, async (simulated) => {
+    simulate({ seed: SEED }, async (simulated) => {
       const runtime = { ...simulated, heapBytes: 8000 * KB, memoryBytes: 26_880 * KB };
       await using kv = await openStore({ runtime, maxClusterVersion });
       const value = "x".repeat(20 * KB);

@@ -3,6 +3,7 @@ import { Internal, poll, type Runtime } from "../../runtime/index.js";
 import { NO_LIMITS, type MakeLog } from "../../service/index.js";
 import { simulate } from "../../sim/index.js";
 import { ServiceCluster } from "../../tools/labs/service-cluster.js";
+import { SEED } from "../harness/runner/depth.js";
 
 export const SMALL = { work: 500, pauseMs: 5 };
 export const times = <T>(count: number, make: (i: number) => T): T[] =>
@@ -22,7 +23,7 @@ export function withServer(
   tell: (scene: Scene) => Promise<void>,
   options: Partial<KVServerOptions> = {},
 ) {
-  return simulate({ seed: 1, limitMs: 60_000 }, (runtime) => {
+  return simulate({ seed: SEED, limitMs: 60_000 }, (runtime) => {
     const limits = { ...NO_LIMITS, historyBytes: 1e8 };
     let server!: KVServer;
     const cluster = new ServiceCluster<KVServer>(runtime, 1, (context) => {

@@ -6,11 +6,12 @@ import { EncodeError, makeService, Network, RemoteError } from "../../labrpc/ind
 import type { Handler } from "../../labrpc/index.js";
 import { InvalidArgumentError } from "../../runtime/index.js";
 import { simulate } from "../../sim/index.js";
+import { SEED } from "../harness/runner/depth.js";
 import { echo, inLab, makeServer, remoteErrorOf, slowHandler } from "../harness/sim/junk-lab.js";
 
 describe("labrpc: disconnections", () => {
   test("one way: a reaches b, b does not reach a", async () => {
-    await simulate({ seed: 1 }, async (runtime) => {
+    await simulate({ seed: SEED }, async (runtime) => {
       const network = new Network(runtime);
       const ab = network.makeEnd("a to b");
       const ba = network.makeEnd("b to a");
@@ -136,7 +137,7 @@ describe("labrpc: disconnections", () => {
   });
 
   test("connect may come before addServer, and an end may be pointed elsewhere", async () => {
-    await simulate({ seed: 1 }, async (runtime) => {
+    await simulate({ seed: SEED }, async (runtime) => {
       const network = new Network(runtime);
       const end = network.makeEnd("end");
       network.connect("end", "later");

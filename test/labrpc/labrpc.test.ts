@@ -5,6 +5,7 @@ import { describe, expect, test } from "vitest";
 import { makeService, Network, RemoteError, Server } from "../../labrpc/index.js";
 import { realRuntime } from "../../runtime/index.js";
 import { simulate } from "../../sim/index.js";
+import { SEED } from "../harness/runner/depth.js";
 import { echo, inLab, Lab, slowHandler } from "../harness/sim/junk-lab.js";
 
 /** Returns how long 50 lossy calls take, with or without another consumer of the simulation's random source. */
@@ -283,7 +284,7 @@ describe("labrpc: any runtime will do", () => {
   });
 
   test("a random source that cannot fork", async () => {
-    await simulate({ seed: 1 }, async ({ clock, random }) => {
+    await simulate({ seed: SEED }, async ({ clock, random }) => {
       const bare = { next: () => random.next(), int: (lo: number, hi: number) => random.int(lo, hi) };
       const lab = new Lab({ clock, random: bare }, echo);
       expect(await lab.end().call("Junk.echo", 1)).toEqual({ args: 1 });
@@ -293,7 +294,7 @@ describe("labrpc: any runtime will do", () => {
 
 describe("labrpc: short forms", () => {
   test("an end made for a server is connected and enabled, a server takes its services at once", async () => {
-    const replies = await simulate({ seed: 1 }, async (runtime) => {
+    const replies = await simulate({ seed: SEED }, async (runtime) => {
       const network = new Network(runtime);
       const end = network.makeEnd("end", "server");
       const services = ["A", "B"].map((name) => makeService(name, { name: () => ({ name }) }));

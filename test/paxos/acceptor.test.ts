@@ -8,6 +8,7 @@ import type { Effect, Reply, Request } from "../../paxos/core/index.js";
 import { defaultReplicaConfig, EntryType, makeEntry, type Entry } from "../../consensus/core/index.js";
 import { SnapshotBlob, SeededRandom } from "../../runtime/index.js";
 import { EMPTY, type StoredState } from "../../storage/index.js";
+import { SEED } from "../harness/runner/depth.js";
 
 const MEMBERS = [0, 1, 2];
 
@@ -19,7 +20,7 @@ class Acceptor {
 
   constructor(stored: StoredState = EMPTY, { leaseReads = false } = {}) {
     const config = { ...defaultReplicaConfig, preVote: false, leaseReads };
-    this.core = new PaxosCore({ me: 0, members: MEMBERS, config, random: new SeededRandom(1), stored, now: 0 });
+    this.core = new PaxosCore({ me: 0, members: MEMBERS, config, random: new SeededRandom(SEED), stored, now: 0 });
   }
 
   ask(message: Request): { effects: readonly Effect[]; answer: Reply; after: number } {
@@ -200,6 +201,6 @@ test("a server whose campaigns timed out on slow promises gives other candidates
   });
   const { electionTimeoutMinMs: min, electionTimeoutMaxMs: max } = defaultReplicaConfig;
   // Each began with the same random timeout.
-  expect(waits.map((wait) => (wait - waits[0]!) / max)).toEqual([0, 1, 3, 7]);
+  expect(waits.map((wait) => (wait - waits[0]!) / max)).toEqual([0, 1, 3, 7].map((n) => expect.closeTo(n, 9)));
   expect(waits[0]).toBeGreaterThanOrEqual(min);
 });

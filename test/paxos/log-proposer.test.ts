@@ -5,6 +5,7 @@ import type { Accept, AcceptReply, Effect, InstanceVote, PrepareReply } from "..
 import { defaultReplicaConfig, EntryType, makeEntry, type Entry } from "../../consensus/core/index.js";
 import { SeededRandom } from "../../runtime/index.js";
 import { EMPTY } from "../../storage/index.js";
+import { SEED } from "../harness/runner/depth.js";
 
 const value = (term: number, text: string): Entry => makeEntry(term, EntryType.command, new TextEncoder().encode(text));
 
@@ -16,7 +17,7 @@ class Proposer {
   constructor(size = 3, preVote = false, settings = {}) {
     const members = Array.from({ length: size }, (_, i) => i);
     const config = { ...defaultReplicaConfig, preVote, ...settings };
-    this.core = new PaxosCore({ me: 0, members, config, random: new SeededRandom(1), stored: EMPTY, now: 0 });
+    this.core = new PaxosCore({ me: 0, members, config, random: new SeededRandom(SEED), stored: EMPTY, now: 0 });
     this.core.step(5000, { type: "tick" });
   }
 

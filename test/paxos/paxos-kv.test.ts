@@ -5,6 +5,7 @@ import { encode, EncodeError } from "../../runtime/index.js";
 import { makePaxosKV, Proposer, type PaxosKV } from "../../paxos/index.js";
 import { METHODS } from "../../paxos/registers/messages.js";
 import { simulate, type SimRuntime } from "../../sim/index.js";
+import { SEED } from "../harness/runner/depth.js";
 import { AcceptorCluster } from "./registers-cluster.js";
 
 interface Shop {
@@ -16,7 +17,7 @@ interface Shop {
   readonly other: PaxosKV;
 }
 
-function inShop(story: (shop: Shop) => Promise<void>, seed = 1): Promise<void> {
+function inShop(story: (shop: Shop) => Promise<void>, seed = SEED): Promise<void> {
   return simulate({ seed, limitMs: 600_000 }, async (runtime) => {
     const cluster = new AcceptorCluster(runtime);
     const calls: string[] = [];
@@ -63,7 +64,7 @@ describe("PaxosKV", () => {
     }));
 
   test("values may be as deep as a message can carry, also over a snapshot, and no deeper", () =>
-    simulate({ seed: 1, limitMs: 60_000 }, async (runtime) => {
+    simulate({ seed: SEED, limitMs: 60_000 }, async (runtime) => {
       const cluster = new AcceptorCluster(runtime, 3, 1);
       const kv = makePaxosKV(cluster.ends(), { runtime });
       const nested = (levels: number): unknown => (levels === 0 ? "core" : [nested(levels - 1)]);

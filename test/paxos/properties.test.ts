@@ -8,6 +8,7 @@ import { rowsOf, votesIn } from "../../paxos/core/rows.js";
 import { SnapshotBlob, SeededRandom } from "../../runtime/index.js";
 import { Persister } from "../../storage/index.js";
 import { acceptOf, value } from "../harness/core/paxos-cluster.js";
+import { SEED } from "../harness/runner/depth.js";
 import { holds } from "../properties/property.js";
 
 const six = fc.nat(2 ** 47);
@@ -69,7 +70,7 @@ test(
     );
     const startFrom = (disk: Persister): PaxosCore => {
       const config = resolveReplicaConfig();
-      const random = new SeededRandom(1);
+      const random = new SeededRandom(SEED);
       return new PaxosCore({ me: 0, members: [0, 1, 2], config, random, stored: disk.load(), now: 0 });
     };
     holds(

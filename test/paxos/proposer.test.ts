@@ -8,11 +8,12 @@ import { makePaxosKV, NO_BALLOT, Proposer, startAcceptor } from "../../paxos/ind
 import { NO_CHANGE, Persister } from "../../storage/index.js";
 import { encode } from "../../runtime/index.js";
 import { simulate, type SimRuntime } from "../../sim/index.js";
+import { SEED, seedsOf } from "../harness/runner/depth.js";
 import { AcceptorCluster } from "./registers-cluster.js";
 
 const register = { key: "i", version: 0 };
 
-function inWorld(story: (runtime: SimRuntime, cluster: AcceptorCluster) => Promise<void>, seed = 1): Promise<void> {
+function inWorld(story: (runtime: SimRuntime, cluster: AcceptorCluster) => Promise<void>, seed = SEED): Promise<void> {
   return simulate({ seed, limitMs: 600_000 }, (runtime) => story(runtime, new AcceptorCluster(runtime)));
 }
 
@@ -65,7 +66,7 @@ describe("a proposer", () => {
     }));
 
   test("duels make progress: many at once finish soon, on every seed, and agree", { tags: "slow" }, async () => {
-    for (let seed = 1; seed <= 50; seed++) {
+    for (const seed of seedsOf(50)) {
       await inWorld(async (runtime, cluster) => {
         cluster.network.reliable(seed % 2 === 0);
         const begin = runtime.clock.now();
@@ -303,7 +304,7 @@ describe("an acceptor in the network", () => {
 
   test("keeps promises and votes over a restart, from its journal or a snapshot", async () => {
     for (const snapshotFrom of [1, 200, 1 << 20]) {
-      await simulate({ seed: 1 }, async (runtime) => {
+      await simulate({ seed: SEED }, async (runtime) => {
         const cluster = new AcceptorCluster(runtime, 3, snapshotFrom);
         const [end] = cluster.ends() as [ClientEnd];
         const ask = (method: string, n: number, version: number, value?: unknown): Promise<unknown> => {

@@ -3,6 +3,7 @@ import { describe, expect, test } from "vitest";
 import type { ClientEnd } from "../../labrpc/index.js";
 import { Acceptor, compareBallots, NO_BALLOT, Proposer, type Ballot, type Register } from "../../paxos/index.js";
 import { simulate, type SimRuntime } from "../../sim/index.js";
+import { SEED, seedsOf } from "../harness/runner/depth.js";
 import { AcceptorCluster } from "./registers-cluster.js";
 
 interface Stage {
@@ -15,7 +16,7 @@ interface Stage {
 
 /** Three acceptors, of which a quorum is two, and register "i" at version 0. */
 function onStage(story: (stage: Stage) => Promise<void>): Promise<void> {
-  return simulate({ seed: 1, limitMs: 60_000 }, async (runtime) => {
+  return simulate({ seed: SEED, limitMs: 60_000 }, async (runtime) => {
     const cluster = new AcceptorCluster(runtime);
     const ends = cluster.ends();
     await story({
@@ -154,7 +155,7 @@ describe("two proposers with the same id", () => {
     "over many interleavings both end with the same value, and only one sees it as its own",
     { tags: "slow" },
     async () => {
-      for (let seed = 1; seed <= 100; seed++) {
+      for (const seed of seedsOf(100)) {
         await simulate({ seed, limitMs: 60_000 }, async (runtime) => {
           const cluster = new AcceptorCluster(runtime);
           cluster.network.reliable(false);

@@ -5,7 +5,7 @@ import { describe, expect, test } from "vitest";
 import { RefusedMessageError, type RequestVoteReply } from "../../raft/core/index.js";
 import { CoreCluster } from "../harness/core/core-cluster.js";
 import { appendEntries, appendReply, requestVote, terms } from "../harness/core/core-messages.js";
-import { SEED } from "../harness/runner/depth.js";
+import { SEED, seedsOf } from "../harness/runner/depth.js";
 
 const granted = (reply: unknown): boolean => (reply as RequestVoteReply).granted;
 
@@ -100,7 +100,7 @@ describe("election timers (§5.2)", () => {
 
   test.each([3, 5, 7])("of %i servers a new one leads within five seconds of a failure", (size) => {
     const waits: number[] = [];
-    for (let seed = 1; seed <= 40; seed++) {
+    for (const seed of seedsOf(40)) {
       const cluster = new CoreCluster(size, { seed });
       cluster.run(5000);
       for (let failures = 0; failures < 2; failures++) {
@@ -210,7 +210,7 @@ describe("votes", () => {
     const begun = cluster.now;
     for (let i = 0; i < 3; i++) cluster.tick(0);
     expect(cluster.sent.map(({ to }) => to)).toEqual([2, 3, 4, 2, 3, 4, 2, 3, 4]);
-    expect(cluster.now - begun).toBe(700);
+    expect(cluster.now - begun).toBeCloseTo(700, 6);
     expect(cluster.core(0).state.term).toBe(1);
     for (const packet of cluster.take({ to: 2 })) cluster.arrive(packet);
     cluster.deliverAll({ to: 0 });

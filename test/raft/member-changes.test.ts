@@ -6,6 +6,7 @@ import { RaftCore, WIRE, type Request } from "../../raft/core/index.js";
 import { encode, SeededRandom } from "../../runtime/index.js";
 import { appendEntries, bytes, installSnapshot } from "../harness/core/core-messages.js";
 import { listOf, MemberCluster } from "../harness/core/member-cluster.js";
+import { SEED } from "../harness/runner/depth.js";
 
 describe("known bugs of membership changes", () => {
   test("S05: a server that does not know of its promotion still votes", () => {
@@ -191,7 +192,12 @@ describe("a joining server", () => {
   const named = (notation: string) => [makeEntry(1, EntryType.members, encodeMembers(listOf(notation)))];
 
   function campaignsAfter(options: Partial<CoreOptions>, message?: Request): boolean {
-    const rest = { config: defaultReplicaConfig, random: new SeededRandom(1), stored: new Persister().load(), now: 0 };
+    const rest = {
+      config: defaultReplicaConfig,
+      random: new SeededRandom(SEED),
+      stored: new Persister().load(),
+      now: 0,
+    };
     const core = new RaftCore({ me: 0, members: [0], incarnation: "new", isJoining: true, ...rest, ...options });
     if (message !== undefined) core.step(0, { type: "request", request: 1, message });
     core.step(0, { type: "persisted", write: core.state.lastWrite });

@@ -7,6 +7,7 @@ import { SnapshotBlob, SeededRandom } from "../../runtime/index.js";
 import { Persister } from "../../storage/index.js";
 import { appendEntries, bytes, installSnapshot } from "../harness/core/core-messages.js";
 import { Story } from "../harness/core/story.js";
+import { SEED } from "../harness/runner/depth.js";
 
 const named = (...ids: number[]) => makeEntry(1, EntryType.members, encodeMembers(ids));
 const command = (term: number) => makeEntry(term, EntryType.command, bytes("x"));
@@ -18,7 +19,7 @@ class Server {
 
   #start(): RaftCore {
     const config = defaultReplicaConfig;
-    const random = new SeededRandom(1);
+    const random = new SeededRandom(SEED);
     return new RaftCore({ me: 0, members: [0, 1, 2], config, random, stored: this.disk.load(), now: 0 });
   }
 

@@ -17,6 +17,7 @@ import {
   type Raft,
 } from "../../raft/index.js";
 import { checkLinearizable, realRuntime, simulate, SimulationDeadlock } from "../../sim/index.js";
+import { SEED } from "../harness/runner/depth.js";
 
 const IDS = [0, 1, 2];
 
@@ -38,7 +39,7 @@ function serve(network: Network, me: number, ...services: Service[]): void {
 }
 
 test("clock and randomness", async () => {
-  const order = await simulate({ seed: 1 }, async ({ clock, random }) => {
+  const order = await simulate({ seed: SEED }, async ({ clock, random }) => {
     const rang: string[] = [];
     clock.setTimeout(() => rang.push("first"), 5);
     clock.setTimeout(() => rang.push("second"), 5);
@@ -50,13 +51,13 @@ test("clock and randomness", async () => {
     return rang;
   });
   expect(order).toEqual(["first", "second"]);
-  await expect(simulate({ seed: 1 }, () => new Promise(() => {}))).rejects.toBeInstanceOf(SimulationDeadlock);
+  await expect(simulate({ seed: SEED }, () => new Promise(() => {}))).rejects.toBeInstanceOf(SimulationDeadlock);
   expect(SimulationDeadlock.name).toBe("SimulationDeadlock");
   expect(realRuntime(7).random.next()).toBe(realRuntime(7).random.next());
 });
 
 test("remote calls", () =>
-  simulate({ seed: 2 }, async (runtime) => {
+  simulate({ seed: SEED + 1 }, async (runtime) => {
     const network = new Network(runtime);
     const end = network.makeEnd("end");
     network.connect("end", "echo");
@@ -85,7 +86,7 @@ test("remote calls", () =>
   }));
 
 test("raft", () =>
-  simulate({ seed: 3 }, async (runtime) => {
+  simulate({ seed: SEED + 2 }, async (runtime) => {
     const network = new Network(runtime);
     const persisters = IDS.map(() => new Persister());
     const rafts = persisters.map((persister, me) =>
@@ -143,7 +144,7 @@ function startStore(runtime: Runtime, maxRaftState: number): { running: KVServer
 }
 
 test("the store and its Clerk", () =>
-  simulate({ seed: 4 }, async (runtime) => {
+  simulate({ seed: SEED + 3 }, async (runtime) => {
     const { running, clerk } = startStore(runtime, 1000);
     expect(running[0]?.service.name).toBe("KVServer");
     expect([await clerk.get("x"), await clerk.read("x")]).toEqual(["", null]);
@@ -163,7 +164,7 @@ test("the store and its Clerk", () =>
   }));
 
 test.each([-1, 1000])("lists, transactions, watches and locks, with a maxRaftState of %i", (maxRaftState) =>
-  simulate({ seed: 5 }, async (runtime) => {
+  simulate({ seed: SEED + 4 }, async (runtime) => {
     const { clerk } = startStore(runtime, maxRaftState);
     await clerk.put("a/1", "old");
     await clerk.put("a/2", Uint8Array.of(7));

@@ -7,6 +7,7 @@ import { checkAppends, marker } from "../../tools/labs/kv-checks.js";
 import { assertLinearizable } from "../../tools/labs/linearizable.js";
 import { passedLine } from "../../tools/labs/run.js";
 import { pretendPlatform } from "../harness/platform.js";
+import { SEED } from "../harness/runner/depth.js";
 import { replayCommand } from "../harness/runner/replay-command.js";
 import { parseLabSettings } from "../harness/runner/settings.js";
 
@@ -131,13 +132,13 @@ describe("lab harness: what clerks see", () => {
 });
 
 describe("lab harness: settings", () => {
-  test("run one fixed seed in virtual time by default", () => {
-    expect(parseLabSettings({})).toEqual({ time: "virtual", seeds: [1] });
+  test("run TEST_SEED in virtual time by default", () => {
+    expect(parseLabSettings({})).toEqual({ time: "virtual", seeds: [SEED] });
   });
 
   test("LAB_SEED and LAB_SEEDS", () => {
     expect(parseLabSettings({ LAB_SEED: "17" }).seeds).toEqual([17]);
-    expect(parseLabSettings({ LAB_SEEDS: "3" }).seeds).toEqual([1, 2, 3]);
+    expect(parseLabSettings({ LAB_SEEDS: "3" }).seeds).toEqual([SEED, SEED + 1, SEED + 2]);
     expect(parseLabSettings({ LAB_SEED: "40", LAB_SEEDS: "2", LAB_TIME: "real" })).toEqual({
       time: "real",
       seeds: [40, 41],

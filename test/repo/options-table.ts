@@ -17,6 +17,7 @@ import * as shards from "../../shards/index.js";
 import * as sim from "../../sim/index.js";
 import { simulateStore } from "../../testing/index.js";
 import * as labs from "../../tools/labs/index.js";
+import { SEED } from "../harness/runner/depth.js";
 
 /** Options that are wrong on purpose. */
 type Wrong = never;
@@ -204,7 +205,7 @@ export const TABLE: Record<string, Row> = {
   ),
 
   simulate: withRequired(
-    () => ({ seed: 1 }),
+    () => ({ seed: SEED }),
     (options) => sim.simulate(options, async () => {}),
   ),
   simulateStore: () => (options) => simulateStore(options, nothing),

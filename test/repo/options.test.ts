@@ -8,6 +8,7 @@ import { afterAll, beforeAll, expect, test, vi } from "vitest";
 
 import { KvraftError } from "../../runtime/index.js";
 import { simulate } from "../../sim/index.js";
+import { SEED } from "../harness/runner/depth.js";
 import { findCallsWithOptions } from "./option-calls.js";
 import { EXEMPT, TABLE, type Call } from "./options-table.js";
 
@@ -52,7 +53,7 @@ test("every call refuses a number, a function and a misspelling of each of its o
         says: new RegExp(`^refused: .*\\b${option}\\b`),
       })),
     ];
-    await simulate({ seed: 1 }, async (runtime) => {
+    await simulate({ seed: SEED }, async (runtime) => {
       const call = await prepare(runtime);
       for (const { options, says } of attempts) {
         const waiting = runtime.clock.sleep(100).then(() => "accepted, and still waiting");

@@ -13,6 +13,7 @@ import { simulate } from "../../sim/index.js";
 import { ServiceCluster } from "../../tools/labs/service-cluster.js";
 import { listener, withNodes } from "../harness/sim/node-story.js";
 import { socketsOf } from "../../sim/net/sockets.js";
+import { SEED } from "../harness/runner/depth.js";
 import { aliasChainOf, checker, ENTRY_POINTS, exportsOf, isValue, program } from "./entry-points.js";
 import { walk } from "./tidy/tree.js";
 
@@ -130,7 +131,7 @@ class Spy {
 
 describe("only documented names are read", () => {
   test("by a key/value server and its clerk", () =>
-    simulate({ seed: 1 }, async (runtime) => {
+    simulate({ seed: SEED }, async (runtime) => {
       const spy = new Spy();
       const cluster = new ServiceCluster(runtime, 3, (context) =>
         startKVServer({

@@ -15,6 +15,7 @@ import {
 } from "./tidy/layout.js";
 import { packingProblems, positionProblems, versionProblems } from "./tidy/plainness.js";
 import { purityProblems, skippedTestProblems } from "./tidy/purity.js";
+import { literalSeedProblems } from "./tidy/seeds.js";
 import { parseTree, readFiles } from "./tidy/tree.js";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
@@ -41,6 +42,7 @@ describe("tidy", () => {
   test("no wall clock or global randomness in the deterministic modules", () =>
     expect(purityProblems(tree)).toEqual([]));
   test("no test is skipped, focused or expected to fail", () => expect(skippedTestProblems(tree)).toEqual([]));
+  test("no test has a literal seed", () => expect(literalSeedProblems(tree)).toEqual([]));
   test("no bare tuple position in the product", () => expect(positionProblems(tree)).toEqual([]));
   test("no packed declaration or spread", () => expect(packingProblems(tree)).toEqual([]));
   test("cluster versions are compared by feature name", () => expect(versionProblems(tree)).toEqual([]));
@@ -244,6 +246,19 @@ describe("tidy rules", () => {
     expect(
       skippedTestProblems(parseTree({ "test/a.test.ts": 'test("a", f); list.skip(3); test.each([1])("b", f);' })),
     ).toEqual([]);
+  });
+
+  test("literal seeds are found, and derived or stored ones are fine", () => {
+    const bad = [
+      "simulate({ seed: 1 }, f);",
+      "new SeededRandom(7);",
+      "for (let seed = 1; seed < 9; seed++) f(seed);",
+      "for (const seed of [1, 2]) f(seed);",
+      'test.each([1, 2])("seed %i", f);',
+    ];
+    for (const text of bad) expect(literalSeedProblems(parseTree({ "test/a.ts": text })), text).toHaveLength(1);
+    const good = "f({ seed: SEED + 1 }, { seed: storedSeed(7) }, { seeds: 3 });";
+    expect(literalSeedProblems(parseTree({ "test/a.ts": good }))).toEqual([]);
   });
 
   test.each(["step[4];", "row?.[1];", "f()[2] = x;", "step.with(7, x);"])("a bare position is found: %s", (text) => {

@@ -8,6 +8,7 @@ import { Persister } from "../../raft/index.js";
 import { CALL_OPTIONS, checkOptions, checkSettingNames, InvalidArgumentError, refusal } from "../../runtime/index.js";
 import { openStore, PaxosNode } from "../../server/index.js";
 import { LinkNetwork, simulate, startCluster } from "../../sim/index.js";
+import { SEED } from "../harness/runner/depth.js";
 
 const PUT = [...CALL_OPTIONS, "ttlMs", "lease"];
 const LIST = [...CALL_OPTIONS, "limit", "after", "before", "at"];
@@ -65,7 +66,7 @@ test.each([
 });
 
 test("one object of options serves put, get and delete, with one warning for each call that ignores a part", () =>
-  simulate({ seed: 1 }, async (runtime) => {
+  simulate({ seed: SEED }, async (runtime) => {
     await using kv = await openStore({ runtime });
     const options = { timeoutMs: 20_000, ttlMs: 60_000 };
     for (let round = 0; round < 2; round++) {
@@ -93,7 +94,7 @@ test.each([
 });
 
 test("any other name warns once per call, also in a simulation", async () => {
-  await simulate({ seed: 1 }, async () => {
+  await simulate({ seed: SEED }, async () => {
     for (const call of ["put", "put", "get"]) checkOptions(call, { requestId: 7 }, CALL_OPTIONS);
   });
   expect(warnings).toEqual([
@@ -119,13 +120,13 @@ test("settings refuse every unknown name", () => {
 });
 
 test("options inside options are checked too", async () => {
-  await simulate({ seed: 1 }, async (runtime) => {
+  await simulate({ seed: SEED }, async (runtime) => {
     const start = (options: object) => () => startCluster(runtime, { servers: 1, run: () => {}, ...options });
     expect(start({ conditions: { delay: [1, 2] } })).toThrow("did you mean delayMs");
     expect(start({ disk: { syncMS: [1, 2] } })).toThrow("did you mean syncMs");
     expect(start({ processor: { bytesPerMS: 1 } })).toThrow("did you mean bytesPerMs");
   });
-  await expect(simulate({ seed: 1, pace: { every: 1 } as never }, async () => {})).rejects.toThrow("mean everyMs");
+  await expect(simulate({ seed: SEED, pace: { every: 1 } as never }, async () => {})).rejects.toThrow("mean everyMs");
   const config = { nodes: [{ id: 1, host: "127.0.0.1", port: 1 }], myid: 1 };
   expect(() => new PaxosNode(config, { dataDir: "data" } as never)).toThrow("put it in the configuration");
   expect(new PaxosNode(config, config as never).id).toBe(1);
@@ -133,7 +134,7 @@ test("options inside options are checked too", async () => {
 });
 
 test("an RPC refuses a timeout, which it would ignore", async () => {
-  await simulate({ seed: 1 }, async (runtime) => {
+  await simulate({ seed: SEED }, async (runtime) => {
     for (const end of [new Network(runtime).makeEnd("a"), new LinkNetwork(runtime).host("a").end("b")]) {
       await expect(end.call("A.B", [], { timeoutMs: 5 } as never)).rejects.toThrow("call has no option timeoutMs");
       expect(await end.call("A.B", [], "urgent")).toBeNull();
@@ -146,7 +147,7 @@ test("a controller in place of its signal is refused", () => {
 });
 
 test("a simulated process can be spread into the options of a server", () =>
-  simulate({ seed: 1 }, async (runtime) => {
+  simulate({ seed: SEED }, async (runtime) => {
     const started: unknown[] = [];
     startCluster(runtime, {
       servers: 1,

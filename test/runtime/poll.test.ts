@@ -4,9 +4,10 @@ import { expect, test } from "vitest";
 
 import { poll } from "../../runtime/index.js";
 import { simulate } from "../../sim/index.js";
+import { SEED } from "../harness/runner/depth.js";
 
 test("poll resolves to the first result, even a falsy one, and waits an interval between attempts", () =>
-  simulate({ seed: 1 }, async ({ clock }) => {
+  simulate({ seed: SEED }, async ({ clock }) => {
     const results = [undefined, false, 0, 1] as const;
     let attempts = 0;
     const start = clock.now();
@@ -18,7 +19,7 @@ test.each([
   [25, [25, 15, 5, -5]],
   [0, [0]],
 ])("poll gives up after a timeout of %i ms, and tells each attempt the time left", (timeoutMs, expected) =>
-  simulate({ seed: 1 }, async ({ clock }) => {
+  simulate({ seed: SEED }, async ({ clock }) => {
     const left: number[] = [];
     expect(await poll(clock, { intervalMs: 10, timeoutMs }, (leftMs) => void left.push(leftMs))).toBeUndefined();
     expect(left).toEqual(expected);
@@ -26,7 +27,7 @@ test.each([
 );
 
 test("poll rejects with the error of an attempt, or with the reason of its signal", () =>
-  simulate({ seed: 1 }, async ({ clock }) => {
+  simulate({ seed: SEED }, async ({ clock }) => {
     const error = new Error("stop");
     await expect(poll(clock, { intervalMs: 10 }, () => Promise.reject(error))).rejects.toBe(error);
     const stop = new AbortController();

@@ -11,6 +11,7 @@ import { encodeHello } from "../../transport/handshake.js";
 import { listen } from "../../transport/index.js";
 import { TestNodes } from "../harness/process/nodes.js";
 import { stallFreeRuntime } from "../harness/process/stalls.js";
+import { SEED } from "../harness/runner/depth.js";
 import { withNodes } from "../harness/sim/node-story.js";
 import { CLUSTER, LogBook, serverOf, until, World } from "../transport/world.js";
 
@@ -90,7 +91,7 @@ describe("a request costs no more than a small multiple of its size", () => {
 describe("a stalled frame is dropped with its connection", () => {
   /** Sends part of a frame at once, and then a few bytes every second. Returns how long the server keeps the connection. */
   const drip = (most: number, perSecond: number): Promise<number> =>
-    simulate({ seed: 1, limitMs: 600_000 }, async (world) => {
+    simulate({ seed: SEED, limitMs: 600_000 }, async (world) => {
       const machines: Process[] = [];
       startCluster(world, { servers: 2, run: (process) => void (machines[process.me] = process) });
       const [{ sockets }, caller] = machines as [Process, Process];

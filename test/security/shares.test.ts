@@ -12,6 +12,7 @@ import { simulate } from "../../sim/index.js";
 import { Memory, RateLimitedLogger } from "../../transport/index.js";
 import { callOf } from "../harness/sim/etcd-story.js";
 import { budgetOf, header, serve, until } from "../etcd/wire/stubs.js";
+import { SEED } from "../harness/runner/depth.js";
 import { LogBook, serverOf, World } from "../transport/world.js";
 import { LIMIT, scene, SECRET } from "./etcd-scene.js";
 
@@ -179,7 +180,7 @@ describe("a large request is not blocked by its own user's waiting calls", () =>
 });
 
 test("a caller's text is cut before it is logged, and varying it gains no log lines", () =>
-  simulate({ seed: 1 }, async ({ clock }) => {
+  simulate({ seed: SEED }, async ({ clock }) => {
     const log = new LogBook();
     const logger = new RateLimitedLogger(log, clock);
     for (let i = 0; i < 1000; i++) logger.warn({ user: "web" }, `denied: ${i} ${"x".repeat(10_000)}`);

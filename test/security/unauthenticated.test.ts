@@ -13,6 +13,7 @@ import { type Logger, RateLimitedLogger } from "../../transport/index.js";
 import { needs } from "../harness/platform.js";
 import { addresses, scratch, TestNodes } from "../harness/process/nodes.js";
 import { Program } from "../harness/process/processes.js";
+import { SEED } from "../harness/runner/depth.js";
 import { withNodes } from "../harness/sim/node-story.js";
 import { LogBook, speak, until, World } from "../transport/world.js";
 
@@ -108,7 +109,7 @@ describe("unauthenticated peers cannot fill a disk with log lines", () => {
   });
 
   test("after a minute there are ten lines again", () =>
-    simulate({ seed: 1 }, async ({ clock }) => {
+    simulate({ seed: SEED }, async ({ clock }) => {
       const log = new LogBook();
       const logger: Logger = new RateLimitedLogger(log, clock);
       for (let minute = 0; minute < 3; minute++) {

@@ -21,6 +21,7 @@ import { SimDisk, simulate } from "../../sim/index.js";
 import { nodeDisk } from "../../storage/index.js";
 import { silentLogger } from "../../transport/index.js";
 import { scratch } from "../harness/process/nodes.js";
+import { SEED } from "../harness/runner/depth.js";
 
 const CONFIRMED = { type: "confirmed" } as const;
 
@@ -130,7 +131,7 @@ async function seek(
   during: (sleep: (ms: number) => Promise<void>) => Promise<void> = async () => {},
 ): Promise<{ error: unknown; ms: number }> {
   let result: { error: unknown; ms: number } | undefined;
-  await simulate({ seed: 1, limitMs: 60_000 }, async ({ clock }) => {
+  await simulate({ seed: SEED, limitMs: 60_000 }, async ({ clock }) => {
     const other = (it: Neighbour, id: number): AdmissionPeer => ({
       id,
       isConnected: () => it.state !== "away",

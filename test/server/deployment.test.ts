@@ -13,6 +13,7 @@ import { simulate } from "../../sim/index.js";
 import { learnersOf, roleOf } from "../../tools/dashboard/roles.js";
 import { ListenError, silentLogger } from "../../transport/index.js";
 import { readText } from "../harness/documents.js";
+import { SEED } from "../harness/runner/depth.js";
 import { withNodes } from "../harness/sim/node-story.js";
 import { Authority } from "../transport/certificates.js";
 
@@ -114,7 +115,7 @@ test.each([
   ["kvraft-0", ["EADDRINUSE"], { outcome: "LISTEN_FAILED", attempts: 1, warnings: 0 }],
   ["127.0.0.2", ["EADDRNOTAVAIL"], { outcome: "LISTEN_FAILED", attempts: 1, warnings: 0 }],
 ])("a node waits only for a name, and not forever: %s, %j", (host, codes, expected) =>
-  simulate({ seed: 1 }, async ({ clock }) => {
+  simulate({ seed: SEED }, async ({ clock }) => {
     let attempts = 0;
     let warnings = 0;
     const logger = { ...silentLogger, warn: (): void => void warnings++ };

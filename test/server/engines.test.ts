@@ -11,6 +11,7 @@ import { GroupWatch } from "../../server/group/observer.js";
 import { simulate } from "../../sim/index.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { addresses, scratch, TestNodes } from "../harness/process/nodes.js";
+import { SEED } from "../harness/runner/depth.js";
 import { DriverCluster } from "../harness/sim/driver-cluster.js";
 import { until } from "../harness/waiting.js";
 import { blockingDisk } from "./blocking-disk.js";
@@ -23,7 +24,7 @@ function filesIn(directory: string): Record<string, string> {
 }
 
 test.each(ENGINE_NAMES)("commands are timed from the storage to the state machine, and nothing else is (%s)", (name) =>
-  simulate({ seed: 1 }, async (runtime) => {
+  simulate({ seed: SEED }, async (runtime) => {
     const times: number[] = [];
     const nothing = (): void => {};
     const observer = { synced: nothing, stored: nothing, applied: nothing, answered: nothing, snapshotTaken: nothing };

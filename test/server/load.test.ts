@@ -4,6 +4,7 @@ import type { Clerk } from "../../kvraft/index.js";
 import { TimeoutError } from "../../runtime/index.js";
 import { simulate, type SimRuntime } from "../../sim/index.js";
 import { deleteKeys, fillKeys, runLoad, type LoadPlan } from "../../tools/cli/cluster/load.js";
+import { SEED } from "../harness/runner/depth.js";
 
 const plan: LoadPlan = { mix: "mixed", seconds: 10, warmUpSeconds: 2, keys: 100, valueBytes: 5, timeoutMs: 1000 };
 
@@ -22,7 +23,7 @@ function slowClerk({ clock }: SimRuntime, times: readonly number[], calls: strin
 
 describe("the load generator", () => {
   test("counts the operations that completed during the measurement, and their latencies", () =>
-    simulate({ seed: 1 }, async (runtime) => {
+    simulate({ seed: SEED }, async (runtime) => {
       const calls: string[] = [];
       const times = [...new Array<number>(95).fill(10), ...new Array<number>(5).fill(200)];
       const figures = await runLoad([slowClerk(runtime, times, calls)], plan, runtime);
@@ -41,7 +42,7 @@ describe("the load generator", () => {
     }));
 
   test("runs only the operations in the mix", () =>
-    simulate({ seed: 1 }, async (runtime) => {
+    simulate({ seed: SEED }, async (runtime) => {
       for (const mix of ["put", "get"] as const) {
         const calls: string[] = [];
         await runLoad([slowClerk(runtime, [10], calls)], { ...plan, mix }, runtime);
@@ -50,14 +51,14 @@ describe("the load generator", () => {
     }));
 
   test("times out when the cluster stops replying", () =>
-    simulate({ seed: 1 }, async (runtime) => {
+    simulate({ seed: SEED }, async (runtime) => {
       const clerks = [slowClerk(runtime, [10], []), slowClerk(runtime, [60_000], [])];
       await expect(runLoad(clerks, plan, runtime)).rejects.toThrow(TimeoutError);
       expect(runtime.clock.now()).toBe(13_000);
     }));
 
   test.each([fillKeys, deleteKeys])("%o reaches all keys of a slow cluster within each call's timeout", (forAllKeys) =>
-    simulate({ seed: 1 }, async ({ clock }) => {
+    simulate({ seed: SEED }, async ({ clock }) => {
       const keys = new Set<string>();
       let idleAtMs = 0;
       // The cluster takes one call after the other, each in a millisecond.
@@ -73,7 +74,7 @@ describe("the load generator", () => {
   );
 
   test("reports no latencies if no operation completed", () =>
-    simulate({ seed: 1 }, async (runtime) => {
+    simulate({ seed: SEED }, async (runtime) => {
       const figures = await runLoad([slowClerk(runtime, [12_500], [])], plan, runtime);
       expect(figures).toMatchObject({ operations: 0, perSecond: 0, p50Ms: 0, p99Ms: 0, maxMs: 0 });
     }));

@@ -10,6 +10,7 @@ import { digestOf, makeMembersService, MEMBERS_POLL } from "../../server/protoco
 import { ParkedPolls } from "../../server/protocol/parked-polls.js";
 import { simulate, socketsOf, startCluster, type SimRuntime } from "../../sim/index.js";
 import { ConnectionBudget, connectTo, listen, type ListenOptions } from "../../transport/index.js";
+import { SEED } from "../harness/runner/depth.js";
 import { CLUSTER, LogBook } from "../transport/world.js";
 
 const ADDRESS = { host: "c0", port: 7000 };
@@ -55,7 +56,7 @@ test.each([
   { clients: 300, seconds: [2, 4, 6] },
   { clients: 10_000, seconds: [12, 72, 132] },
 ])("with $clients clients, polls end after $seconds s, or at once on a change", ({ clients, seconds }) =>
-  simulate({ seed: 1, limitMs: 300_000 }, async (runtime) => {
+  simulate({ seed: SEED, limitMs: 300_000 }, async (runtime) => {
     const { clock } = runtime;
     const { client, change, followers } = await serve(runtime, clients);
     const link = new Link(ADDRESS, true, client, () => {});
@@ -77,7 +78,7 @@ test.each([
 );
 
 test("a poll as release 0.3.0 sends it is answered within its RPC timeout", () =>
-  simulate({ seed: 1 }, async (runtime) => {
+  simulate({ seed: SEED }, async (runtime) => {
     const { client, list } = await serve(runtime, 10_000);
     const end = connectTo({ ...client, ...ADDRESS, as: "client" });
     await end.ready();
@@ -85,7 +86,7 @@ test("a poll as release 0.3.0 sends it is answered within its RPC timeout", () =
   }));
 
 test("a change answers many polls in batches", () =>
-  simulate({ seed: 1 }, async ({ clock }) => {
+  simulate({ seed: SEED }, async ({ clock }) => {
     const listeners: (() => void)[] = [];
     const subject = { digest: () => 2, onChange: (listener: () => void) => void listeners.push(listener) };
     const parked = new ParkedPolls(clock, new AbortController().signal, subject);
@@ -102,7 +103,7 @@ test.each([
   { name: "stay within the budget", clients: 10, limits: {}, hasFailures: true },
   { name: "stay within a given maxHandshakes", clients: 50, limits: { maxHandshakes: 2 }, hasFailures: true },
 ])("simultaneous handshakes $name", ({ clients, limits, hasFailures }) =>
-  simulate({ seed: 1 }, async (runtime) => {
+  simulate({ seed: SEED }, async (runtime) => {
     const connectionBudget = new ConnectionBudget({ clients, setBy: "maxConnections", reserve: 0, handshakes: 2 });
     const logger = new LogBook();
     const { client } = await serve(runtime, 0, { connectionBudget, limits, logger });

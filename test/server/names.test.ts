@@ -7,6 +7,7 @@ import { healthOf } from "../../server/monitoring/health.js";
 import { Internal } from "../../runtime/index.js";
 import { NameServer, simulate, socketsOf } from "../../sim/internal.js";
 import { NodeCluster } from "../../tools/sweep/nodes/index.js";
+import { SEED } from "../harness/runner/depth.js";
 import { LogBook } from "../transport/world.js";
 
 const QUICK = { delayMs: 1 };
@@ -18,7 +19,7 @@ function withNames(
   count: number,
   body: (nodes: NodeCluster, dns: NameServer, log: string[]) => Promise<void>,
 ): Promise<void> {
-  return simulate({ seed: 1, limitMs: 120_000 }, (runtime) => {
+  return simulate({ seed: SEED, limitMs: 120_000 }, (runtime) => {
     const logger = new LogBook();
     const nodes = new NodeCluster(runtime, { nodes: count, settings: { logger } });
     return body(nodes, new NameServer(nodes.cluster.network), logger.lines);

@@ -8,6 +8,7 @@ import * as server from "../../server/index.js";
 import { makeNode } from "../../server/start.js";
 import { SimDisk, simulate } from "../../sim/internal.js";
 import { scratch } from "../harness/process/nodes.js";
+import { SEED } from "../harness/runner/depth.js";
 import { withNodes } from "../harness/sim/node-story.js";
 
 const { connect, openStore, startNode } = server;
@@ -29,7 +30,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
     ));
 
   test("a store in memory takes its first write without any wait, and shares nothing with another", () =>
-    simulate({ seed: 1 }, async (runtime) => {
+    simulate({ seed: SEED }, async (runtime) => {
       await using one = await openStore({ runtime, engine });
       await using other = await openStore({ runtime, engine });
       await one.put("k", "v");
@@ -38,7 +39,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
     }));
 
   test("a durable store keeps an acknowledged write through a power loss", () =>
-    simulate({ seed: 1 }, async (runtime) => {
+    simulate({ seed: SEED }, async (runtime) => {
       const disk = new SimDisk(runtime, { latencyMs: [1, 5] });
       const open = () => openStore({ runtime, engine, dataDir: "/data", disk: disk.mount() });
       await (await open()).put("k", "v");
@@ -49,7 +50,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
 });
 
 test.each(["close", Symbol.asyncDispose] as const)("%s leaves no timer, and later calls fail", (end) =>
-  simulate({ seed: 1 }, async (runtime) => {
+  simulate({ seed: SEED }, async (runtime) => {
     const { clock } = runtime;
     let fired = 0;
     const counting = {
@@ -77,7 +78,7 @@ test.each(["close", Symbol.asyncDispose] as const)("%s leaves no timer, and late
 );
 
 test("when the disk fails, calls fail with the reason instead of waiting or crashing the process", () =>
-  simulate({ seed: 1 }, async (runtime) => {
+  simulate({ seed: SEED }, async (runtime) => {
     const disk = new SimDisk(runtime);
     const kv = await openStore({ runtime, dataDir: "/data", disk: disk.mount() });
     await kv.put("k", "v");
@@ -147,7 +148,7 @@ test("a node and its log refuse a misspelt option, but close can be a signal han
   ));
 
 test("sizes take units", () =>
-  simulate({ seed: 1 }, async (runtime) => {
+  simulate({ seed: SEED }, async (runtime) => {
     await using kv = await openStore({ runtime, maxValueBytes: "1KiB" });
     await kv.put("k", "v".repeat(1024));
     await expect(kv.put("k", "v".repeat(1025))).rejects.toBeInstanceOf(server.ValueTooLargeError);

@@ -3,9 +3,10 @@ import { expect, test } from "vitest";
 
 import { openStore, restore, startNode, type Store } from "../../server/index.js";
 import { LinkNetwork, SimDisk, simulate, socketsOf } from "../../sim/internal.js";
+import { SEED } from "../harness/runner/depth.js";
 
 const story = (tell: (world: ReturnType<typeof worldOf>) => Promise<void>) => () =>
-  simulate({ seed: 1 }, (runtime) => tell(worldOf(runtime)));
+  simulate({ seed: SEED }, (runtime) => tell(worldOf(runtime)));
 
 function worldOf(simulated) {
   const { clock } = simulated;

@@ -10,6 +10,7 @@ import { openStore } from "../../server/index.js";
 import { EntryKind } from "../../service/index.js";
 import { SimDisk, simulate } from "../../sim/index.js";
 import { openStorage } from "../../storage/index.js";
+import { SEED } from "../harness/runner/depth.js";
 import { collect, EPOCH_MS, filesOf, restoreRuntime } from "../harness/sim/restores.js";
 
 const TWO = { dataDir: "/data", nodes: "1=a:7001,2=b:7001" };
@@ -42,7 +43,8 @@ function worldOf(outer: Runtime): World {
   return { sim, runtime, disk: sim.mount() };
 }
 
-const inWorld = (run: (world: World) => Promise<void>) => () => simulate({ seed: 1 }, (outer) => run(worldOf(outer)));
+const inWorld = (run: (world: World) => Promise<void>) => () =>
+  simulate({ seed: SEED }, (outer) => run(worldOf(outer)));
 const allFiles = async (disk: Disk): Promise<string[]> => [
   ...(await filesOf(disk, "/data/node-1")),
   ...(await filesOf(disk, "/data/node-2")),

@@ -2,10 +2,11 @@ import { expect, test } from "vitest";
 
 import { ClusterUsers } from "../../server/client/cluster-users.js";
 import { simulate } from "../../sim/index.js";
+import { SEED } from "../harness/runner/depth.js";
 
 /** Adds a user to a cluster whose replica of "kv" shows its shard map from `caughtUpAtMs` on. Returns the groups that were asked for theirs. */
 function groupsAskedAfter(caughtUpAtMs: number): Promise<string[]> {
-  return simulate({ seed: 1 }, async (runtime) => {
+  return simulate({ seed: SEED }, async (runtime) => {
     const asked: string[] = [];
     const status = () => {
       const isCaughtUp = runtime.clock.now() >= caughtUpAtMs;

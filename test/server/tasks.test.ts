@@ -9,12 +9,13 @@ import { GroupSpace } from "../../server/space/group-space.js";
 import { SpaceKeeper } from "../../server/space/keeper.js";
 import { simulate } from "../../sim/index.js";
 import { silentLogger, singleFlight } from "../../transport/index.js";
+import { SEED } from "../harness/runner/depth.js";
 import { socketlessEtcd } from "../harness/sim/etcd-ports.js";
 import { withNodes } from "../harness/sim/node-story.js";
 
 /** Returns what a task logs on a node that closes after 250 ms. */
 function logOf(task: Omit<Task, "name">): Promise<string[]> {
-  return simulate({ seed: 1 }, async (runtime) => {
+  return simulate({ seed: SEED }, async (runtime) => {
     const lines: string[] = [];
     const at = (level: string) => (_: object, message: string) => lines.push(`${level}: ${message}`);
     const logger = { ...silentLogger, warn: at("warn"), error: at("error") };
@@ -63,7 +64,7 @@ test("a reaction runs once at a time for each key, again after a failure, and re
   const report = vi.fn<() => void>();
   const start = singleFlight<number>(report);
   const attempt = vi.fn<() => Promise<void>>().mockRejectedValue(new KvraftError("TIMEOUT", "too late"));
-  await simulate({ seed: 1 }, async ({ clock }) => {
+  await simulate({ seed: SEED }, async ({ clock }) => {
     for (const key of [1, 1, 2]) start(key, attempt);
     await clock.sleep(1);
     start(1, () => Promise.reject(BUG));
@@ -112,7 +113,7 @@ test.each([
   const group = { name: "kv", kv: null, raft, service, integrity: { logNoop: fail }, snapshot: fail };
   const storage = { closedIndex: 3, health: {}, stats: () => ({ logBytes: 2 ** 30, snapshotBytes: 0 }) };
   const reserve = { bytes: 2 ** 30, freeBytes: async () => 0, fill: async () => {} };
-  await simulate({ seed: 1 }, async ({ clock }) => {
+  await simulate({ seed: SEED }, async ({ clock }) => {
     const keeper = new SpaceKeeper({ reserve, clock, logger, demand: () => 0, onChange: () => {} } as never);
     const space = new GroupSpace(group as never, storage as never, true, clock, logger);
     vi.spyOn(space, "mayFree").mockReturnValue(false).mockReturnValueOnce(true);

@@ -5,6 +5,7 @@ import { makeRaft } from "../../raft/index.js";
 import { Client, startService, type ReplicatedService } from "../../service/index.js";
 import { simulate } from "../../sim/index.js";
 import { ServiceCluster } from "../../tools/labs/service-cluster.js";
+import { SEED } from "../harness/runner/depth.js";
 
 const RESULT_BYTES = 1 << 20;
 
@@ -12,7 +13,7 @@ test.each([
   ["one request", 1, 12, 4],
   ["a bundle of requests", 24, 1, 16],
 ])("the results of %s are bounded", (_, clients, commands, maxPerEntry) =>
-  simulate({ seed: 1 }, async (runtime) => {
+  simulate({ seed: SEED }, async (runtime) => {
     const indexes: number[] = [];
     const stateMachine = {
       apply: (id: number, { index }: { index: number }) => {

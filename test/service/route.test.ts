@@ -5,6 +5,7 @@ import { expect, test } from "vitest";
 import { Client, Status } from "../../service/index.js";
 import { Route } from "../../service/client/route.js";
 import { simulate } from "../../sim/index.js";
+import { SEED } from "../harness/runner/depth.js";
 
 /** Returns the endpoints that a request is sent to, given each server's leader hint (or null). */
 function ask(hints: readonly (number | null)[], isLarge: boolean): number[] {
@@ -46,7 +47,7 @@ test("a client finds the leader within a round, in whatever order its servers ar
 });
 
 test("a client returns to a candidate as soon as another server names it", () =>
-  simulate({ seed: 1 }, async (runtime) => {
+  simulate({ seed: SEED }, async (runtime) => {
     const asked: number[] = [];
     const servers = [0, 1, 2, 3, 4].map((id) => ({
       async call<Reply>(): Promise<Reply> {
@@ -65,7 +66,7 @@ test("a large request retries the hinted leader before it tries all other server
 });
 
 test("a client that has adapted its timeout to a slow server sends each request once", () =>
-  simulate({ seed: 1 }, async (runtime) => {
+  simulate({ seed: SEED }, async (runtime) => {
     let calls = 0;
     const call = async <Reply>(): Promise<Reply> => {
       calls++;

@@ -22,6 +22,7 @@ import { QueryHandler } from "../../service/server/queries.js";
 import { SLICE_WORK } from "../../runtime/work.js";
 import { SessionQueue, WAKE_SLICE } from "../../service/server/session-queue.js";
 import { simulate } from "../../sim/index.js";
+import { SEED } from "../harness/runner/depth.js";
 import { clerkStory } from "../harness/sim/clerk-story.js";
 import { track } from "../harness/waiting.js";
 
@@ -51,7 +52,8 @@ class Ticks {
   }
 }
 
-const story = (tell: (ticks: Ticks) => Promise<void>) => simulate({ seed: 1 }, (runtime) => tell(new Ticks(runtime)));
+const story = (tell: (ticks: Ticks) => Promise<void>) =>
+  simulate({ seed: SEED }, (runtime) => tell(new Ticks(runtime)));
 
 function machineOf<Q, A>(query: (query: Q) => A | Promise<A>): StateMachine<never, unknown, Q, A> {
   return { apply: () => null, query, snapshot: () => [], restore: () => {} };

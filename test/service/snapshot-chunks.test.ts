@@ -5,11 +5,12 @@ import { expect, test } from "vitest";
 import { concatBytes } from "../../runtime/index.js";
 import { joinChunks, splitChunks, streamChunks } from "../../service/snapshot-chunks.js";
 import { simulate } from "../../sim/index.js";
+import { SEED } from "../harness/runner/depth.js";
 
 const bytes = Uint8Array.of(1, 2, 3);
 
 test("snapshot throttling is capped after a process pause or a disk stall", () =>
-  simulate({ seed: 1 }, async ({ clock }) => {
+  simulate({ seed: SEED }, async ({ clock }) => {
     const atTurnEnd = (fn: () => void): void => void clock.setTimeout(fn, 0);
     const hour = 3_600_000;
     let pieces = 0;

@@ -10,7 +10,7 @@ import {
   simulate,
 } from "../../sim/index.js";
 import { makeHistory, spoil } from "../harness/histories.js";
-import { byDepth, FIRST_SEEDS, FIXED_SEED, seedsOf } from "../harness/runner/depth.js";
+import { byDepth, FIRST_SEEDS, FIXED_SEED, SEED, seedsOf } from "../harness/runner/depth.js";
 import { bruteForce, randomHistory } from "./checker-data.js";
 
 /** An operation: what, when it was called and when it returned, and its outcome. Without `to` it never returned. */
@@ -280,7 +280,7 @@ describe("checker: hard histories", () => {
   } as const;
 
   test.each(Object.entries(cases))("%s", { tags: "slow" }, (_, [operations, clients, keys, mix, unknown]) => {
-    const random = new SeededRandom(7);
+    const random = new SeededRandom(SEED + 6);
     const history = makeHistory(random, { operations, clients, keys, mix, unknown, think: 0 });
     const good = checkLinearizable(history, { maxNodes: 200_000 });
     expect(good).toMatchObject({ verdict: "linearizable", operations, keys });
@@ -290,7 +290,7 @@ describe("checker: hard histories", () => {
   });
 
   test("Jepsen-style registers with few values are always decided", { tags: "slow" }, () => {
-    for (let seed = 0; seed < 60; seed++) {
+    for (const seed of seedsOf(60, SEED - 1)) {
       const random = new SeededRandom(seed);
       const mix = seed % 2 === 0 ? { put: 1, get: 1, cas: 1 } : { put: 1, get: 1 };
       const workload = {
@@ -318,7 +318,7 @@ describe("checker: limits", () => {
     mix: { put: 1, append: 4, delete: 1, get: 2 },
     values: ["0", "1"],
   };
-  const hard = makeHistory(new SeededRandom(1), { ...workload, think: 0, unknown: 0.3 });
+  const hard = makeHistory(new SeededRandom(SEED), { ...workload, think: 0, unknown: 0.3 });
 
   test("an exhausted configuration budget gives unknown, deterministically", () => {
     const result = checkLinearizable(hard, { maxNodes: 30 });
@@ -329,7 +329,7 @@ describe("checker: limits", () => {
 
   test("runs inside a simulation, timed or not", async () => {
     const told = tell(put("1", 0, 1), get("2", 2, 3));
-    const inside = await simulate({ seed: 1 }, async () => [
+    const inside = await simulate({ seed: SEED }, async () => [
       checkLinearizable(told),
       checkLinearizable(told, { timeoutMs: 60_000 }),
     ]);

@@ -4,13 +4,16 @@ import { afterEach, expect, test, vi } from "vitest";
 
 import { makeRaft, Persister } from "../../raft/index.js";
 import { EventKind, ROLES, RunRecorder, simulate, startCluster, type Cluster } from "../../sim/internal.js";
+import { SEED } from "../harness/runner/depth.js";
 
 afterEach(() => void vi.restoreAllMocks());
 
 async function warningsOf(conditions: object, inject: (cluster: Cluster) => void = () => {}): Promise<string> {
   const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
   warn.mockClear();
-  await simulate({ seed: 1 }, async (runtime) => inject(startCluster(runtime, { servers: 5, conditions, run() {} })));
+  await simulate({ seed: SEED }, async (runtime) =>
+    inject(startCluster(runtime, { servers: 5, conditions, run() {} })),
+  );
   return String(warn.mock.calls);
 }
 
@@ -24,7 +27,7 @@ test("a meaningless fault causes a warning, and a valid one does not", async () 
 });
 
 test("a record has the cuts, and the roles of kvraft's servers", () =>
-  simulate({ seed: 1 }, async (runtime) => {
+  simulate({ seed: SEED }, async (runtime) => {
     const recorder = new RunRecorder({ title: "a cut", servers: 3, clients: 0, clock: runtime.clock });
     const cluster = startCluster(runtime, {
       servers: 3,
@@ -44,7 +47,7 @@ test("a record has the cuts, and the roles of kvraft's servers", () =>
   }));
 
 test("a suspend stops the monotonic clock and its timers, but not the wall clock", () =>
-  simulate({ seed: 1 }, async (runtime) => {
+  simulate({ seed: SEED }, async (runtime) => {
     const readings: unknown[] = [];
     const cluster = startCluster(runtime, {
       servers: 1,

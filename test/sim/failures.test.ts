@@ -9,6 +9,7 @@ import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { makeClerk } from "../../kvraft/index.js";
 import { makeService } from "../../labrpc/index.js";
 import { simulate, startCluster, type SimRuntime } from "../../sim/index.js";
+import { SEED } from "../harness/runner/depth.js";
 
 function warnings(): string[] {
   const heard: string[] = [];
@@ -19,7 +20,7 @@ function warnings(): string[] {
 
 describe.each(["strict", "virtual"] as const)("with %s globals", (globals) => {
   test("streams and ticks take no time", () =>
-    simulate({ seed: 1, globals }, async ({ clock }) => {
+    simulate({ seed: SEED, globals }, async ({ clock }) => {
       clock.setTimeout(() => {}, 30_000);
       expect(await Readable.from([1, 2, 3]).toArray()).toEqual([1, 2, 3]);
       for (let i = 0; i < 5000; i++) await new Promise((resolve) => process.nextTick(resolve));
@@ -38,16 +39,16 @@ describe.each(["strict", "virtual"] as const)("with %s globals", (globals) => {
       throw error;
     };
     const outcomes = await Promise.allSettled([
-      simulate({ seed: 7, globals }, async (runtime) => void start(raise, runtime)),
-      simulate({ seed: 8, globals }, ({ clock }) => clock.sleep(10)),
+      simulate({ seed: SEED + 6, globals }, async (runtime) => void start(raise, runtime)),
+      simulate({ seed: SEED + 7, globals }, ({ clock }) => clock.sleep(10)),
     ]);
     expect(outcomes).toEqual([{ status: "rejected", reason: new Error("torn") }, { status: "fulfilled" }]);
-    expect(error).toHaveProperty("seed", 7);
-    expect(error.stack).toMatch(/seed 7$/);
+    expect(error).toHaveProperty("seed", SEED + 6);
+    expect(error.stack).toMatch(new RegExp(`seed ${SEED + 6}$`));
   });
 
   test("a stuck run lists the calls that wait, and none that has ended", async () => {
-    const error = await simulate({ seed: 9, globals, limitMs: 3000 }, async (runtime) => {
+    const error = await simulate({ seed: SEED + 8, globals, limitMs: 3000 }, async (runtime) => {
       const cluster = startCluster(runtime, {
         servers: 2,
         run: (boot) => makeClerk(boot.servers, { runtime: boot }).get(`key ${boot.me}`),
@@ -60,19 +61,19 @@ describe.each(["strict", "virtual"] as const)("with %s globals", (globals) => {
     expect(error.message.split("\n").slice(1)).toEqual([
       '  - s0: get of "key 0", since 0 ms',
       '  - put of "invoice", since 10 ms',
-      "(seed 9)",
+      `(seed ${SEED + 8})`,
     ]);
   });
 
   test("p-retry's time limit is virtual", () =>
-    simulate({ seed: 1, globals }, async ({ clock }) => {
+    simulate({ seed: SEED, globals }, async ({ clock }) => {
       const attempt = () => clock.sleep(10).then(() => Promise.reject(new Error("busy")));
       await pRetry(attempt, { retries: Infinity, minTimeout: 0, maxRetryTime: 100 }).catch(() => {});
       expect(clock.now()).toBe(100);
     }));
 
   test("a signal ends a run that has no limit", async () => {
-    const run = simulate({ seed: 1, globals, signal: AbortSignal.timeout(1) }, async ({ clock }) => {
+    const run = simulate({ seed: SEED, globals, signal: AbortSignal.timeout(1) }, async ({ clock }) => {
       for (;;) await clock.sleep(1);
     });
     await expect(run).rejects.toMatchObject({ code: "ABORTED" });
@@ -85,25 +86,25 @@ test("a handler that comes an event late is in time for strict mode only", async
     await clock.sleep(1);
     return rejected.catch(() => "handled");
   };
-  expect(await simulate({ seed: 1 }, main)).toBe("handled");
-  await expect(simulate({ seed: 1, globals: "virtual" }, main)).rejects.toThrow("late");
+  expect(await simulate({ seed: SEED }, main)).toBe("handled");
+  await expect(simulate({ seed: SEED, globals: "virtual" }, main)).rejects.toThrow("late");
 });
 
 test("a program that swallows the guard's error causes one warning", async () => {
   const heard = warnings();
-  await simulate({ seed: 3 }, async ({ clock }) => {
+  await simulate({ seed: SEED + 2 }, async ({ clock }) => {
     for (let job = 0; job < 10; job++)
       await clock
         .sleep(1)
         .then(() => Date.now())
         .catch(() => {});
   });
-  expect(heard).toEqual([expect.stringMatching(/^seed 3: .*Date\.now\(\).*globals: "virtual"/)]);
+  expect(heard).toEqual([expect.stringMatching(String.raw`^seed ${SEED + 2}: .*Date\.now\(\).*globals: "virtual"`)]);
 });
 
 test("strict mode warns if vi.waitFor wakes the program", async () => {
   const heard = warnings();
-  await simulate({ seed: 3 }, async ({ clock }) => {
+  await simulate({ seed: SEED + 2 }, async ({ clock }) => {
     const tick = () => clock.setTimeout(tick, 1);
     tick();
     await vi.waitFor(() => expect(clock.now()).toBeGreaterThan(5), { interval: 1, timeout: 60_000 });
@@ -113,7 +114,7 @@ test("strict mode warns if vi.waitFor wakes the program", async () => {
 });
 
 test("no pause outlives its process", () =>
-  simulate({ seed: 1 }, async (runtime) => {
+  simulate({ seed: SEED }, async (runtime) => {
     const machine = startCluster(runtime, { servers: 1, run() {} }).machine(0);
     machine.pause();
     machine.crash(false);
@@ -125,7 +126,7 @@ test("no pause outlives its process", () =>
   }));
 
 test("a second serve adds to the first, and replaces only a service of the same name, with one warning", () =>
-  simulate({ seed: 1 }, async (runtime) => {
+  simulate({ seed: SEED }, async (runtime) => {
     const heard = warnings();
     const run = (boot) => ["A", "B", "B"].map((name, i) => boot.serve(makeService(name, { Get: () => [i] })));
     const [end] = startCluster(runtime, { servers: 1, run }).clientEnds(0);

@@ -7,6 +7,7 @@ import { describe, expect, onTestFinished, test, vi } from "vitest";
 
 import { realRuntime } from "../../runtime/index.js";
 import { simulate, SimulationGuardError, type SimRuntime } from "../../sim/index.js";
+import { SEED } from "../harness/runner/depth.js";
 
 function globals(): unknown[] {
   const guarded: [object, string][] = [
@@ -57,7 +58,7 @@ describe("sim: the guard", () => {
   ];
 
   test.each(forbidden)("%s is an error that says what to use", async (name, use, instead) => {
-    const run = simulate({ seed: 1 }, async () => void use());
+    const run = simulate({ seed: SEED }, async () => void use());
     await expect(run).rejects.toThrow(SimulationGuardError);
     await expect(run).rejects.toMatchObject({ code: "NOT_DETERMINISTIC" });
     await expect(run).rejects.toThrow(`${name} inside a simulation`);
@@ -74,14 +75,14 @@ describe("sim: the guard", () => {
     ["randomUUID", () => crypto.randomUUID()],
   ])("%s throws when called directly from a promise callback", async (_name, forbidden) => {
     const ask = ({ clock }: SimRuntime): Promise<unknown> => clock.sleep(1).then(forbidden);
-    await expect(simulate({ seed: 1 }, ask)).rejects.toThrow(SimulationGuardError);
-    await expect(simulate({ seed: 1 }, ({ clock }) => clock.sleep(1).then(Math.random))).rejects.toThrow(
+    await expect(simulate({ seed: SEED }, ask)).rejects.toThrow(SimulationGuardError);
+    await expect(simulate({ seed: SEED }, ({ clock }) => clock.sleep(1).then(Math.random))).rejects.toThrow(
       SimulationGuardError,
     );
   });
 
   test("the guard applies in an anonymous main function after an await", async () => {
-    const run = simulate({ seed: 1 }, async (runtime) => {
+    const run = simulate({ seed: SEED }, async (runtime) => {
       await runtime.clock.sleep(1);
       return [Date.now(), Math.random()];
     });
@@ -92,7 +93,7 @@ describe("sim: the guard", () => {
     // The run warns that the errors were caught.
     const warn = vi.spyOn(process, "emitWarning").mockReturnValue();
     onTestFinished(() => warn.mockRestore());
-    await simulate({ seed: 1 }, async ({ clock }) => {
+    await simulate({ seed: SEED }, async ({ clock }) => {
       for (let i = 0; i < 5000; i++) await clock.sleep(1);
       expect(() => Date.now()).toThrow(SimulationGuardError);
       await new Promise<void>((resolve, reject) => {
@@ -109,7 +110,7 @@ describe("sim: the guard", () => {
   });
 
   test("calls that do not read the wall clock still work", async () => {
-    await simulate({ seed: 1 }, async () => {
+    await simulate({ seed: SEED }, async () => {
       expect(new Date(0).toISOString()).toBe("1970-01-01T00:00:00.000Z");
       expect(new Date(0)).toBeInstanceOf(Date);
       expect(Date.UTC(1970, 0, 2)).toBe(86_400_000);
@@ -126,13 +127,13 @@ describe("sim: the guard", () => {
 
   test("the globals are restored after the run, however it ended", async () => {
     const before = globals();
-    await simulate({ seed: 1 }, async ({ clock }) => clock.sleep(1));
+    await simulate({ seed: SEED }, async ({ clock }) => clock.sleep(1));
     expect(globals()).toEqual(before);
-    await expect(simulate({ seed: 1 }, () => new Promise(() => {}))).rejects.toThrow();
+    await expect(simulate({ seed: SEED }, () => new Promise(() => {}))).rejects.toThrow();
     expect(globals()).toEqual(before);
-    await expect(simulate({ seed: 1 }, async () => void Math.random())).rejects.toThrow();
+    await expect(simulate({ seed: SEED }, async () => void Math.random())).rejects.toThrow();
     expect(globals()).toEqual(before);
-    await expect(simulate({ seed: 1, limitMs: 1 }, async ({ clock }) => clock.sleep(2))).rejects.toThrow();
+    await expect(simulate({ seed: SEED, limitMs: 1 }, async ({ clock }) => clock.sleep(2))).rejects.toThrow();
     expect(globals()).toEqual(before);
     expect(Date.now()).toBeGreaterThan(1e12);
   });

@@ -4,12 +4,13 @@ import { expect, test } from "vitest";
 
 import { SeededRandom } from "../../runtime/index.js";
 import { checkLinearizable } from "../../sim/index.js";
+import { SEED } from "../harness/runner/depth.js";
 import { revisedHistory } from "./revision-data.js";
 
 test("with revisions, 100,000 operations take about ten times the steps of 10,000", () => {
   const stepsOf = (operations: number, unknown: number): number => {
     const shape = { operations, clients: 20, keys: 50, unknown, expiry: unknown === 0 ? 0.01 : 0 };
-    const history = revisedHistory(new SeededRandom(1), shape);
+    const history = revisedHistory(new SeededRandom(SEED), shape);
     const result = checkLinearizable(history);
     expect(result).toMatchObject({ verdict: "linearizable", operations });
     return result.nodes;

@@ -3,6 +3,7 @@ import { setTimeout as sleepReally } from "node:timers/promises";
 import { describe, expect, test } from "vitest";
 
 import { simulate, type SimReport, type SimRuntime, type SimulateOptions } from "../../sim/index.js";
+import { SEED } from "../harness/runner/depth.js";
 
 /** Draws and waits; the list of what it saw is a function of the seed. */
 async function walk({ clock, random }: SimRuntime): Promise<string[]> {
@@ -17,7 +18,7 @@ async function walk({ clock, random }: SimRuntime): Promise<string[]> {
 async function run(options: Partial<SimulateOptions>): Promise<{ seen: string[]; hash: string }> {
   let hash = "";
   const onEnd = (report: SimReport): void => void (hash = report.traceHash);
-  return { seen: await simulate({ seed: 7, ...options, onEnd }, walk), hash };
+  return { seen: await simulate({ seed: SEED + 6, ...options, onEnd }, walk), hash };
 }
 
 describe("sim: pace", () => {
@@ -34,7 +35,7 @@ describe("sim: pace", () => {
   test("a pause precedes the events due at its time, and steps without events are not skipped", async () => {
     const order: string[] = [];
     const pause = async (virtualMs: number): Promise<void> => void order.push(`pause ${virtualMs}`);
-    await simulate({ seed: 1, pace: { everyMs: 10, pause } }, async ({ clock }) => {
+    await simulate({ seed: SEED, pace: { everyMs: 10, pause } }, async ({ clock }) => {
       await clock.sleep(30);
       order.push("main");
     });

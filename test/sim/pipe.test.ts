@@ -1,13 +1,14 @@
 import { expect, test } from "vitest";
 
 import { Pipe, simulate } from "../../sim/index.js";
+import { SEED } from "../harness/runner/depth.js";
 
 /** When each transfer, begun at a time and of a size, is through a pipe of 100 bytes a millisecond. */
 function endsOf(
   transfers: readonly (readonly [atMs: number, bytes: number])[],
   during?: (pipe: Pipe) => void,
 ): Promise<number[]> {
-  return simulate({ seed: 1 }, async ({ clock }) => {
+  return simulate({ seed: SEED }, async ({ clock }) => {
     const pipe = new Pipe(clock, 100);
     const ends = transfers.map(
       ([atMs, bytes]) =>

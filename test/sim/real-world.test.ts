@@ -15,10 +15,11 @@ import { describe, expect, onTestFinished, test, vi } from "vitest";
 
 import { connect, openStore, startNode } from "../../server/index.js";
 import { simulate, startCluster, type SimRuntime } from "../../sim/index.js";
-import { simulateStore } from "../../testing/index.js";
+import { SEED } from "../harness/runner/depth.js";
+import { simulateStore } from "../harness/sim/simulate-store.js";
 import { failureOf, sleep, temporaryDirectory } from "../testing/helpers.js";
 
-const virtually = <T>(main: (runtime: SimRuntime) => Promise<T>) => simulate({ seed: 1, globals: "virtual" }, main);
+const virtually = <T>(main: (runtime: SimRuntime) => Promise<T>) => simulate({ seed: SEED, globals: "virtual" }, main);
 
 function warnings(): string[] {
   const heard: string[] = [];
@@ -105,7 +106,7 @@ describe.each(Object.entries(ESCAPES))("%s", (_, escape) => {
     await virtually(async () => void woken.then(() => escape(world)));
     wake();
     expect(await world.traces()).toEqual(["still usable"]);
-    expect(heard).toEqual([expect.stringMatching(/^seed 1 had already passed, but then .* real I\/O/)]);
+    expect(heard).toEqual([expect.stringMatching(`^seed ${SEED} had already passed, but then .* real I/O`)]);
   });
 });
 

@@ -6,6 +6,7 @@ import timers from "node:timers/promises";
 import { expect, test, vi } from "vitest";
 
 import { installStubsEarly, simulate } from "../../sim/internal.js";
+import { SEED } from "../harness/runner/depth.js";
 
 installStubsEarly();
 
@@ -99,7 +100,7 @@ async function outcomeOf(program: () => unknown): Promise<unknown> {
 }
 
 test.each(Object.entries(PROGRAMS))("%s", async (_, program) => {
-  const simulated = await simulate({ seed: 1, globals: "virtual" }, () => outcomeOf(program));
+  const simulated = await simulate({ seed: SEED, globals: "virtual" }, () => outcomeOf(program));
   expect(simulated).toEqual(await outcomeOf(program));
 });
 

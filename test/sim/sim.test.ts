@@ -5,6 +5,7 @@ import { describe, expect, test } from "vitest";
 import { makeService, Network, Server } from "../../labrpc/index.js";
 import { InvalidArgumentError, KvraftError, realRuntime } from "../../runtime/index.js";
 import { type SimReport, type SimRuntime, simulate, SimulationDeadlock, SimulationTimeout } from "../../sim/index.js";
+import { SEED, storedSeed } from "../harness/runner/depth.js";
 
 /** Servers, lossy calls, sleeps and chance: something of everything that a simulation can do. Returns its trace hash. */
 async function busySimulation(runtime: SimRuntime): Promise<string> {
@@ -41,7 +42,7 @@ async function busySimulation(runtime: SimRuntime): Promise<string> {
 describe("sim: time", () => {
   test("virtual time advances instantly, and only while all tasks wait", async () => {
     const started = performance.now();
-    const times = await simulate({ seed: 1 }, async ({ clock }) => {
+    const times = await simulate({ seed: SEED }, async ({ clock }) => {
       const seen = [clock.now()];
       await clock.sleep(600_000);
       seen.push(clock.now());
@@ -56,7 +57,7 @@ describe("sim: time", () => {
   });
 
   test("timers run by time, and those due at the same time in the order in which they were set", async () => {
-    const order = await simulate({ seed: 1 }, async ({ clock }) => {
+    const order = await simulate({ seed: SEED }, async ({ clock }) => {
       const ran: string[] = [];
       const set = (name: string, ms: number): object =>
         clock.setTimeout(() => void ran.push(`${name}@${clock.now()}`), ms);
@@ -76,7 +77,7 @@ describe("sim: time", () => {
   });
 
   test("many timers, set and cleared at random, run in order", async () => {
-    const { due, ran } = await simulate({ seed: 5 }, async ({ clock, random }) => {
+    const { due, ran } = await simulate({ seed: SEED + 4 }, async ({ clock, random }) => {
       const timers = { due: [] as [ms: number, id: number][], ran: [] as [ms: number, id: number][] };
       for (let id = 0; id < 20_000; id++) {
         const ms = random.int(0, 500);
@@ -91,7 +92,7 @@ describe("sim: time", () => {
   });
 
   test("clearing a fired or cleared timer has no effect; NaN is an error; Infinity never fires", async () => {
-    await simulate({ seed: 1 }, async ({ clock }) => {
+    await simulate({ seed: SEED }, async ({ clock }) => {
       let runs = 0;
       const timer = clock.setTimeout(() => runs++, 1);
       clock.setTimeout(() => runs++, Infinity);
@@ -107,7 +108,7 @@ describe("sim: time", () => {
   });
 
   test("all promises settle between two events, however long the chain", async () => {
-    const order = await simulate({ seed: 1 }, async ({ clock }) => {
+    const order = await simulate({ seed: SEED }, async ({ clock }) => {
       const seen: string[] = [];
       clock.setTimeout(async () => {
         for (let i = 0; i < 1000; i++) await Promise.resolve();
@@ -121,7 +122,7 @@ describe("sim: time", () => {
   });
 
   test("an aborted sleep rejects at once with the signal's reason", async () => {
-    await simulate({ seed: 1 }, async ({ clock }) => {
+    await simulate({ seed: SEED }, async ({ clock }) => {
       const reason = new Error("enough");
       const controller = new AbortController();
       clock.setTimeout(() => controller.abort(reason), 30);
@@ -138,7 +139,7 @@ describe("sim: time", () => {
 
 describe("sim: chains of events without delay", () => {
   test("1,000 in a row take no time; each one after that takes a millisecond", async () => {
-    await simulate({ seed: 1 }, async ({ clock }) => {
+    await simulate({ seed: SEED }, async ({ clock }) => {
       for (let i = 0; i < 1000; i++) await clock.sleep(0);
       expect(clock.now()).toBe(0);
       for (let i = 0; i < 5; i++) await clock.sleep(0);
@@ -150,7 +151,7 @@ describe("sim: chains of events without delay", () => {
   });
 
   test("so a closed loop over a network without delay lets time pass", async () => {
-    await simulate({ seed: 1 }, async (runtime) => {
+    await simulate({ seed: SEED }, async (runtime) => {
       const network = new Network(runtime);
       const server = new Server();
       server.addService(makeService("S", { call: () => ({}) }));
@@ -165,7 +166,7 @@ describe("sim: chains of events without delay", () => {
   });
 
   test("many independent events at one instant take no time", async () => {
-    await simulate({ seed: 1 }, async ({ clock }) => {
+    await simulate({ seed: SEED }, async ({ clock }) => {
       await Promise.all(Array.from({ length: 5000 }, () => clock.sleep(0)));
       expect(clock.now()).toBe(0);
     });
@@ -174,14 +175,14 @@ describe("sim: chains of events without delay", () => {
 
 describe("sim: the end of a simulation", () => {
   test("the run resolves to main's value, or rejects with main's own error object", async () => {
-    expect(await simulate({ seed: 1 }, async () => 42)).toBe(42);
+    expect(await simulate({ seed: SEED }, async () => 42)).toBe(42);
     const error = new RangeError("mine");
-    const rejected = simulate({ seed: 1 }, async ({ clock }) => {
+    const rejected = simulate({ seed: SEED }, async ({ clock }) => {
       await clock.sleep(1);
       throw error;
     });
     await expect(rejected).rejects.toBe(error);
-    const thrown = simulate({ seed: 1 }, () => {
+    const thrown = simulate({ seed: SEED }, () => {
       throw error;
     });
     await expect(thrown).rejects.toBe(error);
@@ -189,7 +190,7 @@ describe("sim: the end of a simulation", () => {
 
   test("an error thrown by a timer's function ends the run", async () => {
     const error = new Error("in a timer");
-    const run = simulate({ seed: 1 }, async ({ clock }) => {
+    const run = simulate({ seed: SEED }, async ({ clock }) => {
       clock.setTimeout(() => {
         throw error;
       }, 1);
@@ -200,7 +201,7 @@ describe("sim: the end of a simulation", () => {
 
   test("timers that are pending when main ends, or set afterwards, never run", async () => {
     let runs = 0;
-    const { clock } = await simulate({ seed: 1 }, async (runtime) => {
+    const { clock } = await simulate({ seed: SEED }, async (runtime) => {
       runtime.clock.setTimeout(() => runs++, 10);
       void runtime.clock.sleep(10).then(() => runs++);
       await runtime.clock.sleep(10);
@@ -217,7 +218,7 @@ describe("sim: the end of a simulation", () => {
   });
 
   test("a main that nothing can wake throws a SimulationDeadlock that lists the waiters", async () => {
-    const run = simulate({ seed: 1 }, async (runtime) => {
+    const run = simulate({ seed: SEED }, async (runtime) => {
       const network = new Network(runtime);
       const server = new Server();
       server.addService(makeService("Tar", { pit: () => new Promise(() => {}) }));
@@ -248,7 +249,7 @@ describe("sim: the end of a simulation", () => {
   });
 
   test("a long list of waiters is truncated", async () => {
-    const run = simulate({ seed: 1 }, async (runtime) => {
+    const run = simulate({ seed: SEED }, async (runtime) => {
       runtime.describeWaiting(() => Array.from({ length: 100 }, (_, i) => `waiter ${i}`));
       await new Promise(() => {});
     });
@@ -259,7 +260,7 @@ describe("sim: the end of a simulation", () => {
   });
 
   test("process.nextTick is not taken for a deadlock", async () => {
-    const value = await simulate({ seed: 1 }, async ({ clock }) => {
+    const value = await simulate({ seed: SEED }, async ({ clock }) => {
       for (let i = 0; i < 5; i++) {
         await clock.sleep(1);
         await new Promise((resolve) => process.nextTick(resolve));
@@ -271,7 +272,7 @@ describe("sim: the end of a simulation", () => {
 
   test("limitMs ends a main that never finishes", async () => {
     let report: SimReport | undefined;
-    const run = simulate({ seed: 1, limitMs: 1000, onEnd: (end) => (report = end) }, async (runtime) => {
+    const run = simulate({ seed: SEED, limitMs: 1000, onEnd: (end) => (report = end) }, async (runtime) => {
       runtime.describeWaiting(() => ["an election"]);
       for (;;) await runtime.clock.sleep(300);
     });
@@ -280,14 +281,14 @@ describe("sim: the end of a simulation", () => {
     expect(error.code).toBe("SIMULATION_TIMEOUT");
     expect(error.message).toMatch(/1000 ms of virtual time.*\n.*an election/);
     expect(report).toMatchObject({ virtualMs: 900, events: 3 });
-    expect(await simulate({ seed: 1, limitMs: 1000 }, async ({ clock }) => clock.sleep(1000))).toBeUndefined();
-    await expect(simulate({ seed: 1, limitMs: Number.NaN }, async () => {})).rejects.toThrow("limitMs");
+    expect(await simulate({ seed: SEED, limitMs: 1000 }, async ({ clock }) => clock.sleep(1000))).toBeUndefined();
+    await expect(simulate({ seed: SEED, limitMs: Number.NaN }, async () => {})).rejects.toThrow("limitMs");
     await expect(simulate({ seed: 0.5 }, async () => {})).rejects.toThrow("seed must be a safe integer");
   });
 
   test("onEnd reports the hash, the number of events and the time", async () => {
     let report: SimReport | undefined;
-    const seen = await simulate({ seed: 1, onEnd: (end) => (report = end) }, async ({ clock, trace }) => {
+    const seen = await simulate({ seed: SEED, onEnd: (end) => (report = end) }, async ({ clock, trace }) => {
       await clock.sleep(3);
       await clock.sleep(4);
       return { hash: trace.hash(), events: trace.events };
@@ -299,7 +300,7 @@ describe("sim: the end of a simulation", () => {
     const onEnd = (): void => {
       throw error;
     };
-    await expect(simulate({ seed: 1, onEnd }, async () => {})).rejects.toBe(error);
+    await expect(simulate({ seed: SEED, onEnd }, async () => {})).rejects.toBe(error);
   });
 });
 
@@ -308,7 +309,7 @@ describe("sim: the same seed is the same run", () => {
   const HASH_OF_SEED_7 = "727b5e2c53e0c7f4";
 
   test("in this and every other process, under threads and under forks", async () => {
-    expect(await simulate({ seed: 7 }, busySimulation)).toBe(HASH_OF_SEED_7);
+    expect(await simulate({ seed: storedSeed(7) }, busySimulation)).toBe(HASH_OF_SEED_7);
   });
 
   test("concurrently with two other simulations and real timers, which are unaffected", async () => {
@@ -323,7 +324,7 @@ describe("sim: the same seed is the same run", () => {
         realWorld.turns++;
       }
     })();
-    const alone = await simulate({ seed: 8 }, busySimulation);
+    const alone = await simulate({ seed: storedSeed(8) }, busySimulation);
     const hashes = await Promise.all([7, 8, 7].map((seed) => simulate({ seed }, busySimulation)));
     realWorld.over = true;
     await loop;
@@ -332,14 +333,14 @@ describe("sim: the same seed is the same run", () => {
   });
 
   test("20 times, one after the other", { tags: "slow" }, async () => {
-    for (let i = 0; i < 20; i++) expect(await simulate({ seed: 7 }, busySimulation)).toBe(HASH_OF_SEED_7);
+    for (let i = 0; i < 20; i++) expect(await simulate({ seed: storedSeed(7) }, busySimulation)).toBe(HASH_OF_SEED_7);
   });
 
   test("another seed gives another run, and a note changes the hash", { tags: "slow" }, async () => {
     const hashes = await Promise.all(Array.from({ length: 30 }, (_, seed) => simulate({ seed }, busySimulation)));
     expect(new Set(hashes).size).toBe(30);
     const noted = [1, 1, 2].map((note) =>
-      simulate({ seed: 1 }, async (runtime) => {
+      simulate({ seed: SEED }, async (runtime) => {
         runtime.note(note);
         return runtime.trace.hash();
       }),

@@ -11,8 +11,9 @@ import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { makeService } from "../../labrpc/index.js";
 import { realFunction, realRuntime } from "../../runtime/index.js";
 import { installStubsEarly, simulate, startCluster, type SimRuntime } from "../../sim/internal.js";
+import { SEED } from "../harness/runner/depth.js";
 
-const virtually = <T>(main: (runtime: SimRuntime) => Promise<T>, seed = 1) =>
+const virtually = <T>(main: (runtime: SimRuntime) => Promise<T>, seed = SEED) =>
   simulate({ seed, globals: "virtual" }, main);
 const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms));
 const HOUR = 3_600_000;
@@ -174,7 +175,7 @@ test("the real runtime stays real, and so do the globals outside the run", async
   expect(second.bytes).not.toEqual(first.bytes);
   const times = [first.time];
   const pace = { everyMs: HOUR, pause: async () => void times.push(Date.now()) };
-  await simulate({ seed: 1, globals: "virtual", pace }, () => sleep(HOUR + 1));
+  await simulate({ seed: SEED, globals: "virtual", pace }, () => sleep(HOUR + 1));
   expect(times.filter((time) => time >= before && time <= Date.now())).toHaveLength(2);
 });
 
@@ -187,7 +188,7 @@ test("a function that is saved after the early stubs is virtual only under virtu
     expect([clock.now(), saved.now(), saved.bigint()]).toEqual([2 * HOUR, Date.now(), process.hrtime.bigint()]);
   });
   const before = Date.now();
-  expect(await simulate({ seed: 1 }, async () => saved.now())).toBeGreaterThanOrEqual(before);
+  expect(await simulate({ seed: SEED }, async () => saved.now())).toBeGreaterThanOrEqual(before);
   await saved.sleep(1);
 });
 
@@ -228,7 +229,7 @@ describe("real work fails the run", () => {
 });
 
 test("an unknown mode is refused", () =>
-  expect(simulate({ seed: 1, globals: "fake" as never }, async () => {})).rejects.toThrow(
+  expect(simulate({ seed: SEED, globals: "fake" as never }, async () => {})).rejects.toThrow(
     '"strict" or "virtual", not fake',
   ));
 

@@ -3,6 +3,7 @@ import { expect, test } from "vitest";
 import { Internal, poll } from "../../runtime/index.js";
 import { SimDisk, simulate } from "../../sim/index.js";
 import { Reserve } from "../../storage/index.js";
+import { seedsOf } from "../harness/runner/depth.js";
 
 const SNAPSHOT = new Uint8Array(40_000).fill(1);
 
@@ -12,7 +13,7 @@ async function writeAll(file, bytes) {
 }
 
 test("a log that is below its floor leaves a snapshot the space that it has drawn", async () => {
-  for (let seed = 1; seed <= 100; seed++) {
+  for (const seed of seedsOf(100)) {
     const outcomes = await simulate({ seed }, async (runtime) => {
       const { clock, random } = runtime;
       const disk = new SimDisk(runtime, { latency: () => random.int(1, 10) });

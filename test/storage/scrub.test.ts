@@ -5,6 +5,7 @@ import { expect, test } from "vitest";
 import { SnapshotBlob, type Runtime } from "../../runtime/index.js";
 import { SimDisk, simulate } from "../../sim/index.js";
 import { NO_CHANGE, openStorage, type StorageWrite } from "../../storage/index.js";
+import { SEED } from "../harness/runner/depth.js";
 
 const noPause = async () => {};
 const bytesOf = (length: number) => Uint8Array.from({ length }, (_, i) => i % 251);
@@ -24,7 +25,7 @@ async function filled(runtime: Runtime, snapshotBytes: number, sizes: number[], 
 }
 
 test.each(["snapshot", "wal"])("a scrub finds each flipped bit of a %s that would change the next start", (kind) =>
-  simulate({ seed: 1 }, async (runtime) => {
+  simulate({ seed: SEED }, async (runtime) => {
     let found = 0;
     for (let position = 0, size = 1; position < size; position++) {
       const { disk, storage, pathOf } = await filled(runtime, 20, [5, 9]);
@@ -42,7 +43,7 @@ test.each(["snapshot", "wal"])("a scrub finds each flipped bit of a %s that woul
 );
 
 test("a scrub passes records that cross its reads or exceed them, and notices a missing file", () =>
-  simulate({ seed: 1 }, async (runtime) => {
+  simulate({ seed: SEED }, async (runtime) => {
     const { disk, storage, pathOf } = await filled(runtime, 1, [700_000, 700_000, 1_500_000, 3]);
     const reads: number[] = [];
     await storage.scrub(async (bytes) => void reads.push(bytes));
@@ -54,7 +55,7 @@ test("a scrub passes records that cross its reads or exceed them, and notices a 
   }));
 
 test("files that are compacted during a scrub do not count as damaged", () =>
-  simulate({ seed: 1 }, async (runtime) => {
+  simulate({ seed: SEED }, async (runtime) => {
     const { storage, write } = await filled(runtime, 1, [5000, 5000, 5000, 5000], { segmentBytes: 4096 });
     let reads = 0;
     await storage.scrub(async () => {
@@ -66,7 +67,7 @@ test("files that are compacted during a scrub do not count as damaged", () =>
   }));
 
 test("any range of a snapshot is read right, or refused if one of its blocks is damaged", () =>
-  simulate({ seed: 1 }, async (runtime) => {
+  simulate({ seed: SEED }, async (runtime) => {
     const whole = bytesOf(200_000);
     const { disk, data, pathOf } = await filled(runtime, whole.length, []);
     disk.flipBit(pathOf("snapshot"), 100_000, 0);
@@ -80,7 +81,7 @@ test("any range of a snapshot is read right, or refused if one of its blocks is 
   }));
 
 test("a scrub leaves no damage in a segment that was closed after the snapshot that covers it", () =>
-  simulate({ seed: 1 }, async (runtime) => {
+  simulate({ seed: SEED }, async (runtime) => {
     const { disk, storage, write, pathOf } = await filled(runtime, 1, [1000], { segmentBytes: 4096 });
     await write({ snapshot: { index: 2, about: [], data: new SnapshotBlob([bytesOf(1)]) } });
     await runtime.clock.sleep(10);

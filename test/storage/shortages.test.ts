@@ -3,6 +3,7 @@ import { describe, expect, test } from "vitest";
 import { SnapshotBlob, type Disk, type DiskFile } from "../../runtime/index.js";
 import { simulate, SimDisk } from "../../sim/index.js";
 import { NO_CHANGE, openStorage, type DurableStorage, type StorageWrite } from "../../storage/index.js";
+import { SEED } from "../harness/runner/depth.js";
 
 /** The resources that can run out at each step. None of these errors harms any data. */
 const SHORTAGES = {
@@ -68,7 +69,7 @@ describe.each(Object.entries(SHORTAGES))("a shortage at %s", (step, codes) => {
   test.each(codes)("%s: the storage waits and resumes, whenever it occurs", async (code) => {
     let refusals = 0;
     for (let at = 1; refusals === 2 * (at - 1); at++) {
-      await simulate({ seed: 1 }, async (runtime) => {
+      await simulate({ seed: SEED }, async (runtime) => {
         const disk = new SimDisk(runtime, { latencyMs: [1, 1] });
         let count = -Infinity;
         const refusal = (asked: Step): string | null => {
@@ -98,7 +99,7 @@ test("a shortage at startup is an error that says what to do, and the next start
   for (const code of ["EMFILE", "ENOSPC"]) {
     let refused = 0;
     for (let at = 1; refused === at - 1; at++) {
-      await simulate({ seed: 1 }, async (runtime) => {
+      await simulate({ seed: SEED }, async (runtime) => {
         const disk = new SimDisk(runtime);
         let count = 0;
         const refusal = (step: Step): string | null => {

@@ -2,6 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import { SimDisk } from "../../sim/disk/index.js";
 import { type SimRuntime, simulate } from "../../sim/index.js";
+import { SEED, seedsOf } from "../harness/runner/depth.js";
 
 const bytes = (text: string): Uint8Array => Buffer.from(text);
 const textOf = async (machine: SimDisk, path: string): Promise<string> =>
@@ -21,7 +22,7 @@ async function withFile(runtime: SimRuntime): Promise<SimDisk> {
 describe("the simulated disk", () => {
   test("names are durable only after a sync of their directory, whatever is in the file", async () => {
     const found = new Set<string>();
-    for (let seed = 1; seed <= 50; seed++) {
+    for (const seed of seedsOf(50)) {
       await simulate({ seed }, async (runtime) => {
         const machine = await withFile(runtime);
         const disk = machine.mount();
@@ -35,7 +36,7 @@ describe("the simulated disk", () => {
   });
 
   test("a dead process's operations neither end nor do anything, and its lock is gone", () =>
-    simulate({ seed: 1 }, async (runtime) => {
+    simulate({ seed: SEED }, async (runtime) => {
       const machine = await withFile(runtime);
       const disk = machine.mount();
       await disk.lock("/d");
@@ -53,7 +54,7 @@ describe("the simulated disk", () => {
 
   test("after a failed sync the data is readable, but no later sync makes it durable", async () => {
     let lost = 0;
-    for (let seed = 1; seed <= 40; seed++) {
+    for (const seed of seedsOf(40)) {
       await simulate({ seed }, async (runtime) => {
         const machine = await withFile(runtime);
         const file = await machine.mount().open("/d/f", "existing");
@@ -72,7 +73,7 @@ describe("the simulated disk", () => {
   });
 
   test("operations take time; a full disk takes what fits, then says ENOSPC", () =>
-    simulate({ seed: 1 }, async (runtime) => {
+    simulate({ seed: SEED }, async (runtime) => {
       const machine = new SimDisk(runtime, { latencyMs: [5, 5] });
       const disk = machine.mount();
       await disk.makeDirectory("/d");
@@ -85,7 +86,7 @@ describe("the simulated disk", () => {
     }));
 
   test("files and directories go missing for good, whatever was synced", () =>
-    simulate({ seed: 1 }, async (runtime) => {
+    simulate({ seed: SEED }, async (runtime) => {
       const machine = await withFile(runtime);
       const disk = machine.mount();
       await disk.open("/d/g", "create");
@@ -99,7 +100,7 @@ describe("the simulated disk", () => {
     }));
 
   test("operations share the bandwidth, and a synced write is durable when it ends", () =>
-    simulate({ seed: 1 }, async (runtime) => {
+    simulate({ seed: SEED }, async (runtime) => {
       const machine = new SimDisk(runtime, { bytesPerMs: 100, writesSynced: true });
       const disk = machine.mount();
       await disk.makeDirectory("/d");
@@ -121,7 +122,7 @@ describe("the simulated disk", () => {
     { tags: "slow" },
     async () => {
       const counts = { dropped: 0, whole: 0, torn: 0, zeros: 0 };
-      for (let seed = 1; seed <= 1000; seed++) {
+      for (const seed of seedsOf(1000)) {
         await simulate({ seed }, async (runtime) => {
           const machine = await withFile(runtime);
           const file = await machine.mount().open("/d/f", "existing");

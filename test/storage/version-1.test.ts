@@ -8,6 +8,7 @@ import { expect, test } from "vitest";
 import { SimDisk, simulate, type SimRuntime } from "../../sim/index.js";
 import { inspect, openStorage, type DurableStorage, type StoredState } from "../../storage/index.js";
 import { ROOT } from "../harness/documents.js";
+import { SEED } from "../harness/runner/depth.js";
 
 // Version 0.1 wrote this directory: a snapshot from another server, entries that others replaced, several segments, and at
 // the end a write that was interrupted.
@@ -48,7 +49,7 @@ function expectContent({ head, snapshot, rows }: StoredState): void {
 }
 
 test("a directory of version 0.1 is converted when it is opened, and inspected before without a change", () =>
-  simulate({ seed: 1 }, async (runtime) => {
+  simulate({ seed: SEED }, async (runtime) => {
     const machine = new SimDisk(runtime);
     await putOldFiles(machine);
     const before = await machine.mount().list("/data");
@@ -62,7 +63,7 @@ test("a directory of version 0.1 is converted when it is opened, and inspected b
 
 /** Crashes at a disk operation while the directory is being opened. Returns false if opening finished first. */
 function crashAt(operation: number, how: "losePower" | "killProcess"): Promise<boolean> {
-  return simulate({ seed: operation }, async (runtime) => {
+  return simulate({ seed: SEED - 1 + operation }, async (runtime) => {
     const machine = new SimDisk(runtime, { latencyMs: [0.1, 1], blockBytes: 256 });
     await putOldFiles(machine);
     const hasCrashed = await new Promise<boolean>((resolve) => {
@@ -83,7 +84,7 @@ test.each(["losePower", "killProcess"] as const)("a crash while it is converted 
 });
 
 test("corruption in an old directory is refused", () =>
-  simulate({ seed: 1 }, async (runtime) => {
+  simulate({ seed: SEED }, async (runtime) => {
     const harms: readonly (readonly [file: string, byte: number, message: RegExp])[] = [
       ["wal-0000000000000004.log", 700, /checksum of the record/],
       ["snapshot-0000000000000024.snap", 41, /checksums do not match/],

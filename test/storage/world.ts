@@ -8,6 +8,7 @@ import {
 import { SimDisk } from "../../sim/disk/index.js";
 import { simulate, type SimRuntime } from "../../sim/index.js";
 import { SnapshotBlob } from "../../runtime/index.js";
+import { SEED } from "../harness/runner/depth.js";
 
 export const SEGMENT = "/data/wal-0000000000000001.log";
 
@@ -50,4 +51,4 @@ export class World {
 }
 
 export const inWorld = (story: (world: World) => Promise<void>): Promise<void> =>
-  simulate({ seed: 1 }, (runtime) => story(new World(runtime)));
+  simulate({ seed: SEED }, (runtime) => story(new World(runtime)));

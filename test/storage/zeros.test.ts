@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { afterAll, expect, test, vi } from "vitest";
 
 import { SeededRandom } from "../../runtime/index.js";
+import { SEED } from "../harness/runner/depth.js";
 
 type Write = typeof import("node:fs").write;
 
@@ -29,7 +30,7 @@ const { nodeDisk } = await import("../../storage/node-disk.js");
 afterAll(() => void vi.resetModules());
 
 test("preallocation never overwrites data, whatever its size", { tags: "slow" }, async () => {
-  const random = new SeededRandom(1);
+  const random = new SeededRandom(SEED);
   const directory = mkdtempSync(join(tmpdir(), "kvraft-zeros-"));
   const path = join(directory, "file");
   const file = await nodeDisk.open(path, "create");

@@ -2,6 +2,7 @@ import { expect, test } from "vitest";
 
 import type { KvraftError } from "../../runtime/index.js";
 import type { NodeCluster } from "../../tools/sweep/nodes/index.js";
+import { seedsOf } from "../harness/runner/depth.js";
 import { kvOf, nodeStory, withNodes } from "../harness/sim/node-story.js";
 
 /** Nodes 2 and 3 stop, in each of their groups, because their data are not those that node 1 knows. */
@@ -33,7 +34,7 @@ test(
   { tags: "slow" },
   async () => {
     // Either a heartbeat or the identity check may arrive first.
-    for (let seed = 1; seed <= 10; seed++) {
+    for (const seed of seedsOf(10)) {
       await withNodes(
         async (cluster) => {
           await cluster.startAll();

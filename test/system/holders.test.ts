@@ -10,7 +10,7 @@ import { SeededRandom } from "../../runtime/index.js";
 import type { Orders, Use } from "../harness/process/holder.js";
 import { addresses } from "../harness/process/nodes.js";
 import { ProcessCluster } from "../harness/process/process-cluster.js";
-import { byDepth } from "../harness/runner/depth.js";
+import { byDepth, SEED } from "../harness/runner/depth.js";
 import { until } from "../harness/waiting.js";
 
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
@@ -105,7 +105,7 @@ test(
       cwd: ROOT,
       stdio: "ignore",
     });
-    const links = await Links.between(await addresses(3), new SeededRandom(1));
+    const links = await Links.between(await addresses(3), new SeededRandom(SEED));
     onTestFinished(() => links.close());
     const cluster = new ProcessCluster({ links });
     await cluster.startAll();

@@ -3,7 +3,9 @@ import assert from "node:assert/strict";
 import { expect, test } from "vitest";
 
 import type { Clerk } from "../../kvraft/index.js";
-import { simulateStore } from "../../testing/index.js";
+import { simulateStore as simulateFromSeedOne } from "../../testing/index.js";
+import { SEED } from "../harness/runner/depth.js";
+import { simulateStore } from "../harness/sim/simulate-store.js";
 import { sleep } from "./helpers.js";
 
 const INVALID = { code: "INVALID_ARGUMENT" };
@@ -14,7 +16,7 @@ async function reaches(clerk: Clerk): Promise<boolean> {
 
 test("runs each seed once, and the first one twice", async () => {
   const seeds: number[] = [];
-  await simulateStore({ seeds: 3 }, ({ seed }) => seeds.push(seed));
+  await simulateFromSeedOne({ seeds: 3 }, ({ seed }) => seeds.push(seed));
   expect(seeds).toEqual([1, 1, 2, 3]);
 });
 
@@ -78,7 +80,7 @@ test("chaos undoes its own faults, and not those of the test", () =>
 test.each([
   { seeds: 0 },
   { seed: 1.5 },
-  { seed: 1, seeds: 2 },
+  { seed: SEED, seeds: 2 },
   { servers: 0 },
   { nodes: 5 },
   { engine: "zab" },
@@ -89,7 +91,7 @@ test.each([
   { conditions: { delayMs: 5 } },
   { conditions: { slow: 0.5 } },
 ])("refuses the options %j", async (options) => {
-  await expect(simulateStore(options as never, () => {})).rejects.toMatchObject(INVALID);
+  await expect(simulateFromSeedOne(options as never, () => {})).rejects.toMatchObject(INVALID);
 });
 
 test("refuses every fault that would not happen as it is written", () =>

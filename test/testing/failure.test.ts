@@ -6,7 +6,9 @@ import { afterEach, expect, test, vi } from "vitest";
 
 import { KvStore, type Clerk } from "../../kvraft/index.js";
 import { EventKind, ROLES } from "../../sim/internal.js";
-import { simulateStore, type SimulatedCluster } from "../../testing/index.js";
+import type { SimulatedCluster } from "../../testing/index.js";
+import { SEED } from "../harness/runner/depth.js";
+import { simulateStore } from "../harness/sim/simulate-store.js";
 import { failureOf, recordOf, sleep } from "./helpers.js";
 
 const thisFile = fileURLToPath(import.meta.url);
@@ -45,7 +47,7 @@ test.each(["raft", "paxos"] as const)(
     expect(texts).toContain('"</script>"');
 
     for (const [, name, value] of error.message.matchAll(/(KVRAFT_\w+)=(\S+)/g)) vi.stubEnv(name!, value);
-    expect(recordOf(await failureOf({ seed: 99, engine }, failsAtRestart)).hash).toBe(recordOf(error).hash);
+    expect(recordOf(await failureOf({ seed: SEED + 98, engine }, failsAtRestart)).hash).toBe(recordOf(error).hash);
   },
 );
 
@@ -65,7 +67,7 @@ test("a failure is reported even if its page cannot be written", async () => {
 test("state that outlives a run is detected, even if only a value differs", async () => {
   let runs = 0;
   const error = await failureOf({}, (cluster) => cluster.clerk().put("run", String(runs++)));
-  expect(error).toMatchObject({ code: "NOT_DETERMINISTIC", seed: 1 });
+  expect(error).toMatchObject({ code: "NOT_DETERMINISTIC", seed: SEED });
 });
 
 test("real I/O is detected", async () => {

@@ -5,8 +5,9 @@ import { dirname, join } from "node:path";
 import { onTestFinished } from "vitest";
 
 import type { RunRecord } from "../../sim/index.js";
-import { SeedFailedError, simulateStore } from "../../testing/index.js";
+import { SeedFailedError } from "../../testing/index.js";
 import type { SimulatedCluster, SimulateStoreOptions } from "../../testing/index.js";
+import { simulateStore } from "../harness/sim/simulate-store.js";
 
 export const sleep = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
 

@@ -2,7 +2,8 @@
 
 import { afterEach, expect, test, vi } from "vitest";
 
-import { simulateStore, type SimulatedCluster } from "../../testing/index.js";
+import type { SimulatedCluster } from "../../testing/index.js";
+import { simulateStore } from "../harness/sim/simulate-store.js";
 import { failureOf } from "./helpers.js";
 
 afterEach(() => void vi.restoreAllMocks());

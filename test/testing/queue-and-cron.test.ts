@@ -6,8 +6,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "vitest";
 
 import type { Clerk, Job, JobRun } from "../../kvraft/index.js";
-import { simulateStore } from "../../testing/index.js";
 import { byDepth } from "../harness/runner/depth.js";
+import { simulateStore } from "../harness/sim/simulate-store.js";
 
 interface WorkQueue {
   readonly enqueue: (clerk: Clerk, task: number) => Promise<void>;

@@ -6,7 +6,7 @@ import { basename, dirname, join } from "node:path";
 
 import { expect, test } from "vitest";
 
-import { simulateStore } from "../../testing/index.js";
+import { simulateStore } from "../harness/sim/simulate-store.js";
 import { temporaryDirectory, writeProgram } from "./helpers.js";
 
 /** Starts `server` on a free port, and leaves its URL in `url`. */

@@ -5,7 +5,8 @@ import { promisify } from "node:util";
 
 import { describe, expect, test } from "vitest";
 
-import { simulateStore, type SimulatedCluster } from "../../testing/index.js";
+import type { SimulatedCluster } from "../../testing/index.js";
+import { simulateStore } from "../harness/sim/simulate-store.js";
 import { temporaryDirectory, writeProgram } from "./helpers.js";
 
 const simulate = (seeds: number, body: (cluster: SimulatedCluster) => Promise<void>): Promise<unknown> =>

@@ -10,7 +10,9 @@ import { pathToFileURL } from "node:url";
 
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 
-import { simulateStore, type RunOptions, type SimulatedCluster } from "../../testing/index.js";
+import type { RunOptions, SimulatedCluster } from "../../testing/index.js";
+import { SEED } from "../harness/runner/depth.js";
+import { simulateStore } from "../harness/sim/simulate-store.js";
 import { failureOf, recordOf, sleep, writeProgram } from "./helpers.js";
 
 /** Answers /count from a module's state, /slow after a second, and /get?URL with what that URL answers. */
@@ -325,7 +327,7 @@ describe("what is not simulated", () => {
     const FILE = join(dirname(file), "written");
     const failure = await failureOf({}, (cluster) => cluster.run(file, { name: "app", env: { FILE } }).exited());
     expect(failure.cause).toMatchObject({ code: "NOT_SIMULATED" });
-    expect(failure.message).toMatch(/^seed 1 failed in app/);
+    expect(failure.message).toMatch(new RegExp(`^seed ${SEED} failed in app`));
     expect(failure.message).toContain(message);
     expect(existsSync(FILE)).toBe(false);
   });
@@ -387,7 +389,9 @@ describe("a failure", () => {
   ])("an uncaught error fails the seed: %s", async (code) => {
     const file = writeProgram(code);
     const { message } = await failureOf({}, (cluster) => cluster.run(file, { name: "app" }).exited());
-    expect(message).toMatch(/^seed 1 failed in app at [\d.]+ s: Error: boom\n[^]*main.mjs:1:/);
+    expect(message).toMatch(
+      new RegExp(String.raw`^seed ${SEED} failed in app at [\d.]+ s: Error: boom\n[^]*main.mjs:1:`),
+    );
   });
 
   test("a syntax error names its file", async () => {

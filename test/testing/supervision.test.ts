@@ -2,7 +2,7 @@
 // The options `crashes` and `restart` of `cluster.run`.
 import { expect, onTestFinished, test, vi } from "vitest";
 
-import { simulateStore } from "../../testing/index.js";
+import { simulateStore } from "../harness/sim/simulate-store.js";
 import { failureOf, sleep, writeProgram } from "./helpers.js";
 
 const SERVER = `import http from "node:http"; import { connect } from "kvraft/server";

@@ -5,8 +5,8 @@ import { expect, test } from "vitest";
 import { KvraftError } from "../../runtime/index.js";
 import type { Clerk } from "../../kvraft/index.js";
 import { EventKind } from "../../sim/internal.js";
-import { simulateStore } from "../../testing/index.js";
 import { byDepth } from "../harness/runner/depth.js";
+import { simulateStore } from "../harness/sim/simulate-store.js";
 import { failureOf, recordOf, sleep } from "./helpers.js";
 
 type Call = (clerk: Clerk, key: string, value: string) => Promise<unknown>;

@@ -17,7 +17,7 @@ import {
   type ServerView,
 } from "../../tools/sweep/index.js";
 import { FakeOutside } from "../harness/process/fake-outside.js";
-import { byDepth } from "../harness/runner/depth.js";
+import { byDepth, seedsOf } from "../harness/runner/depth.js";
 import { ESC, play } from "./demo-runs.js";
 
 const ANSI = new RegExp(`${ESC}\\[[0-9;?]*[A-Za-z]`, "g");
@@ -202,7 +202,7 @@ describe("demo: a run", () => {
   });
 
   test("has a partition and a crash by default, whatever the seed", () => {
-    for (let seed = 1; seed <= 100; seed++) {
+    for (const seed of seedsOf(100)) {
       const { faults } = planOf({ ...parseOptions([], () => 0), seed, clients: 0 });
       const lasting = faults.filter(({ forMs }) => forMs >= 1000);
       expect(
@@ -427,7 +427,7 @@ describe("demo: a person at the keys", { tags: "slow" }, () => {
 describe("plans to watch", { tags: "slow" }, () => {
   test("are runnable, have one fault at a time besides network conditions, and include fault-free periods", () => {
     const networkFaults = new Set(["loss", "delay", "late", "duplicate"]);
-    for (let seed = 1; seed <= byDepth(18, 100); seed++) {
+    for (const seed of seedsOf(byDepth(18, 100))) {
       const plan = generateShow({ seed, servers: 1 + (seed % 9), clients: 3, chaosMs: 30_000 });
       expect(checkPlan(JSON.parse(JSON.stringify(plan)))).toEqual(plan);
       for (const isNetworkFault of [true, false]) {

@@ -2,6 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import { simulate } from "../../sim/index.js";
 import { FairQueue, type QueuedRequest, type Flow } from "../../transport/fair-queue.js";
+import { SEED } from "../harness/runner/depth.js";
 
 describe("the fair queue", () => {
   const makeRequest = (begun: string[], name: string): QueuedRequest => ({
@@ -12,7 +13,7 @@ describe("the fair queue", () => {
   });
 
   test("is fair across users, then across each user's connections", () =>
-    simulate({ seed: 1 }, async ({ clock }) => {
+    simulate({ seed: SEED }, async ({ clock }) => {
       const queue = new FairQueue(clock, () => 0);
       const heavy = Array.from({ length: 50 }, () => queue.addFlow("heavy"));
       const light = queue.addFlow("light");
@@ -41,7 +42,7 @@ describe("the fair queue", () => {
     }));
 
   test("queues nothing when all flows have the same demand", () =>
-    simulate({ seed: 1 }, async ({ clock }) => {
+    simulate({ seed: SEED }, async ({ clock }) => {
       const queue = new FairQueue(clock, () => 0);
       const flows = Array.from({ length: 500 }, () => queue.addFlow("client"));
       for (const flow of flows) {
@@ -54,7 +55,7 @@ describe("the fair queue", () => {
     }));
 
   test("long-running requests stop counting as load", () =>
-    simulate({ seed: 1 }, async ({ clock }) => {
+    simulate({ seed: SEED }, async ({ clock }) => {
       const queue = new FairQueue(clock, () => 0);
       const light = queue.addFlow("light");
       const locks = queue.addFlow("locks");

@@ -5,6 +5,7 @@ import { describe, expect, test } from "vitest";
 import { Backoff, realRuntime, SeededRandom } from "../../runtime/index.js";
 import { FrameDecoder } from "../../transport/frames.js";
 import { Outbox } from "../../transport/outbox.js";
+import { SEED } from "../harness/runner/depth.js";
 
 const atTurnEnd = realRuntime().atTurnEnd!;
 
@@ -101,7 +102,7 @@ describe("outbox", () => {
 });
 
 test("backoff doubles up to its limit, with jitter, and can be reset", () => {
-  const backoff = new Backoff(new SeededRandom(7), 50, 1000);
+  const backoff = new Backoff(new SeededRandom(SEED + 6), 50, 1000);
   const pauses = Array.from({ length: 10 }, () => backoff.next());
   for (const [i, pause] of pauses.entries()) {
     const full = Math.min(50 * 2 ** i, 1000);

@@ -10,6 +10,7 @@ import { NameServer, SimResolver } from "../../sim/net/names.js";
 import { connectTo, listen, type ConnectOptions, type ListenOptions, type TcpEnd } from "../../transport/index.js";
 import { nodeSockets } from "../../transport/sockets.js";
 import { needs } from "../harness/platform.js";
+import { SEED } from "../harness/runner/depth.js";
 import { Authority } from "./certificates.js";
 import { CLUSTER, serverOf, World } from "./world.js";
 
@@ -135,7 +136,7 @@ class TwoAddresses {
 }
 
 const withTwoAddresses = (story: (world: TwoAddresses, runtime: SimRuntime) => Promise<void>): Promise<void> =>
-  simulate({ seed: 1 }, (runtime) => story(new TwoAddresses(runtime), runtime));
+  simulate({ seed: SEED }, (runtime) => story(new TwoAddresses(runtime), runtime));
 
 /** What can be wrong at the first address. */
 const FAULTS: [string, (world: TwoAddresses) => unknown][] = [

@@ -3,6 +3,7 @@ import { describe, expect, test } from "vitest";
 import type { Socket } from "../../runtime/index.js";
 import { simulate, socketsOf, startCluster, type Cluster, type Process, type SimRuntime } from "../../sim/index.js";
 import { connectTo, listen, type ConnectOptions, type TcpEnd } from "../../transport/index.js";
+import { SEED } from "../harness/runner/depth.js";
 import { CLUSTER, LogBook, serverOf } from "./world.js";
 
 // The transport as it is, over simulated TCP. Machine 0 serves, machine 1 calls.
@@ -126,7 +127,7 @@ describe("the transport over simulated TCP", () => {
   });
 
   test("refuses a caller without the secret, and connects to a server that starts late", () =>
-    simulate({ seed: 1, limitMs: 60_000 }, async (runtime) => {
+    simulate({ seed: SEED, limitMs: 60_000 }, async (runtime) => {
       const world = new SimWorld(runtime);
       const logger = new LogBook();
       const end = world.connect({ logger });
@@ -191,7 +192,7 @@ describe("a slow link", () => {
     }));
 
   test("applies backpressure when the buffers are full, until the other side reads", () =>
-    simulate({ seed: 1, limitMs: 60_000 }, async (runtime) => {
+    simulate({ seed: SEED, limitMs: 60_000 }, async (runtime) => {
       const world = new SimWorld(runtime);
       const [server, client] = world.processes as [Process, Process];
       const listener = server.sockets.makeListener();
@@ -226,7 +227,7 @@ describe("a slow link", () => {
 });
 
 test("timers still fire in a process that always has data to read", () =>
-  simulate({ seed: 1, limitMs: 60_000 }, async (runtime) => {
+  simulate({ seed: SEED, limitMs: 60_000 }, async (runtime) => {
     const MB = 1 << 20;
     const writers = 4;
     let reader: Process | undefined;

@@ -78,7 +78,7 @@ function read(deframer: GrpcDeframer | JsonDeframer, body: Buffer, sizes = [body
   return messages;
 }
 
-const runs = { seed: 30 + SEED, numRuns: byDepth(60, 3000) };
+const runs = { seed: SEED + 30, numRuns: byDepth(60, 3000) };
 
 describe.each(CODECS)("$name", ({ Deframer, encode }) => {
   const bodyOf = (type: Type, messages: object[]) => Buffer.concat(messages.map((each) => joined(encode(type, each))));

@@ -12,6 +12,7 @@ import { Persister } from "../../../storage/index.js";
 import type { ClusterEventType, ClusterObserver } from "../../../tools/sweep/observer.js";
 import { INVARIANTS } from "../../../tools/sweep/invariant-list.js";
 import type { LogOracle } from "../../../tools/sweep/invariants/log-oracle.js";
+import { SEED } from "../runner/depth.js";
 import { bytes } from "./core-messages.js";
 import type { CoreNode, Gated, Sight } from "./core-node.js";
 import { fits, isRequest, type Match, type Packet } from "./core-packets.js";
@@ -60,7 +61,7 @@ export class EngineCluster<Q extends RequestMessage, A extends Message, C extend
   constructor(size: number, engine: SteppedEngine<Q, C>, options: EngineClusterOptions<Q, A>) {
     this.config = engine.config;
     this.#engine = engine;
-    this.#random = new SeededRandom(options.seed ?? 1);
+    this.#random = new SeededRandom(options.seed ?? SEED);
     this.#watch = options.watch ?? (() => {});
     this.#nodes = Array.from({ length: size }, () => ({
       core: null,

@@ -9,6 +9,7 @@ import { PaxosCore, type Reply as PaxosReply, type Request as PaxosRequest } fro
 import { RaftCore, type Reply, type Request } from "../../../raft/core/index.js";
 import { Oracle } from "../../../tools/sweep/invariants/oracle.js";
 import { PaxosOracle } from "../../../tools/sweep/invariants/paxos-oracle.js";
+import { SEED } from "../runner/depth.js";
 import { EngineStory } from "./engine-story.js";
 
 /** Builds a list from a notation such as "0 1 (2) 3:new": a learner stands in parentheses, and an incarnation after a colon. */
@@ -42,7 +43,7 @@ export function beginChange(
 
 /** A pool of Raft cores, of which the first few are members. The oracle judges each index by its own members. */
 export class MemberCluster extends EngineStory<Request, Reply, RaftCore> {
-  constructor(size: number, first: number, config: Partial<ReplicaConfig> = {}, seed = 1) {
+  constructor(size: number, first: number, config: Partial<ReplicaConfig> = {}, seed = SEED) {
     super(
       size,
       {
@@ -87,7 +88,7 @@ export class MemberCluster extends EngineStory<Request, Reply, RaftCore> {
 
 /** A pool of Paxos cores, of which the first few are members. */
 export class PaxosMemberCluster extends EngineStory<PaxosRequest, PaxosReply, PaxosCore> {
-  constructor(size: number, first: number, config: Partial<ReplicaConfig> = {}, seed = 1) {
+  constructor(size: number, first: number, config: Partial<ReplicaConfig> = {}, seed = SEED) {
     super(
       size,
       {

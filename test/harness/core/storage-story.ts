@@ -9,6 +9,7 @@ import {
   type StorageWrite,
   type StoredSnapshot,
 } from "../../../storage/index.js";
+import { SEED } from "../runner/depth.js";
 import { track } from "../waiting.js";
 import { HandDisk } from "./hand-disk.js";
 
@@ -70,7 +71,7 @@ export function storageStory(
   options: Partial<StorageOptions> = {},
 ): () => Promise<void> {
   return () =>
-    simulate({ seed: 1 }, async (runtime) => {
+    simulate({ seed: SEED }, async (runtime) => {
       const open = (disk: HandDisk): Promise<DurableStorage> =>
         openStorage({ dir: DIRECTORY, disk: disk.mount(), runtime, ...options });
       const story = new StorageStory(open, () => runtime.clock.sleep(0));

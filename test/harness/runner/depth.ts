@@ -1,13 +1,13 @@
 // Every test runs at both depths. The depth only sets its number of seeds, rounds, keys or seconds.
 
-import { wholeNumber } from "./settings.js";
+import { wholeNumber } from "./whole-number.js";
 
 const { TEST_DEPTH = "shallow", TEST_SEED = "1" } = process.env;
 if (TEST_DEPTH !== "shallow" && TEST_DEPTH !== "deep") {
   throw new Error(`TEST_DEPTH must be "shallow" or "deep", not "${TEST_DEPTH}"`);
 }
 
-/** The seed of a randomized test, or the first of its seeds. CI derives it from the commit's files. */
+/** The seed of every simulated or randomized test, or the first of its seeds. A test must pass with any value. */
 export const SEED = wholeNumber("TEST_SEED", TEST_SEED, 0);
 
 /** The first seed of the runs whose coverage a test asserts. Other seeds could miss a rare state by chance. */
@@ -15,6 +15,11 @@ export const FIXED_SEED = 1;
 
 /** The first seeds of a test that both asserts its coverage and searches. */
 export const FIRST_SEEDS: readonly number[] = [...new Set([FIXED_SEED, SEED])];
+
+/** Marks the seed of a test that is about one stored run, which TEST_SEED must not change. */
+export function storedSeed(seed: number): number {
+  return seed;
+}
 
 /** Returns the size for the depth that TEST_DEPTH chooses. */
 export function byDepth<T>(shallow: T, deep: T): T {

@@ -4,6 +4,7 @@ import type { StorageWrite, StoredState } from "../../../raft/index.js";
 import type { Runtime } from "../../../runtime/index.js";
 import { simulate, type SimRuntime } from "../../../sim/index.js";
 import { ServiceCluster, type Node } from "../../../tools/labs/service-cluster.js";
+import { SEED } from "../runner/depth.js";
 import { eventually } from "../waiting.js";
 
 export interface DriverClusterOptions {
@@ -93,7 +94,7 @@ export function story(
   size = 3,
 ): () => Promise<void> {
   return () =>
-    simulate({ seed: 7, limitMs: 300_000 }, async (runtime) => {
+    simulate({ seed: SEED + 6, limitMs: 300_000 }, async (runtime) => {
       const cluster = new DriverCluster(runtime, size, { config });
       await tell(cluster, await cluster.leader(), runtime);
       for (const { failures } of cluster.nodes) if (failures.length > 0) throw failures[0];

@@ -4,6 +4,7 @@ import { makeService, Network, RemoteError, Server } from "../../../labrpc/index
 import type { ClientEnd, Handler } from "../../../labrpc/index.js";
 import type { Runtime } from "../../../runtime/index.js";
 import { simulate } from "../../../sim/index.js";
+import { SEED } from "../runner/depth.js";
 
 /** One network, a server "server" with the service "Junk" of the given handlers, and ends to it. */
 export class Lab {
@@ -43,7 +44,7 @@ export function makeServer(handlers: Record<string, Handler>): Server {
 export function inLab(
   handlers: Record<string, Handler> | ((runtime: Runtime) => Record<string, Handler>),
   main: (lab: Lab) => Promise<void>,
-  seed = 1,
+  seed = SEED,
 ): Promise<void> {
   return simulate({ seed }, (runtime) =>
     main(new Lab(runtime, typeof handlers === "function" ? handlers(runtime) : handlers)),

@@ -10,6 +10,7 @@ import {
   type Slot,
 } from "../../../service/internal.js";
 import { simulate } from "../../../sim/index.js";
+import { SEED } from "../runner/depth.js";
 import { FakeLog, rsmOn } from "./fake-log.js";
 
 const TOKEN = "t".repeat(22);
@@ -45,7 +46,7 @@ export interface LogStory {
 /** `maxRaftState`: a snapshot is taken when `log.bytes` is near it. */
 export function logStory(tell: (story: LogStory) => Promise<void>, maxRaftState = -1): () => Promise<void> {
   return () =>
-    simulate({ seed: 1 }, async (runtime) => {
+    simulate({ seed: SEED }, async (runtime) => {
       const start = (snapshot: Uint8Array | null): LogStory => {
         const log = new FakeLog();
         const store = new KvStore();

@@ -3,11 +3,12 @@ import type { GroupStatus, Logger } from "../../../server/index.js";
 import { CLUSTER_VERSION } from "../../../service/internal.js";
 import { simulate } from "../../../sim/index.js";
 import { NodeCluster, type NodeClusterOptions } from "../../../tools/sweep/nodes/index.js";
+import { SEED } from "../runner/depth.js";
 
 /** Runs `tell` with three whole nodes in virtual time, none of which has started. */
 export function withNodes(
   tell: (cluster: NodeCluster) => Promise<void>,
-  { seed = 1, limitMs = 600_000, ...options }: NodeClusterOptions & { seed?: number; limitMs?: number } = {},
+  { seed = SEED, limitMs = 600_000, ...options }: NodeClusterOptions & { seed?: number; limitMs?: number } = {},
 ): Promise<void> {
   return simulate({ seed, limitMs }, (runtime) => tell(new NodeCluster(runtime, options)));
 }

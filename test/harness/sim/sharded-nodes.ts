@@ -5,6 +5,7 @@ import { shardOf } from "../../../shards/index.js";
 import { simulate } from "../../../sim/index.js";
 import { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import type { NodeSettings } from "../../../tools/sweep/nodes/machine.js";
+import { SEED } from "../runner/depth.js";
 
 export const SHARDS = 4;
 export const ALL_SHARDS = Array.from({ length: SHARDS }, (_, shard) => shard);
@@ -60,7 +61,7 @@ export class ShardedNodes {
 /** Returns a test that runs `tell` in virtual time with machines 1 to 8, none of which has started. */
 export function shardedStory(tell: (nodes: ShardedNodes) => Promise<void>, settings: NodeSettings = {}) {
   return (): Promise<void> =>
-    simulate({ seed: 1, limitMs: 600_000 }, (runtime) =>
+    simulate({ seed: SEED, limitMs: 600_000 }, (runtime) =>
       tell(new ShardedNodes(new NodeCluster(runtime, { nodes: 8, settings }))),
     );
 }

@@ -16,6 +16,7 @@ import { survey } from "../../../storage/survey.js";
 import { collect, contentsOf } from "../../harness/backups.js";
 import { kvraft } from "../../harness/process/command-line.js";
 import { scratch } from "../../harness/process/nodes.js";
+import { SEED } from "../../harness/runner/depth.js";
 
 /** Writes five keys, and flips a bit in the log where `text` stands. */
 async function damagedStore(text: string, engine = "raft") {
@@ -150,7 +151,7 @@ test.each([
   ["a bad snapshot over a whole log", { snapshot: 4, isSnapshotBad: true }, [1, 2, 3, 4, 5, 6, 7, 8]],
   ["a bad snapshot over a compacted log", { snapshot: 4, isSnapshotBad: true, missing: 1 }, []],
 ])("the entries that survive %s", (_, { bad, missing, snapshot, isSnapshotBad }, expected) =>
-  simulate({ seed: 1 }, async (runtime) => {
+  simulate({ seed: SEED }, async (runtime) => {
     const disk = new SimDisk(runtime);
     const directory = new Directory("/d", disk.mount());
     const storage = await openStorage({ dir: "/d", disk: directory.disk, runtime, segmentBytes: 4096 });

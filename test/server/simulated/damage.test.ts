@@ -10,6 +10,7 @@ import { openStore } from "../../../server/index.js";
 import { EntryKind } from "../../../service/index.js";
 import { SimDisk, simulate } from "../../../sim/index.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
+import { SEED } from "../../harness/runner/depth.js";
 import { kvOf, listener, withNodes } from "../../harness/sim/node-story.js";
 import { Pool } from "../../harness/sim/pool.js";
 
@@ -106,7 +107,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
 });
 
 test("a store in one process repairs its log, and says so once", () =>
-  simulate({ seed: 1 }, async (runtime) => {
+  simulate({ seed: SEED }, async (runtime) => {
     const disk = new SimDisk(runtime);
     const { errors, logger } = listener();
     const options = { dataDir: "/data", runtime, disk: disk.mount(), logger };

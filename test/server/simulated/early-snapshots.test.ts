@@ -12,7 +12,7 @@ import { Pipeline } from "../../../service/client/pipeline.js";
 import { simulate } from "../../../sim/index.js";
 import { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import { silentLogger } from "../../../transport/index.js";
-import { byDepth } from "../../harness/runner/depth.js";
+import { byDepth, SEED } from "../../harness/runner/depth.js";
 import { kvOf, withNodes } from "../../harness/sim/node-story.js";
 import { forSeeds } from "../../harness/sim/seeds.js";
 
@@ -176,7 +176,7 @@ test("snapshots with a full history write no more than the log does", () =>
   ));
 
 test("a store in memory takes one for every 8 MiB of log", () =>
-  simulate({ seed: 1 }, async (runtime) => {
+  simulate({ seed: SEED }, async (runtime) => {
     const lines: string[] = [];
     const logger = { ...silentLogger, info: (_: object, line: string) => void lines.push(line) };
     await using store = await openStore({ ...SHORT_HISTORY, runtime, logger });

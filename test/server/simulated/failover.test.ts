@@ -4,6 +4,7 @@ import { describe, expect, test } from "vitest";
 
 import { simulate } from "../../../sim/index.js";
 import { NodeCluster, type NodeClusterOptions } from "../../../tools/sweep/nodes/index.js";
+import { seedsOf } from "../../harness/runner/depth.js";
 import { withNodes } from "../../harness/sim/node-story.js";
 import { track } from "../../harness/waiting.js";
 
@@ -19,7 +20,7 @@ async function freezeLeader(cluster: NodeCluster): Promise<number> {
 }
 
 describe.each(["raft", "paxos"] as const)("after the leader freezes (%s)", (engine) => {
-  test.each([1, 2, 3])("a client that only watches is not behind a writer, seed %i", (seed) =>
+  test.each(seedsOf(3))("a client that only watches is not behind a writer, seed %i", (seed) =>
     story(seed, { settings: { engine } }, async (cluster) => {
       const { clock } = cluster.runtime;
       const changes = cluster.connect().clerk.watch("k", { from: 1 })[Symbol.asyncIterator]();

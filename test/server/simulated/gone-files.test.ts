@@ -10,6 +10,7 @@ import { findingsOf } from "../../../server/monitoring/findings.js";
 import { healthOf } from "../../../server/monitoring/health.js";
 import { notHealthy } from "../../../server/protocol/status.js";
 import { SimDisk, simulate } from "../../../sim/index.js";
+import { SEED } from "../../harness/runner/depth.js";
 import { kvOf, listener, withNodes } from "../../harness/sim/node-story.js";
 
 const NOTICE_MS = 2100;
@@ -115,7 +116,7 @@ test("a backup reads a sharded store from memory too", () =>
 describe("on a user's disk", () => {
   /** Writes for ten seconds, while `listing` answers in place of the disk. */
   const writeWhile = (listing) =>
-    simulate({ seed: 1 }, async (runtime) => {
+    simulate({ seed: SEED }, async (runtime) => {
       const inner = new SimDisk(runtime).mount();
       const disk = { ...inner };
       await using store = await openStore({ dataDir: "/data", disk, runtime });

@@ -8,6 +8,7 @@ import { Client, type StateMachine } from "../../../service/index.js";
 import { socketsOf } from "../../../sim/index.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import { connectTo } from "../../../transport/index.js";
+import { SEED, seedsOf } from "../../harness/runner/depth.js";
 import { withNodes } from "../../harness/sim/node-story.js";
 import { Sum } from "../../harness/sim/sum.js";
 
@@ -34,7 +35,7 @@ test("several logs share one port, also with a custom state machine", () =>
 function withOwn(
   machine: () => StateMachine<unknown, unknown, string>,
   tell: (cluster: NodeCluster, leader: number, others: [number, number]) => Promise<void>,
-  seed = 1,
+  seed = SEED,
 ): Promise<void> {
   const groupSettings = { own: { isOpen: true } };
   const start = async (cluster: NodeCluster): Promise<void> => {
@@ -83,7 +84,7 @@ describe("commands for a custom state machine, on a follower", () => {
   });
 
   test("each is applied once, from every node, across a leader failure", async () => {
-    for (let seed = 1; seed <= 5; seed++) {
+    for (const seed of seedsOf(5)) {
       await withOwn(
         () => new Sum(),
         async (cluster, leader, others) => {

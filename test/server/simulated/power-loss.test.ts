@@ -7,6 +7,7 @@ import { Identity } from "../../../server/identity/identity.js";
 import { SimDisk, simulate } from "../../../sim/index.js";
 import { type DurableStorage, NO_CHANGE, openStorage } from "../../../storage/index.js";
 import { row, snapshotAt } from "../../harness/core/storage-story.js";
+import { SEED } from "../../harness/runner/depth.js";
 import { kvOf, withNodes } from "../../harness/sim/node-story.js";
 
 test("a log counts as complete after a power loss at any moment, also between two files", async () => {
@@ -14,7 +15,7 @@ test("a log counts as complete after a power loss at any moment, also between tw
   const config = resolveNode({ nodes, myid: 1, dataDir: "/data" });
   let lives = 0;
   for (let operation = 1; lives === operation - 1; operation++) {
-    await simulate({ seed: operation }, async (runtime) => {
+    await simulate({ seed: SEED - 1 + operation }, async (runtime) => {
       const disk = new SimDisk(runtime);
       const open = async (): Promise<DurableStorage> => {
         const mounted = disk.mount();
@@ -68,7 +69,7 @@ test("a node that loses power at any moment of its first start can restart and j
         await cluster.until(() => kvOf(cluster, 1).store!.revision === 1);
         expect(cluster.failures).toEqual([]);
       },
-      { seed: operation },
+      { seed: SEED - 1 + operation },
     );
   }
   expect(lives).toBeGreaterThan(20);
@@ -95,7 +96,7 @@ test("a node that loses its power at any moment of a later start finds its log a
         await cluster.until(() => cluster.ids.every((id) => kvOf(cluster, id).store?.revision === 2));
         expect(cluster.failures).toEqual([]);
       },
-      { seed: operation },
+      { seed: SEED - 1 + operation },
     );
   }
   expect(lives).toBeGreaterThan(10);

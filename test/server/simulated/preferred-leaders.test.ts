@@ -8,6 +8,7 @@ import { findingsOf } from "../../../server/monitoring/findings.js";
 import { healthOf } from "../../../server/monitoring/health.js";
 import { simulate } from "../../../sim/index.js";
 import { NodeCluster } from "../../../tools/sweep/nodes/index.js";
+import { SEED } from "../../harness/runner/depth.js";
 import { kvOf } from "../../harness/sim/node-story.js";
 
 const MINUTE_MS = 60_000;
@@ -15,7 +16,7 @@ const MINUTE_MS = 60_000;
 describe.each(ENGINE_NAMES)("%s", (engine) => {
   /** Node 3 starts last, so that another one leads first. */
   const withPreferences = (lists, tell) =>
-    simulate({ seed: 1, limitMs: 30 * MINUTE_MS }, async (runtime) => {
+    simulate({ seed: SEED, limitMs: 30 * MINUTE_MS }, async (runtime) => {
       const cluster = new NodeCluster(runtime, { settings: { engine, electionTimeout: 2000 } });
       const start = (id) => cluster.start(id, { preferredLeaders: lists[id - 1] });
       await Promise.all([1, 2].map(start));

@@ -5,6 +5,7 @@ import { describe, expect, test } from "vitest";
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import { notReady } from "../../../server/protocol/status.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
+import { seedsOf } from "../../harness/runner/depth.js";
 import { kvOf, withNodes } from "../../harness/sim/node-story.js";
 
 test("a client that knows only some nodes asks the others too", () =>
@@ -41,7 +42,7 @@ test("a client that names one node by id gets the status of that node alone", ()
     expect(client.nodes).toEqual([2]);
   }));
 
-test.each([1, 2, 3])("a command reaches a node that has just restarted (seed %i)", (seed) =>
+test.each(seedsOf(3))("a command reaches a node that has just restarted (seed %i)", (seed) =>
   withNodes(
     async (cluster) => {
       await cluster.startAll();

@@ -13,6 +13,7 @@ import { Inode } from "../../../sim/disk/file.js";
 import { simulate } from "../../../sim/index.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import type { NodeSettings } from "../../../tools/sweep/nodes/machine.js";
+import { SEED } from "../../harness/runner/depth.js";
 import { kvOf, withNodes } from "../../harness/sim/node-story.js";
 import { folderAt, ShardedNodes } from "../../harness/sim/sharded-nodes.js";
 import { limit } from "./filling.js";
@@ -146,7 +147,7 @@ test.each([
   ["the snapshots free nothing", { appliedIndex: 1, isFreed: false }, 9],
   ["the log has not been applied", { appliedIndex: 0, isFreed: true }, 0],
 ])("the disk is not worn if %s", (_, { appliedIndex, isFreed }, attempts) =>
-  simulate({ seed: 1 }, async ({ clock }) => {
+  simulate({ seed: SEED }, async ({ clock }) => {
     const status = { appliedIndex, lastIndex: 1, lastIncludedIndex: 0 };
     const raft = { status: () => ({ ...status }) };
     const group = { kv: null, failure: null, snapshotBytes: 50 * MIB, raft, service: { lastApplied: Infinity } };
@@ -165,7 +166,7 @@ test.each([
   ["was small", [30, 0], []],
   ["grows", [0, 300], []],
 ])("garbage collections are requested only after a large drop: a state that %s", (_, mebibytes, seconds) =>
-  simulate({ seed: 1 }, async (runtime) => {
+  simulate({ seed: SEED }, async (runtime) => {
     const { clock } = runtime;
     const startMs = clock.now();
     const collected: number[] = [];

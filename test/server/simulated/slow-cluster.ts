@@ -2,12 +2,12 @@
 
 import { simulate } from "../../../sim/index.js";
 import { NodeCluster } from "../../../tools/sweep/nodes/index.js";
-import { FIXED_SEED } from "../../harness/runner/depth.js";
+import { SEED } from "../../harness/runner/depth.js";
 import { Pool } from "../../harness/sim/pool.js";
 
 export const LONG = { timeoutMs: 300_000 };
 
-export const withCluster = (options, tell, seed = FIXED_SEED) =>
+export const withCluster = (options, tell, seed = SEED) =>
   simulate({ seed, limitMs: 3_600_000 }, async (runtime) => {
     const { clock } = runtime;
     const cluster = await NodeCluster.start(runtime, options);

@@ -11,7 +11,7 @@ import { allGroups } from "../../../server/protocol/status.js";
 import { SimDisk, simulate } from "../../../sim/index.js";
 import { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import { silentLogger } from "../../../transport/index.js";
-import { FIXED_SEED, seedsOf } from "../../harness/runner/depth.js";
+import { SEED, seedsOf } from "../../harness/runner/depth.js";
 import { Pool } from "../../harness/sim/pool.js";
 import { LONG, withCluster } from "./slow-cluster.js";
 
@@ -42,12 +42,12 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
       await client.clerk.put("k", "later", LONG);
       return clock.now() - begun;
     };
-    for (const seed of seedsOf(5, FIXED_SEED))
+    for (const seed of seedsOf(5))
       expect(await withCluster({ settings: { engine } }, failOver, seed), `seed ${seed}`).toBeLessThan(limitMs);
   });
 
   test("a lone store opens, writes and closes with syncs of 3 s", () =>
-    simulate({ seed: 1, limitMs: 600_000 }, async (runtime) => {
+    simulate({ seed: SEED, limitMs: 600_000 }, async (runtime) => {
       const disk = new SimDisk(runtime, { latency: (operation) => (operation === "sync" ? 3000 : 0) }).mount();
       for (const visits of [1, 2]) {
         await using store = await openStore({ dataDir: "/data", disk, engine, runtime });
@@ -56,7 +56,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
     }));
 
   test("a new cluster forms with syncs of 3 s", () =>
-    simulate({ seed: 1, limitMs: 600_000 }, async (runtime) => {
+    simulate({ seed: SEED, limitMs: 600_000 }, async (runtime) => {
       const cluster = new NodeCluster(runtime, { settings: { engine } });
       for (const id of cluster.ids) cluster.machine(id).timing.extraSyncMs = 3000;
       await cluster.startAll();
@@ -258,7 +258,7 @@ describe("a short stall", () => {
           await clock.sleep(1000);
           expect((await cluster.leader()).id).toBe(target);
         };
-      for (const seed of seedsOf(4, FIXED_SEED))
+      for (const seed of seedsOf(4))
         for (const caller of ["client", "node"]) await withCluster({ settings: { engine } }, transferBy(caller), seed);
     },
   );

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 
 import { checkLinearizable, HistoryRecorder } from "../../../sim/index.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
-import { byDepth } from "../../harness/runner/depth.js";
+import { byDepth, seedsOf } from "../../harness/runner/depth.js";
 import { kvOf, nodeStory, withNodes } from "../../harness/sim/node-story.js";
 
 test(
@@ -46,7 +46,7 @@ function hang(cluster: NodeCluster, ids: readonly number[], untilMs: number): vo
 test.each(["raft", "paxos"] as const)(
   "every node in turn loses its power under load, and in the end all at once (%s)",
   async (engine) => {
-    for (let seed = 1; seed <= byDepth(1, 3); seed++) {
+    for (const seed of seedsOf(byDepth(1, 3))) {
       await withNodes(
         async (cluster) => {
           await cluster.startAll();

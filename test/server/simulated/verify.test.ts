@@ -6,6 +6,7 @@ import { expect, test } from "vitest";
 
 import { verify } from "../../../server/client/verification.js";
 import { simulate } from "../../../sim/index.js";
+import { SEED } from "../../harness/runner/depth.js";
 import { withNodes } from "../../harness/sim/node-story.js";
 
 test("verify refuses bad options, and waits for a cluster that has just started", () =>
@@ -18,7 +19,7 @@ test("verify refuses bad options, and waits for a cluster that has just started"
   }));
 
 test("a replica that waits for the digest of a much slower one is not given up", () =>
-  simulate({ seed: 1 }, async ({ clock }) => {
+  simulate({ seed: SEED }, async ({ clock }) => {
     const sampleOf = (id: number, doneAtMs: number, verdictAtMs: number) => {
       const isDone = clock.now() >= doneAtMs;
       const verdict = clock.now() >= verdictAtMs ? "agrees" : null;

@@ -3,10 +3,11 @@ import { expect, test } from "vitest";
 import { recordLines } from "../../../tools/inspector/index.js";
 import { makeService } from "../../../labrpc/index.js";
 import { HistoryRecorder, RunRecorder, simulate, startCluster, type RunRecord } from "../../../sim/index.js";
+import { SEED } from "../../harness/runner/depth.js";
 
 /** A register on one server, whose crash loses everything, and how its run is told. */
 async function record(isRecorded: boolean): Promise<{ record: RunRecord; hash: string }> {
-  return simulate({ seed: 1 }, async (runtime) => {
+  return simulate({ seed: SEED }, async (runtime) => {
     const { clock, trace } = runtime;
     const recorder = new RunRecorder({ title: "own", servers: 1, clients: 1, clock });
     const history = new HistoryRecorder(clock, isRecorded ? recorder : undefined);

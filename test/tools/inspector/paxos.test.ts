@@ -8,9 +8,10 @@ import { Run } from "../../../tools/inspector/page/run.js";
 import { classOf, eventText, messageGist, messageParts } from "../../../tools/inspector/page/format.js";
 import { EventKind, MESSAGE_KINDS } from "../../../sim/index.js";
 import { generatePlan } from "../../../tools/sweep/index.js";
+import { storedSeed } from "../../harness/runner/depth.js";
 
 /** The last one has an answer with nothing to learn in it, which is rare. */
-const SEEDS = [1, 2, 3, 4, 5, 6, 7, 8, 38];
+const SEEDS = [1, 2, 3, 4, 5, 6, 7, 8, 38].map(storedSeed);
 
 const runs: Run[] = [];
 

@@ -22,6 +22,7 @@ import * as pageDisk from "../../../tools/inspector/page/shims/node-disk.js";
 import { crc32 as pageCrc32 } from "../../../tools/inspector/page/shims/zlib.js";
 import { States } from "../../../tools/inspector/page/state.js";
 import { type ClusterObserver, ENGINE_NAMES, generatePlan, runPlan } from "../../../tools/sweep/index.js";
+import { SEED, seedsOf } from "../../harness/runner/depth.js";
 import { longRecord, smallRecord } from "./records.js";
 
 describe("a record", () => {
@@ -63,7 +64,7 @@ describe("a record", () => {
     expect(JSON.stringify(record).length / record.events.kind.length).toBeLessThan(60);
   });
 
-  test.each([1, 2, 3, 4])(
+  test.each(seedsOf(4))(
     "of seed %i shows every server as it was, at any moment, after a trip through JSON",
     { tags: "slow" },
     async (seed) => {
@@ -133,7 +134,7 @@ describe("of a recorded run", () => {
     { tags: "slow" },
     async (engine) => {
       let count = 0;
-      for (const seed of [1, 2, 3, 4, 5, 6]) {
+      for (const seed of seedsOf(6)) {
         const run = new Run((await recordPlan(generatePlan(seed, engine))).record);
         for (const write of run.operations) {
           if (write.outcome !== "ok" || !["put", "append"].includes(write.f)) continue;
@@ -151,7 +152,7 @@ describe("of a recorded run", () => {
 
 describe("the page's polyfills for Node APIs", () => {
   test("crc32 and Buffer behave as in Node", () => {
-    const random = new SeededRandom(1);
+    const random = new SeededRandom(SEED);
     for (let round = 0; round < 50; round++) {
       const bytes = Uint8Array.from({ length: random.int(8, 200) }, () => random.int(0, 255));
       expect(pageCrc32(bytes)).toBe(crc32(bytes));

@@ -12,6 +12,7 @@ import { readText } from "../../harness/documents.js";
 import { firstFailure } from "./explained.js";
 import { edited, type Edit } from "./solutions-2025.js";
 import { makeRaft } from "../../../examples/minimal/raft.js";
+import { seedsOf } from "../../harness/runner/depth.js";
 
 const RULES = [...SUITES["3A"].tests, ...SUITES["3B"].tests].filter(({ title }) => title.startsWith("rule: "));
 
@@ -23,7 +24,7 @@ function storeWith(...edits: Edit[]) {
   return subjectOf(load(...Object.values(imports)), "kv.ts", "3A");
 }
 
-test.each([1, 2, 3])("a correct store passes the rule tests of 3A and 3B with seed %i", async (seed) => {
+test.each(seedsOf(3))("a correct store passes the rule tests of 3A and 3B with seed %i", async (seed) => {
   expect(await firstFailure(RULES, storeWith(), seed)).toBeNull();
 });
 

@@ -5,9 +5,10 @@ import { runTest } from "../../../tools/labs/run.js";
 import type { Subject } from "../../../tools/labs/subjects.js";
 import { SUITES } from "../../../tools/labs/suites/index.js";
 import type { LabTest } from "../../../tools/labs/test.js";
+import { storedSeed } from "../../harness/runner/depth.js";
 
 /** The seed of a plain `kvraft lab 2A`. */
-const DEFAULT_SEED = 1;
+const DEFAULT_SEED = storedSeed(1);
 
 /** The cluster tests, which alone judge a solution whose messages the rule tests cannot use. */
 export const RAFT_TESTS: readonly LabTest[] = (["2A", "2B", "2C", "2D"] as const).flatMap((part) =>

@@ -12,7 +12,7 @@ import { type Lab, LabError } from "../../../tools/labs/lab.js";
 import { runTest } from "../../../tools/labs/run.js";
 import { subjectOf } from "../../../tools/labs/student/subject.js";
 import { SUITES } from "../../../tools/labs/suites/index.js";
-import { byDepth } from "../../harness/runner/depth.js";
+import { byDepth, SEED } from "../../harness/runner/depth.js";
 import { firstFailure, RAFT_TESTS } from "./explained.js";
 import * as store from "../../../examples/minimal/kv.js";
 import { compile, CORRECT, edited, studentOf } from "./student-variants.js";
@@ -108,7 +108,7 @@ async function accusations(tests, subject): Promise<string[]> {
       };
       lab.clock.setTimeout(ask, 50);
     };
-    await runTest(labTest, subject, { seed: 1, time: "virtual", realLimitMs: 60_000, onLab });
+    await runTest(labTest, subject, { seed: SEED, time: "virtual", realLimitMs: 60_000, onLab });
   }
   expect(moments).toBeGreaterThan(tests.length);
   return [...found];

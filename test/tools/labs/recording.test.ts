@@ -12,13 +12,14 @@ import { subjectOf } from "../../../tools/labs/student/subject.js";
 import { RAFT, type Subject } from "../../../tools/labs/subjects.js";
 import { SUITES } from "../../../tools/labs/suites/index.js";
 import { makeRaft } from "../../../examples/minimal/raft.js";
+import { SEED } from "../../harness/runner/depth.js";
 import { studentOf } from "./student-variants.js";
 
 async function pageOf(title: string, subject: Subject) {
   const labTest = [...SUITES["2A"].tests, ...SUITES["2C"].tests].find((each) => each.title.startsWith(title))!;
   let lab!: Lab;
-  await runTest(labTest, subject, { seed: 1, time: "virtual", realLimitMs: 60_000, onLab: (its) => (lab = its) });
-  const run = new Run(recordOf(lab.journal!, { title, seed: 1, replay: "", text: "" }));
+  await runTest(labTest, subject, { seed: SEED, time: "virtual", realLimitMs: 60_000, onLab: (its) => (lab = its) });
+  const run = new Run(recordOf(lab.journal!, { title, seed: SEED, replay: "", text: "" }));
   return { run, states: new States(run) };
 }
 

@@ -6,6 +6,7 @@ import { explain, messageOf } from "../../../tools/labs/report.js";
 import { runTest } from "../../../tools/labs/run.js";
 import { subjectOf } from "../../../tools/labs/student/subject.js";
 import { SUITES } from "../../../tools/labs/suites/index.js";
+import { SEED } from "../../harness/runner/depth.js";
 import { runSuite } from "../../harness/runner/runner.js";
 import { firstFailure } from "./explained.js";
 import { type Mistake, planted } from "./shard-solution/mistakes.js";
@@ -27,7 +28,7 @@ test("a Raft violation in a sharded run is reported for its group, as the group 
   };
   let lab: Lab | undefined;
   const subject = subjectOf({ ...solution, startShardGroup }, "shardkv.ts", "5A");
-  const options = { seed: 1, time: "virtual", realLimitMs: 60_000, onLab: (its: Lab) => (lab = its) } as const;
+  const options = { seed: SEED, time: "virtual", realLimitMs: 60_000, onLab: (its: Lab) => (lab = its) } as const;
   const error = await runTest(titled("a group joins")[0]!, subject, options).catch((thrown: unknown) => thrown);
   const journal = lab!.journal!;
   const report = explain(error, [], journal).join("\n");
@@ -35,7 +36,7 @@ test("a Raft violation in a sharded run is reported for its group, as the group 
   expect(report).toMatch(/S\d → S\d/);
   expect(report).not.toMatch(/is down|The owners of shard|c\d+ → S/);
   expect(journal.facts.filter(({ type }) => type === "crashed")).toEqual([]);
-  expect(recordOf(journal, { title: "", seed: 1, replay: "", text: "lost" }).outcome.ok).toBe(false);
+  expect(recordOf(journal, { title: "", seed: SEED, replay: "", text: "lost" }).outcome.ok).toBe(false);
 });
 
 test("a query that returns no configuration is told what to return", async () => {
@@ -53,7 +54,7 @@ async function reportOf(mistake: Mistake, title: string): Promise<string> {
   const labTest = suites.flatMap(({ tests }) => tests).find((each) => each.title.startsWith(title))!;
   planted.mistake = mistake;
   try {
-    await runTest(labTest, student, { seed: 1, time: "virtual", realLimitMs: 60_000 });
+    await runTest(labTest, student, { seed: SEED, time: "virtual", realLimitMs: 60_000 });
     return "passed";
   } catch (error) {
     return [messageOf(error), ...explain(error, [], null)].join("\n");

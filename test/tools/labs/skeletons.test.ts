@@ -8,6 +8,7 @@ import { makeConfigClerk, makeKVSrvClerk, startConfigServer, startKVSrv } from "
 import { runTest } from "../../../tools/labs/run.js";
 import { NEEDS, subjectOf } from "../../../tools/labs/student/subject.js";
 import { SUITES } from "../../../tools/labs/suites/index.js";
+import { SEED } from "../../harness/runner/depth.js";
 
 /** The shipped solutions that a file passes on from an earlier lab. With them, only the lab's own skeleton can fail a test. */
 const EARLIER: Record<string, object> = {
@@ -26,7 +27,7 @@ test.each(Object.values(SUITES))(
     const subject = subjectOf({ ...Object.fromEntries(counted), ...EARLIER[file] }, file, part);
     for (const labTest of tests) {
       calls = 0;
-      const isPassed = await runTest(labTest, subject, { seed: 1, time: "virtual" }).then(
+      const isPassed = await runTest(labTest, subject, { seed: SEED, time: "virtual" }).then(
         ({ skipped }) => skipped === undefined,
         () => false,
       );

@@ -8,7 +8,7 @@ import { explain, messageOf } from "../../../tools/labs/report.js";
 import { runTest } from "../../../tools/labs/run.js";
 import { subjectOf } from "../../../tools/labs/student/subject.js";
 import { SUITES } from "../../../tools/labs/suites/index.js";
-import { byDepth } from "../../harness/runner/depth.js";
+import { byDepth, SEED } from "../../harness/runner/depth.js";
 import { runSuite } from "../../harness/runner/runner.js";
 import { type Mistake, planted } from "./solution-2023/mistakes.js";
 import * as solution from "./solution-2023/shardsrv.js";
@@ -19,7 +19,7 @@ const tests = [...SUITES["4A"].tests, ...SUITES["4B"].tests];
 /** Runs one test, and returns the report that a student would read. */
 async function reportOf(title: string, subject = student, onLab?: (lab: Lab) => void): Promise<string> {
   const labTest = tests.find((each) => each.title.startsWith(title))!;
-  return runTest(labTest, subject, { seed: 1, time: "virtual", realLimitMs: 60_000, onLab }).then(
+  return runTest(labTest, subject, { seed: SEED, time: "virtual", realLimitMs: 60_000, onLab }).then(
     () => "passed",
     (error: unknown) => [messageOf(error), ...explain(error, [], null)].join("\n"),
   );

@@ -13,9 +13,10 @@ import {
   type Plan,
   runPlan,
 } from "../../../tools/sweep/index.js";
+import { SEED } from "../../harness/runner/depth.js";
 
 /** Three servers and two clients without any fault, for four seconds. */
-const quiet: Plan = generateShow({ seed: 7, servers: 3, clients: 2, chaosMs: 4000, faults: [] });
+const quiet: Plan = generateShow({ seed: SEED + 6, servers: 3, clients: 2, chaosMs: 4000, faults: [] });
 
 interface Run {
   readonly events: readonly ClusterEvent[];

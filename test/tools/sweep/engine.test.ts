@@ -13,7 +13,7 @@ import {
   runPlan,
   runSeed,
 } from "../../../tools/sweep/index.js";
-import { byDepth } from "../../harness/runner/depth.js";
+import { byDepth, SEED, seedsOf } from "../../harness/runner/depth.js";
 
 describe("sweep engine", () => {
   test("plans vary: all cluster sizes, fault classes and loads occur, and are off in about half of the seeds", () => {
@@ -155,7 +155,7 @@ describe("sweep engine", () => {
   });
 });
 
-const SEEDS = Array.from({ length: byDepth(3, 12) }, (_, i) => 300 + i);
+const SEEDS = seedsOf(byDepth(3, 12), SEED + 299);
 
 /** Keeps what can be compared of every event. */
 function recorder(): ClusterObserver & { readonly events: string[] } {

@@ -8,9 +8,10 @@ import { checkFleetPlan, FEATURES, generateFleetPlan, pairsOf } from "../../../t
 import { Ledger } from "../../../tools/sweep/fleet/ledger.js";
 import type { Outcome } from "../../../tools/sweep/index.js";
 import { shrinkFleet, Tally } from "../../../tools/sweep/runner/index.js";
+import { SEED, seedsOf } from "../../harness/runner/depth.js";
 
 const PASSED: Outcome = {
-  seed: 1,
+  seed: SEED,
   ok: true,
   violation: null,
   hash: "",
@@ -54,7 +55,7 @@ describe("the ledger", () => {
 
 describe("the plan of a fleet", () => {
   test("survives being saved", () => {
-    for (let seed = 1; seed <= 50; seed++) {
+    for (const seed of seedsOf(50)) {
       const plan = generateFleetPlan(seed);
       expect(checkFleetPlan(JSON.parse(JSON.stringify(plan)))).toEqual(plan);
     }

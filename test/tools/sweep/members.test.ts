@@ -16,6 +16,7 @@ import {
 import { MemberOracle } from "../../../tools/sweep/invariants/members.js";
 import { nodeProgram } from "../../../tools/sweep/nodes/index.js";
 import { shrinkPlan } from "../../../tools/sweep/runner/index.js";
+import { SEED } from "../../harness/runner/depth.js";
 
 function list(voters: readonly number[], learners: readonly number[] = [], generation = 1): MemberList {
   const member = (id: number) => ({ id, incarnation: "old", address: "", isVoter: voters.includes(id) });
@@ -24,7 +25,7 @@ function list(voters: readonly number[], learners: readonly number[] = [], gener
 
 /** Three members and two spare machines, without faults. */
 function planOf(engine: EngineName, changes: readonly MemberChange[]): Plan {
-  const show = generateShow({ seed: 1, engine, servers: 3, spares: 2, clients: 1, chaosMs: 5000, faults: [] });
+  const show = generateShow({ seed: SEED, engine, servers: 3, spares: 2, clients: 1, chaosMs: 5000, faults: [] });
   const clients = show.clients.map(({ operations }) => ({ operations: operations.slice(0, 5) }));
   return checkPlan({ ...show, clients, members: { first: 3, changes } });
 }

@@ -11,6 +11,7 @@ import {
   type Process,
   type SimRuntime,
 } from "../../../sim/index.js";
+import { SEED } from "../../harness/runner/depth.js";
 
 function setUp(runtime: SimRuntime, conditions: Partial<LinkConditions> = {}) {
   const log: string[] = [];
@@ -37,7 +38,7 @@ function setUp(runtime: SimRuntime, conditions: Partial<LinkConditions> = {}) {
 
 describe("stress", () => {
   test("messages share the bandwidth of their link, and distant hosts receive them later", () =>
-    simulate({ seed: 1 }, async (runtime) => {
+    simulate({ seed: SEED }, async (runtime) => {
       const { end, network } = setUp(runtime, { delayMs: [1, 1], bytesPerMs: 100 });
       const { clock } = runtime;
       const ask = async (text: string): Promise<number> => {
@@ -57,7 +58,7 @@ describe("stress", () => {
     }));
 
   test("while a program uses the CPU, its messages and timers wait", () =>
-    simulate({ seed: 1 }, async (runtime) => {
+    simulate({ seed: SEED }, async (runtime) => {
       const ticks: number[] = [];
       const run = ({ clock, serve }: Process): void => {
         serve(makeService("Echo", { Say: () => "heard" }));
@@ -83,7 +84,7 @@ describe("stress", () => {
 
 describe("the link network", () => {
   test("sends a call as two messages, and copies their payloads", () =>
-    simulate({ seed: 1 }, async (runtime) => {
+    simulate({ seed: SEED }, async (runtime) => {
       const { end, log, calls } = setUp(runtime);
       const args = { list: [1] };
       const reply = end.call("Echo.Say", args);
@@ -95,7 +96,7 @@ describe("the link network", () => {
     }));
 
   test("resolves to null after a delay if a message is lost, cut off or has no receiver", () =>
-    simulate({ seed: 1 }, async (runtime) => {
+    simulate({ seed: SEED }, async (runtime) => {
       const { end, log, network, calls } = setUp(runtime, { noticeMs: [70, 70] });
       network.link("a", "b").cut();
       expect(await end.call("Echo.Say", 1)).toBeNull();
@@ -120,7 +121,7 @@ describe("the link network", () => {
     }));
 
   test("delivers a request twice, and its caller gets one reply", () =>
-    simulate({ seed: 1 }, async (runtime) => {
+    simulate({ seed: SEED }, async (runtime) => {
       const { end, log, calls } = setUp(runtime, { duplicate: 1, duplicateMs: [5, 5] });
       expect(await end.call("Echo.Say", "x")).toEqual({ said: "x" });
       await runtime.clock.sleep(50);
@@ -130,7 +131,7 @@ describe("the link network", () => {
     }));
 
   test("fails a call whose handling host crashes; a crashed caller receives nothing", () =>
-    simulate({ seed: 1 }, async (runtime) => {
+    simulate({ seed: SEED }, async (runtime) => {
       const { end, network } = setUp(runtime);
       const waiting = end.call("Echo.Wait", {});
       await runtime.clock.sleep(10);
@@ -148,7 +149,7 @@ describe("the link network", () => {
     }));
 
   test("handler errors and unknown names are reported to the caller", () =>
-    simulate({ seed: 1 }, async (runtime) => {
+    simulate({ seed: SEED }, async (runtime) => {
       const { end } = setUp(runtime);
       await expect(end.call("Echo.Fail", {})).rejects.toMatchObject({ code: "HANDLER_FAILED" });
       await expect(end.call("Echo.Sing", {})).rejects.toMatchObject({ code: "UNKNOWN_METHOD" });
@@ -156,7 +157,7 @@ describe("the link network", () => {
     }));
 
   test("a paused host receives all messages when it resumes", () =>
-    simulate({ seed: 1 }, async (runtime) => {
+    simulate({ seed: SEED }, async (runtime) => {
       const { end, network, calls } = setUp(runtime);
       const held: (() => void)[] = [];
       network.host("b").gate = (arrive) => void held.push(arrive);
@@ -170,7 +171,7 @@ describe("the link network", () => {
 
   test("the random outcomes on one link do not depend on another link's traffic", async () => {
     const delays = (others: number): Promise<number[]> =>
-      simulate({ seed: 5 }, async (runtime) => {
+      simulate({ seed: SEED + 4 }, async (runtime) => {
         const { end, network } = setUp(runtime, { delayMs: [0, 100] });
         network.host("c").serve(new Server(makeService("Echo", { Say: () => ({}) })));
         for (let i = 0; i < others; i++) void network.host("a").end("c").call("Echo.Say", 1);
@@ -193,7 +194,7 @@ describe("a machine's clock", () => {
   };
 
   test("runs at its own rate, and timers follow it", () =>
-    simulate({ seed: 1 }, async (runtime) => {
+    simulate({ seed: SEED }, async (runtime) => {
       const { machine, clock } = at(runtime);
       machine.change(2, 0);
       await clock.sleep(100);
@@ -205,7 +206,7 @@ describe("a machine's clock", () => {
     }));
 
   test("a forward jump fires the timers that are due; a backward jump stalls the clock and never reverses it", () =>
-    simulate({ seed: 1 }, async (runtime) => {
+    simulate({ seed: SEED }, async (runtime) => {
       const { machine, clock } = at(runtime);
       const slept = clock.sleep(1000);
       machine.change(1, 5000);
@@ -222,7 +223,7 @@ describe("a machine's clock", () => {
     }));
 
   test("no timer of an ended boot fires", () =>
-    simulate({ seed: 1 }, async (runtime) => {
+    simulate({ seed: SEED }, async (runtime) => {
       const { machine, clock } = at(runtime);
       const rung: string[] = [];
       clock.setTimeout(() => void rung.push("old"), 10);
@@ -252,7 +253,7 @@ describe("a cluster of any service", () => {
   };
 
   test("its machines keep synced data, and can be paused", () =>
-    simulate({ seed: 3 }, async (runtime) => {
+    simulate({ seed: SEED + 2 }, async (runtime) => {
       const cluster = startCluster(runtime, { servers: 2, run });
       await runtime.clock.sleep(1);
       const [end] = cluster.clientEnds(0) as [ClientEnd];

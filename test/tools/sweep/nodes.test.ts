@@ -6,7 +6,7 @@ import { replayCommand } from "../../../tools/cli/sweep/format.js";
 import { checkPlan, ENGINE_NAMES, runPlan } from "../../../tools/sweep/index.js";
 import { nodeProgram } from "../../../tools/sweep/nodes/index.js";
 import { checkPlanRun, planOf } from "../../../tools/sweep/runner/index.js";
-import { cases, seedsOf } from "../../harness/runner/depth.js";
+import { cases, SEED, seedsOf } from "../../harness/runner/depth.js";
 
 test.each(ENGINE_NAMES)("full nodes of %s violate no invariant, and are deterministic", async (engine) => {
   for (const seed of seedsOf(cases(8))) {
@@ -23,11 +23,11 @@ test("half of the plans cut the clients off from the leader", () => {
 });
 
 test("a plan for full nodes does not run without them", async () => {
-  await expect(runPlan(planOf(1, { engine: "raft", nodes: true }))).rejects.toThrow("needs `program`");
+  await expect(runPlan(planOf(SEED, { engine: "raft", nodes: true }))).rejects.toThrow("needs `program`");
 });
 
 test.each(ENGINE_NAMES)("two of five nodes of %s lose files at the same time, and both recover", async (engine) => {
-  const { faults: _, ...plan } = planOf(1, { engine, nodes: true });
+  const { faults: _, ...plan } = planOf(SEED, { engine, nodes: true });
   for (const [one, other] of [
     ["identity", "everything"],
     ["directory", "segment"],
@@ -49,7 +49,7 @@ test.each(ENGINE_NAMES)("two of five nodes of %s lose files at the same time, an
 });
 
 test("a plan for full nodes survives a JSON round trip", () => {
-  for (const seed of [1, 2, 3, 4, 5, 6]) {
+  for (const seed of seedsOf(6)) {
     const plan = planOf(seed, { engine: "raft", nodes: true });
     expect(checkPlan(JSON.parse(JSON.stringify(plan)))).toEqual(plan);
   }

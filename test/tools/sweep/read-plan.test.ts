@@ -16,6 +16,7 @@ import {
 } from "../../../tools/sweep/index.js";
 import { shrinkPlan } from "../../../tools/sweep/runner/index.js";
 import { kvraft } from "../../harness/process/command-line.js";
+import { SEED, seedsOf } from "../../harness/runner/depth.js";
 
 const folder = mkdtempSync(join(tmpdir(), "kvraft-plans-"));
 
@@ -35,7 +36,7 @@ afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
 /** A plan of three servers whose fault `i` is of this kind. */
 function withFault(kind: FaultKind): { plan: Plan; i: number } {
-  for (let seed = 1; ; seed++) {
+  for (let seed = SEED; ; seed++) {
     const plan = written(generatePlan(seed));
     const i = plan.faults.findIndex((fault) => fault.kind === kind);
     if (plan.servers === 3 && i >= 0) return { plan, i };
@@ -88,7 +89,7 @@ describe("plans that are accepted", () => {
 
   test("every generated plan, of either engine", { tags: "slow" }, () => {
     const drawn = new Set<string>();
-    for (let seed = 1; seed <= 400; seed++) {
+    for (const seed of seedsOf(400)) {
       const plan = generatePlan(seed, seed % 2 === 0 ? "raft" : "paxos");
       for (const { kind } of plan.faults) drawn.add(kind);
       expect(problemOf(written(plan)), `seed ${seed}`).toBeNull();

@@ -11,6 +11,7 @@ import {
   scaleClientCount,
 } from "../../../tools/sweep/index.js";
 import { shrinkPlan } from "../../../tools/sweep/runner/index.js";
+import { SEED, seedsOf } from "../../harness/runner/depth.js";
 
 /** Shrinks a plan without running it: a candidate fails if `fails` says so. */
 async function shrunk(plan: Plan, fails: (candidate: Plan) => boolean): Promise<Plan> {
@@ -24,7 +25,7 @@ describe("scale loads", () => {
   test("a few seeds get one, and all others keep the plan that they have without scale loads", () => {
     let count = 0;
     let etcdCount = 0;
-    for (let seed = 1; seed <= 150; seed++) {
+    for (const seed of seedsOf(150)) {
       const plan = generatePlan(seed);
       const general = generatePlan(seed, "raft", "general");
       expect(scaleClientCount(general)).toBe(0);
@@ -39,16 +40,16 @@ describe("scale loads", () => {
   });
 
   test("the inspector shows the clients of a load", { tags: "slow" }, async () => {
-    const plan = { ...generatePlan(1, "raft", "watched"), faults: [], chaosMs: 100 };
+    const plan = { ...generatePlan(SEED, "raft", "watched"), faults: [], chaosMs: 100 };
     const { outcome, record } = await recordPlan(plan);
     expect(outcome.violation).toBeNull();
     expect(record.clients).toBe(plan.clients.length + 3);
   });
 
   test("shrinking keeps only the part of a load that the failure needs", async () => {
-    const { queueLoad } = generatePlan(1, "raft", "queued");
-    const { watchLoad } = generatePlan(1, "raft", "watched");
-    const plan = { ...generatePlan(1, "raft", "expiring"), queueLoad, watchLoad } as Plan;
+    const { queueLoad } = generatePlan(SEED, "raft", "queued");
+    const { watchLoad } = generatePlan(SEED, "raft", "watched");
+    const plan = { ...generatePlan(SEED, "raft", "expiring"), queueLoad, watchLoad } as Plan;
 
     const burst = await shrunk(plan, ({ expiryLoad }) => expiryLoad?.bursts.some(({ count }) => count >= 2) === true);
     expect(burst.expiryLoad).toEqual({ bursts: [expect.objectContaining({ count: 2 })] });
@@ -78,7 +79,7 @@ describe("scale loads", () => {
   );
 
   test("the inspector describes etcd's commands", { tags: "slow" }, async () => {
-    const { outcome, record } = await recordPlan({ ...generatePlan(1, "raft", "etcd"), faults: [] });
+    const { outcome, record } = await recordPlan({ ...generatePlan(SEED, "raft", "etcd"), faults: [] });
     expect(outcome.violation).toBeNull();
     expect(JSON.stringify(record)).toMatch(/compare ~[^"]*: put ~/);
   });

@@ -21,6 +21,7 @@ import {
   runPlan,
 } from "../../../tools/sweep/index.js";
 import { checkPlanRun, shrinkPlan } from "../../../tools/sweep/runner/index.js";
+import { SEED } from "../../harness/runner/depth.js";
 
 const group = {
   servers: 1,
@@ -47,7 +48,7 @@ const append = (key: string, i: number) => ({
 function moving(shards: object = {}, more: object = {}): Plan {
   return checkPlan({
     ...group,
-    seed: 1,
+    seed: SEED,
     chaosMs: 900,
     hasRevisions: true,
     interventions: [],

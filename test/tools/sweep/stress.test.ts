@@ -5,7 +5,7 @@ import { describe, expect, test } from "vitest";
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import { type EngineName, generatePlan, type Plan, runPlan } from "../../../tools/sweep/index.js";
 import type { Operation } from "../../../tools/sweep/plan/load.js";
-import { byDepth } from "../../harness/runner/depth.js";
+import { byDepth, SEED, seedsOf, storedSeed } from "../../harness/runner/depth.js";
 
 // What bytes, distance and missing files do to a cluster.
 
@@ -27,7 +27,7 @@ const times = <T>(count: number, make: (i: number) => T): T[] => Array.from({ le
 
 /** A simulation without faults, whose servers have the usual settings. */
 function quiet(engine: EngineName, clients: Plan["clients"]): Plan {
-  const { limits, network, ...plan } = generatePlan(1, engine, "busy");
+  const { limits, network, ...plan } = generatePlan(SEED, engine, "busy");
   const { bytesPerMs: _, ...links } = network;
   const { livenessMs, eventsPerSecond } = limits;
   return { ...plan, network: links, clients, limits: { livenessMs, eventsPerSecond } };
@@ -49,7 +49,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
   });
 
   test("a follower does not stall when a large append overtakes a small one", async () => {
-    const plan = generatePlan(126, engine, "heavy");
+    const plan = generatePlan(storedSeed(126), engine, "heavy");
     expect((await runPlan({ ...plan, raft: { ...plan.raft, lossyNetwork: false } })).violation).toBeNull();
   });
 
@@ -66,7 +66,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
     expect(coverage["fault.lost"]).toBe(1);
   });
 
-  test.each([1, 2, 3, 4])("more writes than links or disks can carry: seed %i", async (seed) => {
+  test.each(seedsOf(4))("more writes than links or disks can carry: seed %i", async (seed) => {
     expect((await runPlan(busy(seed, engine))).violation).toBeNull();
   });
 
@@ -77,7 +77,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
     expect((await runPlan(plan)).violation).toBeNull();
   });
 
-  test.each([1, 2])("a distant server catches up while clients write: seed %i", async (seed) => {
+  test.each(seedsOf(2))("a distant server catches up while clients write: seed %i", async (seed) => {
     expect((await runPlan(generatePlan(seed, engine, "lagging"))).violation).toBeNull();
   });
 

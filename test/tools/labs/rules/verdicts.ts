@@ -4,6 +4,7 @@ import { RULE_TESTS } from "../../../../tools/labs/rules/index.js";
 import { runTest } from "../../../../tools/labs/run.js";
 import type { Subject } from "../../../../tools/labs/subjects.js";
 import type { LabTest } from "../../../../tools/labs/test.js";
+import { SEED } from "../../../harness/runner/depth.js";
 
 export const ALL_RULES: readonly LabTest[] = Object.values(RULE_TESTS).flat();
 
@@ -14,7 +15,7 @@ export interface Verdict {
   readonly text: string;
 }
 
-export async function verdictOf(test: LabTest, subject: Subject, seed = 1): Promise<Verdict> {
+export async function verdictOf(test: LabTest, subject: Subject, seed = SEED): Promise<Verdict> {
   const { title } = test;
   try {
     const { skipped } = await runTest(test, subject, { seed, time: "virtual" });
@@ -26,7 +27,11 @@ export async function verdictOf(test: LabTest, subject: Subject, seed = 1): Prom
 }
 
 /** Runs tests up to the first that does not pass, and returns its verdict, or null. */
-export async function firstNotPassed(tests: readonly LabTest[], subject: Subject, seed = 1): Promise<Verdict | null> {
+export async function firstNotPassed(
+  tests: readonly LabTest[],
+  subject: Subject,
+  seed = SEED,
+): Promise<Verdict | null> {
   for (const test of tests) {
     const verdict = await verdictOf(test, subject, seed);
     if (verdict.status !== "passed") return verdict;
