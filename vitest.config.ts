@@ -5,7 +5,7 @@ import { fileURLToPath } from "node:url";
 import { defineConfig, type TestUserConfig } from "vitest/config";
 
 import { ResetsLast } from "./test/harness/runner/resets-last.js";
-import { oldFileNames, patternChanges, selectionOf } from "./test/harness/runner/selection.js";
+import { needsBuild, oldFileNames, patternChanges, selectionOf } from "./test/harness/runner/selection.js";
 import { staticExports } from "./test/harness/runner/static-exports.js";
 import { TAGS } from "./test/harness/runner/tags.js";
 import { workerDeaths } from "./test/harness/runner/worker-deaths.js";
@@ -26,7 +26,7 @@ const gcFlags =
 const MODES: Readonly<Record<string, TestUserConfig>> = {
   test: {
     ...selection,
-    globalSetup: selection.tagsFilter.includes("quick") ? [] : compile,
+    globalSetup: needsBuild(selection) ? compile : [],
     // Each process runs many files, so V8 compiles the simulator once for all of them.
     isolate: false,
     execArgv: gcFlags,

@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 
 import { SUITES } from "../../tools/labs/suites/index.js";
 import { bare, readText, ROOT, tableOf } from "../harness/documents.js";
-import { selectionOf } from "../harness/runner/selection.js";
+import { needsBuild, selectionOf } from "../harness/runner/selection.js";
 
 test("the table of docs/learn/labs.md has each lab suite once", () => {
   const labels = tableOf(readText("docs/learn/labs.md"), "label").map(([label]) => bare(label));
@@ -29,6 +29,11 @@ test.each([["-t Paxos"], ["-t 2A|2B"], ["test/2b -t 2A"], ["test/system"]])("%s 
   const { include, tagsFilter } = selectionOf(["run", ...args.split(" ")]);
   expect(include).toEqual(expect.arrayContaining(["test/2b.test.ts", "test/system/holders.test.ts"]));
   expect(tagsFilter).toEqual([]);
+});
+
+test("a lab does not wait for the build", () => {
+  expect(needsBuild(selectionOf(["run", "-t", "2A"]))).toBe(false);
+  expect(needsBuild(selectionOf(["run"]))).toBe(true);
 });
 
 test("a plain run leaves out the slow tests, and loads no file that has only those", () => {

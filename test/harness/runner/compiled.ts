@@ -1,4 +1,5 @@
 import { execFileSync } from "node:child_process";
+import { existsSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 
 import { installPackage } from "../../../tools/launcher/index.js";
@@ -7,6 +8,15 @@ const root = fileURLToPath(new URL("../../../", import.meta.url));
 
 /** Runs once before all tests, because those that spawn the program or write pages need `dist/`. */
 export default function setup(): void {
-  execFileSync(process.execPath, ["scripts/build.mjs"], { cwd: root, stdio: ["ignore", "ignore", "inherit"] });
+  build();
   installPackage(root);
+}
+
+/** A lab runs without the setup, and needs a build only for the page of a failure. Any earlier build will do. */
+export function ensurePageIsBuilt(): void {
+  if (!existsSync(`${root}dist/tools/inspector/page.html`)) build();
+}
+
+function build(): void {
+  execFileSync(process.execPath, ["scripts/build.mjs"], { cwd: root, stdio: ["ignore", "ignore", "inherit"] });
 }

@@ -6,6 +6,7 @@ import { reportOf } from "../../../tools/labs/student/failure.js";
 import { titleFor, type Subject } from "../../../tools/labs/subjects.js";
 import type { LabTest } from "../../../tools/labs/test.js";
 import { isDebugged } from "../../../tools/timeout/index.js";
+import { ensurePageIsBuilt } from "./compiled.js";
 import { replayCommand } from "./replay-command.js";
 import { withinRunLimit } from "./run-limit.js";
 import { parseLabSettings } from "./settings.js";
@@ -56,6 +57,8 @@ export async function runSeeds(labTest: LabTest, subject: Subject, file: string)
       if (failures.length > 1) print([`  again: ${replay}`]);
       else {
         if (!recordsAtOnce) await Promise.allSettled([run(true)]);
+        unwatch();
+        ensurePageIsBuilt();
         print(reportOf({ title: name, seed, error, journal: recorded?.journal ?? null }, replay, PAGE_FOLDER));
       }
     } finally {

@@ -1,8 +1,11 @@
 import { readdirSync, readFileSync } from "node:fs";
+import { posix } from "node:path";
 import { fileURLToPath } from "node:url";
 
 import type { Plugin } from "vitest/config";
 import { parseCLI } from "vitest/node";
+
+import compile from "./compiled.js";
 
 const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
 
@@ -33,6 +36,11 @@ export function selectionOf(args: readonly string[]): Selection {
   return { include: filter.length === 0 && labFiles.length > 0 ? labFiles : files, tagsFilter };
 }
 
+/** The quick tests and the labs, which lie directly in test/, run from the sources alone. */
+export function needsBuild({ include, tagsFilter }: Selection): boolean {
+  return !tagsFilter.includes("quick") && include.some((file) => posix.dirname(file) !== "test");
+}
+
 function hasModuleTag(file: string, tag: string): boolean {
   return readFileSync(ROOT + file, "utf8").startsWith(`// @module-tag ${tag}\n`);
 }
@@ -61,6 +69,7 @@ export function patternChanges(args: readonly string[]): Plugin {
       const change = vitest.changeNamePattern.bind(vitest);
       vitest.changeNamePattern = async (pattern, _files, trigger) => {
         const selection = selectionOf(pattern === "" ? [] : [`--testNamePattern=${pattern}`]);
+        if (needsBuild(selection)) compile();
         for (const { config } of [vitest, project]) Object.assign(config, selection);
         vitest.clearSpecificationsCache();
         const { testFiles } = await project.globTestFiles();
