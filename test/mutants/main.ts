@@ -1,3 +1,4 @@
+import { randomInt } from "node:crypto";
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { availableParallelism, tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
@@ -7,7 +8,7 @@ import { parseArgs } from "node:util";
 import { compileTree, examine, type Report, type Tools } from "./examine.js";
 import type { Mutant } from "./mutant.js";
 import { headLines, isSurvivor, lineOf, problemOf, toJson } from "./report.js";
-import { commitSeed, partOf, PARTS } from "./rotation.js";
+import { partOf, PARTS } from "./rotation.js";
 import { mutants } from "./table.js";
 import { findBroken } from "./type-check.js";
 
@@ -16,7 +17,7 @@ const USAGE = `npm run mutants -- [NAME...] [--labs] [--rotate] [--part N] [--li
 Injects each known bug into a copy of the code, and verifies that the checks catch it.
   NAME...      run only these mutants
   --labs       run only the labs, on the mutants that a lab must catch
-  --rotate     run one part, chosen by the hash of the commit's files, as CI does
+  --rotate     run one part, chosen at random
   --part N     run part N (1 to ${PARTS})
   --list       print each mutant's name and bug
   --seeds N    give the sweep N seeds instead of each mutant's own budget
@@ -78,7 +79,7 @@ function choosePart(): number | undefined {
     const given = integer("part", values.part);
     return given <= PARTS ? given : quit(`--part must be at most ${PARTS}, got ${given}`);
   }
-  return values.rotate ? (commitSeed(root) % PARTS) + 1 : undefined;
+  return values.rotate ? randomInt(PARTS) + 1 : undefined;
 }
 
 function choose(): readonly Mutant[] {

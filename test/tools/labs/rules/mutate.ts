@@ -1,11 +1,12 @@
-// npm run mutants:rules -- [WORDS] [--rotate]
+// npm run mutants:rules -- [WORDS] [--part N | --rotate]
 // Mutates the reference solution mechanically, and runs the rule tests on each mutant whose name contains WORDS.
-// With --rotate it runs one part, chosen by the hash of the commit's files.
+// With --part it runs a twelfth of the mutants, and N may be any number. --rotate chooses the part at random.
 // The exit code is 1 unless the mutants that survive are exactly those that survivors.ts explains.
+import { randomInt } from "node:crypto";
 import { parseArgs } from "node:util";
 
 import { keepGuard } from "../../../../sim/internal.js";
-import { commitSeed } from "../../../mutants/rotation.js";
+import { wholeNumber } from "../../../harness/runner/whole-number.js";
 import { compile, edited, studentOf } from "../student-variants.js";
 import { mutationsOf } from "./mutations.js";
 import { SURVIVORS } from "./survivors.js";
@@ -40,9 +41,13 @@ async function fateOf(source: string): Promise<"caught" | "skipped" | "survived"
   return isSkipped ? "skipped" : "survived";
 }
 
-const { values, positionals } = parseArgs({ allowPositionals: true, options: { rotate: { type: "boolean" } } });
+const { values, positionals } = parseArgs({
+  allowPositionals: true,
+  options: { part: { type: "string" }, rotate: { type: "boolean" } },
+});
 const words = positionals.join(" ");
-const part = values.rotate ? commitSeed(".") % PARTS : null;
+const drawnPart = values.rotate ? randomInt(PARTS) : null;
+const part = values.part === undefined ? drawnPart : wholeNumber("--part", values.part, 1) % PARTS;
 const reference = edited([]);
 const all = mutationsOf(reference);
 const chosen = all.filter(({ name }, i) => name.includes(words) && (part === null || i % PARTS === part));
