@@ -39,6 +39,7 @@ installs_by() { # PROJECT LINE
   local folder=$scratch/projects/$1
   mkdir -p "$folder" && cp "$top"/test/package/smoke/* "$folder/" || return
   echo '{ "private": true, "type": "module" }' >"$folder/package.json"
+  pin_dependencies "$folder" "${2%% *}" || return
   echo "$2"
   GIT_ALLOW_PROTOCOL=file GIT_CONFIG_COUNT=1 \
     GIT_CONFIG_KEY_0="url.file://$scratch/kvraft.insteadOf" GIT_CONFIG_VALUE_0=https://git.example/kvraft.git \
@@ -64,10 +65,11 @@ install_by_each_line() { # KIND
   done <<<"$lines"
 }
 
+# `pnpm import` takes the versions of package-lock.json.
 pnpm_works_in_a_clone() {
   git clone --quiet "$scratch/kvraft" "$scratch/projects/pnpm-clone" &&
     with_tools in_project pnpm-clone timeout 900 bash -euc \
-      'pnpm install && pnpm start --fast --seconds 2 && pnpm exec vitest run -t 2A && test -z "$(git status --porcelain)"'
+      'pnpm import && pnpm install && pnpm start --fast --seconds 2 && pnpm exec vitest run -t 2A && test -z "$(git status --porcelain)"'
 }
 
 readme_has_the_manuals_line() {
@@ -93,10 +95,10 @@ on_loopback() { unshare --net bash -c 'ip link set lo up && exec "$@"' on_loopba
 
 install_next() {
   mkdir -p "$scratch/projects" && cp -R "$scratch/app/node_modules/kvraft/examples/next" "$scratch/projects/" || return
-  add_package projects/next
+  cp "$top/test/package/next/bun.lock" "$scratch/projects/next/" && add_package projects/next
 }
 
 # "dev" edits the sources, so it goes last.
 next_works() { # dev | start
-  with_tools in_project next timeout 900 node "$top/test/package/next.mjs" "$1"
+  with_tools in_project next timeout 900 node "$top/test/package/next/check.mjs" "$1"
 }

@@ -7,12 +7,22 @@ in_folder() { # NAME COMMAND...
 
 in_app() { in_folder app "$@"; }
 
-# Bun installs large packages in a fraction of npm's time. The stage "apps" tests each package manager.
-add_package() { # FOLDER PACKAGE...
-  (cd "$scratch/$1" && with_tools bun add --ignore-scripts "$scratch"/kvraft-*.tgz "${@:2}")
-}
+pin_dependencies() { node "$top/.ci/pin-dependencies.mjs" "$@"; }
+
+# A global install and a student's new project have no lock file, so they take no version that is younger than this.
+# Raise it if kvraft needs a younger one.
+PUBLISHED_BEFORE=2026-12-31
+
+# Installs a project by its bun.lock, and adds kvraft. Bun installs large packages in a fraction of npm's time.
+# The stage "apps" tests each package manager.
+add_package() ( # FOLDER
+  cd "$scratch/$1" && with_tools bun install --frozen-lockfile --ignore-scripts &&
+    pin_dependencies . && with_tools bun add --ignore-scripts "$scratch"/kvraft-*.tgz
+)
 
 install_packed() {
+  # Packing writes this file anew, and the stage "package" compares the two.
+  cp THIRD-PARTY-NOTICES.md "$scratch/" || return
   npm pack --silent --pack-destination "$scratch" || return
   mkdir -p "$scratch/app" && cp "$top"/test/package/smoke/* "$scratch/app/" || return
   node .ci/readme-block.mjs "Use it in Node" js >"$scratch/app/readme-node.mjs" || return
@@ -31,13 +41,11 @@ install_packed() {
   node .ci/readme-block.mjs "A complete example" js docs/use/your-protocol.md >"$scratch/app/protocol.mjs" || return
   node .ci/readme-block.mjs "A complete example" text docs/use/your-protocol.md >"$scratch/app/protocol.txt" || return
   node .ci/readme-block.mjs "The example" text docs/use/paxos-groups.md >"$scratch/app/paxos-groups-example.txt" || return
-  (cd "$scratch/app" && npm install --ignore-scripts --no-audit --no-fund "$scratch"/kvraft-*.tgz)
+  (cd "$scratch/app" && pin_dependencies . && npm install --ignore-scripts --no-audit --no-fund "$scratch"/kvraft-*.tgz)
 }
 
 install_examples() {
-  cp "$top"/examples/*.mjs "$scratch/app/" || return
-  (cd "$scratch/app" && npm install --no-save --ignore-scripts --no-audit --no-fund express@5.3.0 \
-    @opentelemetry/api@1.9.0 @opentelemetry/sdk-trace-node@2.12.2)
+  cp -R "$top/test/package/examples" "$scratch/" && cp "$top"/examples/*.mjs "$scratch/examples/" && add_package examples
 }
 
 in_adapters() { in_folder adapters "$@"; }
@@ -53,10 +61,7 @@ shop() { in_libraries node node_modules/kvraft/examples/shop/check.mjs "$@"; }
 in_runners() { in_folder runners "$@"; }
 
 # This project has no "type" and no configuration, as a new CommonJS application has none.
-install_runners() {
-  cp -R "$top/test/package/runners" "$scratch/" && echo '{ "private": true }' >"$scratch/runners/package.json" || return
-  add_package runners jest@30.5.2 vitest@4.1.12
-}
+install_runners() { cp -R "$top/test/package/runners" "$scratch/" && add_package runners; }
 
 # An install in this folder must have printed no warning about scripts, and brought no library that the build has inlined.
 is_quiet_install() { # LOG
@@ -67,7 +72,7 @@ is_quiet_install() { # LOG
 }
 
 installs_quietly() {
-  mkdir -p "$scratch/quiet" && echo '{ "private": true }' >"$scratch/quiet/package.json" || return
+  mkdir -p "$scratch/quiet" && pin_dependencies "$scratch/quiet" || return
   (cd "$scratch/quiet" && npm install --no-audit --no-fund "$scratch"/kvraft-*.tgz 2>&1 | tee npm.log && is_quiet_install npm.log)
 }
 
@@ -76,7 +81,7 @@ hand_in() {
   local student=$scratch/student grader=$scratch/grader
   mkdir -p "$student" && cp -R "$scratch/app/node_modules" "$student/" || return
   (cd "$student" && node node_modules/kvraft/kvraft.cjs lab init my-raft) || return
-  (cd "$student/my-raft" && npm install --package-lock-only --no-audit --no-fund) || return
+  (cd "$student/my-raft" && npm install --package-lock-only --before $PUBLISHED_BEFORE --no-audit --no-fund) || return
   mv "$student/my-raft" "$grader" && rm -rf "$student" || return
   (
     cd "$grader" && lacks '"resolved": "http' package-lock.json && npm install --no-audit --no-fund && npm run check &&
@@ -85,6 +90,7 @@ hand_in() {
 }
 
 # The packages pnpm, bun and deno would only run a script that picks these binaries.
+# None of these has a dependency with a range of versions, so they need no lock file.
 install_tools() {
   npm install --silent --prefix "$scratch/tools" --ignore-scripts --no-audit --no-fund esbuild@0.28.2 "npm@$NEWEST_NPM" \
     @yarnpkg/cli-dist@4.19.0 @pnpm/exe.linux-x64@12.31.0 @oven/bun-linux-x64@1.5.0 @deno/linux-x64-glibc@2.9.6
@@ -102,7 +108,7 @@ install_deployment() {
   local to=$scratch/deployment install
   install=$(sed -n 's/^RUN \(npm install .*\) \/tmp\/package\/\*.tgz$/\1/p' deploy/docker/Dockerfile)
   # shellcheck disable=SC2086 -- the words of a command
-  npm_config_prefix=$to $install "$scratch"/kvraft-*.tgz yaml@2.9.1 || return
+  npm_config_prefix=$to npm_config_before=$PUBLISHED_BEFORE $install "$scratch"/kvraft-*.tgz yaml@2.9.1 || return
   type -P systemd-analyze >/dev/null || { apt-get update -qq && apt-get install -y -qq systemd >/dev/null; } || return
   micromamba create -y -q -p "$to/compose" -c conda-forge docker-compose || return
   ln -s "$to/compose/bin/docker-compose" "$to/bin/" || return

@@ -33,26 +33,30 @@ jobs:
       matrix:
         stage: ${{ fromJSON(needs.stages.outputs.names) }}
     runs-on: ubuntu-latest
-    # The judges and Wine are Debian's packages. Wine runs in a network namespace, which needs the privilege.
+    # The stages install Debian's packages, need root, and create network namespaces.
     container:
-      image: ${{ (matrix.stage == 'etcd' || matrix.stage == 'windows') && 'node:20-bookworm' || '' }}
-      options: ${{ matrix.stage == 'windows' && '--privileged' || '' }}
+      image: node:20-bookworm
+      # Without an init process, nothing would reap the orphans of the processes that tests kill.
+      options: --privileged --init
     timeout-minutes: ${{ (github.event_name == 'push' || github.event_name == 'pull_request') && 45 || 360 }}
     steps:
       - uses: actions/checkout@v7
         with:
           # The release checks build earlier commits.
           fetch-depth: 0
-      - uses: actions/setup-node@v7
-        with:
-          node-version: 20
+      # The checkout belongs to the runner's user, so git would refuse it to root.
+      - run: git config --system --add safe.directory '*'
       # .ci/run installs actionlint and Kubernetes with micromamba.
       - uses: mamba-org/setup-micromamba@v3
       - run: .ci/run ${{ matrix.stage }}
-        if: matrix.stage != 'host'
-      # On Ubuntu, only root may create namespaces.
-      - run: sudo env "PATH=$PATH" "TEST_DEPTH=$TEST_DEPTH" .ci/run host
-        if: matrix.stage == 'host'
+        env:
+          # The weekly run blames no change, so it takes new seeds.
+          TEST_SEED: ${{ github.event_name == 'schedule' && github.run_id || 1 }}
+      - uses: actions/upload-artifact@v7
+        if: failure() && matrix.stage == 'sweep'
+        with:
+          name: failing-plans
+          path: build/sweep
 
   quick:
     strategy:

@@ -1,12 +1,12 @@
 // @module-tag slow
 
 import { spawnSync } from "node:child_process";
-import { writeFileSync } from "node:fs";
+import { cpSync, existsSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 
 import { beforeEach, describe, expect, test } from "vitest";
 
-import { ROOT } from "../harness/documents.js";
+import { readText, ROOT } from "../harness/documents.js";
 import { needs } from "../harness/platform.js";
 import { scratch } from "../harness/process/nodes.js";
 
@@ -66,6 +66,25 @@ describe("each kind of step can fail", () => {
     expect(count("beside exit 0; await_beside")).toBe("0/1");
     expect(count("beside step one false; beside step other true; await_beside; await_beside")).toBe("1/1");
   });
+});
+
+test("in a source archive, a stage runs on the fixed seed, or says that it needs git", () => {
+  const cwd = scratch();
+  for (const name of [".ci", "package-lock.json"]) cpSync(ROOT + name, join(cwd, name), { recursive: true });
+  mkdirSync(join(cwd, "bin"));
+  for (const name of ["npm", "actionlint"]) writeFileSync(join(cwd, "bin", name), "#!/bin/sh\n", { mode: 0o755 });
+  const env = { PATH: `${cwd}/bin:${process.env.PATH}` };
+  const run = (...args: string[]) => spawnSync(".ci/run", args, { cwd, env, encoding: "utf8" });
+  expect(run("check")).toMatchObject({ status: 0, stdout: expect.stringMatching(/TEST_SEED=1\n.* 0 failed\n$/s) });
+  expect(run("apps")).toMatchObject({ status: 2, stderr: expect.stringContaining("the stage apps needs git") });
+  expect(run().status).toBe(2);
+});
+
+test("each project that CI installs has a lock file, which names no host", () => {
+  const projects = readdirSync(`${ROOT}test/package`).filter((name) =>
+    existsSync(`${ROOT}test/package/${name}/package.json`),
+  );
+  for (const name of [...projects, "next"]) expect(readText(`test/package/${name}/bun.lock`)).not.toContain("://");
 });
 
 test.each([
