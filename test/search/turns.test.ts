@@ -39,7 +39,7 @@ function take(kind: string) {
 const follow = (command: string) => spawnSync(command, { shell: true, encoding: "utf8" });
 
 test("a failing seed of the sweep leaves a plan that fails again", async () => {
-  cpSync(`${ROOT}dist`, "dist", { recursive: true, filter: (path) => !/\.map$/.test(path) });
+  cpSync(`${ROOT}dist`, "dist", { recursive: true, filter: (path) => !path.endsWith(".map") });
   const quorum = "dist/consensus/core/quorum.js";
   write(quorum, readFileSync(quorum, "utf8").replace("(unique.size >>> 1) + 1", "1"));
   const [find] = (await take("sweep")).finds;
