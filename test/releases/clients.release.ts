@@ -16,6 +16,7 @@ import {
   RELEASE_0_3,
   RELEASE_0_4,
   RELEASE_0_5,
+  RELEASE_0_6,
 } from "./build.js";
 import {
   awaitClusterVersion,
@@ -81,6 +82,7 @@ test.each([
   [RELEASE_0_3.name, "raft", RELEASE_0_3],
   [RELEASE_0_4.name, "paxos", RELEASE_0_4],
   [RELEASE_0_5.name, "raft", RELEASE_0_5],
+  [RELEASE_0_6.name, "paxos", RELEASE_0_6],
 ] as const)("a client of %s works with current nodes (%s)", (_, engine, release) =>
   checkClient(Build.of(release), current, engine),
 );
@@ -91,6 +93,7 @@ test.each([
   [RELEASE_0_3.name, "paxos", RELEASE_0_3],
   [RELEASE_0_4.name, "raft", RELEASE_0_4],
   [RELEASE_0_5.name, "paxos", RELEASE_0_5],
+  [RELEASE_0_6.name, "raft", RELEASE_0_6],
 ] as const)("the current client works with nodes of %s (%s)", (_, engine, release) =>
   checkClient(current, Build.of(release), engine),
 );

@@ -2,6 +2,7 @@ import { onTestFinished } from "vitest";
 
 import type { ClientOptions, KvClient, NodeConfig, NodeStatus } from "../../server/index.js";
 import { CLUSTER_VERSION } from "../../service/versions.js";
+import type { ProgramOptions } from "../../tools/launcher/index.js";
 import { addresses, freePorts } from "../harness/process/nodes.js";
 import { ProcessCluster } from "../harness/process/process-cluster.js";
 import { byDepth } from "../harness/runner/depth.js";
@@ -20,6 +21,8 @@ const TIMING = { timeout: 750, learningInterval: 250 };
 
 /** A cluster of processes, each of which may run another build. */
 export class MixedCluster extends ProcessCluster {
+  /** The Node executable of the nodes that start from now on. */
+  execPath = process.execPath;
   #secret: NodeConfig["secret"];
   #httpPorts: readonly number[] = [];
   readonly #clients: KvClient[] = [];
@@ -40,6 +43,12 @@ export class MixedCluster extends ProcessCluster {
 
   protected override argumentsOf(id: number): readonly string[] {
     return [...super.argumentsOf(id), "--http-port", String(this.#httpPorts[id - 1])];
+  }
+
+  protected override optionsOf(id: number): Partial<ProgramOptions> {
+    if (this.execPath === process.execPath) return super.optionsOf(id);
+    // A starter gets the whole command as its arguments, and this one replaces the first.
+    return { ...super.optionsOf(id), starter: ["sh", "-c", 'shift; exec "$0" "$@"', this.execPath] };
   }
 
   /** Sends a GET request to the node's HTTP server. */

@@ -7,12 +7,12 @@ import { expect, test } from "vitest";
 import { KvStore, OpKind, type WriteOp } from "../../kvraft/index.js";
 import { QueryKind, type Query } from "../../kvraft/internal.js";
 import { Internal, SeededRandom } from "../../runtime/index.js";
-import type { Release } from "../../tools/launcher/index.js";
+import { COMPATIBLE_RELEASES, type Release } from "../../tools/launcher/index.js";
 import { randomKeyQuery, randomKeyWrites } from "../harness/random-keys.js";
 import { randomQuery, randomWrites } from "../harness/random-writes.js";
 import { byDepth, SEED } from "../harness/runner/depth.js";
 import { stamped } from "../harness/stamped-store.js";
-import { Build, FORMAT_2, RELEASE_0_2, RELEASE_0_3, RELEASE_0_4, RELEASE_0_5 } from "./build.js";
+import { Build, FORMAT_2 } from "./build.js";
 
 const copyOf = (store: KvStore): Uint8Array[] => Array.from(store.snapshot(), (part) => new Uint8Array(part));
 
@@ -41,15 +41,11 @@ function answerOf(store: KvStore, query: Query): unknown {
 /** The title shows the case's own seed, which also chooses its limits. TEST_SEED shifts all of them. */
 const randomOf = (seed: number): SeededRandom => new SeededRandom(SEED - 1 + seed);
 
-const withSeeds = (release: Release, ...seeds: number[]) => seeds.map((seed) => [release.name, seed, release] as const);
+const withSeeds = (releases: readonly Release[], ...seeds: number[]) => releases.flatMap((release) => seeds.map((seed) => [release.name, seed, release] as const));
 
-test.each([
-  ...withSeeds(FORMAT_2, 2, 3, 4, 6),
-  ...withSeeds(RELEASE_0_2, 2, 3),
-  ...withSeeds(RELEASE_0_3, 2, 3),
-  ...withSeeds(RELEASE_0_4, 2, 3),
-  ...withSeeds(RELEASE_0_5, 2, 3),
-])(
+const WITH_DIGESTS = COMPATIBLE_RELEASES.filter(({ clusterVersion }) => clusterVersion >= 3);
+
+test.each([...withSeeds([FORMAT_2], 4, 6), ...withSeeds(COMPATIBLE_RELEASES, 2, 3)])(
   "the store of %s and the current one stay equal at that release's cluster version (seed %i)",
   async (_, seed, release) => {
     const random = randomOf(seed);
@@ -85,13 +81,7 @@ test.each([
   },
 );
 
-test.each([
-  ...withSeeds(FORMAT_2, 1, 2),
-  ...withSeeds(RELEASE_0_2, 1, 2),
-  ...withSeeds(RELEASE_0_3, 1, 2),
-  ...withSeeds(RELEASE_0_4, 1, 2),
-  ...withSeeds(RELEASE_0_5, 1, 2),
-])("keys of all planes have the order and size that %s gives them (seed %i)", async (_, seed, release) => {
+test.each(withSeeds(COMPATIBLE_RELEASES, 1, 2))("keys of all planes have the order and size that %s gives them (seed %i)", async (_, seed, release) => {
   const random = randomOf(seed);
   const stores = [releasedStore(release), new KvStore()] as const;
   const limits = { valueBytes: 200, stateBytes: seed === 1 ? Infinity : 100_000, keys: Infinity, historyBytes: 1e9 };
@@ -113,7 +103,7 @@ test.each([
   }
 });
 
-test.each([...withSeeds(RELEASE_0_3, 1, 2, 3), ...withSeeds(RELEASE_0_4, 1, 2, 3), ...withSeeds(RELEASE_0_5, 1, 2, 3)])(
+test.each(withSeeds(WITH_DIGESTS, 1, 2, 3))(
   "%s and the current store agree on TTLs, digests and a full heap (seed %i)",
   async (_, seed, release) => {
     const random = randomOf(seed);

@@ -18,9 +18,11 @@ const SHORT_PAUSE_MS = 10;
 /** The prefixes that a workload's user must be allowed to read and write. */
 export const WORKLOAD_PREFIXES = [PREFIX, `locks/${LOCK}`];
 
+type Clerks = Pick<KvClient, "clerk" | "makeClerk">;
+
 /** A writer, a watcher and a lock holder, none of which may notice an upgrade. The writer puts one new key after another. */
 export class Workload {
-  readonly #client: KvClient;
+  readonly #client: Clerks;
   readonly #lock: Lock;
   readonly #acknowledged: string[] = [];
   readonly #watched: string[] = [];
@@ -31,7 +33,7 @@ export class Workload {
   #goal = 0;
   #failure: Error | undefined;
 
-  private constructor(client: KvClient, lock: Lock, revision: number) {
+  private constructor(client: Clerks, lock: Lock, revision: number) {
     this.#client = client;
     this.#lock = lock;
     this.#writing = this.#write(client.makeClerk()).catch((cause: unknown) => this.#fail("a write failed", cause));
@@ -43,7 +45,7 @@ export class Workload {
     });
   }
 
-  static async start(client: KvClient): Promise<Workload> {
+  static async start(client: Clerks): Promise<Workload> {
     // The default time to live is shorter than an upgrade, so the holder depends on its renewals.
     const lock = await client.makeClerk().lock(LOCK, LIMIT);
     return new Workload(client, lock, (await client.clerk.list(PREFIX, LIMIT)).revision);
