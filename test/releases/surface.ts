@@ -73,7 +73,8 @@ async function nodeSurfaceOf(build: Build, manual: string): Promise<string[]> {
   };
   // A follower lacks some of a leader's fields, so a reading counts only if no election has interrupted it.
   const lines = await until(3 * WAIT_MS, "node 1 leads throughout a reading", async () => {
-    await makeLeader(client, 1);
+    // Some fields appear only after a transfer, so there must be one even if node 1 has won the election.
+    for (const id of [2, 1]) await makeLeader(client, id);
     const before = await claim();
     await client.clerk.put("key", "value", LIMIT);
     await takeSnapshots(client, [1]);
