@@ -13,6 +13,8 @@ import { randomQuery, randomWrites } from "../harness/random-writes.js";
 import { byDepth, SEED } from "../harness/runner/depth.js";
 import { stamped } from "../harness/stamped-store.js";
 import { Build, FORMAT_2 } from "./build.js";
+import { contentsFor } from "./contents.js";
+import { RandomCommands } from "./random-commands.js";
 
 const copyOf = (store: KvStore): Uint8Array[] => Array.from(store.snapshot(), (part) => new Uint8Array(part));
 
@@ -41,7 +43,8 @@ function answerOf(store: KvStore, query: Query): unknown {
 /** The title shows the case's own seed, which also chooses its limits. TEST_SEED shifts all of them. */
 const randomOf = (seed: number): SeededRandom => new SeededRandom(SEED - 1 + seed);
 
-const withSeeds = (releases: readonly Release[], ...seeds: number[]) => releases.flatMap((release) => seeds.map((seed) => [release.name, seed, release] as const));
+const withSeeds = (releases: readonly Release[], ...seeds: number[]) =>
+  releases.flatMap((release) => seeds.map((seed) => [release.name, seed, release] as const));
 
 const WITH_DIGESTS = COMPATIBLE_RELEASES.filter(({ clusterVersion }) => clusterVersion >= 3);
 
@@ -81,27 +84,30 @@ test.each([...withSeeds([FORMAT_2], 4, 6), ...withSeeds(COMPATIBLE_RELEASES, 2, 
   },
 );
 
-test.each(withSeeds(COMPATIBLE_RELEASES, 1, 2))("keys of all planes have the order and size that %s gives them (seed %i)", async (_, seed, release) => {
-  const random = randomOf(seed);
-  const stores = [releasedStore(release), new KvStore()] as const;
-  const limits = { valueBytes: 200, stateBytes: seed === 1 ? Infinity : 100_000, keys: Infinity, historyBytes: 1e9 };
-  const rounds = byDepth(120, 600);
-  for (let round = 1; round <= rounds; round++) {
-    for (const op of randomKeyWrites(random)) {
-      const [was, is] = stores.map((store) => store.apply(op, { rules: release.clusterVersion, limits }));
-      expectEqual(is, was, op);
+test.each(withSeeds(COMPATIBLE_RELEASES, 1, 2))(
+  "keys of all planes have the order and size that %s gives them (seed %i)",
+  async (_, seed, release) => {
+    const random = randomOf(seed);
+    const stores = [releasedStore(release), new KvStore()] as const;
+    const limits = { valueBytes: 200, stateBytes: seed === 1 ? Infinity : 100_000, keys: Infinity, historyBytes: 1e9 };
+    const rounds = byDepth(120, 600);
+    for (let round = 1; round <= rounds; round++) {
+      for (const op of randomKeyWrites(random)) {
+        const [was, is] = stores.map((store) => store.apply(op, { rules: release.clusterVersion, limits }));
+        expectEqual(is, was, op);
+      }
+      const query = randomKeyQuery(random, stores[0].revision);
+      expectEqual(stores[1].query(query), stores[0].query(query), query);
+      if (round % (rounds / 3) !== 0) continue;
+      const snapshots = stores.map(copyOf).reverse();
+      // Each replica collects deleted keys at its own pace, and they count until then.
+      for (const store of stores) store.collectAll?.();
+      const [was, is] = stores.map((store) => [store.bytes, Array.from(store.entries(), ({ key }) => key)]);
+      expect(is).toEqual(was);
+      for (const [i, store] of stores.entries()) await store.restore(snapshots[i]!);
     }
-    const query = randomKeyQuery(random, stores[0].revision);
-    expectEqual(stores[1].query(query), stores[0].query(query), query);
-    if (round % (rounds / 3) !== 0) continue;
-    const snapshots = stores.map(copyOf).reverse();
-    // Each replica collects deleted keys at its own pace, and they count until then.
-    for (const store of stores) store.collectAll?.();
-    const [was, is] = stores.map((store) => [store.bytes, Array.from(store.entries(), ({ key }) => key)]);
-    expect(is).toEqual(was);
-    for (const [i, store] of stores.entries()) await store.restore(snapshots[i]!);
-  }
-});
+  },
+);
 
 test.each(withSeeds(WITH_DIGESTS, 1, 2, 3))(
   "%s and the current store agree on TTLs, digests and a full heap (seed %i)",
@@ -125,6 +131,27 @@ test.each(withSeeds(WITH_DIGESTS, 1, 2, 3))(
       if (round % 20 === 0) expect(digestOf(stores[1]) === digestOf(stores[0]), `round ${round}`).toBe(true);
       if (random.next() < 0.05) stores[random.int(0, 1)]!.work();
       if (round % (rounds / 5) !== 0) continue;
+      const snapshots = stores.map(copyOf).reverse();
+      for (const [i, store] of stores.entries()) await store.restore(snapshots[i]!);
+    }
+  },
+);
+
+test.each(withSeeds(COMPATIBLE_RELEASES, 1))(
+  "%s and the current store agree on every kind of command, key and value (seed %i)",
+  async (_, seed, release) => {
+    const random = randomOf(seed);
+    const commands = new RandomCommands(random, contentsFor(random, [release]));
+    const stores = [releasedStore(release), new KvStore()] as const;
+    const limits = { valueBytes: 100_000, stateBytes: 200_000, keys: 20, historyBytes: 1e6 };
+    const rounds = byDepth(600, 6000);
+    for (let round = 1; round <= rounds; round++) {
+      const op = commands.next(release.clusterVersion, "alone");
+      const [was, is] = stores.map((store) => store.apply(op, { rules: release.clusterVersion, limits }));
+      expectEqual(is, was, `round ${round}`);
+      if (round % 20 !== 0) continue;
+      for (const key of commands.keys) expectEqual(stores[1].query(key), stores[0].query(key), key);
+      if (round % (rounds / 3) !== 0) continue;
       const snapshots = stores.map(copyOf).reverse();
       for (const [i, store] of stores.entries()) await store.restore(snapshots[i]!);
     }

@@ -5,8 +5,12 @@ import { isDeepStrictEqual } from "node:util";
 import { expect } from "vitest";
 
 import type { Changes, Clerk } from "../../kvraft/index.js";
+import { SeededRandom } from "../../runtime/index.js";
+import { RELEASES } from "../../tools/launcher/index.js";
+import { SEED } from "../harness/runner/depth.js";
 import { until } from "../harness/waiting.js";
 import { codeOf, LIMIT, WAIT_MS } from "./cluster.js";
+import { contentsFor } from "./contents.js";
 
 export const HOUR = { ...LIMIT, ttlMs: 3_600_000 };
 
@@ -67,6 +71,7 @@ export async function writeSample(clerk: Clerk, prefix: string): Promise<Sample>
   );
   await clerk.put(key("ttl"), "stays", HOUR);
   await writePages(clerk, prefix, key);
+  await writeRandomContents(clerk, prefix);
   const live = await clerk.lease(leaseIn(prefix));
   const released = await clerk.lease(leaseIn(prefix));
   await clerk.put(key("leased"), "stays", { ...LIMIT, lease: live });
@@ -99,6 +104,13 @@ async function writePages(clerk: Clerk, prefix: string, key: (name: string) => s
     clerk.put(key(`paged/${"k".repeat(513)}`), "long key", HOUR),
     clerk.put(key("paged/bytes"), new Uint8Array(1024).fill(0xfe), HOUR),
   ]);
+}
+
+/** Any release may come to hold a sample. The number in each key keeps their order the same at every cluster version. */
+async function writeRandomContents(clerk: Clerk, prefix: string): Promise<void> {
+  const contents = contentsFor(new SeededRandom(SEED), RELEASES);
+  const put = (i: number) => clerk.put(`${prefix}random/${i}/${contents.key()}`, contents.value(), LIMIT);
+  await Promise.all(Array.from({ length: 10 }, (_, i) => put(i)));
 }
 
 /** Reads the sample in every way that its release could. The result is plain data, which can be compared across builds. */
@@ -135,7 +147,7 @@ export async function expectSample(clerk: Clerk, sample: Sample, expected: Recor
   }
 }
 
-async function history(clerk: Clerk, prefix: string, from: number, to: number): Promise<Changes[]> {
+export async function history(clerk: Clerk, prefix: string, from: number, to: number): Promise<Changes[]> {
   const events: Changes[] = [];
   for await (const event of clerk.watch(prefix, { from, signal: AbortSignal.timeout(WAIT_MS) })) {
     events.push(event);

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { expect } from "vitest";
 
 import type { EngineName } from "../../server/config/settings.js";
-import type { KvClient } from "../../server/index.js";
+import type { KvClient, NodeConfig } from "../../server/index.js";
 import { scratch } from "../harness/process/nodes.js";
 import type { Build, Outcome } from "./build.js";
 import { LIMIT, MixedCluster, SECRET } from "./cluster.js";
@@ -20,8 +20,8 @@ export class ShardedStore {
   }
 
   /** Starts no node yet. */
-  static async create(engine: EngineName, eastSize = 1): Promise<ShardedStore> {
-    const settings = { engine, secret: SECRET };
+  static async create(engine: EngineName, eastSize = 1, more: Partial<NodeConfig> = {}): Promise<ShardedStore> {
+    const settings = { engine, secret: SECRET, ...more };
     return new ShardedStore(await MixedCluster.create(settings, eastSize), await MixedCluster.create(settings, 1));
   }
 
