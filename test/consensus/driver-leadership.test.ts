@@ -217,7 +217,8 @@ describe("leadership", () => {
       expect(follower.status()).toMatchObject({ role: "follower", leader, followers: [] });
       follower.kill();
       expect(follower.status().killed).toBe(true);
-      await cluster.runtime.clock.sleep(1000);
+      // The leader notices at its first heartbeat after the longest election timeout.
+      await cluster.runtime.clock.sleep(1200);
       expect(
         cluster.rafts[leader]!.status()
           .followers.map(({ active }) => active)

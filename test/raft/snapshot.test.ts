@@ -258,7 +258,9 @@ describe("sending a snapshot (figure 13)", () => {
     const cluster = behind();
     firstChunk(cluster);
     const before = cluster.core(1).state.electionDeadline;
+    // Each timeout is random, so only a heartbeat at the last moment is sure to postpone the deadline.
     cluster.tick(0);
+    cluster.now = before - 1;
     cluster.deliver({ to: 1, type: "appendEntries" });
     expect(cluster.core(1).state.electionDeadline).toBeGreaterThan(before);
   });

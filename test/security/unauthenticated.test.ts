@@ -58,6 +58,7 @@ describe("unauthenticated peers cannot lock clients out", () => {
   test("restarted nodes connect too, even if the unauthenticated peers reconnect at once", () =>
     withNodes(async (cluster) => {
       await cluster.startAll();
+      await cluster.leader();
       const { clock } = cluster.runtime;
       const outsiders = socketsOf(cluster.cluster.client(1000));
       const hold = (host: string, port: number): void => {

@@ -2,6 +2,7 @@
 // The options `crashes` and `restart` of `cluster.run`.
 import { expect, onTestFinished, test, vi } from "vitest";
 
+import { simulateStore as simulateFromSeedOne } from "../../testing/index.js";
 import { simulateStore } from "../harness/sim/simulate-store.js";
 import { failureOf, sleep, writeProgram } from "./helpers.js";
 
@@ -59,7 +60,8 @@ test.each([
   const emitWarning = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
   onTestFinished(() => emitWarning.mockRestore());
   const file = writeProgram(EXITS);
-  await simulateStore({ seeds: 2 }, async (cluster) => {
+  // One call warns once for all its seeds.
+  await simulateFromSeedOne({ seeds: 2 }, async (cluster) => {
     const job = cluster.run(file, { name: "job", args: [code], restart });
     await sleep(2500);
     expect(job.output).toBe("up\n".repeat(boots));

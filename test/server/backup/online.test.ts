@@ -140,7 +140,7 @@ test(
   story(
     async (cluster, client, leader) => {
       const terms = () => Object.values(cluster.node(leader).status().groups).map(({ term }) => term);
-      await cluster.leader("big");
+      for (const group of Object.keys(cluster.node(leader).status().groups)) await cluster.leader(group);
       const before = terms();
       let bytes = 0;
       for await (const chunk of client.backup()) {

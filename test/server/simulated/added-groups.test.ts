@@ -104,6 +104,7 @@ describe.each(["raft", "paxos"] as const)("%s", (engine) => {
           const { settings } = await restoreInto(cluster, backup, { ids: [1, 2] });
           const node = cluster.node(1);
           await cluster.until(() => allGroups(node.status())["users"]?.isCaughtUp === true);
+          while ((await node.members.list()).generation === 0) await cluster.runtime.clock.sleep(100);
           expect(await node.members.list()).toMatchObject({ generation: 1, isChanging: false });
           expect(await idsOf(node)).toEqual([1, 2]);
 

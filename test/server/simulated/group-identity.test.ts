@@ -138,6 +138,8 @@ test(
     const client = nodes.connect([1]);
     await client.shards.init({ count: SHARDS });
     await client.shards.join("east", east);
+    // A cluster that has just been founded can join without its identity, which the map then records later.
+    while ((await recorded(client)).east === undefined) await nodes.sleep(100);
     await nodes.stop(2, 3);
     await client.shards.join("west", await nodes.start([3], { dataDir: "/second" }), { wait: false });
     expect((await client.shards.controller().query()).groups).toEqual([

@@ -14,7 +14,7 @@ import { NEEDS, subjectOf } from "../../../tools/labs/student/subject.js";
 import { chooseTests } from "../../../tools/labs/student/tests.js";
 import type { Part } from "../../../tools/labs/test.js";
 import { readText, ROOT } from "../../harness/documents.js";
-import { SEED } from "../../harness/runner/depth.js";
+import { storedSeed } from "../../harness/runner/depth.js";
 import { type Edit, edited, ON_SHIPPED, type Skeleton, SOLUTIONS } from "./solutions-2025.js";
 
 const folder = mkdtempSync(join(tmpdir(), "kvraft-mistakes-"));
@@ -30,7 +30,8 @@ async function run(part: Part, title: string, edits: readonly Edit[]): Promise<v
   writeFileSync(path, text.replaceAll(/from ("\.\.\/index\.js"|"kvraft\/labs")/g, `from ${entry}`));
   const subject = subjectOf((await import(path)) as Record<string, unknown>, file, part);
   const labTest = chooseTests(part).tests.find((each) => each.title.startsWith(title));
-  await runTest(labTest!, subject, { seed: SEED, time: "virtual", realLimitMs: 60_000 });
+  // The expected messages are those that a student sees with the seed of a plain `kvraft lab`.
+  await runTest(labTest!, subject, { seed: storedSeed(1), time: "virtual", realLimitMs: 60_000 });
 }
 
 type Mistake = readonly [name: string, title: string, message: RegExp, ...edits: Edit[]];

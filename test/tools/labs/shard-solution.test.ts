@@ -6,7 +6,7 @@ import { explain, messageOf } from "../../../tools/labs/report.js";
 import { runTest } from "../../../tools/labs/run.js";
 import { subjectOf } from "../../../tools/labs/student/subject.js";
 import { SUITES } from "../../../tools/labs/suites/index.js";
-import { SEED } from "../../harness/runner/depth.js";
+import { SEED, storedSeed } from "../../harness/runner/depth.js";
 import { runSuite } from "../../harness/runner/runner.js";
 import { firstFailure } from "./explained.js";
 import { type Mistake, planted } from "./shard-solution/mistakes.js";
@@ -49,12 +49,12 @@ const student = subjectOf(solution, "shardkv.ts", "5A");
 
 const suites = [SUITES["5A"], SUITES["5B"], SUITES["5C"]];
 
-/** Runs one test with a planted mistake, and returns the report that a student would read. */
+/** Runs one test with a planted mistake, and returns the report that a plain `kvraft lab` prints with its seed. */
 async function reportOf(mistake: Mistake, title: string): Promise<string> {
   const labTest = suites.flatMap(({ tests }) => tests).find((each) => each.title.startsWith(title))!;
   planted.mistake = mistake;
   try {
-    await runTest(labTest, student, { seed: SEED, time: "virtual", realLimitMs: 60_000 });
+    await runTest(labTest, student, { seed: storedSeed(1), time: "virtual", realLimitMs: 60_000 });
     return "passed";
   } catch (error) {
     return [messageOf(error), ...explain(error, [], null)].join("\n");

@@ -85,14 +85,21 @@ describe("actions", () => {
   }
 
   test("a cut link drops all messages in one direction until it is healed", { tags: "slow" }, async () => {
-    const cut = at(1500, { type: "cut", links: [[0, 1]] });
+    // Two followers exchange no messages, so the test takes a link that is in use.
+    const { from, to } = before
+      .of("delivered")
+      .filter(after(1500))
+      .map(({ message }) => message)
+      .find((message) => message.from.startsWith("s") && message.to.startsWith("s"))!;
+    const links = [[Number(from.slice(1)), Number(to.slice(1))]] as const;
+    const cut = at(1500, { type: "cut", links });
     const first = await run([cut]);
     const heal = {
       seq: first.events.find(({ atMs }) => atMs >= 2500)!.seq,
-      action: { type: "heal", links: [[0, 1]] },
+      action: { type: "heal", links },
     } as const;
     const lost = (await run([cut, heal])).of("dropped").filter(({ why }) => why === "cut");
-    expect(new Set(lost.map(({ message }) => `${message.from} ${message.to}`))).toEqual(new Set(["s0 s1"]));
+    expect(new Set(lost.map(({ message }) => `${message.from} ${message.to}`))).toEqual(new Set([`${from} ${to}`]));
     expect(Math.max(...lost.map(({ atMs }) => atMs))).toBeLessThan(2800);
     expect(Math.max(...first.of("dropped").map(({ atMs }) => atMs))).toBeGreaterThan(3500);
   });
