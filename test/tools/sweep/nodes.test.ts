@@ -6,7 +6,7 @@ import { replayCommand } from "../../../tools/cli/sweep/format.js";
 import { checkPlan, ENGINE_NAMES, runPlan } from "../../../tools/sweep/index.js";
 import { nodeProgram } from "../../../tools/sweep/nodes/index.js";
 import { checkPlanRun, planOf } from "../../../tools/sweep/runner/index.js";
-import { cases, SEED, seedsOf } from "../../harness/runner/depth.js";
+import { cases, SEED, seedsOf, storedSeed } from "../../harness/runner/depth.js";
 
 test.each(ENGINE_NAMES)("full nodes of %s violate no invariant, and are deterministic", async (engine) => {
   for (const seed of seedsOf(cases(8))) {
@@ -27,7 +27,8 @@ test("a plan for full nodes does not run without them", async () => {
 });
 
 test.each(ENGINE_NAMES)("two of five nodes of %s lose files at the same time, and both recover", async (engine) => {
-  const { faults: _, ...plan } = planOf(SEED, { engine, nodes: true });
+  // The faults below need the settings of this plan, whose five nodes are members throughout.
+  const { faults: _, ...plan } = planOf(storedSeed(1), { engine, nodes: true });
   for (const [one, other] of [
     ["identity", "everything"],
     ["directory", "segment"],
@@ -40,7 +41,7 @@ test.each(ENGINE_NAMES)("two of five nodes of %s lose files at the same time, an
     ];
     const core = { servers: [0, 1, 2, 3, 4], others: [] };
     const { violation } = await runPlan(
-      { ...plan, servers: 5, core, faults },
+      { ...plan, seed: SEED, servers: 5, core, faults },
       { program: nodeProgram, observers: [{ failed: ({ server }) => void refused.add(server) }] },
     );
     expect(violation).toBeNull();
