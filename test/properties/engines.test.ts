@@ -7,7 +7,7 @@ import { BadMessageError, type ReplicatedLog } from "../../consensus/index.js";
 import type { ClientEnd } from "../../labrpc/index.js";
 import { decode, encode, KvraftError, type Runtime } from "../../runtime/index.js";
 import { simulate } from "../../sim/index.js";
-import { cases } from "../harness/runner/depth.js";
+import { cases, SEED } from "../harness/runner/depth.js";
 import { outcome } from "./bits.js";
 import { StrictStorage, type Subject, SUBJECTS } from "./engines.js";
 import { plainData } from "./plain-data.js";
@@ -66,7 +66,7 @@ describe.each(SUBJECTS)("$name", (subject) => {
     const events = fc.array(event, { minLength: 1, maxLength: 25, size: "max" });
     await holdsAsync(
       fc.asyncProperty(events, fc.array(answer, { minLength: 3, maxLength: 12, size: "max" }), (all, answers) =>
-        simulate({ seed: 1, limitMs: 60_000 }, async (runtime) => {
+        simulate({ seed: SEED, limitMs: 60_000 }, async (runtime) => {
           const peers = [SILENT, fickle(answers), fickle(answers.toReversed())];
           const { failures, server, storage } = start(subject, runtime, peers);
           const first = server.status().commitIndex;
@@ -144,7 +144,7 @@ describe.each(SUBJECTS)("$name", (subject) => {
       // The sender is this server itself, or an unknown one.
       anyRequest([0, 3]).map((message) => [message.type, wire.encode(message)] as const),
     );
-    await simulate({ seed: 1 }, async (runtime) => {
+    await simulate({ seed: SEED }, async (runtime) => {
       const { failures, server, storage } = start(subject, runtime);
       const before = JSON.stringify(storage.load());
       await holdsAsync(

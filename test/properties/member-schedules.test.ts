@@ -135,7 +135,7 @@ test.each(ENGINES)(
 
 test.each(ENGINES)("%s: the half-done change of members is stored but not committed", (_, make) => {
   const cluster = make(HALF_CHANGED.servers, HALF_CHANGED.founders, {}, 1) as Cluster;
-  HALF_CHANGED.reach(cluster, new SeededRandom(1));
+  HALF_CHANGED.reach(cluster, new SeededRandom(SEED));
   const { log } = cluster.core(0).state;
   expect(log.entryAt(log.lastIndex).type).toBe(EntryType.members);
   expect(log.lastIndex).toBe(cluster.oracle.maxCommitted + 1);

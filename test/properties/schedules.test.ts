@@ -53,13 +53,13 @@ describe("the starting states", () => {
     [FIGURE_8, ["1 2 4", "1 2", "1", "1", "1 3"]],
   ])("$name has the paper's logs", (start, logs) => {
     const cluster = new CoreCluster(start.servers, { config: { noopOnElection: true } });
-    start.reach(cluster, new SeededRandom(1));
+    start.reach(cluster, new SeededRandom(SEED));
     expect(cluster.all.map((n) => cluster.logTerms(n))).toEqual(logs.map(terms));
   });
 
   test.each(ENGINES)("%s: the follower behind a snapshot catches up by installing it", (_, makeCluster) => {
     const cluster = makeCluster(BEHIND_SNAPSHOT.servers, {});
-    BEHIND_SNAPSHOT.reach(cluster, new SeededRandom(1));
+    BEHIND_SNAPSHOT.reach(cluster, new SeededRandom(SEED));
     cluster.run(5000);
     expect(cluster.restores).toBe(1);
   });

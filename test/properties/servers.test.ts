@@ -9,6 +9,7 @@ import { Status, type Reply as ServiceReply } from "../../service/index.js";
 import { simulate } from "../../sim/index.js";
 import { Persister } from "../../storage/index.js";
 import { plainData } from "./plain-data.js";
+import { SEED } from "../harness/runner/depth.js";
 import { holdsAsync } from "./property.js";
 import { nonsense } from "./raft-messages.js";
 
@@ -96,7 +97,7 @@ function isGood(method: string, args: unknown): boolean {
 test("the key/value service survives any request, and rejected requests do not reach the log", async () => {
   await holdsAsync(
     fc.asyncProperty(fc.array(kvCall, { minLength: 1, maxLength: 12, size: "max" }), (calls) =>
-      simulate({ seed: 1, limitMs: 60_000 }, async (runtime) => {
+      simulate({ seed: SEED, limitMs: 60_000 }, async (runtime) => {
         const persister = new Persister();
         const failures: Error[] = [];
         const server = startKVServer({

@@ -6,7 +6,7 @@ const LITERAL_SEED =
 
 /** These have seeds of their own, or their seeds are data that a command parses and prints. */
 const EXEMPT = [
-  /^test\/(mutants|properties|releases)\//,
+  /^test\/(mutants|releases)\//,
   /\.browser\.ts$/,
   /^test\/tools\/(demo[.-]|sweep\/sweep\.test)/,
   /^test\/repo\/tidy\.test\.ts$/,
