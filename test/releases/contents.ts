@@ -4,16 +4,11 @@ import { execFileSync } from "node:child_process";
 import type { Value } from "../../kvraft/index.js";
 import type { Random } from "../../runtime/index.js";
 import type { Release } from "../../tools/launcher/index.js";
-import { randomKey } from "../harness/random-keys.js";
+import { randomKey, randomText, randomValue } from "../harness/contents.js";
 import { RELEASE_0_3, RELEASE_0_4, RELEASE_0_5 } from "./build.js";
 
 /** The executable of the oldest supported Node, or else the one that runs the tests. */
 export const OLDEST_NODE = process.env["TEST_OLDEST_NODE"] || process.execPath;
-
-const randomText = (random: Random): string =>
-  random.next() < 0.5 ? randomKey(random, 9) : "Жизнь".repeat(random.int(0, 600));
-const randomValue = (random: Random): Value =>
-  random.next() < 0.8 ? randomText(random) : new TextEncoder().encode(randomText(random));
 
 export interface Contents {
   key(): string;

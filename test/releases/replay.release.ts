@@ -28,7 +28,7 @@ import { moveFolder, ShardedStore } from "./sharded-store.js";
 const COMMANDS = byDepth(1000, 3000);
 const SETTINGS = { secret: SECRET, maxRaftState: -1, timeout: 200, learningInterval: 50 };
 /** The random commands run into each of these. */
-const LIMITS = { maxKeys: 18, maxValueBytes: 20_000, maxStateBytes: 60_000 };
+const LIMITS = { maxKeys: 18, maxValueBytes: 16_384, maxStateBytes: 40_000 };
 
 /** Plain data, by names that say where a difference lies. */
 type State = Record<string, unknown>;

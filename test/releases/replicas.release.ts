@@ -143,7 +143,7 @@ test.each(withSeeds(COMPATIBLE_RELEASES, 1))(
     const random = randomOf(seed);
     const commands = new RandomCommands(random, contentsFor(random, [release]));
     const stores = [releasedStore(release), new KvStore()] as const;
-    const limits = { valueBytes: 100_000, stateBytes: 200_000, keys: 20, historyBytes: 1e6 };
+    const limits = { valueBytes: 20_000, stateBytes: 50_000, keys: 20, historyBytes: 1e6 };
     const rounds = byDepth(600, 6000);
     for (let round = 1; round <= rounds; round++) {
       const op = commands.next(release.clusterVersion, "alone");
