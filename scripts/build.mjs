@@ -18,7 +18,7 @@ import {
 import { basename, dirname, join, posix, relative, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 
-import { NOTICES_FILE, noticesOf } from "./notices.mjs";
+import { NOTICES_FILE, noticesOf, SBOM_FILE, sbomOf } from "./notices.mjs";
 import { entryPoints, PROGRAMS } from "./package-layout.mjs";
 
 /** The sources and one output of each page, by the name of the bundler's configuration. */
@@ -66,6 +66,7 @@ if (stale.length > 0 || stalePages.length > 0 || areChunksStale) {
 }
 if (isPackage) {
   writeFileSync(NOTICES_FILE, noticesOf(bundledModules));
+  writeFileSync(SBOM_FILE, sbomOf(bundledModules));
   const tsc = ["node_modules/typescript/bin/tsc", "-p", "scripts/tsconfig.build.json"];
   execFileSync(process.execPath, tsc, { stdio: "inherit" });
   removeUnreachedDeclarations();

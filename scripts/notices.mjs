@@ -1,8 +1,9 @@
-// The names, versions and licences of the packages that the build inlines.
+// The names, versions and licences of the packages that the build inlines, and of those that npm installs.
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 
 export const NOTICES_FILE = "THIRD-PARTY-NOTICES.md";
+export const SBOM_FILE = "dist/sbom.cdx.json";
 
 const PACKAGE_FOLDER = /^.*\/node_modules\/(?:@[^/]+\/)?[^/]+/;
 
@@ -36,4 +37,26 @@ export function noticesOf(moduleIds) {
     ...packages.map(({ name, text }) => `## ${name}\n\n\`\`\`text\n${text}\n\`\`\``),
   ];
   return `${parts.join("\n\n")}\n`;
+}
+
+function componentOf({ name, version, license }) {
+  const purl = `pkg:npm/${name.replace("@", "%40")}@${version}`;
+  return { type: "library", "bom-ref": purl, name, version, purl, licenses: [{ expression: license }] };
+}
+
+/** Returns a CycloneDX list of the inlined and the installed libraries. It has no date or serial, so builds are equal. */
+export function sbomOf(moduleIds) {
+  const { packages } = JSON.parse(readFileSync("package-lock.json", "utf8"));
+  const installed = Object.entries(packages)
+    .filter(([folder, { dev }]) => folder !== "" && !dev)
+    .map(([folder, locked]) => ({ name: folder.split("node_modules/").at(-1), ...locked }));
+  const components = [...packagesOf(moduleIds), ...installed].map(componentOf);
+  const sbom = {
+    bomFormat: "CycloneDX",
+    specVersion: "1.5",
+    version: 1,
+    metadata: { component: componentOf(JSON.parse(readFileSync("package.json", "utf8"))) },
+    components: [...new Map(components.map((each) => [each.purl, each])).values()],
+  };
+  return `${JSON.stringify(sbom, null, 2)}\n`;
 }

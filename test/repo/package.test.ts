@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 
+import { SBOM_FILE, sbomOf } from "../../scripts/notices.mjs";
 import { entryPoints, INLINED } from "../../scripts/package-layout.mjs";
 import { readText } from "../harness/documents.js";
 
@@ -39,4 +40,13 @@ test("the package ships notices with the locked version and licence of each inli
   }
   expect(listed.map(([, name]) => name)).toEqual(expect.arrayContaining([...INLINED, "is-network-error"]));
   expect(manifest.files).toContain("THIRD-PARTY-NOTICES.md");
+});
+
+test("the package ships a CycloneDX file with each inlined or installed library once, and no date, serial or host", () => {
+  const text = sbomOf([...INLINED, "long"].map((name) => `./node_modules/${name}/index.js`));
+  const names = JSON.parse(text).components.map(({ name }) => name);
+  expect(names).toHaveLength(new Set(names).size);
+  expect(new Set(names)).toEqual(new Set([...INLINED, ...Object.keys(manifest.dependencies), "long"]));
+  expect(text).not.toMatch(/timestamp|serialNumber|https?:/);
+  expect(manifest.files).toContain(SBOM_FILE);
 });
