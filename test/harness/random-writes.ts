@@ -1,18 +1,18 @@
 import { OpKind, QueryKind, type Query, type SimpleOp, type WriteOp } from "../../kvraft/index.js";
 import type { Random } from "../../runtime/index.js";
+import { pick, randomText, randomValue } from "./contents.js";
 
 const PREFIXES = ["", "a/", "b/", "locks/x/", "locks/x/y/"];
-const pick = <T>(random: Random, list: readonly T[]): T => list[random.int(0, list.length - 1)]!;
 const keyOf = (random: Random): string => `${pick(random, PREFIXES)}${random.int(0, 6)}`;
 const leaseOf = (random: Random): number => random.int(1, 12);
 
-function simpleOp(random: Random): SimpleOp {
+function simpleOp(random: Random, maxBytes: number): SimpleOp {
   const key = keyOf(random);
   return pick<SimpleOp>(random, [
-    [OpKind.put, key, "v".repeat(pick(random, [1, 5, 5, 300]))],
-    [OpKind.put, key, pick<string | Uint8Array>(random, ["€uro", new Uint8Array(3)])],
+    [OpKind.put, key, randomText(random, maxBytes)],
+    [OpKind.put, key, randomValue(random, maxBytes)],
     [OpKind.put, key, "leased", leaseOf(random)],
-    [OpKind.append, key, pick(random, ["", "x", "ü"])],
+    [OpKind.append, key, randomText(random, maxBytes)],
     [OpKind.append, key, "yz"],
     [OpKind.putIf, key, "if", 0],
     [OpKind.delete, key],
@@ -23,7 +23,7 @@ function simpleOp(random: Random): SimpleOp {
 }
 
 /** One random write on a few keys and leases, or now and then enough keys for a lazy deleteRange. */
-export function randomWrites(random: Random): WriteOp[] {
+export function randomWrites(random: Random, maxBytes = 300): WriteOp[] {
   if (random.next() < 0.02) {
     const prefix = pick(random, PREFIXES);
     return Array.from({ length: 600 }, (_, i): WriteOp => {
@@ -31,11 +31,11 @@ export function randomWrites(random: Random): WriteOp[] {
       return i % 50 === 0 ? [OpKind.putFor, key, "", 100 + i, 1000] : [OpKind.put, key, "bulk"];
     });
   }
-  const steps = Array.from({ length: random.int(1, 4) }, () => simpleOp(random));
+  const steps = Array.from({ length: random.int(1, 4) }, () => simpleOp(random, maxBytes));
   return [
     pick<WriteOp>(random, [
-      simpleOp(random),
-      simpleOp(random),
+      simpleOp(random, maxBytes),
+      simpleOp(random, maxBytes),
       [OpKind.transaction, [], steps, []],
       [OpKind.transaction, [], steps, []],
       [OpKind.grant, leaseOf(random), 1000],

@@ -165,7 +165,7 @@ test.each(seedsOf(3))(
     for (let round = 1; round <= byDepth(330, 900); round++) {
       const waiting = watch(store, "a/");
       const before = model.revision;
-      for (const op of randomWrites(random))
+      for (const op of randomWrites(random, 2100))
         expect(store.apply(op, BY), JSON.stringify(op)).toEqual(model.apply(op, BY));
       const next = model.next("a/", before);
       if (next === undefined) store.watchers.releaseAll(0);

@@ -7,15 +7,18 @@
 // - A nested delete with the range end "\0" hides other nested deletes from its check for duplicate keys.
 
 import { SeededRandom } from "../../../runtime/index.js";
+import { randomKey, randomValue } from "../../harness/contents.js";
 
 export type Body = Record<string, unknown>;
 export type Request = readonly [path: string, body: Body];
 
 const fromHex = (hex: string): string => Buffer.from(hex, "hex").toString("base64");
+const toBase64 = (content: string | Uint8Array): string => Buffer.from(content).toString("base64");
 
 export const ZERO = fromHex("00");
 /** The keys include bytes that are not UTF-8, and characters whose order differs between UTF-8 and UTF-16. */
 const KEYS = ["61", "6100", "612f62", "62", "80", "c3a9", "eda080", "efbca1", "f09f9880", "ff", "ffff"].map(fromHex);
+/** These recur, so that comparisons of values are sometimes equal. */
 const VALUES = ["", "00", "78", "79", "c3a9", "c3", "efbbbf78", "efbca1", "f09f9880", "ff"].map(fromHex);
 const LEASES = ["1", "-1", "9007199254740992", "9007199254740993", "9223372036854775807", "-9223372036854775808"];
 
@@ -25,9 +28,12 @@ export class RandomCalls {
   /** Whether to draw compactions. */
   compacts = true;
   readonly #random: SeededRandom;
+  readonly #keys: readonly string[];
 
   constructor(seed: number) {
     this.#random = new SeededRandom(seed);
+    // One more key makes the twelve that etcd sorts stably.
+    this.#keys = [...KEYS, toBase64(randomKey(this.#random))];
   }
 
   next(): Request {
@@ -66,7 +72,7 @@ export class RandomCalls {
   }
 
   #key(): string {
-    return this.#below(150) === 0 ? "" : this.#oneOf(...KEYS);
+    return this.#below(150) === 0 ? "" : this.#oneOf(...this.#keys);
   }
 
   #span(): Body {
@@ -93,7 +99,7 @@ export class RandomCalls {
   }
 
   #put(): Body {
-    const value = this.#oneOf(...VALUES);
+    const value = this.#below(3) === 0 ? this.#oneOf(...VALUES) : toBase64(randomValue(this.#random));
     const lease = this.#oneOf(...LEASES);
     return {
       key: this.#key(),
