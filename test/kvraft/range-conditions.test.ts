@@ -58,7 +58,7 @@ test.each(FIRST_SEEDS)(
           [OpKind.increment, key, random.int(-3, 3)],
           [OpKind.putIf, key, "7", 0, 2000 + i, 500],
         ];
-        for (const op of [...randomWrites(random), own[i % 3]!]) {
+        for (const op of [...randomWrites(random, 2100), own[i % 3]!]) {
           const result = store.apply(op, context);
           expect(JSON.stringify(result)).toBe(JSON.stringify(model.apply(op, context)));
           if (op === own[0]) outcomes.add((result as readonly unknown[])[0]);

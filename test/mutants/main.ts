@@ -35,7 +35,9 @@ if (values.help) {
 }
 const root = findRoot();
 const part = choosePart();
-const chosen = values.labs ? withLabsOnly(choose()) : choose();
+const chosen = values.labs
+  ? withLabsOnly(choose())
+  : choose().filter((mutant) => values.list || isBugOnThisNode(mutant));
 if (values.list) list();
 else process.exitCode = (await run()) ? 0 : 1;
 
@@ -88,6 +90,12 @@ function choose(): readonly Mutant[] {
   }
   if (positionals.length > 0) return mutants.filter(({ name }) => positionals.includes(name));
   return part === undefined ? mutants : partOf(mutants, part);
+}
+
+function isBugOnThisNode({ name, fromNode = "0" }: Mutant): boolean {
+  const isBug = process.versions.node.localeCompare(fromNode, "en", { numeric: true }) >= 0;
+  if (!isBug) console.error(`${name} is left out, because it is harmless before Node ${fromNode}`);
+  return isBug;
 }
 
 function withLabsOnly(all: readonly Mutant[]): readonly Mutant[] {

@@ -14,6 +14,8 @@ export interface Mutant {
   /** What is wrong, in the present tense. */
   readonly bug: string;
   readonly edits: readonly Edit[];
+  /** The first version of Node on which the edits are a bug. An older Node leaves the mutant out, and says so. */
+  readonly fromNode?: string;
   /** The engine on which the sweep runs. Default "raft". */
   readonly engine?: EngineName;
   /** The sweep runs scenarios of this kind alone. "nodes", "shards" and "fleet" select those sweeps. */

@@ -16,6 +16,7 @@ import { fromStored, SortTarget, UNBOUNDED, type WriteOp } from "../../kvraft/in
 import { Internal, runToEnd, SeededRandom, WorkBudget, type Random } from "../../runtime/index.js";
 import { NO_LIMITS } from "../../service/index.js";
 import { Arrival, Export } from "../../shards/server/transfer.js";
+import { randomText } from "../harness/contents.js";
 import { randomWrites } from "../harness/random-writes.js";
 import { byDepth } from "../harness/runner/depth.js";
 import { stamped } from "../harness/stamped-store.js";
@@ -28,7 +29,6 @@ const LOG_KEYS = 130;
 const WRITES = 60;
 /** So small that most lists and watches take several pages. */
 const MAX_REPLY_BYTES = 12_000;
-const TEXTS = ["", "line\n", "ü", "漢字", "💩", "x".repeat(600), "€".repeat(400)];
 
 const newStore = () => new KvStore(Infinity, MAX_REPLY_BYTES);
 const logKey = (i: number): string => `log/${i}`;
@@ -37,7 +37,7 @@ const logKey = (i: number): string => `log/${i}`;
 function nextWrite(random: Random, lease: number): WriteOp {
   const key = logKey(random.int(0, 5));
   const longKey = `long/${random.int(0, 3)}`.padEnd(400, "k");
-  const text = TEXTS[random.int(0, TEXTS.length - 1)]!;
+  const text = randomText(random, 2100);
   const writes: WriteOp[] = [
     [OpKind.append, key, text],
     [OpKind.append, key, text],

@@ -4,21 +4,27 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 
 import { isWriteOp, ITEM_BYTES, KvStore, OpKind, type WriteOp } from "../../kvraft/index.js";
-import { decode, encode, EncodeError } from "../../runtime/index.js";
-import type { StateLimits } from "../../service/index.js";
+import { decode, encode, EncodeError, SeededRandom, type Random } from "../../runtime/index.js";
+import { NO_LIMITS, type StateLimits } from "../../service/index.js";
+import { randomBytes, randomKey, randomText, textOfSize } from "../harness/contents.js";
 import { byDepth } from "../harness/runner/depth.js";
 import { holds } from "./property.js";
 
 const LARGE = 150_000;
+const drawn = <T>(draw: (random: Random) => T): fc.Arbitrary<T> =>
+  fc.noBias(fc.nat()).map((seed) => draw(new SeededRandom(seed)));
 const text = fc.oneof(
-  { weight: 6, arbitrary: fc.string({ unit: "binary", maxLength: 12 }) },
+  { weight: 6, arbitrary: drawn(randomText) },
   // Lone surrogates, which must be rejected.
   { weight: 2, arbitrary: fc.constantFrom("\ud83d", "\udca9", "💩", "é", "漢") },
   // These make snapshots with several chunks.
-  { weight: 1, arbitrary: fc.constantFrom("a".repeat(LARGE), "漢".repeat(LARGE / 3)) },
+  { weight: 1, arbitrary: drawn((random) => textOfSize(random, LARGE)) },
 );
-const key = fc.oneof({ weight: 5, arbitrary: fc.constantFrom("a", "b", "c", "") }, { weight: 1, arbitrary: text });
-const value = fc.oneof({ weight: 4, arbitrary: text }, { weight: 1, arbitrary: fc.uint8Array({ maxLength: 20 }) });
+const key = fc.oneof(
+  { weight: 5, arbitrary: fc.constantFrom("a", "b", "c", "") },
+  { weight: 1, arbitrary: fc.oneof(text, drawn(randomKey)) },
+);
+const value = fc.oneof({ weight: 4, arbitrary: text }, { weight: 1, arbitrary: drawn(randomBytes) });
 const whatever = fc.oneof(value, fc.integer({ min: -1, max: 5 }), fc.constant(null));
 
 /** A write from an untrusted client: often valid, sometimes not. */
@@ -96,6 +102,20 @@ test("a snapshot is a point-in-time view, whatever is written between its chunks
     }),
     byDepth(100, 300),
     () => expect(mostParts).toBeGreaterThan(2),
+  );
+});
+
+test("the store returns what was put and appended, under any key", () => {
+  const context = { rules: 4, limits: NO_LIMITS };
+  const anyText = drawn((random) => randomText(random, Infinity));
+  holds(
+    fc.property(drawn(randomKey), anyText, anyText, (name, start, end) => {
+      const store = new KvStore();
+      store.apply([OpKind.put, name, start], context);
+      store.apply([OpKind.append, name, end], context);
+      expect(store.query(name)[0] === start + end).toBe(true);
+    }),
+    300,
   );
 });
 

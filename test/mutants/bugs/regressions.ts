@@ -51,6 +51,19 @@ export const regressionMutants: readonly Mutant[] = [
     plan: "fleet-raft-replacement-repeated-old-node-leads",
   },
   {
+    name: "reverted-text-encoder",
+    bug: "long non-ASCII text loses its last characters, because encodeInto stops short of the end of its buffer",
+    edits: [
+      [
+        "kvraft/store/stored-value.ts",
+        "asPageBytes(target).utf8Write(text, 0);",
+        "new TextEncoder().encodeInto(text, asPageBytes(target));",
+      ],
+    ],
+    fromNode: "25.4",
+    scripts: ["test/properties/store.test.ts", "test/kvraft/scale.test.ts"],
+  },
+  {
     name: "reverted-sole-voter-limits",
     bug: "an idle sole voter keeps the limits of a larger node, because no peer reports to it",
     edits: [
