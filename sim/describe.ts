@@ -4,7 +4,8 @@ import { HistoryValueAt, type HistoryList, type HistoryStep, type HistoryValue }
 export function quote(text: string | null, longest: number): string {
   if (text === null) return "absent";
   if (text.length <= longest) return JSON.stringify(text);
-  const [start, end] = [text.slice(0, 8), text.slice(16 - longest)].map((part) => JSON.stringify(part));
+  const endLength = longest > 16 ? longest - 16 : 8;
+  const [start, end] = [text.slice(0, 8), text.slice(-endLength)].map((part) => JSON.stringify(part));
   return `${start}..${end} (${text.length} characters)`;
 }
 

@@ -145,14 +145,16 @@ describe("actions", () => {
           .filter(after(1500))
           .map(({ atMs }) => Math.floor(atMs / 100)),
       ).toEqual([40]);
+      const trigger = alone.events.find(after(2500))!;
       const restart = {
-        seq: alone.events.find(({ atMs }) => atMs >= 2500)!.seq,
+        seq: trigger.seq,
         action: { type: "restart", server: 1 },
       } as const;
       const restarted = (await run([crash, restart])).of("started").filter(after(1500));
       expect(restarted).toHaveLength(1);
       expect(restarted[0]).toMatchObject({ server: 1 });
-      expect(restarted[0]!.atMs).toBeLessThan(2520);
+      // As above, the start itself takes a few syncs, whose time the seed decides.
+      expect(Math.floor((restarted[0]!.atMs - trigger.atMs) / 100)).toBe(0);
     },
   );
 });

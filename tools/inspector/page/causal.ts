@@ -144,7 +144,7 @@ class Tracer {
     const run = this.#run;
     const who = actorName(run.a[event] as number);
     const { f, e = [], c } = run.step(event);
-    const at = e.findIndex((entry) => this.#entries.has(entry) || this.#texts.has(run.entryText(entry)));
+    const at = e.findIndex((entry) => this.#entries.has(entry) || this.#holdsRequest(run.entryText(entry)));
     if (f !== undefined && at >= 0) {
       const entry = e[at] as number;
       const isFirst = !this.#entries.has(entry);
@@ -163,12 +163,19 @@ class Tracer {
     }
   }
 
+  /** One entry can hold the requests of several clients, separated by semicolons. */
+  #holdsRequest(entryText: string): boolean {
+    return [...this.#texts].some((text) => `${entryText};`.includes(`${text};`));
+  }
+
   /** Whether a request's text includes this operation. One request can carry a batch of them. */
   #carries(text: string): boolean {
     const { f, key, argument } = this.#operation;
     const verb = { get: "read", read: "read", cas: "put", putif: "put" }[f] ?? f;
     const value = argument.startsWith('"') ? argument.slice(0, argument.lastIndexOf('"') + 1) : "";
-    return text.includes(`${verb} ${key}${value === "" ? "" : ` ${value}`}`);
+    const call = `${verb} ${key}${value === "" ? "" : ` ${value}`}`;
+    // The sweep may pad the value "7;" to "7~7~7;", and its history shows the value without that padding.
+    return text.includes(call) || (value !== "" && text.includes(`${call.slice(0, -2)}~`));
   }
 
   #add(event: number, stage: ChainLink["stage"], text: string): void {

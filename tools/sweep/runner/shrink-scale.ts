@@ -89,7 +89,8 @@ export const SMALLER_LOADS: readonly ((plan: Plan) => Plan | null)[] = [
   ({ watchers, ...rest }) => (watchers === undefined || rest.shards === undefined ? null : rest),
   (plan) => {
     const { expiryLoad } = plan;
-    return expiryLoad?.leaderMs === undefined ? null : { ...plan, expiryLoad: { bursts: expiryLoad.bursts } };
+    if (expiryLoad?.leaderMs === undefined && expiryLoad?.downtime === undefined) return null;
+    return { ...plan, expiryLoad: { bursts: expiryLoad.bursts } };
   },
   (plan) => {
     const bursts = halved(plan.expiryLoad?.bursts);
