@@ -30,9 +30,9 @@ function write(file: string, text: string): void {
   writeFileSync(file, text);
 }
 
-function take(kind: string) {
+function take(kind: string, budgetMs = Infinity) {
   const { signal } = new AbortController();
-  const turn = { index: 0, searchSeed: 0, seed: storedSeed(7), budgetMs: Infinity, folder: "kept", signal };
+  const turn = { index: 0, searchSeed: 0, seed: storedSeed(7), budgetMs, folder: "kept", signal };
   return KINDS.find(({ name }) => name === kind).take(turn);
 }
 
@@ -45,6 +45,13 @@ test("a failing seed of the sweep leaves a plan that fails again", async () => {
   const [find] = (await take("sweep")).finds;
   expect(find.replay).toMatch(/--replay kept\/seed-\d+\.json$/);
   expect(follow(`${find.replay} --quiet`)).toMatchObject({ status: 1, stdout: expect.stringContaining(find.problem) });
+});
+
+test("a sweep whose time is up still judges the seeds that it has started", async () => {
+  symlinkSync(`${ROOT}dist`, "dist");
+  const { runs, finds } = await take("sweep", 1);
+  expect(runs).toBeGreaterThan(1);
+  expect(finds).toEqual([]);
 });
 
 test("a test that fails with the turn's seed gets a command that runs it alone", async () => {

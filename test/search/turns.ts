@@ -3,6 +3,7 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { closeSync, existsSync, openSync, readdirSync, readFileSync } from "node:fs";
+import { availableParallelism } from "node:os";
 import { join, relative } from "node:path";
 
 import { vitestCommand } from "../harness/runner/replay-command.js";
@@ -52,6 +53,8 @@ async function sweepTurn(turn: Turn): Promise<Result> {
   const flags = [...SWEEPS[turn.index % SWEEPS.length]!, ...(turn.index % 3 === 2 ? ["--check-determinism"] : [])];
   const seconds = Math.min(MAX_SWEEP_SECONDS, Math.ceil(turn.budgetMs / 1000 / (3 * SWEEPS.length)));
   const args = [...flags, "--from", String(turn.seed), "--seeds", "100000", "--seconds", String(seconds)];
+  // A single worker runs in the main thread, where nothing could end a run that is stuck.
+  if (availableParallelism() === 1) args.push("--workers", "2");
   const whole = `npm run sweep -- ${args.join(" ")}`;
   const exit = await run(turn, whole, ["dist/tools/cli/main.js", "sweep", ...args, "--dir", turn.folder]);
 

@@ -58,7 +58,7 @@ export async function runSeeds(labTest: LabTest, subject: Subject, file: string)
       else {
         if (!recordsAtOnce) await Promise.allSettled([run(true)]);
         unwatch();
-        ensurePageIsBuilt();
+        if (recorded?.journal) ensurePageIsBuilt();
         print(reportOf({ title: name, seed, error, journal: recorded?.journal ?? null }, replay, PAGE_FOLDER));
       }
     } finally {

@@ -11,6 +11,8 @@ export interface PoolOptions extends CheckOptions {
   /** A run that takes longer than this, not counting waits for a core, is reported as stuck, and its thread is ended. */
   readonly stuckMs: number;
   readonly signal: AbortSignal;
+  /** Once this is true, no more seeds start. Those that have started still end, so that a stuck one is reported. */
+  readonly isTimeUp?: () => boolean;
   readonly onOutcome: (outcome: Outcome) => void;
   /** Called at the end with each worker thread's code coverage. The calling thread is not covered. */
   readonly onCode?: ((code: RunCode) => void) | undefined;
@@ -33,6 +35,7 @@ export async function runSeeds(seeds: Iterator<number>, options: PoolOptions): P
   }
   for (let next = seeds.next(); next.done !== true && !options.signal.aborted; next = seeds.next()) {
     options.onOutcome(await checkSeed(next.value, options));
+    if (options.isTimeUp?.()) return;
   }
 }
 
@@ -107,7 +110,8 @@ class PoolWorker {
       if (this.#isOver) return;
       this.#assigned.shift();
       this.#options.onOutcome(outcome);
-      if (this.#assigned.length === 0) this.#next();
+      if (this.#options.isTimeUp?.()) this.#finish();
+      else if (this.#assigned.length === 0) this.#next();
       else this.#watch();
     });
     // One cause is an unhandled promise rejection in the run.

@@ -44,24 +44,20 @@ export async function sweep(options: SweepOptions): Promise<Swept> {
   const tally = await makeTally(options);
   const code = options.watchesCode ? new CodeTally(engine, options.shards) : null;
   const enough = new AbortController();
-  const timer = options.seconds < Infinity ? setTimeout(() => enough.abort(), options.seconds * 1000) : undefined;
   const begun = performance.now();
   let middle: { seeds: number; at: number } | undefined;
-  try {
-    await runSeeds(seeds, {
-      ...options,
-      signal: AbortSignal.any([signal, enough.signal]),
-      onCode: code === null ? undefined : (ran) => code.add(ran),
-      onOutcome: (outcome) => {
-        tally.add(outcome);
-        if (tally.seeds * 2 >= count) middle ??= { seeds: tally.seeds, at: performance.now() };
-        if (tally.failures.length >= maxFailures) enough.abort();
-        onRun(tally, outcome);
-      },
-    });
-  } finally {
-    clearTimeout(timer);
-  }
+  await runSeeds(seeds, {
+    ...options,
+    signal: AbortSignal.any([signal, enough.signal]),
+    isTimeUp: () => performance.now() - begun >= options.seconds * 1000,
+    onCode: code === null ? undefined : (ran) => code.add(ran),
+    onOutcome: (outcome) => {
+      tally.add(outcome);
+      if (tally.seeds * 2 >= count) middle ??= { seeds: tally.seeds, at: performance.now() };
+      if (tally.failures.length >= maxFailures) enough.abort();
+      onRun(tally, outcome);
+    },
+  });
   const ended = performance.now();
   const warmRate = middle === undefined ? 0 : (1000 * (tally.seeds - middle.seeds)) / (ended - middle.at);
   return { tally, seconds: (ended - begun) / 1000, warmRate, unreached: code?.unreached ?? null };
