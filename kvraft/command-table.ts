@@ -34,6 +34,8 @@ interface Facts<Op> {
   readonly servesLock: (op: Op) => boolean;
   /** Whether its work is bounded by its own size, so that the store may apply it without steps: the fast path. */
   readonly isQuick: boolean | ((op: Op) => boolean);
+  /** Whether its result is a few numbers. See `Host.hasSmallResult`. */
+  readonly hasSmallResult: (op: Op) => boolean;
   /** The position of the leader's timestamp (stamps.ts), if it may have one. */
   readonly stampAt: number | null;
 }
@@ -52,10 +54,14 @@ const writesKey = (op: Command): Touched => ({ read: [], write: [op[OpAt.key] as
 const MAX_V1_TTL_MS = 2 ** 31 - 1;
 const versionForTtl = (ttlMs: number): number => (ttlMs > MAX_V1_TTL_MS ? SINCE.generalTtls : 1);
 
+/** A transaction's result has a number for each write. */
+const MAX_SMALL_STEPS = 16;
+
 const ONE_KEY = {
   keysAt: [OpAt.key],
   touches: writesKey,
   isQuick: true,
+  hasSmallResult: always,
   servesLock: (op: Command) => isQueueKey(op[OpAt.key] as string),
 };
 const NO_KEY = { keysAt: [], touches: noKeys, isQuick: false };
@@ -70,8 +76,16 @@ const PUT = {
   setsTtl: (op: TransactionOp) => ttlOfPut(op) !== undefined,
 };
 const SIMPLE = { ...ONE_KEY, ...NO_TTL, places: ANYWHERE, minVersion: fromTheStart };
-const OF_LEASE = { ...NO_KEY, ...NO_TTL, places: NO_STEP, servesLock: always };
-const OF_LEADER = { ...NO_KEY, ...NO_TTL, places: [], isValid: never, addsData: never, servesLock: never };
+const OF_LEASE = { ...NO_KEY, ...NO_TTL, places: NO_STEP, servesLock: always, hasSmallResult: always };
+const OF_LEADER = {
+  ...NO_KEY,
+  ...NO_TTL,
+  places: [],
+  isValid: never,
+  addsData: never,
+  servesLock: never,
+  hasSmallResult: never,
+};
 const OF_ETCD = {
   ...NO_TTL,
   // No shard takes them, because etcd's API has one revision for all keys.
@@ -84,6 +98,7 @@ const OF_ETCD = {
   // etcd's clients build their locks from plain transactions.
   servesLock: always,
   isQuick: false,
+  hasSmallResult: never,
 };
 
 const COMMANDS: { readonly [Kind in Exclude<(typeof OpKind)[keyof typeof OpKind], 0>]: Facts<CommandOf<Kind>> } = {
@@ -112,6 +127,7 @@ const COMMANDS: { readonly [Kind in Exclude<(typeof OpKind)[keyof typeof OpKind]
     isValid: (op) => op.length === 2,
     touches: ([, key]) => ({ read: [key], write: [] }),
     addsData: never,
+    hasSmallResult: never,
     isQuick: false,
   },
   [OpKind.transaction]: {
@@ -134,6 +150,7 @@ const COMMANDS: { readonly [Kind in Exclude<(typeof OpKind)[keyof typeof OpKind]
     setsTtl: (op) => stepsIn(op).some(setsTtl),
     servesLock: (op) => stepsIn(op).some(servesLock),
     isQuick: false,
+    hasSmallResult: (op) => stepsIn(op).length <= MAX_SMALL_STEPS && stepsIn(op).every(hasSmallResult),
     stampAt: TransactionAt.otherwiseOps + 1,
   },
   [OpKind.putFor]: {
@@ -148,6 +165,7 @@ const COMMANDS: { readonly [Kind in Exclude<(typeof OpKind)[keyof typeof OpKind]
     setsTtl: (op) => op[PutForAt.queue] === undefined,
     servesLock: (op) => op[PutForAt.queue] !== undefined,
     isQuick: false,
+    hasSmallResult: always,
     stampAt: null,
   },
   [OpKind.increment]: {
@@ -223,6 +241,7 @@ export function isCommandFor(place: Place, op: unknown): boolean {
 export const minClusterVersion = (op: Command): number => factsOf(op).minVersion(op);
 export const touchedByWrite = (op: Command): Touched => factsOf(op).touches(op);
 export const addsData = (op: Command): boolean => factsOf(op).addsData(op);
+export const hasSmallResult = (op: Command): boolean => factsOf(op).hasSmallResult(op);
 export const usesLease = (op: Command | null): boolean => op !== null && factsOf(op).usesLease(op);
 export const setsTtl = (op: Command | null): boolean => op !== null && factsOf(op).setsTtl(op);
 export const servesLock = (op: Command | null): boolean => op !== null && factsOf(op).servesLock(op);
@@ -253,27 +272,4 @@ function hasPut([, success, failure]: Branches): boolean {
   return [...success, ...failure].some((step) =>
     step[0] === StepKind.txn ? hasPut(branchesOf(step)) : step[0] === StepKind.put,
   );
-}
-
-/** The kinds whose result is a few numbers. A kind that is missing here is only slower in a pipeline. */
-const SMALL_RESULTS = new Set<number>([
-  OpKind.put,
-  OpKind.putIf,
-  OpKind.putFor,
-  OpKind.append,
-  OpKind.increment,
-  OpKind.touch,
-  OpKind.delete,
-  OpKind.deleteRange,
-  OpKind.grant,
-  OpKind.revoke,
-]);
-/** A transaction's result has a number for each write. */
-const MAX_SMALL_STEPS = 16;
-
-/** See `Host.hasSmallResult`. */
-export function hasSmallResult(op: WriteOp): boolean {
-  if (op[0] !== OpKind.transaction) return SMALL_RESULTS.has(op[0]);
-  const steps = stepsIn(op);
-  return steps.length <= MAX_SMALL_STEPS && steps.every(([kind]) => SMALL_RESULTS.has(kind));
 }

@@ -167,7 +167,13 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
         const queue = op[PutForAt.queue];
         return queue === undefined ? this.revision : [this.revision, this.#othersIn(queue, op[PutForAt.key])];
       }
-      default:
+      case OpKind.put:
+      case OpKind.append:
+      case OpKind.transaction:
+      case OpKind.etcdTxn:
+      case OpKind.etcdGrant:
+      case OpKind.etcdRevoke:
+      case OpKind.compact:
         return this.revision;
     }
   }
