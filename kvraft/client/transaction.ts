@@ -1,4 +1,4 @@
-import { InvalidArgumentError, KeyMap, onAbort, type Runtime } from "../../runtime/index.js";
+import { InvalidArgumentError, KeyMap, onAbort, realClockOf, type Runtime } from "../../runtime/index.js";
 import {
   Field,
   keepsLease,
@@ -33,6 +33,8 @@ import { fromJson, ownOf, putOf, toJson, type Lifetime } from "./values.js";
 /**
  * The handle that a transaction's function reads and writes through. Reads see one revision of the store, plus the
  * transaction's own writes. Writes are buffered until the function returns, and then commit atomically.
+ * If it returns while reads are pending, the commit waits for them and for the writes that directly follow. Any later
+ * write throws.
  */
 export interface Transaction {
   /** Returns the key's value, or `""` if the key does not exist. */
@@ -65,7 +67,9 @@ export interface TransactionHost {
   /** Reads one page of a range at revision `at`, or at the latest revision if `at` is 0. */
   readonly list: (span: Span, limit: number, keysOnly: boolean, at: number) => Promise<ListResult | Compacted>;
   readonly newLease: () => number;
-  readonly runtime: Pick<Runtime, "warn">;
+  readonly runtime: Runtime;
+  /** Called if the function has returned while reads were pending. */
+  readonly onMissingAwait: () => void;
   /** Tries to commit. Resolves to false if a key that the attempt read has changed. */
   readonly commit: (conditions: readonly (Condition | RangeCondition)[], ops: readonly SimpleOp[]) => Promise<boolean>;
   /** Called instead of `commit` for a read-only transaction, with the revision that it read, or 0 if it read nothing. */
@@ -87,7 +91,7 @@ export async function transact<T>(body: (tx: Transaction) => T | Promise<T>, hos
       host.order.enterBody();
       try {
         // The body may wait forever for something other than the store.
-        result = await unlessAborted(host.signal, () => body(attempt));
+        result = await unlessAborted(host.signal, () => attempt.run(body));
       } catch (error) {
         if (!attempt.hasConflict) throw error;
       }
@@ -108,6 +112,11 @@ function unlessAborted<T>(signal: AbortSignal | undefined, work: () => T | Promi
   });
 }
 
+/** Resolves once all microtasks have run, also those that others add. Fake timers do not hold it up. */
+function afterMicrotasks({ clock }: Runtime): Promise<void> {
+  return realClockOf(clock).sleep(0);
+}
+
 class Attempt implements Transaction {
   readonly #host: TransactionHost;
   /** The revision that all reads see. Undefined until the first read returns. */
@@ -118,6 +127,9 @@ class Attempt implements Transaction {
   readonly #ranges = new KeyMap<RangeCondition>();
   /** The buffered writes by key. The last write to a key wins. */
   readonly #writes = new KeyMap<SimpleOp>();
+  #pendingReads = 0;
+  /** Called when the last pending read has ended. It is set only once the function has returned before its reads. */
+  #onReadsEnded: (() => void) | undefined;
   #isOver = false;
   /**
    * Whether a read could not see this attempt's revision. The body must then run again, even if it caught or wrapped the
@@ -127,6 +139,31 @@ class Attempt implements Transaction {
 
   constructor(host: TransactionHost) {
     this.#host = host;
+    // Like those of the Clerk, these methods work wherever they are passed.
+    this.get = this.get.bind(this);
+    this.getJSON = this.getJSON.bind(this);
+    this.entry = this.entry.bind(this);
+    this.list = this.list.bind(this);
+    this.put = this.put.bind(this);
+    this.putJSON = this.putJSON.bind(this);
+    this.delete = this.delete.bind(this);
+  }
+
+  /** Runs the function, and ends the attempt. So each write is either part of the commit, or throws. */
+  async run<T>(body: (tx: Transaction) => T | Promise<T>): Promise<T> {
+    const result = await body(this);
+    if (this.#pendingReads > 0) this.#host.onMissingAwait();
+    // As in IndexedDB, the transaction stays open for the code that directly follows a read, which may read again.
+    while (this.#pendingReads > 0) {
+      await new Promise<void>((resolve) => (this.#onReadsEnded = resolve));
+      await afterMicrotasks(this.#host.runtime);
+    }
+    this.end();
+    return result;
+  }
+
+  #endRead(): void {
+    if (--this.#pendingReads === 0) this.#onReadsEnded?.();
   }
 
   /** Makes all further reads and writes of this attempt throw. */
@@ -142,20 +179,25 @@ class Attempt implements Transaction {
 
   async get(key: string, ...surplus: unknown[]): Promise<string> {
     checkOnlyKey("tx.get", key, surplus);
-    const value = this.#writes.has(key) ? this.#buffered(key) : (await this.entry(key))?.value;
+    const value = this.#writes.has(key) ? await this.#buffered(key) : (await this.entry(key))?.value;
     return value === undefined ? "" : textOf("get", key, value);
   }
 
   async getJSON<T>(key: string, ...surplus: unknown[]): Promise<T | null> {
     checkOnlyKey("tx.getJSON", key, surplus);
-    const value = this.#writes.has(key) ? this.#buffered(key) : (await this.entry(key))?.value;
+    const value = this.#writes.has(key) ? await this.#buffered(key) : (await this.entry(key))?.value;
     return value === undefined ? null : (fromJson("tx.getJSON", key, value) as T);
   }
 
   /** Returns the value of a key's buffered write, or undefined for a delete. */
-  #buffered(key: string): Value | undefined {
+  async #buffered(key: string): Promise<Value | undefined> {
     this.#check(key);
     const written = this.#writes.get(key);
+    // This read stays pending for two microtasks, because `run` takes one to notice that the function has returned.
+    this.#pendingReads++;
+    await Promise.resolve();
+    await Promise.resolve();
+    this.#endRead();
     return written?.[0] === OpKind.put ? written[PutAt.value] : undefined;
   }
 
@@ -231,12 +273,23 @@ class Attempt implements Transaction {
     query: (at: number) => Promise<T | Compacted>,
   ): Promise<T> {
     const send = (): Promise<T | Compacted> => this.#host.order.read(key, isPrefix, query(this.#revision ?? 0));
-    let found = this.#unlessCompacted<T>(await send());
-    // Among concurrent first reads, the first result fixes the revision. A read that saw another revision is repeated.
-    if (found[0] !== (this.#revision ??= found[0])) found = this.#unlessCompacted<T>(await send());
-    if (found[0] !== this.#revision)
-      throw this.#conflict("the first read saw the empty store, whose revision cannot be read again");
-    return found;
+    this.#pendingReads++;
+    try {
+      let found = this.#unlessCompacted<T>(await send());
+      // Among concurrent first reads, the first result fixes the revision. A read that saw another revision is repeated.
+      if (found[0] !== (this.#revision ??= found[0])) found = this.#unlessCompacted<T>(await send());
+      if (found[0] !== this.#revision)
+        throw this.#conflict("the first read saw the empty store, whose revision cannot be read again");
+      return found;
+    } catch (error) {
+      // If the function has returned, nothing awaits this read, and its error would be an unhandled rejection. The
+      // transaction itself repeats after a conflict and reports a timeout, so the read is left pending.
+      const isAbandoned = this.#onReadsEnded !== undefined && (this.hasConflict || this.#host.signal?.aborted === true);
+      if (isAbandoned) return new Promise(() => {});
+      throw error;
+    } finally {
+      this.#endRead();
+    }
   }
 
   #unlessCompacted<T extends EntryResult | ListResult>(found: T | Compacted): T {

@@ -16,15 +16,21 @@ export interface Transactor {
   readonly client: StoreClient;
   readonly contention: Contention;
   readonly newLease: () => number;
+  hasWarnedOfAwait?: true;
 }
+
+const MISSING_AWAIT =
+  "a transaction's function has returned while reads of tx were pending, so its commit waits for them. " +
+  "Await each read; instead of items.forEach(async ...), write await Promise.all(items.map(async ...))";
 
 /** `name` is the call's name in error messages. */
 export function runTransaction<T>(
-  { client, contention, newLease }: Transactor,
+  transactor: Transactor,
   name: string,
   body: (tx: Transaction) => T | Promise<T>,
   options: KvCallOptions,
 ): Promise<T> {
+  const { client, contention, newLease } = transactor;
   const { clock } = contention.store.runtime;
   const attempts = async (callOptions: CallOptions): Promise<T> => {
     const order = new TransactionOrder(clock, (onBlocking) => client.claim(onBlocking));
@@ -53,6 +59,10 @@ export function runTransaction<T>(
       },
       newLease,
       runtime: contention.store.runtime,
+      onMissingAwait: () => {
+        if (!transactor.hasWarnedOfAwait) contention.store.runtime.warn?.(MISSING_AWAIT);
+        transactor.hasWarnedOfAwait = true;
+      },
       commit: async (conditions, ops) => {
         const op = [OpKind.transaction, conditions, ops, []] as const;
         checkBytes(op);
