@@ -42,6 +42,20 @@ function aborted(what: string, signal: AbortSignal): LimitError {
   return (maybeApplied) => new AbortError(`${what} was aborted`, maybeApplied, signal.reason);
 }
 
+/**
+ * Returns a promise that rejects with `reason`; resolve a call's promise with it. A timeout or an abort gets a new
+ * stack, which names the async functions that wait for the call, instead of the timer or listener that has made it.
+ */
+export async function rejectAtCaller(reason: unknown): Promise<never> {
+  if (reason instanceof TimeoutError || reason instanceof AbortError) {
+    // The call's promise subscribes to this one in the next microtask. Only then can V8 follow the chain to the caller.
+    await Promise.resolve();
+    await Promise.resolve();
+    Error.captureStackTrace?.(reason, rejectAtCaller);
+  }
+  throw reason;
+}
+
 /** Returns the error for a call that must not start: its timeout is invalid or 0, or its signal is invalid or aborted. */
 export function refusal(what: string, options: CallOptions): Error | undefined {
   const { signal, timeoutMs } = options;
@@ -114,7 +128,7 @@ export function withDeadline<T>(
 ): Promise<T> {
   const { signal } = options;
   return new Promise((resolve, reject) => {
-    const onCancel = (limit: LimitError): void => reject(errorOf(limit));
+    const onCancel = (limit: LimitError): void => resolve(rejectAtCaller(errorOf(limit)));
     if (signal?.aborted) onCancel(aborted(what, signal));
     const release = signal?.aborted ? undefined : watchDeadline(clock, what, options, onCancel);
     void promise.then(resolve, reject).finally(release);

@@ -32,7 +32,16 @@ export {
 } from "./errors.js";
 export { HeapTooSmallError } from "./heap.js";
 export { guardHeap } from "./heap-guard.js";
-export { alarmIn, closeWithin, onAbort, refusal, withDeadline, watchDeadline, within } from "./deadlines.js";
+export {
+  alarmIn,
+  closeWithin,
+  onAbort,
+  refusal,
+  rejectAtCaller,
+  withDeadline,
+  watchDeadline,
+  within,
+} from "./deadlines.js";
 export { CALL_OPTIONS, checkIsOptions, checkOptions, checkSettingNames } from "./options.js";
 export { bisect, lowerBound } from "./bisect.js";
 export { getOrMake } from "./maps.js";

@@ -1,7 +1,7 @@
 // An async generator queues `return()` and `throw()` behind a pending `next()`, which may wait forever. A stream that is destroyed calls
 // one of them at just such a moment. So every public generator that can wait is wrapped here.
 
-import { onAbort, refusal } from "./deadlines.js";
+import { onAbort, refusal, rejectAtCaller } from "./deadlines.js";
 
 /** Makes `return` and `throw` call `interrupt` if a `next` is pending. That must make it fail, and it then resolves as done. */
 export function interruptible<T>(items: AsyncGenerator<T, void>, interrupt: () => void): AsyncGenerator<T, void> {
@@ -19,10 +19,11 @@ export function interruptible<T>(items: AsyncGenerator<T, void>, interrupt: () =
     pending--;
     return step;
   };
-  const onError = (error: unknown): IteratorResult<T, void> => {
+  const onError = (error: unknown): IteratorResult<T, void> | Promise<never> => {
     pending--;
     if (isInterrupted) return { done: true, value: undefined };
-    throw error;
+    // Nested generators fill the ten frames of a stack by themselves.
+    return rejectAtCaller(error);
   };
   const methods: Pick<typeof items, "next" | "return" | "throw"> = {
     next() {

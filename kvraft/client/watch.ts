@@ -3,7 +3,15 @@
 // A watch always knows the next revision that it wants, so it can continue at any leader, by either means. A watch whose reader
 // falls behind leaves the stream, and subscribes again when its buffer is empty.
 
-import { AbortError, Internal, InvalidArgumentError, onAbort, Queue, type Runtime } from "../../runtime/index.js";
+import {
+  AbortError,
+  Internal,
+  InvalidArgumentError,
+  onAbort,
+  Queue,
+  rejectAtCaller,
+  type Runtime,
+} from "../../runtime/index.js";
 import { ClosedError, endEarly, type Call, type Client, type ServiceCallOptions } from "../../service/internal.js";
 import { query } from "./calls.js";
 import type { ClientStream, StreamListener } from "./client-stream.js";
@@ -195,7 +203,7 @@ class Watch implements StreamListener {
     }
     this.#removeAbortListener?.();
     if (this.#error instanceof ClosedError && !this.#isTooLate) return;
-    if (!this.#hasReturned) throw this.#error;
+    if (!this.#hasReturned) await rejectAtCaller(this.#error);
   }
 
   // ---- the buffer ---------------------------------------------------------------------------------------------------------

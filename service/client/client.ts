@@ -7,6 +7,7 @@ import {
   Internal,
   InvalidArgumentError,
   refusal,
+  rejectAtCaller,
   CALL_OPTIONS,
   checkOptions,
   realClockOf,
@@ -244,7 +245,8 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
         );
       }
       const call = this.#newCall(isCommand, copy === null ? what : decode(copy), bytes, options, resolve, reject);
-      if (options.signal !== undefined || options.timeoutMs !== undefined) this.#watchDeadline(call, name, options);
+      if (options.signal !== undefined || options.timeoutMs !== undefined)
+        this.#watchDeadline(call, name, options, resolve);
       if (this.#runtime.describeWaiting !== undefined) this.#listAsWaiting(call, name);
       if (this.#runtime[Internal.processRef] !== undefined) this.#keepProcessAlive(call, options);
       options.onBegin?.(call);
@@ -301,11 +303,12 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     };
   }
 
-  #watchDeadline(call: Call, name: string, options: CallOptions): void {
+  #watchDeadline(call: Call, name: string, options: CallOptions, resolve: (result: Promise<never>) => void): void {
     const lastReplies = () => this.#pool.lastReplies.describe(realClockOf(this.#clock).now());
-    call.release = watchDeadline(this.#clock, name, options, (error) =>
-      endEarly(call, (maybeApplied) => error(maybeApplied, call.carrier.lastReplies?.() ?? lastReplies())),
-    );
+    call.release = watchDeadline(this.#clock, name, options, (error) => {
+      call.reject = (reason) => resolve(rejectAtCaller(reason));
+      endEarly(call, (maybeApplied) => error(maybeApplied, call.carrier.lastReplies?.() ?? lastReplies()));
+    });
   }
 
   /** Keep-alives and long polls run in the background, and so do not count. */
