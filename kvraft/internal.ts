@@ -2,13 +2,14 @@
 
 export * from "./index.js";
 export { Clerks } from "./client/clerks.js";
-export { clerkBehind, facadeOf } from "./client/facade.js";
+export type { Call, CallFacts, Dispatch, Method } from "./client/call-table.js";
+export { withDefaultTimeout } from "./client/default-timeout.js";
+export { fakeTimeGate } from "./client/fake-time-gate.js";
 export { type LeaderOp, type Touched, touchedByQuery } from "./commands.js";
 export type { KvGuard } from "./server/lease-guard.js";
 export { DEFAULT_HISTORY_BYTES } from "./server/server.js";
 export { STREAM_TIMEOUT_MS } from "./server/stream-hub.js";
 export { ITEM_BYTES, offHeapBytesOf, Surcharge, surchargeOf } from "./store/items.js";
-export { closeOptionsOf } from "./client/arguments.js";
 export { isRefusal, JOBS } from "./commands.js";
 export { oldFormat } from "./store/old-format.js";
 export { highestNumberOf, rebasedSnapshot } from "./store/rebase.js";

@@ -1,4 +1,4 @@
-import { Clerks, facadeOf, type Clerk } from "../kvraft/internal.js";
+import { Clerks, withDefaultTimeout, type Clerk } from "../kvraft/internal.js";
 import {
   CALL_OPTIONS,
   checkIsOptions,
@@ -204,7 +204,7 @@ export class KvClient implements AsyncDisposable {
 
   /** Creates another Clerk on the same connections. Its calls are not ordered with those of other Clerks. */
   makeClerk(): Clerk {
-    return facadeOf(this.#clerks.make(), this.#timeoutMs);
+    return withDefaultTimeout(this.#clerks.make(), this.#timeoutMs);
   }
 
   /**

@@ -1,6 +1,13 @@
 // `openStore` runs a cluster of one node without a port, and returns a Clerk that owns the node.
 
-import { facadeOf, KV_SERVICE, KVClerk, type Clerk, type KVServer } from "../kvraft/internal.js";
+import {
+  fakeTimeGate,
+  KV_SERVICE,
+  KVClerk,
+  withDefaultTimeout,
+  type Clerk,
+  type KVServer,
+} from "../kvraft/internal.js";
 import {
   checkOptions,
   followingRuntime,
@@ -36,16 +43,13 @@ const LIMITS = [
   "maxRaftState",
   "maxClusterVersion",
 ] as const;
-const NODE_OPTIONS: readonly (keyof StoreOptions)[] = ["dataDir", "engine", ...LIMITS, "logger", "runtime", "disk"];
+/** The options that mean the same as in `startNode`. */
+const COMMON_OPTIONS = ["engine", ...LIMITS, "logger", "runtime", "disk"] as const;
+const NODE_OPTIONS = ["dataDir", ...COMMON_OPTIONS] as const;
 export const STORE_OPTIONS: readonly (keyof StoreOptions)[] = [...NODE_OPTIONS, "timeoutMs", "shared"];
 
 /** The options of `openStore`. All but `dataDir`, `shared` and `timeoutMs` mean the same as in `startNode`. */
-export interface StoreOptions
-  extends
-    DefaultTimeout,
-    Pick<NodeOptions, "maxValueBytes" | "maxStateBytes" | "maxKeys" | "maxHistoryBytes" | "maxWatches">,
-    Pick<NodeOptions, "maxMemoryBytes" | "ttlIgnoresDowntime">,
-    Pick<NodeOptions, "engine" | "maxRaftState" | "maxClusterVersion" | "logger" | "runtime" | "disk"> {
+export interface StoreOptions extends DefaultTimeout, Pick<NodeOptions, (typeof COMMON_OPTIONS)[number]> {
   /** The directory of a durable store. It is created if it is missing. Without it, the store is in memory. */
   readonly dataDir?: string | undefined;
   /**
@@ -101,7 +105,9 @@ export async function openStore(options: WithUnits<StoreOptions> = {}): Promise<
   await node.start({ hasPort: false });
   // The election starts with a timer. Once that has fired, the first call finds a leader and needs no retry.
   await runtime.clock.sleep(0);
-  const clerk = facadeOf(owningClerk(node, runtime), timeoutMs, runtime.clock[Internal.fake]);
+  const clerk = withDefaultTimeout(owningClerk(node, runtime), timeoutMs);
+  const fake = runtime.clock[Internal.fake];
+  if (fake !== undefined) KVClerk.intercept(clerk, fakeTimeGate(fake));
   return Object.assign(clerk, { backup: node.backup.bind(node) });
 }
 
@@ -126,7 +132,7 @@ async function openSharedStore(options: WithUnits<StoreOptions>, timeoutMs: numb
   const limits = Object.fromEntries(LIMITS.map((name) => [name, String(config[name] ?? "the default")]));
   const warn = logger && ((message: string): void => logger.warn({ dir: dataDir }, message));
   const { clerk, backup } = await openShared({ dataDir: config.dataDir, node, limits, warn, isCommand: false });
-  return Object.assign(facadeOf(clerk, timeoutMs), { backup });
+  return Object.assign(withDefaultTimeout(clerk, timeoutMs), { backup });
 }
 
 function checkStoreOptions(options: WithUnits<StoreOptions>): void {

@@ -1,6 +1,6 @@
 // Every `openStore` uses these functions on its node, whether it shares the directory or not.
 
-import { closeOptionsOf, remainingOf, StoppedError, type KVClerk } from "../kvraft/internal.js";
+import { KVClerk, remainingOf, StoppedError, type Call, type Dispatch } from "../kvraft/internal.js";
 import type { ClientEnd } from "../labrpc/internal.js";
 import { HeapTooSmallError, type CallOptions, type Clock, type Runtime } from "../runtime/index.js";
 import type { NodeOptions } from "./parts/node-options.js";
@@ -25,21 +25,19 @@ export function storeNodeOptions(given: Readonly<Record<string, unknown>>, runti
 
 /** Makes a clerk call `stop` once, after it has closed, even if its pending calls do not finish in time. */
 export function stopAfterClosing(clerk: KVClerk, clock: Clock, stop: (limits: CallOptions) => Promise<void>): void {
-  const close = clerk.close.bind(clerk);
-  const dispose = clerk[Symbol.asyncDispose].bind(clerk);
   let stopping: Promise<void> | undefined;
-  clerk.close = async (passed?: CallOptions, ...surplus: unknown[]) => {
-    const options = closeOptionsOf(passed, surplus) ?? {};
+  const closeAndStop = async (call: Call, next: Dispatch): Promise<void> => {
+    const [options = {}] = call.name === "close" ? (call.args as [CallOptions?]) : [];
     const beganAt = clock.now();
     let timeLeft: CallOptions = { timeoutMs: 0 };
     try {
-      await close(options).catch(ignoreStopped);
+      await (next(call) as Promise<void>).catch(ignoreStopped);
       timeLeft = remainingOf(clock, beganAt, options);
     } finally {
       await (stopping ??= stop(timeLeft));
     }
   };
-  clerk[Symbol.asyncDispose] = () => dispose().finally(() => (stopping ??= stop({})));
+  KVClerk.intercept(clerk, (call, next) => (call.facts.closes ? closeAndStop(call, next) : next(call)));
 }
 
 /** A store that has failed cannot end the clerk's session, which is no reason for `close` to fail. */

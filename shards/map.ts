@@ -5,7 +5,7 @@
 // based on, so movers and controllers need no lock.
 
 import type { CallOptions } from "../runtime/index.js";
-import { clerkBehind, KVClerk } from "../kvraft/internal.js";
+import { KVClerk } from "../kvraft/internal.js";
 import type { Clerk, Comparison, Entry, KvCallOptions, Transaction, TxnOp } from "../kvraft/internal.js";
 import { withoutIdentity, type ShardConfig, type ShardGroup } from "./config.js";
 import { NotShardedError } from "./errors.js";
@@ -174,9 +174,14 @@ export function stateOf(entries: readonly Pick<Entry, "key" | "value">[], revisi
 }
 
 /** A `Clerk` of the store with the shard map. A program's own wrapper of a clerk need not have the calls that came after 0.2.0. */
-export interface MapClerk extends Omit<Clerk, "touch" | "follow" | "transaction"> {
+export interface MapClerk
+  extends
+    Pick<Clerk, "get" | "getJSON" | "read" | "entry" | "list" | "scan" | "watch" | "observe">,
+    Pick<Clerk, "put" | "putJSON" | "putIf" | "append" | "increment" | "delete" | "deleteRange" | "compare">,
+    Pick<Clerk, "lease" | "lock" | "tryLock" | "withLock" | "semaphore" | "elect" | "every">,
+    Pick<Clerk, "close" | typeof Symbol.asyncDispose> {
   transaction<T>(
-    body: (tx: Omit<Transaction, "getJSON" | "putJSON">) => T | Promise<T>,
+    body: (tx: Pick<Transaction, "get" | "entry" | "list" | "put" | "delete">) => T | Promise<T>,
     options?: KvCallOptions,
   ): Promise<T>;
 }
@@ -205,8 +210,7 @@ export class ShardMap {
 
   /** Returns the cluster version of the store that holds the map, or 0 if it is below 3 or the clerk cannot tell. */
   async clusterVersion(options: CallOptions): Promise<number> {
-    const clerk = clerkBehind(this.clerk);
-    return clerk instanceof KVClerk ? KVClerk.clusterVersion(clerk, STATE, options) : 0;
+    return await KVClerk.clusterVersion(this.clerk, STATE, options);
   }
 
   async configAt(number: number, options: CallOptions): Promise<ShardConfig | undefined> {

@@ -1,15 +1,10 @@
 // Observes the methods of a Clerk. The page shows the calls, and `chaos` learns from them when and for how long a fault hurts.
 
 import { DEFAULT_TTL_MS, KVClerk, type Changes, type HeldLock, type Lock } from "../kvraft/internal.js";
-import { hashString, Internal, type KvraftError } from "../runtime/index.js";
+import type { Call, CallFacts, Dispatch, Method } from "../kvraft/internal.js";
+import { hashString, Internal, rejectAtCaller, type KvraftError } from "../runtime/index.js";
 import { describeData, type RunRecorder, type SimRuntime } from "../sim/internal.js";
 
-type Method = (...args: unknown[]) => unknown;
-
-const RETURNS_LOCK = new Set(["lock", "tryLock", "semaphore", "elect"]);
-/** These call a function while they hold a lock. */
-const RUNS_LOCKED = new Set(["withLock", "every"]);
-const WATCHES = new Set(["watch", "follow"]);
 /** A program that computes its timeouts has ever new ones. */
 const MAX_DEADLINES = 8;
 const MAX_SHOWN_LENGTH = 120;
@@ -53,14 +48,8 @@ export class CallObserver {
     return [...this.#locks].some(({ signal }) => !signal.aborted);
   }
 
-  /** Wraps every method of the Clerk, so that a new call cannot be left out. */
   attach(clerk: KVClerk): void {
-    const methods = clerk as unknown as Record<string, Method>;
-    for (const name of Object.getOwnPropertyNames(KVClerk.prototype)) {
-      if (name === "constructor") continue;
-      const method = (methods[name] as Method).bind(clerk);
-      methods[name] = (...args) => this.#call(name, method, args);
-    }
+    KVClerk.intercept(clerk, (call, next) => (call.name === Symbol.asyncDispose ? next(call) : this.#call(call, next)));
   }
 
   /** Notes the start of an HTTP request of the same process. Only the first call of the returned function counts. */
@@ -77,13 +66,16 @@ export class CallObserver {
     for (const call of [...this.#inFlight.keys(), ...this.#watches]) this.#recordEnd(call, "info", "");
   }
 
-  #call(name: string, method: Method, args: unknown[]): unknown {
+  #call(made: Call, next: Dispatch): unknown {
+    const { facts, args } = made;
+    const name = String(made.name);
     const { counts } = this.#context;
     this.onCall?.();
-    this.#noteArguments(name, args);
-    const returned = method(...(RUNS_LOCKED.has(name) ? args.map((each) => this.#asLocked(each)) : args));
-    const call = this.#recordStart(name, args);
-    if (call !== undefined && WATCHES.has(name)) return this.#observeWatch(returned as AsyncIterable<Changes>, call);
+    this.#noteArguments(name, facts, args);
+    const returned = next(facts.lock === "runs" ? { ...made, args: args.map((each) => this.#asLocked(each)) } : made);
+    const call = this.#recordStart(name, facts, args);
+    if (call !== undefined && facts.yields !== undefined)
+      return this.#observeWatch(returned as AsyncIterable<Changes>, call);
     if (!(returned instanceof Promise)) {
       if (call !== undefined) this.#recordEnd(call, "ok", "");
       return returned;
@@ -93,14 +85,17 @@ export class CallObserver {
     return returned.then(
       (result: unknown) => {
         counts.successfulCalls++;
-        if (call !== undefined) this.#recordEnd(call, "ok", describeResult(name, result));
-        if (RETURNS_LOCK.has(name) && result !== null) this.#holdUntilRelease(result as Lock);
+        if (call !== undefined) this.#recordEnd(call, "ok", describeResult(made, result));
+        if (facts.lock === "returns" && result !== null) this.#holdUntilRelease(result as Lock);
         return result;
       },
       (error: Partial<KvraftError> | undefined) => {
         if (call !== undefined)
           this.#recordEnd(call, error?.maybeApplied ? "info" : "fail", String((error?.code as unknown) ?? ""));
-        throw error;
+        // The error may come from the program's own function, whose stack must stay.
+        if (facts.isComposite) throw error;
+        // The history also waits for each request, and V8 follows no promise that has two subscribers.
+        return rejectAtCaller(error);
       },
     );
   }
@@ -131,9 +126,8 @@ export class CallObserver {
     return watch;
   }
 
-  #noteArguments(name: string, args: readonly unknown[]): void {
-    let ttlMs: unknown =
-      RETURNS_LOCK.has(name) || RUNS_LOCKED.has(name) || name === "lease" ? DEFAULT_TTL_MS : undefined;
+  #noteArguments(name: string, facts: CallFacts, args: readonly unknown[]): void {
+    let ttlMs: unknown = facts.lock !== undefined || name === "lease" ? DEFAULT_TTL_MS : undefined;
     for (const argument of args) {
       // Two runs must count as different even if they differ only in what they write.
       if (typeof argument === "string") this.#context.runtime.note(hashString(argument));
@@ -172,14 +166,14 @@ export class CallObserver {
     this.onLock?.();
   }
 
-  #recordStart(name: string, args: readonly unknown[]): number | undefined {
+  #recordStart(name: string, facts: CallFacts, args: readonly unknown[]): number | undefined {
     const { recorder } = this.#context;
     if (recorder === undefined) return undefined;
     const [key, value] = args;
     const isValue = name.startsWith("put") || typeof value === "string" || typeof value === "number";
     const argument = isValue ? describe(value) : "";
     const call = recorder.call(this.#actor, name, typeof key === "string" ? key : "", argument);
-    if (WATCHES.has(name)) this.#watches.add(call);
+    if (facts.yields !== undefined) this.#watches.add(call);
     else this.#inFlight.set(call, typeof key === "string" ? `${name} ${describe(key)}` : name);
     return call;
   }
@@ -211,9 +205,9 @@ function addDeadline(deadlines: Set<number>, ms: unknown): void {
   if (typeof ms === "number" && ms > 0 && deadlines.size < MAX_DEADLINES) deadlines.add(ms);
 }
 
-function describeResult(name: string, result: unknown): string {
+function describeResult({ name, facts }: Call, result: unknown): string {
   if (result === undefined || name === "lease") return "";
-  return RETURNS_LOCK.has(name) && result !== null ? `token ${(result as HeldLock).token}` : describe(result);
+  return facts.lock === "returns" && result !== null ? `token ${(result as HeldLock).token}` : describe(result);
 }
 
 function describeChanges({ revision, changes }: Changes): string {

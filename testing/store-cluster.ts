@@ -340,7 +340,7 @@ export class StoreCluster implements SimulatedCluster {
   }
 
   #makeClerk(member: Member, calls: CallObserver, servers: readonly ClientEnd[], runtime: Runtime): Clerk {
-    const clerk = new KVClerk({ name: KV_SERVICE, servers, runtime });
+    const clerk = new KVClerk({ name: KV_SERVICE, servers, runtime: { ...runtime, warn: this.#context.warn } });
     this.#context.history.attach(KVClerk.clientOf(clerk));
     calls.attach(clerk);
     this.#observers.set(member, calls);

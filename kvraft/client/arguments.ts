@@ -1,6 +1,6 @@
 import { CALL_OPTIONS, checkOptions, InvalidArgumentError, isCount, mustBe, utf8Length } from "../../runtime/index.js";
 import { isText, MAX_TRANSACTION_BYTES, type WriteOp } from "../commands.js";
-import { checkSurplus, isArrayCallback } from "../surplus-arguments.js";
+import { checkSurplus } from "../surplus-arguments.js";
 
 // The clerk validates arguments before sending them, because one invalid call would fail its whole batch.
 
@@ -73,22 +73,13 @@ export function checkArguments(
   checkCallback("onRevision", (options as { onRevision?: unknown }).onRevision);
 }
 
-/** Checks the arguments of a call that takes one key or name, and returns its options. Such a call may serve as an array's callback. */
-export function optionsAfter<T>(
-  call: string,
-  key: string,
-  options: T | undefined,
-  known: readonly string[],
-  surplus: readonly unknown[],
-): T | undefined {
-  if (isArrayCallback(key, options, surplus[0])) return undefined;
-  checkArguments(call, options ?? undefined, known, surplus);
-  return options ?? undefined;
+export function isSignalName(argument: unknown): boolean {
+  return typeof argument === "string" && /^SIG[A-Z0-9]+$/.test(argument);
 }
 
 /** Checks the arguments of a `close`, and returns its options. It may serve as a process's signal handler, which gets a name and a number. */
 export function closeOptionsOf<T>(options: T | undefined, surplus: readonly unknown[]): T | undefined {
-  if (typeof options === "string" && /^SIG[A-Z0-9]+$/.test(options)) return undefined;
+  if (isSignalName(options)) return undefined;
   checkArguments("close", options, Known.call, surplus);
   return options;
 }

@@ -2,7 +2,7 @@
 //
 // It validates arguments, encodes each call as a command or query (commands.ts), and decodes the result. The service `Client`
 // does the batching, retries, sessions and leader discovery. Ranges, transactions, leases, locks, watches and jobs have their own
-// files. Each method collects the arguments after its last parameter in `surplus`, in order to refuse them.
+// files. A program reaches these methods through the interceptors of call-table.ts, which have checked the options.
 
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { checkOptions, forkRandom, InvalidArgumentError, isCount, mustBe } from "../../runtime/index.js";
@@ -18,9 +18,9 @@ import { KV_SERVICE } from "../service-name.js";
 import { sumOf } from "../store/refusals.js";
 import { PROBE_VERSION_AT } from "../stream-protocol.js";
 import { checkSurplus } from "../surplus-arguments.js";
-import { checkArguments, checkCount, checkFlag, checkKey, checkValue, closeOptionsOf } from "./arguments.js";
-import { Known, optionsAfter, refuseListener, refuseWork, sizeOf } from "./arguments.js";
+import { checkCount, checkFlag, checkKey, checkValue, Known, sizeOf } from "./arguments.js";
 import type { IncrementOptions, KvCallOptions, ListOptions, PutOptions } from "./call-options.js";
+import { checkCall, methodsOf, type Dispatch, type Interceptor, type Method } from "./call-table.js";
 import { accepted, callOf, query, remainingOf, submit, textOf, type StoreClient } from "./calls.js";
 import { claimSuffix } from "./claims.js";
 import { ClientStreams } from "./client-streams.js";
@@ -37,7 +37,7 @@ import { observe, type Holder } from "./observe.js";
 import { list } from "./ranges.js";
 import { RenewedLeases } from "./renewed-leases.js";
 import { scan } from "./scan.js";
-import { traceCalls } from "./tracing.js";
+import { traceCall } from "./tracing.js";
 import type { Transaction } from "./transaction.js";
 import { runTransaction, type Transactor } from "./transactor.js";
 import { fromJson, lifetimeOf, ownOf, putOf, toJson } from "./values.js";
@@ -58,6 +58,16 @@ export class KVClerk implements Clerk {
   #cachedStore: (LockStore & LeaseStore) | undefined;
   #transactor: Transactor | undefined;
   #hasLocalLeases = false;
+  #cachedInternal: Clerk | undefined;
+  /** Runs a call that is checked. It looks the method up each time, so that a spy on the prototype sees the call. */
+  #intercepted: Dispatch = ({ name, args }) =>
+    ((Object.getPrototypeOf(this) as Clerk)[name] as Method).apply(this, args);
+
+  readonly #dispatch: Dispatch = (call) => {
+    const { tracer } = this.#runtime;
+    if (!tracer?.hasSubscribers) return checkCall(call, this.#intercepted);
+    return traceCall(tracer, call, (traced) => checkCall(traced, this.#intercepted));
+  };
 
   /** `batchers` and `streams` are shared with other clerks. If they are omitted, the clerk creates its own. */
   constructor(options: ClientOptions, batchers?: BatcherPool, streams?: ClientStreams) {
@@ -69,10 +79,19 @@ export class KVClerk implements Clerk {
       streams ?? new ClientStreams(this.#client as never, this.#runtime),
       this.#runtime,
     );
+    Object.assign(this, methodsOf(this.#dispatch, false));
   }
 
-  static {
-    traceCalls(this.prototype, (clerk) => clerk.#runtime.tracer);
+  /** Adds an interceptor to a clerk of this class. It sees each call before those that were added earlier. */
+  static intercept(clerk: Clerk, interceptor: Interceptor): void {
+    const own = clerk as KVClerk;
+    const next = own.#intercepted;
+    own.#intercepted = (call) => interceptor(call, next);
+  }
+
+  /** The methods for the clerk's own locks and jobs. A program's spies and stubs do not affect them. */
+  get #internal(): Clerk {
+    return (this.#cachedInternal ??= methodsOf(this.#dispatch, true));
   }
 
   /** Aborts a clerk's locks and leases. It is static, so that it is no method of the clerks that programs hold. */
@@ -89,32 +108,33 @@ export class KVClerk implements Clerk {
     clerk.#hasLocalLeases = true;
   }
 
-  /** Returns the cluster version of the store that holds `prefix`, or 0 if it is below 3. */
-  static async clusterVersion(clerk: KVClerk, prefix: string, options: CallOptions): Promise<number> {
+  /** Returns the cluster version of the store that holds `prefix`, or 0 if it is below 3 or the clerk is a program's own. */
+  static async clusterVersion(clerk: object, prefix: string, options: CallOptions): Promise<number> {
+    if (!(#client in clerk)) return 0;
     const probe = await query(clerk.#client, [QueryKind.changes, prefix, 0], { ...options, name: "clusterVersion" });
     return probe[PROBE_VERSION_AT] ?? 0;
   }
 
-  async get(key: string, options?: KvCallOptions, ...surplus: unknown[]): Promise<string> {
-    const item = await this.#read("get", key, optionsAfter("get", key, options, Known.key, surplus));
+  async get(key: string, options?: KvCallOptions): Promise<string> {
+    const item = await this.#read("get", key, options);
     return item === null ? "" : textOf("get", key, item[ReadResultAt.value]);
   }
 
-  async getJSON<T>(key: string, options?: KvCallOptions, ...surplus: unknown[]): Promise<T | null> {
-    const item = await this.#read("getJSON", key, optionsAfter("getJSON", key, options, Known.key, surplus));
+  async getJSON<T>(key: string, options?: KvCallOptions): Promise<T | null> {
+    const item = await this.#read("getJSON", key, options);
     return item && (fromJson("getJSON", key, item[ReadResultAt.value]) as T);
   }
 
-  async put(key: string, value: Value, options?: PutOptions, ...surplus: unknown[]): Promise<void> {
-    await this.#put("put", key, value, options ?? undefined, surplus);
+  async put(key: string, value: Value, options?: PutOptions): Promise<void> {
+    await this.#put("put", key, value, options);
   }
 
-  async putJSON(key: string, value: unknown, options?: PutOptions, ...surplus: unknown[]): Promise<void> {
-    await this.#put("putJSON", key, toJson("putJSON", value, this.#runtime), options, surplus);
+  async putJSON(key: string, value: unknown, options?: PutOptions): Promise<void> {
+    await this.#put("putJSON", key, toJson("putJSON", value, this.#runtime), options);
   }
 
-  #put(name: string, key: string, value: Value, options: PutOptions | undefined, surplus: unknown[]): Promise<unknown> {
-    checkArguments(name, options, Known.put, surplus);
+  #put(name: string, key: string, value: Value, options: PutOptions | undefined): Promise<unknown> {
+    checkValue(value);
     const op = putOf(key, value, options, this.#newLease);
     const ttlMs = op[PutAt.ttlMs];
     if (ttlMs === undefined) return this.#write(name, op, options);
@@ -122,15 +142,14 @@ export class KVClerk implements Clerk {
     return this.#write(name, [OpKind.putFor, key, op[PutAt.value], op[PutAt.lease] as number, ttlMs], options);
   }
 
-  async append(key: string, value: string, options?: KvCallOptions, ...surplus: unknown[]): Promise<void> {
-    checkArguments("append", options ?? undefined, Known.key, surplus);
+  async append(key: string, value: string, options?: KvCallOptions): Promise<void> {
+    checkKey(value, "value");
     await this.#write("append", [OpKind.append, key, value], options);
   }
 
-  async increment(key: string, by = 1, options: IncrementOptions = {}, ...surplus: unknown[]): Promise<number> {
+  async increment(key: string, by = 1, options: IncrementOptions = {}): Promise<number> {
     const name = "increment";
     if (!Number.isSafeInteger(by)) throw mustBe("the amount of increment", "a safe integer", by);
-    checkArguments(name, options, Known.increment, surplus);
     const lifetime = lifetimeOf(name, { ttlMs: options.ttlMs }, this.#newLease);
     const { clock } = this.#runtime;
     const beganAt = clock.now();
@@ -149,19 +168,14 @@ export class KVClerk implements Clerk {
     return this.#transact(name, add, { ...remainingOf(clock, beganAt, options), onRevision: options.onRevision });
   }
 
-  async touch(key: string, ttlMs: number, options?: KvCallOptions, ...surplus: unknown[]): Promise<boolean> {
+  async touch(key: string, ttlMs: number, options?: KvCallOptions): Promise<boolean> {
     checkTtl(ttlMs);
-    checkArguments("touch", options ?? undefined, Known.key, surplus);
     const result = await this.#write("touch", [OpKind.touch, key, this.#newLease(), ttlMs], options);
     return result > 0;
   }
 
-  async read(
-    key: string,
-    options?: KvCallOptions,
-    ...surplus: unknown[]
-  ): Promise<{ value: string; version: number } | null> {
-    const item = await this.#read("read", key, optionsAfter("read", key, options, Known.key, surplus));
+  async read(key: string, options?: KvCallOptions): Promise<{ value: string; version: number } | null> {
+    const item = await this.#read("read", key, options);
     return item && { value: textOf("read", key, item[ReadResultAt.value]), version: item[ReadResultAt.version] };
   }
 
@@ -170,26 +184,24 @@ export class KVClerk implements Clerk {
     value: Value,
     version: number,
     options?: PutOptions,
-    ...surplus: unknown[]
   ): Promise<{ ok: boolean; version: number }> {
     if (!isCount(version)) {
       const message = `the version of putIf must be a non-negative integer (0 for an absent key), not ${String(version)}`;
       throw new InvalidArgumentError(message);
     }
-    checkArguments("putIf", options ?? undefined, Known.put, surplus);
+    checkValue(value);
     const lifetime = lifetimeOf("putIf", options ?? {}, this.#newLease);
     const [, result] = await this.#write("putIf", [OpKind.putIf, key, ownOf(value), version, ...lifetime], options);
     return { ok: result > 0, version: Math.abs(result) };
   }
 
-  async delete(key: string, passed?: KvCallOptions, ...surplus: unknown[]): Promise<boolean> {
-    const options = optionsAfter("delete", key, passed, Known.key, surplus);
+  async delete(key: string, options?: KvCallOptions): Promise<boolean> {
     const result = await this.#write("delete", [OpKind.delete, key], options);
     return result > 0;
   }
 
-  async entry(key: string, options?: KvCallOptions, ...surplus: unknown[]): Promise<Entry | null> {
-    return await this.#entry("entry", key, optionsAfter("entry", key, options, Known.key, surplus));
+  async entry(key: string, options?: KvCallOptions): Promise<Entry | null> {
+    return await this.#entry("entry", key, options);
   }
 
   async #entry(name: string, key: string, options?: KvCallOptions): Promise<Entry | null> {
@@ -202,33 +214,20 @@ export class KVClerk implements Clerk {
   async list(
     prefix: string,
     options: ListOptions = {},
-    ...surplus: unknown[]
   ): Promise<{ entries: Entry[]; revision: number; more: boolean }> {
-    checkArguments("list", options, Known.list, surplus);
     return await list(this.#client, this.#runtime.clock, prefix, options);
   }
 
-  scan(prefix: string, options: ListOptions = {}, ...surplus: unknown[]): AsyncIterable<Entry> {
-    checkArguments("scan", options, Known.list, surplus);
+  scan(prefix: string, options: ListOptions = {}): AsyncIterable<Entry> {
     return scan(this.#client, prefix, options);
   }
 
-  async deleteRange(
-    prefix: string,
-    options: KvCallOptions & { from?: string; before?: string } = {},
-    ...surplus: unknown[]
-  ): Promise<number> {
-    checkArguments("deleteRange", options, Known.deleteRange, surplus);
+  async deleteRange(prefix: string, options: KvCallOptions & { from?: string; before?: string } = {}): Promise<number> {
     return await deleteRange(this.#client, this.#runtime, prefix, options);
   }
 
-  async transaction<T>(
-    body: (tx: Transaction) => T | Promise<T>,
-    options: KvCallOptions = {},
-    ...surplus: unknown[]
-  ): Promise<T> {
+  async transaction<T>(body: (tx: Transaction) => T | Promise<T>, options: KvCallOptions = {}): Promise<T> {
     if (typeof body !== "function") throw mustBe("the body of a transaction", "a function", body);
-    checkArguments("transaction", options, Known.key, surplus);
     return await this.#transact("transaction", body, options);
   }
 
@@ -238,9 +237,9 @@ export class KVClerk implements Clerk {
       newLease: this.#newLease,
       contention: new Contention({
         runtime: this.#runtime,
-        lock: (lockName, passed) => this.lock(lockName, passed),
+        lock: (lockName, passed) => this.#internal.lock(lockName, passed),
         count: async (prefix, limit, callOptions) =>
-          (await this.list(prefix, { ...callOptions, limit, keysOnly: true })).entries.length,
+          (await this.#internal.list(prefix, { ...callOptions, limit, keysOnly: true })).entries.length,
       }),
     };
     return runTransaction(this.#transactor, name, body, options);
@@ -251,20 +250,16 @@ export class KVClerk implements Clerk {
     then: readonly TxnOp[],
     otherwise: readonly TxnOp[] = [],
     options: KvCallOptions = {},
-    ...surplus: unknown[]
   ): Promise<TxnResult> {
-    checkArguments("compare", options, Known.key, surplus);
     return await compare(this.#client, this.#newLease, [comparisons, then, otherwise], options);
   }
 
-  async lease(options: LeaseOptions = {}, ...surplus: unknown[]): Promise<Lease> {
-    checkArguments("lease", options, Known.openLease, surplus);
+  async lease(options: LeaseOptions = {}): Promise<Lease> {
     return await openLease(this.#store, options);
   }
 
-  async lock(name: string, options?: LockOptions, ...surplus: unknown[]): Promise<Lock> {
-    refuseWork("lock", options, surplus);
-    return await this.#acquire(name, "", optionsAfter("lock", name, options, Known.lease, surplus) ?? {});
+  async lock(name: string, options?: LockOptions): Promise<Lock> {
+    return await this.#acquire(name, "", options ?? {});
   }
 
   async withLock<T>(name: string, ...rest: unknown[]): Promise<T> {
@@ -276,22 +271,19 @@ export class KVClerk implements Clerk {
     return await runLocked(lock, (options as LockOptions).signal, work as (lock: HeldLock) => T);
   }
 
-  async tryLock(name: string, passed?: LockOptions & { value?: string }, ...surplus: unknown[]): Promise<Lock | null> {
-    refuseWork("tryLock", passed, surplus);
-    const { value = "", ...options } = optionsAfter("tryLock", name, passed, Known.tryLock, surplus) ?? {};
+  async tryLock(name: string, passed?: LockOptions & { value?: string }): Promise<Lock | null> {
+    const { value = "", ...options } = passed ?? {};
     return this.#queue(LOCKS, name).acquire(value, options, false);
   }
 
-  async semaphore(name: string, permits: number, options: LockOptions = {}, ...surplus: unknown[]): Promise<Lock> {
+  async semaphore(name: string, permits: number, options: LockOptions = {}): Promise<Lock> {
     if (!isCount(permits) || permits === 0) {
       throw new InvalidArgumentError(`permits must be a positive integer, not ${String(permits)}`);
     }
-    checkArguments("semaphore", options, Known.lease, surplus);
     return (await this.#queue(LOCKS, name, permits).acquire("", options, true)) as Lock;
   }
 
-  async elect(name: string, value = "", options: LockOptions = {}, ...surplus: unknown[]): Promise<Lock> {
-    checkArguments("elect", options, Known.lease, surplus);
+  async elect(name: string, value = "", options: LockOptions = {}): Promise<Lock> {
     return await this.#acquire(name, value, options);
   }
 
@@ -299,27 +291,23 @@ export class KVClerk implements Clerk {
     return this.#queue(LOCKS, name).acquire(value, options, true) as Promise<Lock>;
   }
 
-  observe(
-    name: string,
-    passed?: { readonly signal?: AbortSignal },
-    ...surplus: unknown[]
-  ): AsyncIterable<Holder | null> {
+  observe(name: string, passed?: { readonly signal?: AbortSignal }): AsyncIterable<Holder | null> {
     checkKey(name, "name");
-    const { signal } = optionsAfter("observe", name, passed, Known.observe, surplus) ?? {};
+    const { signal } = passed ?? {};
     return observe(this.#store, `${LOCKS}${name}/`, signal ? { signal } : {}, this.#watches.isClosed);
   }
 
-  every(
-    name: string,
-    periodMs: number,
-    job: (run: JobRun) => unknown,
-    options: EveryOptions = {},
-    ...surplus: unknown[]
-  ): Job {
-    checkArguments("every", options, Known.every, surplus);
+  every(name: string, periodMs: number, job: (run: JobRun) => unknown, options: EveryOptions = {}): Job {
     const queue = this.#queue(JOBS, name);
     const runtime = this.#runtime;
-    const store = { runtime, clerk: this, queue, name, prefix: `${JOBS}${name}/`, id: randomName(runtime.random) };
+    const store = {
+      runtime,
+      clerk: this.#internal,
+      queue,
+      name,
+      prefix: `${JOBS}${name}/`,
+      id: randomName(runtime.random),
+    };
     return new JobRunner(store, periodMs, job, options);
   }
 
@@ -339,17 +327,18 @@ export class KVClerk implements Clerk {
       },
       revoke: (lease, callOptions, route) => this.#client.submit([OpKind.revoke, lease], leaseCall(callOptions, route)),
       join: async (queue, key, value, lease, ttlMs, callOptions) => {
+        checkValue(value);
         const op = [OpKind.putFor, key, value, lease, ttlMs, queue] as const;
         const [created, ahead] = await this.#write("lock", op, callOptions);
         return { created, ahead };
       },
       renew: (lease, callOptions, route) =>
         query(this.#client, [QueryKind.renewLease, lease], { ...leaseCall(callOptions, route), isUrgent: true }),
-      delete: (key, callOptions) => this.delete(key, callOptions),
+      delete: (key, callOptions) => this.#internal.delete(key, callOptions),
       entries: (prefix, callOptions) => this.#all(prefix, callOptions),
-      watch: (watched, passed) => this.watch(watched, passed),
+      watch: (watched, passed) => this.#internal.watch(watched, passed),
       awaitPermit: (...args) => this.#watches.awaitPermit(...args),
-      list: (prefix, passed) => this.list(prefix, passed),
+      list: (prefix, passed) => this.#internal.list(prefix, passed),
       unique: (permits) => randomName(this.#runtime.random) + claimSuffix(this.#runtime, permits),
     });
   }
@@ -358,7 +347,7 @@ export class KVClerk implements Clerk {
   async #all(prefix: string, options: ListOptions): Promise<{ entries: Entry[]; revision: number }> {
     for (;;) {
       try {
-        return await this.list(prefix, options);
+        return await this.#internal.list(prefix, options);
       } catch (error) {
         if (!(error instanceof CompactedError)) throw error;
       }
@@ -367,25 +356,21 @@ export class KVClerk implements Clerk {
 
   readonly #newLease = (): number => newLeaseId(this.#runtime);
 
-  watch(prefix: string, passed?: WatchOptions, ...surplus: unknown[]): AsyncIterable<Changes> {
+  watch(prefix: string, options: WatchOptions = {}): AsyncIterable<Changes> {
     checkKey(prefix);
-    refuseListener("watch", passed, "changes");
-    const options = optionsAfter("watch", prefix, passed, Known.watch, surplus) ?? {};
     checkCount("from", options.from ?? 0);
     checkFlag("progress", options.progress ?? false);
     return this.#watches.watch(prefix, options);
   }
 
-  follow(prefix: string, passed?: FollowOptions, ...surplus: unknown[]): AsyncIterable<Followed> {
+  follow(prefix: string, passed?: FollowOptions): AsyncIterable<Followed> {
     checkKey(prefix);
-    refuseListener("follow", passed, "values");
-    const { coalesce, signal } = optionsAfter("follow", prefix, passed, Known.follow, surplus) ?? {};
+    const { coalesce, signal } = passed ?? {};
     checkFlag("coalesce", coalesce ?? false);
     return follow(this.#store, prefix, { coalesce, signal }, this.#watches.isClosed);
   }
 
-  async close(passed?: CallOptions, ...surplus: unknown[]): Promise<void> {
-    const options = closeOptionsOf(passed, surplus);
+  async close(options?: CallOptions): Promise<void> {
     this.#closeLeasesAndWatches();
     await this.#client.close(options);
   }
@@ -407,10 +392,8 @@ export class KVClerk implements Clerk {
   }
 
   async #write<const Op extends KeyWrite>(name: string, op: Op, options?: KvCallOptions): Promise<ResultOf<Op>> {
-    const [kind, key, value] = op;
+    const [, key] = op;
     checkKey(key);
-    if (kind === OpKind.append) checkKey(value, "value");
-    else if (op.length > 2 && kind !== OpKind.increment && kind !== OpKind.touch) checkValue(value);
     const result = accepted<ResultOf<Op>>(name, key, await submit(this.#client, op, callOf(name, options, key)));
     options?.onRevision?.(revisionIn(result));
     return result;

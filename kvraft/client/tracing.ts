@@ -1,30 +1,16 @@
 // Reports a clerk's calls to the runtime's tracer. While nothing listens, that costs a call one check.
 
 import type { CallTracer, TracedCall } from "../../runtime/index.js";
+import type { Call, Dispatch } from "./call-table.js";
 
-type Method = (...args: unknown[]) => unknown;
-
-/** These return an iterable, and each loop over it counts as one call. */
-const ITERATING = new Set(["scan", "watch", "observe", "follow"]);
-/** A job has no result to wait for. The calls that it makes are traced one by one. */
-const UNTRACED = new Set(["constructor", "every"]);
-
-/** Wraps every named method of a clerk's class, so that a new call cannot be left out. */
-export function traceCalls<T extends object>(prototype: T, tracerOf: (clerk: T) => CallTracer | undefined): void {
-  const methods = prototype as Record<string, Method>;
-  for (const name of Object.getOwnPropertyNames(prototype)) {
-    if (UNTRACED.has(name)) continue;
-    const method = methods[name] as Method;
-    const traced = function (this: T, ...args: unknown[]): unknown {
-      const tracer = tracerOf(this);
-      if (tracer === undefined || !tracer.hasSubscribers) return method.apply(this, args);
-      const [key] = args;
-      const call = { method: name, key: typeof key === "string" ? key : undefined };
-      if (ITERATING.has(name)) return tracedLoop(tracer, call, method.apply(this, args) as AsyncIterable<unknown>);
-      return tracer.tracePromise(() => method.apply(this, args) as Promise<unknown>, call);
-    };
-    methods[name] = Object.defineProperties(traced, { name: { value: name }, length: { value: method.length } });
-  }
+/** Each loop over an iterable counts as one call. A job has no result to wait for, so only its own calls are traced. */
+export function traceCall(tracer: CallTracer, call: Call, next: Dispatch): unknown {
+  const { name, facts, args } = call;
+  if (typeof name !== "string" || facts.returns === "job") return next(call);
+  const [key] = args;
+  const traced = { method: name, key: typeof key === "string" ? key : undefined };
+  if (facts.returns === "iterable") return tracedLoop(tracer, traced, next(call) as AsyncIterable<unknown>);
+  return tracer.tracePromise(() => next(call) as Promise<unknown>, traced);
 }
 
 /** Keeps the shape of `items`, so that a subscriber changes nothing for a program that calls a generator's `next` itself. */

@@ -22,9 +22,6 @@ import { Participant, type Handle } from "./participant.js";
 const OPEN_WAIT_MS = 2000;
 const WAITING_WARNING_MS = 30_000;
 
-/** The calls that also wait between their requests. The client itself keeps the process alive during a request. */
-const COMPOSITE_CALLS = ["lock", "withLock", "tryLock", "semaphore", "elect", "lease", "transaction"] as const;
-
 export interface SharedOptions extends Pick<Sharing, "node" | "limits" | "isCommand"> {
   readonly dataDir: string;
   readonly warn?: ((message: string) => void) | undefined;
@@ -147,14 +144,15 @@ function handleOf(
     if (error instanceof TimeoutError && ownerAtClose !== undefined) error.message += `; it waited for ${ownerAtClose}`;
     throw error;
   };
-  for (const name of COMPOSITE_CALLS) wrapResult(clerk, name, (result) => calls.during(result));
-  for (const name of ["close", Symbol.asyncDispose] as const) {
-    wrapResult(clerk, name, (result) => {
-      handle.isClosing = true;
-      // A listener of "beforeExit" may close the store each time. That must not revive the event loop forever.
-      return state.isClosed ? result : participant.processRef.during(result).catch(nameOwner);
-    });
-  }
+  KVClerk.intercept(clerk, (call, next) => {
+    const result = next(call) as Promise<unknown>;
+    // The client itself keeps the process alive only during a request.
+    if (call.facts.isComposite) return calls.during(result);
+    if (!call.facts.closes) return result;
+    handle.isClosing = true;
+    // A listener of "beforeExit" may close the store each time. That must not revive the event loop forever.
+    return state.isClosed ? result : participant.processRef.during(result).catch(nameOwner);
+  });
   const node = untilClosed(participant.endOf("node"), state);
   const route = {
     // The timers of this runtime keep the process alive while the backup waits.
@@ -164,9 +162,4 @@ function handleOf(
     fatalError: () => (state.isClosed ? new StoppedError("the store was closed before the backup completed") : null),
   };
   return { clerk, node, backup: (options) => onlineBackup(route, options) };
-}
-
-function wrapResult(clerk: KVClerk, name: keyof KVClerk, wrap: (result: Promise<unknown>) => Promise<unknown>): void {
-  const method = clerk[name].bind(clerk) as (...args: unknown[]) => Promise<unknown>;
-  Object.assign(clerk, { [name]: (...args: unknown[]) => wrap(method(...args)) });
 }

@@ -26,24 +26,6 @@ const others = (cluster: ServiceCluster<KVServer>, i: number): number[] =>
   cluster.nodes.map((_, j) => j).filter((j) => j !== i);
 
 describe("clerk: operations", () => {
-  test("does what the contract says", () =>
-    clerkStory(3, {}, async ({ clerk, cluster }) => {
-      expect(await clerk.get("x")).toBe("");
-      expect(await clerk.read("x")).toBeNull();
-      expect(await clerk.delete("x")).toBe(false);
-      expect(await clerk.putIf("x", "no", 1)).toEqual({ ok: false, version: 0 });
-      expect(await clerk.putIf("x", "a", 0)).toEqual({ ok: true, version: 1 });
-      expect(await clerk.putIf("x", "b", 0)).toEqual({ ok: false, version: 1 });
-      expect(await clerk.append("x", "b")).toBeUndefined();
-      expect(await clerk.put("y", "")).toBeUndefined();
-      expect(await clerk.read("x")).toEqual({ value: "ab", version: 2 });
-      expect(await clerk.read("y")).toEqual({ value: "", version: 1 });
-      expect(await clerk.get("y")).toBe("");
-      expect(await clerk.delete("x")).toBe(true);
-      expect(await clerk.get("x")).toBe("");
-      expect(cluster.node(await cluster.leader()).status()).toMatchObject({ keys: 1, revision: 4, sessions: 1 });
-    }));
-
   test("reads through the log give the same results", () =>
     clerkStory(3, { readMode: "log" }, async ({ clerk }) => {
       expect(await clerk.get("x")).toBe("");

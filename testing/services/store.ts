@@ -5,11 +5,11 @@ import * as session from "../../adapters/express-session.js";
 import * as keyv from "../../adapters/keyv.js";
 import * as unstorage from "../../adapters/unstorage.js";
 import * as main from "../../index.js";
-import { facadeOf, type Clerk } from "../../kvraft/internal.js";
+import { KVClerk, withDefaultTimeout, type Clerk } from "../../kvraft/internal.js";
 import { Internal, poll, type Runtime } from "../../runtime/index.js";
 import * as server from "../../server/index.js";
 import type { Endpoint } from "../network/index.js";
-import { refusingView, type Callable, type View } from "./view.js";
+import { refusingView, type View } from "./view.js";
 
 /** The simulated cluster, as one boot sees it. */
 export interface StoreAccess {
@@ -51,7 +51,12 @@ export function kvraftView(id: string, endpoint: Endpoint, access: StoreAccess):
       if (options?.dataDir !== undefined) refuse("a dataDir in openStore");
       const runtime = { ...access.runtime, [Internal.runningJobs]: new Map() };
       const store = await server.openStore(typeof options === "object" ? { ...options, runtime } : options);
-      return keptAliveUntilClosed(store, endpoint);
+      // As a real store or client does, this one keeps its process from exiting until it is closed.
+      endpoint.keepAlive(store, true);
+      KVClerk.intercept(store, (call, next) =>
+        call.facts.closes ? (next(call) as Promise<void>).finally(() => endpoint.keepAlive(store, false)) : next(call),
+      );
+      return store;
     },
   };
   return refusingView(endpoint, id, server, own, /Error$/);
@@ -67,10 +72,11 @@ function clientOf(endpoint: Endpoint, access: StoreAccess, args: readonly unknow
   const makeClerk = (): Clerk => {
     const clerk = access.makeClerk();
     clerks.push(clerk);
-    return facadeOf(clerk, timeoutMs);
+    return withDefaultTimeout(clerk, timeoutMs);
   };
   const close = async (): Promise<void> => {
     await Promise.all(clerks.map((clerk) => clerk[Symbol.asyncDispose]()));
+    endpoint.keepAlive(client, false);
   };
   const whyNot = (): string => (access.servers().some(Boolean) ? "" : "no server of the simulated cluster answers");
   const client = {
@@ -91,7 +97,8 @@ function clientOf(endpoint: Endpoint, access: StoreAccess, args: readonly unknow
     const advice = "a simulated client has Clerks, ready, status and close, so test that part against a real cluster";
     Object.defineProperty(client, name, { get: () => endpoint.refuse(`client.${name}`, "kvraft/server", advice) });
   }
-  return keptAliveUntilClosed(client, endpoint);
+  endpoint.keepAlive(client, true);
+  return client;
 }
 
 function sampleOf(state: { isLeader: boolean; term: number } | null, index: number): object {
@@ -103,14 +110,4 @@ function sampleOf(state: { isLeader: boolean; term: number } | null, index: numb
     status: kv && { id, groups: { kv } },
     error: kv ? null : "it does not answer",
   };
-}
-
-/** As a real client or store does, this one keeps its process from exiting. */
-function keptAliveUntilClosed<T extends object>(holder: T, endpoint: Endpoint): T {
-  endpoint.keepAlive(holder, true);
-  for (const name of ["close", Symbol.asyncDispose]) {
-    const close = (Reflect.get(holder, name) as Callable).bind(holder) as (...args: unknown[]) => Promise<void>;
-    Reflect.set(holder, name, (...args: unknown[]) => close(...args).finally(() => endpoint.keepAlive(holder, false)));
-  }
-  return holder;
 }

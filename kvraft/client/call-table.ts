@@ -1,0 +1,116 @@
+// All facts about each method of the Clerk, apart from its effect (clerk.ts). A new method does not compile without its row.
+//
+// A call passes a chain of interceptors before its method runs. Every Clerk traces it and checks its options. Whatever
+// creates a Clerk may add more, such as a default timeout. An interceptor decides by this table, and keeps no list of names.
+
+import { isArrayCallback } from "../surplus-arguments.js";
+import { checkArguments, isSignalName, Known, refuseListener, refuseWork } from "./arguments.js";
+import type { Clerk } from "./contract.js";
+
+export interface CallFacts {
+  /** The position of the options, which are the last parameter. If it is null, the method checks its own arguments. */
+  readonly optionsAt: number | null;
+  /** The names of its options. */
+  readonly known: readonly string[];
+  /** Default: a promise. */
+  readonly returns?: "iterable" | "job";
+  /** It waits for other programs, and so has no default timeout. */
+  readonly waits?: true;
+  /** It can be pending while none of its requests is in flight. */
+  readonly isComposite?: true;
+  /** It returns a lock, or runs a function under one. */
+  readonly lock?: "returns" | "runs";
+  /** If it reports changes of keys, the field of its items that programs usually read. */
+  readonly yields?: string;
+  readonly closes?: true;
+}
+
+const KEY = { optionsAt: 1, known: Known.key };
+const LOCK = { known: Known.lease, isComposite: true, lock: "returns" } as const;
+const STREAM = { optionsAt: 1, returns: "iterable", waits: true } as const;
+
+export const CALLS: Readonly<Record<keyof Clerk, CallFacts>> = {
+  get: KEY,
+  getJSON: KEY,
+  read: KEY,
+  entry: KEY,
+  delete: KEY,
+  list: { optionsAt: 1, known: Known.list },
+  scan: { optionsAt: 1, known: Known.list, returns: "iterable" },
+  put: { optionsAt: 2, known: Known.put },
+  putJSON: { optionsAt: 2, known: Known.put },
+  putIf: { optionsAt: 3, known: Known.put },
+  append: { optionsAt: 2, known: Known.key },
+  increment: { optionsAt: 2, known: Known.increment },
+  touch: { optionsAt: 2, known: Known.key },
+  deleteRange: { optionsAt: 1, known: Known.deleteRange },
+  transaction: { optionsAt: 1, known: Known.key, isComposite: true },
+  compare: { optionsAt: 3, known: Known.key },
+  lease: { optionsAt: 0, known: Known.openLease, isComposite: true },
+  tryLock: { ...LOCK, optionsAt: 1, known: Known.tryLock },
+  lock: { ...LOCK, optionsAt: 1, waits: true },
+  semaphore: { ...LOCK, optionsAt: 2, waits: true },
+  elect: { ...LOCK, optionsAt: 2, waits: true },
+  withLock: { ...LOCK, optionsAt: null, waits: true, lock: "runs" },
+  watch: { ...STREAM, known: Known.watch, yields: "changes" },
+  follow: { ...STREAM, known: Known.follow, yields: "values" },
+  observe: { ...STREAM, known: Known.observe },
+  every: { optionsAt: 3, known: Known.every, returns: "job", waits: true, lock: "runs" },
+  close: { optionsAt: 0, known: Known.call, closes: true },
+  [Symbol.asyncDispose]: { optionsAt: null, known: [], closes: true },
+};
+
+export interface Call {
+  readonly name: keyof Clerk;
+  readonly facts: CallFacts;
+  /** An interceptor may replace arguments. */
+  readonly args: unknown[];
+  /** Whether a lock, a job or another part of the Clerk makes the call, instead of the program. */
+  readonly isInternal: boolean;
+}
+
+export type Dispatch = (call: Call) => unknown;
+/** Returns the call's result, for which it usually passes the call on to `next`. */
+export type Interceptor = (call: Call, next: Dispatch) => unknown;
+export type Method = (...args: unknown[]) => unknown;
+
+/** Returns the methods of a Clerk. They ignore `this`, so a program can pass them anywhere. */
+export function methodsOf(dispatch: Dispatch, isInternal: boolean): Clerk {
+  const methods = (Reflect.ownKeys(CALLS) as (keyof Clerk)[]).map((name) => {
+    const facts = CALLS[name];
+    // A function takes its name from the property of an object literal.
+    const named = { [name]: (...args: unknown[]) => dispatch({ name, facts, args, isInternal }) };
+    return [name, named[name as string]];
+  });
+  return Object.fromEntries(methods) as Clerk;
+}
+
+/** Checks the names in a call's options, and that no argument follows them. The options are then an object or undefined. */
+export function checkCall(call: Call, next: Dispatch): unknown {
+  const { optionsAt, returns } = call.facts;
+  if (optionsAt === null || call.args.length <= optionsAt) return next(call);
+  try {
+    dropCallbackArguments(call);
+    checkFrom(optionsAt, call);
+  } catch (error) {
+    if (returns !== undefined) throw error;
+    return Promise.reject(error);
+  }
+  return next(call);
+}
+
+/** Drops what an array passes to its callback after the element, and what a process passes to a signal handler. */
+function dropCallbackArguments({ facts, args }: Call): void {
+  const [first, index, array] = args;
+  if (facts.closes && isSignalName(first)) args.length = 0;
+  else if (isArrayCallback(first, index, array)) args.length = 1;
+}
+
+function checkFrom(optionsAt: number, { name, facts, args }: Call): void {
+  if (args[optionsAt] === null) args[optionsAt] = undefined;
+  const options = args[optionsAt];
+  const surplus = args.slice(optionsAt + 1);
+  if (facts.lock === "returns") refuseWork(name as string, options, surplus);
+  if (facts.yields !== undefined) refuseListener(name as string, options, facts.yields);
+  checkArguments(name as string, options, facts.known, surplus);
+}

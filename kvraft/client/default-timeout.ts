@@ -1,0 +1,28 @@
+import type { CallOptions } from "../../runtime/index.js";
+import { KVClerk } from "./clerk.js";
+import type { Clerk } from "./contract.js";
+
+/** Limits the program's calls that have no timeout of their own. The calls that locks and jobs make stay unlimited. */
+export function withDefaultTimeout(clerk: Clerk, timeoutMs: number): Clerk {
+  if (timeoutMs === Infinity) return clerk;
+  KVClerk.intercept(clerk, (call, next) => {
+    const { optionsAt, waits } = call.facts;
+    if (call.isInternal || waits || optionsAt === null) return next(call);
+    const options = (call.args[optionsAt] ?? {}) as CallOptions;
+    if (options.timeoutMs === undefined) call.args[optionsAt] = { ...inheritedBy(options), ...options, timeoutMs };
+    return next(call);
+  });
+  return clerk;
+}
+
+/** Returns the options that a spread would drop: inherited values, and the getters of a class. */
+function inheritedBy(options: object): Record<string, unknown> {
+  const inherited: Record<string, unknown> = {};
+  for (let from = Reflect.getPrototypeOf(options); from !== null; from = Reflect.getPrototypeOf(from)) {
+    if (from === Object.prototype) break;
+    for (const [name, { enumerable, get }] of Object.entries(Object.getOwnPropertyDescriptors(from)))
+      if (name !== "__proto__" && (enumerable === true || get !== undefined))
+        inherited[name] = Reflect.get(options, name);
+  }
+  return inherited;
+}

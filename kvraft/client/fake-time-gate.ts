@@ -1,0 +1,68 @@
+import type { FakeTime } from "../../runtime/index.js";
+import type { Interceptor, Method } from "./call-table.js";
+
+/** Makes a program's calls wait until a store that follows fake timers has caught up with them. */
+export function fakeTimeGate(fake: FakeTime): Interceptor {
+  const gate = new Gate(fake);
+  return (call, dispatch) => {
+    if (call.isInternal) return dispatch(call);
+    const { returns, waits } = call.facts;
+    if (returns === "job") gate.admitJob(call.args);
+    const settled = gate.enter();
+    if (settled === undefined) return dispatch(call);
+    if (returns === undefined) return settled.then(() => dispatch(call));
+    // A watch or a job starts at once, and a scan waits before each step.
+    return waits ? dispatch(call) : after(settled, dispatch(call) as AsyncIterable<unknown>);
+  };
+}
+
+/** The position of the job among the arguments of `every`. */
+const JOB_AT = 2;
+
+/** Holds back a test's calls, in their order, while the store catches up with the fake time. Jobs pass, as part of catching up. */
+class Gate {
+  readonly #fake: FakeTime;
+  #runningJobs = 0;
+  /** The promise that the last held call awaits. */
+  #held: Promise<void> | undefined;
+
+  constructor(fake: FakeTime) {
+    this.#fake = fake;
+  }
+
+  /** Returns a promise if a new call has to wait. While a job runs, any call is taken for one of that job. */
+  enter(): Promise<void> | undefined {
+    if (this.#runningJobs > 0) return this.#fake.settled();
+    this.#fake.onCall();
+    const settled = this.#fake.settled();
+    if (settled !== undefined && settled !== this.#held) {
+      this.#held = settled;
+      void settled.then(() => this.#held === settled && (this.#held = undefined));
+    }
+    return this.#held;
+  }
+
+  /** Replaces the job in the arguments of `every` with one whose runs are counted. */
+  admitJob(args: unknown[]): void {
+    const job = args[JOB_AT];
+    if (typeof job !== "function") return;
+    args[JOB_AT] = async (run: unknown): Promise<unknown> => {
+      this.#runningJobs++;
+      try {
+        return await (job as Method)(run);
+      } finally {
+        this.#runningJobs--;
+      }
+    };
+  }
+}
+
+function after<T>(settled: Promise<void>, items: AsyncIterable<T>): AsyncIterable<T> {
+  return {
+    [Symbol.asyncIterator](): AsyncIterator<T> {
+      const iterator = items[Symbol.asyncIterator]();
+      const step = iterator.next.bind(iterator);
+      return Object.assign(iterator, { next: () => settled.then(() => step()) });
+    },
+  };
+}

@@ -1,0 +1,87 @@
+// @module-tag slow
+// A write through `tx` is committed with the others, or it throws. An unhandled rejection fails these tests.
+
+import { expect, onTestFinished, test, vi } from "vitest";
+
+import { openStore } from "../../../server/index.js";
+import { scratch } from "../../harness/process/nodes.js";
+import { onEveryClerk } from "./clerks.js";
+
+const MISSING_AWAIT = "Await each read";
+const STOCK = ["t/lamps", "t/desks"];
+
+const countOf = async (tx, key) => Number(await tx.get(key));
+const takeOne = async (tx, key) => tx.put(key, String((await countOf(tx, key)) - 1));
+
+/** Forgets to await its reads. */
+function sell(tx): void {
+  for (const key of STOCK) void takeOne(tx, key).then(() => takeOne(tx, `${key}/boxes`));
+  tx.put("t/order", "placed");
+}
+
+onEveryClerk(
+  "the commit waits for pending reads and their writes, and warns once",
+  async ({ kv }) => {
+    await kv.transaction((tx) => Promise.all(STOCK.map((key) => takeOne(tx, key))));
+    await Promise.all([kv.transaction(sell), kv.transaction(async (tx) => sell(tx), { timeoutMs: 100_000 })]);
+    const { entries } = await kv.list("t/");
+    expect(entries.map(({ value }) => value)).toEqual(["-3", "-2", "-3", "-2", "placed"]);
+    expect(new Set(entries.map(({ modified }) => modified)).size).toBe(1);
+
+    await kv.transaction(async (tx) => {
+      tx.put("t/lamps", "10");
+      void takeOne(tx, "t/lamps");
+    });
+    expect(await kv.get("t/lamps")).toBe("9");
+  },
+  [MISSING_AWAIT],
+);
+
+onEveryClerk("a write during the commit or after it throws", async ({ kv }) => {
+  let leaked;
+  const writeLate = () => expect(() => leaked.put("t/late", "")).toThrow("this transaction has ended");
+  const onRevision = vi.fn<() => void>(writeLate);
+  await kv.transaction((tx) => takeOne((leaked = tx), "t/lamps"), { onRevision });
+  expect(onRevision).toHaveBeenCalledOnce();
+  writeLate();
+});
+
+onEveryClerk(
+  "a conflict in a pending read repeats the attempt",
+  async ({ kv }) => {
+    let attempts = 0;
+    await kv.transaction(async (tx) => {
+      attempts++;
+      // No later read can request the revision of the empty store.
+      if ((await tx.get("t/first")) === "") await kv.put("t/first", "1");
+      sell(tx);
+    });
+    expect([attempts, await kv.get("t/lamps")]).toEqual([2, "-1"]);
+  },
+  [MISSING_AWAIT],
+);
+
+onEveryClerk(
+  "the wait for pending reads keeps to the timeout and the signal",
+  async ({ kv }) => {
+    const readForever = async (tx, onRead) => {
+      for (tx.put("t/order", "placed"); ; onRead()) await tx.get("t/lamps");
+    };
+    const timed = kv.transaction((tx) => void readForever(tx, () => {}), { timeoutMs: 30 });
+    await expect(timed).rejects.toMatchObject({ code: "TIMEOUT", maybeApplied: false });
+    const stop = new AbortController();
+    const aborted = kv.transaction((tx) => void readForever(tx, () => stop.abort()), { signal: stop.signal });
+    await expect(aborted).rejects.toMatchObject({ code: "ABORTED", maybeApplied: false });
+    expect(await kv.read("t/order")).toBeNull();
+  },
+  [MISSING_AWAIT],
+);
+
+test.each(["in memory", "on disk"])("fake timers do not hold up that wait: %s", async (kind) => {
+  using _ = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+  vi.useFakeTimers();
+  onTestFinished(() => void vi.useRealTimers());
+  await using kv = await openStore(kind === "on disk" ? { dataDir: scratch() } : {});
+  await kv.transaction(sell);
+  expect(await kv.get("t/lamps/boxes")).toBe("-1");
+});
