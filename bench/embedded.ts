@@ -1,5 +1,5 @@
 /** Measures `openStore` beside the stores that a Node program would embed instead. All sync each write. See --help. */
-import { execFileSync } from "node:child_process";
+import { execFileSync, spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -21,6 +21,7 @@ It needs Node 22.13 or newer, for node:sqlite, and installs lmdb into the folder
 
   --stores ${STORES}   the ratios compare the first with the second; "release" is kvraft's latest release
   --shared                      measure a store that several processes share; it needs redis-server
+  --guest-only                  with --shared, measure only the gets of a process that is not the owner
   --rounds 7                    turns of each store for each load; the table has the medians
   --dir build/bench             where the data are, on a disk; removed afterwards
 `;
@@ -29,6 +30,7 @@ const { values: options } = parseArgs({
   options: {
     stores: { type: "string", default: STORES },
     shared: { type: "boolean", default: false },
+    "guest-only": { type: "boolean", default: false },
     rounds: { type: "string", default: "7" },
     dir: { type: "string", default: "build/bench" },
     help: { type: "boolean", default: false },
@@ -133,10 +135,16 @@ async function main(folder: string): Promise<void> {
 }
 
 if (options.help) console.log(HELP);
-else {
+else if (options.shared && spawnSync("redis-server", ["--version"]).status !== 0) {
+  console.error("--shared compares with Redis, but cannot run redis-server; install it, and add its folder to PATH");
+  process.exitCode = 2;
+} else {
   mkdirSync(options.dir, { recursive: true });
   const folder = mkdtempSync(join(options.dir, "embedded-"));
   process.once("exit", () => rmSync(folder, { recursive: true, force: true }));
-  if (options.shared) console.log(markdownTable(await compareShared(folder, install(options.dir, IOREDIS), rounds)));
+  if (options.shared)
+    console.log(
+      markdownTable(await compareShared(folder, install(options.dir, IOREDIS), rounds, options["guest-only"])),
+    );
   else await main(folder);
 }

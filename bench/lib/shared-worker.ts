@@ -1,6 +1,7 @@
 // One process of `embedded --shared`. It opens a store, and runs the loads that its parent sends.
 
 import { createRequire } from "node:module";
+import { setTimeout as sleep } from "node:timers/promises";
 
 import type * as Server from "../../server/index.js";
 import { keyOf, KEYS, KVRAFT, SQLITE, VALUE, type Sqlite } from "./embedded.js";
@@ -8,7 +9,11 @@ import { keyOf, KEYS, KVRAFT, SQLITE, VALUE, type Sqlite } from "./embedded.js";
 export interface Load {
   readonly call: "get" | "put" | "increment";
   readonly callers: number;
+  /** The load lasts for this long, and for at least `minCalls` calls. */
   readonly ms: number;
+  readonly minCalls?: number;
+  /** The silence before the load. */
+  readonly pauseMs?: number;
 }
 
 export interface Measured {
@@ -54,12 +59,13 @@ const OPEN = {
   },
 };
 
-async function measure(calls: Calls, { call, callers, ms }: Load): Promise<Measured> {
+async function measure(calls: Calls, { call, callers, ms, minCalls = 1, pauseMs }: Load): Promise<Measured> {
+  if (pauseMs !== undefined) await sleep(pauseMs);
   const begun = performance.now();
   let done = 0;
   let longestMs = 0;
   const caller = async (): Promise<void> => {
-    for (let now = begun; now - begun < ms; done++) {
+    for (let now = begun; now - begun < ms || done < minCalls; done++) {
       const before = now;
       await calls[call]?.(keys[Math.floor(Math.random() * KEYS)] as string);
       now = performance.now();

@@ -13,6 +13,9 @@ import type { Kind, Load, Measured } from "./shared-worker.js";
 
 const WORKER = new URL("./shared-worker.js", import.meta.url);
 const TURN_MS = 500;
+/** V8 takes about 25,000 requests to optimize both processes. */
+const WARM_UP_GETS = 40_000;
+const SILENCE_MS = 600;
 
 async function start(kind: Kind, place: string, library = ""): Promise<ChildProcess> {
   const worker = fork(WORKER, [kind, place, library], { execArgv: ["--no-warnings"] });
@@ -58,25 +61,21 @@ async function startMs(dir: string): Promise<number> {
   return ms;
 }
 
-/** Returns the rows of the table. */
-export async function compareShared(folder: string, ioredis: string, rounds: number): Promise<string[][]> {
-  const rows = [["", "shared", "the other", "ratio"]];
-  const compare = async (title: string, own: () => Promise<number>, other: () => Promise<number>): Promise<void> => {
-    const pairs: { own: number; other: number }[] = [];
-    for (let round = 0; round <= rounds; round++) pairs.push({ own: await own(), other: await other() });
-    // The first round warms up.
-    const medianOf = (pick: (pair: (typeof pairs)[number]) => number): number =>
-      percentile(pairs.slice(1).map(pick), 0.5);
-    const figures = [medianOf((pair) => pair.own), medianOf((pair) => pair.other)].map((figure) => grouped(figure));
-    rows.push([title, ...figures, medianOf((pair) => pair.own / pair.other).toFixed(2)]);
-  };
-  for (const name of ["kvraft", "sqlite"] as const) {
-    mkdirSync(join(folder, name));
-    const store = await OPEN[name](join(folder, name));
-    await store.fill(Array.from({ length: KEYS }, (_, i) => keyOf(i)));
-    await store.close();
-  }
-  const dir = join(folder, "kvraft");
+type Measure = () => Promise<number>;
+/** Adds a row to the table. A figure that varies much gets `times` as many rounds. */
+type Compare = (title: string, own: Measure, other: Measure, times?: number) => Promise<void>;
+
+async function filled(folder: string, name: "kvraft" | "sqlite"): Promise<string> {
+  const dir = join(folder, name);
+  mkdirSync(dir);
+  const store = await OPEN[name](dir);
+  await store.fill(Array.from({ length: KEYS }, (_, i) => keyOf(i)));
+  await store.close();
+  return dir;
+}
+
+async function compareOwners(compare: Compare, folder: string, dir: string): Promise<void> {
+  const sqliteDir = await filled(folder, "sqlite");
   for (const isKilled of [false, true]) {
     const title = `ms of the longest call if the owner ${isKilled ? "is killed" : "closes"} / of a start`;
     await compare(
@@ -99,19 +98,54 @@ export async function compareShared(folder: string, ioredis: string, rounds: num
   }
 
   const guests = await Promise.all([1, 2, 3].map(() => start("shared", dir)));
-  const sqlites = await Promise.all([1, 2, 3, 4].map(() => start("sqlite", join(folder, "sqlite"))));
+  const sqlites = await Promise.all([1, 2, 3, 4].map(() => start("sqlite", sqliteDir)));
   const increments = "increments/s of 4 processes, 16 at a time in each / SQLite";
   await compare(increments, rateOf([owner, ...guests], "increment", 16), rateOf(sqlites, "increment", 16));
+  for (const worker of [alone, ...guests, owner, ...sqlites]) await end(worker);
+}
 
+function quietGetMicros(worker: ChildProcess): Measure {
+  return async () => 1000 * (await run(worker, { call: "get", callers: 1, ms: 0, pauseMs: SILENCE_MS })).longestMs;
+}
+
+async function compareGuest(compare: Compare, folder: string, dir: string, ioredis: string): Promise<void> {
   const socket = join(folder, "redis.sock");
   const server = spawn("redis-server", ["--port", "0", "--unixsocket", socket, "--save", ""], { stdio: "ignore" });
   process.once("exit", () => server.kill());
+  const owner = await start("shared", dir);
+  const guest = await start("shared", dir);
   const redis = await start("redis", socket, ioredis);
   for (const callers of [1, 256]) {
+    for (const worker of [guest, redis]) await run(worker, { call: "get", callers, ms: 0, minCalls: WARM_UP_GETS });
     const title = `gets/s of another process, ${callers} at a time / Redis`;
-    await compare(title, rateOf(guests.slice(0, 1), "get", callers), rateOf([redis], "get", callers));
+    await compare(title, rateOf([guest], "get", callers), rateOf([redis], "get", callers));
+    if (callers > 1) continue;
+    const quiet = `µs of its get after ${SILENCE_MS} ms of silence / Redis`;
+    await compare(quiet, quietGetMicros(guest), quietGetMicros(redis), 3);
   }
-  for (const worker of [alone, ...guests, owner, ...sqlites, redis]) await end(worker);
+  for (const worker of [guest, owner, redis]) await end(worker);
   server.kill();
+}
+
+/** Returns the rows of the table. */
+export async function compareShared(
+  folder: string,
+  ioredis: string,
+  rounds: number,
+  isGuestOnly: boolean,
+): Promise<string[][]> {
+  const rows = [["", "shared", "the other", "ratio"]];
+  const compare: Compare = async (title, own, other, times = 1) => {
+    const pairs: { own: number; other: number }[] = [];
+    for (let round = 0; round <= times * rounds; round++) pairs.push({ own: await own(), other: await other() });
+    // The first round warms up.
+    const medianOf = (pick: (pair: (typeof pairs)[number]) => number): number =>
+      percentile(pairs.slice(1).map(pick), 0.5);
+    const figures = [medianOf((pair) => pair.own), medianOf((pair) => pair.other)].map((figure) => grouped(figure));
+    rows.push([title, ...figures, medianOf((pair) => pair.own / pair.other).toFixed(2)]);
+  };
+  const dir = await filled(folder, "kvraft");
+  if (!isGuestOnly) await compareOwners(compare, folder, dir);
+  await compareGuest(compare, folder, dir, ioredis);
   return rows;
 }
