@@ -9,6 +9,8 @@ const INTERVAL_MS = 500;
 const MAX_DRAIN_MS = 1000;
 /** A timer of one millisecond may be due at once, so the event loop would not run empty. */
 const WINDOW_MS = 2;
+/** A pause of the guests that lasts this long, and leaves the disk idle, serves as a window. */
+const PAUSE_MS = 100;
 
 export interface ExitWindowOptions {
   /** Its timers must not keep the process alive. */
@@ -20,6 +22,7 @@ export interface ExitWindowOptions {
 
 export function withExitWindows(services: Services, { clock, isBusy, isDiskIdle }: ExitWindowOptions): Services {
   let dueAtMs = 0;
+  let lastRequestMs = -Infinity;
   let window: Promise<void> | undefined;
   const open = async (): Promise<void> => {
     await poll(clock, { intervalMs: 1, timeoutMs: MAX_DRAIN_MS }, isDiskIdle);
@@ -30,7 +33,10 @@ export function withExitWindows(services: Services, { clock, isBusy, isDiskIdle 
   return {
     accept: (method) => {
       const handler = services.accept(method);
-      if (window === undefined && !isBusy() && clock.now() >= dueAtMs) window = open();
+      const nowMs = clock.now();
+      if (nowMs - lastRequestMs >= PAUSE_MS && isDiskIdle()) dueAtMs = nowMs + INTERVAL_MS;
+      lastRequestMs = nowMs;
+      if (window === undefined && !isBusy() && nowMs >= dueAtMs) window = open();
       const held = window;
       if (held === undefined || handler instanceof RemoteError) return handler;
       return (args, caller) => held.then(() => handler(args, caller));

@@ -20,6 +20,7 @@ import { localEnd } from "../peers/local-end.js";
 import { groupServices } from "../protocol/group-routes.js";
 import { makeNode } from "../start.js";
 import { errorOfFailed, untilFailed } from "../store-node.js";
+import { withDirectReads } from "./direct-reads.js";
 import type { Announcement } from "./directory.js";
 import { withExitWindows } from "./exit-window.js";
 import { LeaseLedger } from "./lease-ledger.js";
@@ -157,6 +158,12 @@ function servicesOf({ runtime }: Sharing, node: KvNode, resign: () => void): Ser
   return services;
 }
 
+/** It asks the log, because the service never sees the no-op entry with which a term begins. */
+export function hasAppliedAll({ raft }: Group): boolean {
+  const { appliedIndex, lastIndex } = raft.status();
+  return appliedIndex >= lastIndex;
+}
+
 async function serveGuests(sharing: Sharing, group: Group, services: Server, undo: Undo): Promise<Announcement> {
   const { directory, runtime, isCommand, limits } = sharing;
   const owner: Announcement = {
@@ -175,7 +182,7 @@ async function serveGuests(sharing: Sharing, group: Group, services: Server, und
   const server = withExitWindows(groupServices(groups, "client"), {
     clock: runtime.clock,
     isBusy: () => (runtime[Internal.processRef]?.count ?? 0) > 0,
-    isDiskIdle: () => group.service.lastApplied >= group.raft.status().lastIndex,
+    isDiskIdle: () => hasAppliedAll(group),
   });
   const addresses = await socketAddressesIn(directory.path);
   undo.push(addresses.close);
@@ -184,7 +191,9 @@ async function serveGuests(sharing: Sharing, group: Group, services: Server, und
   const transport = await listen({
     runtime,
     sockets,
-    server,
+    server: withDirectReads(server, new LocalReads(group, runtime, () => true), group.raft.id),
+    // A guest batches its calls, so its replies rarely share a tick.
+    coalesce: false,
     secret,
     clusterId: SOCKET_CLUSTER_ID,
     nodeId: "1",
