@@ -1,5 +1,7 @@
 // `openStore` runs a cluster of one node without a port, and returns a Clerk that owns the node.
 
+import { fileURLToPath } from "node:url";
+
 import {
   fakeTimeGate,
   KV_SERVICE,
@@ -10,6 +12,7 @@ import {
 } from "../kvraft/internal.js";
 import {
   checkOptions,
+  emitWarning,
   followingRuntime,
   Internal,
   realRuntime,
@@ -65,6 +68,16 @@ export interface Store extends Clerk {
   backup(options?: BackupOptions): AsyncIterable<Uint8Array>;
 }
 
+type GivenOptions = Omit<WithUnits<StoreOptions>, "dataDir"> & { readonly dataDir?: string | URL | undefined };
+
+const NOT_IN_MEMORY =
+  'dataDir ":memory:" is a directory of that name, in which the keys outlast this process. ' +
+  'For a store in memory, leave out dataDir; to keep the directory, write "./:memory:"';
+
+/** Opens the store in the directory that a file URL names, such as `new URL("data", import.meta.url)`. */
+export function openStore(
+  options: Omit<WithUnits<StoreOptions>, "dataDir"> & { readonly dataDir: URL },
+): Promise<Store>;
 /**
  * Opens a key/value store in this process: one node, with no port and no replicas. It is in memory unless `dataDir` is given.
  * Close the clerk, or the process does not exit; that also stops the node and releases the directory. If the log is long, closing
@@ -89,8 +102,11 @@ export interface Store extends Clerk {
  * @throws ConfigError (CONFIG) naming the option; DirectoryLockedError (DIRECTORY_LOCKED) if the directory is already
  * open, unless both share it; the other errors of `startNode` about a data directory.
  */
-export async function openStore(options: WithUnits<StoreOptions> = {}): Promise<Store> {
-  checkStoreOptions(options);
+export function openStore(options?: WithUnits<StoreOptions>): Promise<Store>;
+export async function openStore(given: GivenOptions = {}): Promise<Store> {
+  checkStoreOptions(given);
+  const options = withPath(given);
+  if (options.dataDir === ":memory:") (warnerOf(options) ?? options.runtime?.warn ?? emitWarning)(NOT_IN_MEMORY);
   const timeoutMs = defaultTimeoutOf(options);
   if (options.shared === true) return openSharedStore(options, timeoutMs);
   const { dataDir } = options;
@@ -111,13 +127,31 @@ export async function openStore(options: WithUnits<StoreOptions> = {}): Promise<
   return Object.assign(clerk, { backup: node.backup.bind(node) });
 }
 
+/** Replaces a file URL in `dataDir` with its path. A string is always a path. */
+function withPath(options: GivenOptions): WithUnits<StoreOptions> {
+  const url = options.dataDir as URL | undefined;
+  // The URL may come from another realm.
+  if (typeof url?.href !== "string") return options as WithUnits<StoreOptions>;
+  try {
+    return { ...options, dataDir: fileURLToPath(url.href) };
+  } catch (error) {
+    throw new ConfigError(
+      "dataDir",
+      `dataDir: ${(error as Error).message}; pass a path, or the file URL of a directory`,
+    );
+  }
+}
+
+function warnerOf({ logger, dataDir }: WithUnits<StoreOptions>): ((message: string) => void) | undefined {
+  return logger && ((message) => logger.warn({ dir: dataDir }, message));
+}
+
 function nodeOptionsOf(options: WithUnits<StoreOptions>, runtime: Runtime): NodeOptions {
   return storeNodeOptions(Object.fromEntries(NODE_OPTIONS.map((name) => [name, options[name]])), runtime);
 }
 
 async function openSharedStore(options: WithUnits<StoreOptions>, timeoutMs: number): Promise<Store> {
-  const { dataDir, logger } = options;
-  if (dataDir === undefined)
+  if (options.dataDir === undefined)
     throw new ConfigError("dataDir", "shared: true needs a dataDir, in which the processes find each other");
   for (const name of ["runtime", "disk"] as const) {
     if (options[name] !== undefined)
@@ -130,12 +164,12 @@ async function openSharedStore(options: WithUnits<StoreOptions>, timeoutMs: numb
   const { logger: _logger, runtime: _runtime, disk: _disk, ...settings } = node;
   const config = resolveNode({ ...settings, maxMemoryBytes: options.maxMemoryBytes });
   const limits = Object.fromEntries(LIMITS.map((name) => [name, String(config[name] ?? "the default")]));
-  const warn = logger && ((message: string): void => logger.warn({ dir: dataDir }, message));
+  const warn = warnerOf(options);
   const { clerk, backup } = await openShared({ dataDir: config.dataDir, node, limits, warn, isCommand: false });
   return Object.assign(withDefaultTimeout(clerk, timeoutMs), { backup });
 }
 
-function checkStoreOptions(options: WithUnits<StoreOptions>): void {
+function checkStoreOptions(options: GivenOptions): void {
   if (typeof options === "string") {
     throw new ConfigError("dataDir", "openStore takes an object of options; write openStore({ dataDir })");
   }
@@ -147,7 +181,7 @@ function checkStoreOptions(options: WithUnits<StoreOptions>): void {
     }
   }
   configured(() => checkOptions("openStore", options, STORE_OPTIONS));
-  const { shared = false } = options;
+  const shared = options.shared ?? false;
   if (typeof shared !== "boolean")
     throw new ConfigError("shared", `shared must be true or false, not ${JSON.stringify(shared)}`);
 }
