@@ -21,6 +21,8 @@ import { Participant, type Handle } from "./participant.js";
  */
 const OPEN_WAIT_MS = 2000;
 const WAITING_WARNING_MS = 30_000;
+/** A timeout is blamed on an owner that has been silent for this long, or for half of the call. */
+const STALLED_MS = 1000;
 
 export interface SharedOptions extends Pick<Sharing, "node" | "limits" | "isCommand"> {
   readonly dataDir: string;
@@ -69,7 +71,9 @@ export async function openShared(options: SharedOptions): Promise<SharedHandle> 
   participant.attach();
   if (participant.link !== undefined) handle.onLink(participant.link);
   await participant.processRef.during(untilOpen(participant));
-  const { failure } = participant;
+  // The first opening reports any error at once, as it does for a store that is not shared.
+  const wasOpen = participant.sharing.directory.incarnation !== undefined;
+  const failure = participant.failure ?? (wasOpen ? undefined : participant.passingError);
   if (failure === undefined) return handleOf(participant, handle, leave, warn);
   await leave({});
   throw failure;
@@ -117,6 +121,19 @@ function warnOfLimits({ dataDir, limits, isCommand }: SharedOptions, { owner }: 
   warn(`${what}. Pass the same options wherever you open this store`, Infinity);
 }
 
+/** The timeout of a composite call belongs to none of its requests, so it does not know what they have waited for. */
+function namingStall<T>(participant: Participant, result: Promise<T>): Promise<T> {
+  const { clock } = participant.sharing.runtime;
+  const beganAtMs = clock.now();
+  return result.catch((error: unknown) => {
+    const stall = participant.stalledFor(Math.min(STALLED_MS, (clock.now() - beganAtMs) / 2));
+    if (stall === undefined || !(error instanceof TimeoutError) || error.lastReplies.length > 0) throw error;
+    const { message, lastReplies } = new TimeoutError(error.message, error.maybeApplied, [stall]);
+    const stack = error.stack?.replace(error.message, () => message);
+    throw Object.assign(error, { message, stack, lastReplies, heard: lastReplies });
+  });
+}
+
 function handleOf(
   participant: Participant,
   handle: Handle,
@@ -147,7 +164,7 @@ function handleOf(
   KVClerk.intercept(clerk, (call, next) => {
     const result = next(call) as Promise<unknown>;
     // The client itself keeps the process alive only during a request.
-    if (call.facts.isComposite) return calls.during(result);
+    if (call.facts.isComposite) return calls.during(namingStall(participant, result));
     if (!call.facts.closes) return result;
     handle.isClosing = true;
     // A listener of "beforeExit" may close the store each time. That must not revive the event loop forever.

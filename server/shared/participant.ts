@@ -2,7 +2,8 @@
 //
 // It runs one loop: join the announced owner, or else take the directory and become the owner; use that link until it
 // ends; begin again. The closed socket of an owner wakes the loop. While there is no link, requests wait, and then
-// count as lost, so the Clerks repeat them in their sessions.
+// count as lost, so the Clerks repeat them in their sessions. They also wait through an attempt that fails, unless its
+// error is a lasting one.
 
 import { existsSync } from "node:fs";
 import { join } from "node:path";
@@ -10,9 +11,9 @@ import { join } from "node:path";
 import { StoppedError } from "../../kvraft/internal.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { Backoff, DirectoryLockedError, HeapTooSmallError, Internal, onAbort } from "../../runtime/index.js";
-import { ProcessRef, realRuntime, type Clock, type DiskLock } from "../../runtime/index.js";
+import { ProcessRef, realRuntime, type Clock, type DiskLock, type LastReply } from "../../runtime/index.js";
 import { Status, type Reply } from "../../service/internal.js";
-import { checkUnlocked, nodeDisk, untilHoldersRun } from "../../storage/index.js";
+import { checkUnlocked, isDiskFull, nodeDisk, untilHoldersRun } from "../../storage/index.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
 import { joinOwner } from "./guest.js";
 import type { Link, Sharing } from "./link.js";
@@ -26,7 +27,21 @@ const RELUCTANCE_MS = 300;
 const ABSTENTION_MS = 2000;
 /** The two locks of a killed owner do not end at the same instant. A holder that does not share outlasts this. */
 const UNSHARED_MS = 200;
+/** The bounds of the backoff after an attempt that has failed. */
+const MIN_RETRY_MS = 50;
 const RETRY_MS = 1000;
+/** The codes of the errors that waiting does not mend. */
+const LASTING: ReadonlySet<unknown> = new Set([
+  "CORRUPT_LOG",
+  "DATA_LOST",
+  "DIRECTORY_LOCKED",
+  "DISK_FAILED",
+  "FORMAT_TOO_NEW",
+  "HEAP_TOO_SMALL",
+  "REFUSED",
+  "STOPPED",
+  "WRONG_DIRECTORY",
+]);
 
 /** A participant sees each open `Store` through this interface. */
 export interface Handle {
@@ -45,6 +60,8 @@ export class Participant {
   link: Link | undefined;
   /** The error of all calls, for as long as waiting does not help. */
   failure: Error | undefined;
+  /** Why the last attempt to join or take over has failed, if the next one may succeed. */
+  passingError: Error | undefined;
   /** Whether this process is starting the node. */
   isLoading = false;
   readonly #clock: Clock;
@@ -56,6 +73,8 @@ export class Participant {
   #reluctanceMs = 0;
   #freeSinceMs: number | undefined;
   #unsharedSinceMs: number | undefined;
+  /** Since when another process, which is the owner, owes this one a reply and has sent none. */
+  #silentSinceMs: number | undefined;
   #isProbing = false;
   #stop = new AbortController();
   #snapshotMs: number | undefined;
@@ -78,7 +97,7 @@ export class Participant {
   attach(): void {
     if (!this.#stop.signal.aborted || this.handles.size === 0) return;
     const { signal } = (this.#stop = new AbortController());
-    this.failure = undefined;
+    this.failure = this.passingError = undefined;
     this.#running = this.#running.catch(() => {}).then(() => this.#run(signal));
   }
 
@@ -106,24 +125,41 @@ export class Participant {
   endOf(part: "store" | "node"): ClientEnd {
     return {
       about: () => this.#about(),
-      call: <R>(...call: Parameters<ClientEnd["call"]>): Promise<R | null> => {
+      call: <R>(method: string, args: unknown, hint?: Parameters<ClientEnd["call"]>[2]): Promise<R | null> => {
         const { link, failure } = this;
-        if (link?.readLocally !== undefined) return link[part].call<R>(...call);
-        if (link !== undefined) return link[part].call<R>(...call).then(this.#failIfGone);
+        if (link?.readLocally !== undefined) return link[part].call<R>(method, args, hint);
+        if (link !== undefined) {
+          // An object marks a long poll, which a healthy owner holds too.
+          if (typeof hint !== "object") this.#silentSinceMs ??= this.#clock.now();
+          return link[part].call<R>(method, args, hint).then(this.#onReply);
+        }
         // The client notes on each error whether its write may have been applied, so calls cannot share one.
         return failure === undefined ? this.nextChange() : Promise.reject(copyOf(failure));
       },
     };
   }
 
-  /** An owner whose files are gone answers as a node that knows no leader. */
-  readonly #failIfGone = <R>(reply: R): R | Promise<R> => {
+  /** Says what holds up the calls, if there is no owner, or it has owed a reply for `ms`. */
+  stalledFor(ms: number): LastReply | undefined {
+    if (this.link !== undefined && this.#clock.now() - (this.#silentSinceMs ?? Infinity) < ms) return undefined;
+    const { name, trouble } = this.#about();
+    return trouble === null ? undefined : { server: name, said: trouble };
+  }
+
+  readonly #onReply = <R>(reply: R): R | Promise<R> => {
+    if (reply !== null) this.#silentSinceMs = undefined;
+    // An owner whose files are gone answers as a node that knows no leader.
     if ((reply as Reply | null)?.[0] !== Status.notLeader) return reply;
-    return this.sharing.directory.goneError().then((error) => (error === undefined ? reply : Promise.reject(error)));
+    return this.sharing.directory.goneError().then(
+      (error) => (error === undefined ? reply : Promise.reject(error)),
+      () => reply,
+    );
   };
 
   #about(): { name: string; trouble: string | null } {
     const { dataDir } = this.sharing.directory;
+    if (this.passingError !== undefined)
+      return { name: dataDir, trouble: `this process keeps trying to open it: ${this.passingError.message}` };
     if (this.#holder === undefined) return { name: dataDir, trouble: "no process has taken it over yet" };
     const name = `process ${this.#holder.pid}, which owns ${dataDir}`;
     if (!this.#holder.isSharing) return { name, trouble: "has opened it without shared: true; end that process" };
@@ -139,29 +175,46 @@ export class Participant {
 
   async #run(signal: AbortSignal): Promise<void> {
     const backoff = new Backoff(this.sharing.runtime.random, MIN_BACKOFF_MS, MAX_BACKOFF_MS);
+    const retries = new Backoff(this.sharing.runtime.random, MIN_RETRY_MS, RETRY_MS);
     while (!signal.aborted) {
       let link: Link | undefined;
+      let delays = backoff;
       try {
         link = await this.#findLink(signal);
       } catch (error) {
         if (signal.aborted) return;
-        this.failure = error as Error;
-        this.#changed();
+        this.#onFailedAttempt(error as Error);
+        delays = retries;
       }
       if (link === undefined) {
-        await this.#clock.sleep(this.failure === undefined ? backoff.next() : RETRY_MS, signal).catch(() => {});
+        await this.#clock.sleep(this.failure === undefined ? delays.next() : RETRY_MS, signal).catch(() => {});
         continue;
       }
       await this.#use(link, signal);
       backoff.reset();
+      retries.reset();
     }
+  }
+
+  #onFailedAttempt(error: Error): void {
+    this.#holder = undefined;
+    if (error === this.#unfitness || isLastingError(error)) this.failure = error;
+    else if (this.#isDone) this.failure = closedWithoutOwner();
+    else this.passingError = error;
+    this.#changed();
+  }
+
+  /** Whether all handles are closing, and none has a call left. */
+  get #isDone(): boolean {
+    return this.isClosing && (this.sharing.runtime[Internal.processRef]?.count ?? 0) === 0;
   }
 
   async #use(link: Link, signal: AbortSignal): Promise<void> {
     const { directory, isCommand, runtime } = this.sharing;
     directory.incarnation ??= link.owner.incarnation;
     this.link = link;
-    this.failure = this.#freeSinceMs = this.#unsharedSinceMs = undefined;
+    this.failure = this.passingError = undefined;
+    this.#silentSinceMs = this.#freeSinceMs = this.#unsharedSinceMs = undefined;
     for (const handle of this.handles) handle.onLink(link);
     this.#changed();
     const unfitness = await untilEnded(link, signal);
@@ -208,6 +261,7 @@ export class Participant {
     } catch (error) {
       await lock?.release();
       if (!(error instanceof DirectoryLockedError)) throw error;
+      this.passingError = undefined;
       this.#holder = { pid: error.pid, isSharing: lock === undefined };
       if (lock === undefined) this.#freeSinceMs = undefined;
       else this.#unsharedSinceMs ??= this.#clock.now();
@@ -230,14 +284,12 @@ export class Participant {
   #wantsToOwn(): boolean {
     const nowMs = this.#clock.now();
     const freeMs = nowMs - (this.#freeSinceMs ??= nowMs);
-    const { isClosing } = this;
     if (this.#unfitness !== undefined) {
       if (freeMs < ABSTENTION_MS) return false;
       throw this.#unfitness;
     }
-    if (freeMs < (isClosing ? RELUCTANCE_MS : this.#reluctanceMs)) return false;
-    const hasCalls = (this.sharing.runtime[Internal.processRef]?.count ?? 0) > 0;
-    if (isClosing && !hasCalls) throw new StoppedError("the store was closed while it had no owner");
+    if (freeMs < (this.isClosing ? RELUCTANCE_MS : this.#reluctanceMs)) return false;
+    if (this.#isDone) throw closedWithoutOwner();
     return true;
   }
 
@@ -255,6 +307,16 @@ export class Participant {
       this.isLoading = false;
     }
   }
+}
+
+/** A shortage of space, memory or descriptors passes, whichever error it has caused. */
+function isLastingError(error: NodeJS.ErrnoException): boolean {
+  for (let { cause } = error; cause instanceof Error; cause = cause.cause) if (isDiskFull(cause)) return false;
+  return LASTING.has(error.code);
+}
+
+function closedWithoutOwner(): StoppedError {
+  return new StoppedError("the store was closed while it had no owner");
 }
 
 function untilEnded({ ended }: Link, signal: AbortSignal): Promise<Error | undefined> {

@@ -2,9 +2,10 @@
 
 import { execFile, execFileSync } from "node:child_process";
 import { once } from "node:events";
-import { readdirSync, readFileSync, rmSync, statSync } from "node:fs";
+import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 import { Worker } from "node:worker_threads";
 
@@ -75,6 +76,7 @@ describe("opening", () => {
 
   test.each([
     ["dataDir", { dataDir: undefined }],
+    ["dataDir", { dataDir: new URL("data:,") }],
     ["runtime", { runtime: realRuntime() }],
     ["disk", { disk: nodeDisk }],
     ["shared", { shared: "yes" }],
@@ -83,6 +85,15 @@ describe("opening", () => {
     const dataDir = scratch();
     await share(dataDir);
     await expect(share(dataDir, options)).rejects.toMatchObject({ code: "CONFIG", field });
+  });
+
+  test.each([true, false, null])("dataDir may be a file URL (shared: %s)", async (shared) => {
+    const dataDir = join(scratch(), "100% data");
+    const kv = await openStore({ dataDir: pathToFileURL(dataDir), shared: shared as boolean });
+    await kv.put("k", "v");
+    expect(namesIn(dataDir).some((name) => name.endsWith(".rpc.json"))).toBe(shared === true);
+    await kv.close();
+    expect(await (await share(dataDir)).get("k")).toBe("v");
   });
 
   test("the owner's limits count, and a difference causes one warning", async () => {
@@ -142,10 +153,11 @@ describe("the life of a process", () => {
     expect(await (await sharer(dataDir, USE)).ended).toBe(0);
   });
 
-  test("an owner does not stay for guests that keep its disk busy", async () => {
+  test.each(["increment", "get"])("an owner does not stay for guests that keep it busy with %s", async (call) => {
     const dataDir = scratch();
     const owner = await sharer(dataDir);
-    const busy = 'for (let i = 0; i < 8; i++) (async () => { for (;;) await kv.increment("n"); })()';
+    const callers = call === "get" ? 1 : 8;
+    const busy = `for (let i = 0; i < ${callers}; i++) (async () => { for (;;) await kv.${call}("n"); })()`;
     await Promise.all([1, 2, 3].map(() => sharer(dataDir, busy)));
     owner.tell();
     expect(await owner.ended).toBe(0);
@@ -276,6 +288,79 @@ describe("trouble", () => {
     await expect(closing.close({ timeoutMs: 100 })).rejects.toMatchObject({ code: "TIMEOUT", message: named });
     owner.child.kill("SIGCONT");
     expect([await waiting, ownerOf(dataDir).pid]).toEqual([1, owner.pid]);
+  });
+
+  test("the TIMEOUT of a lock or a transaction names the owner only if that has stalled", async () => {
+    needs("signals");
+    const dataDir = scratch();
+    warnings();
+    const owner = await sharer(dataDir, 'await kv.lock("held", { ttlMs: 600_000 }); stay()');
+    const kv = await share(dataDir);
+    const limits = { timeoutMs: 300 };
+    await expect.poll(() => kv.lock("held", limits).catch((error) => error.lastReplies)).toEqual([]);
+    owner.child.kill("SIGSTOP");
+    const calls: Promise<unknown>[] = [
+      kv.lock("a", limits),
+      kv.tryLock("b", limits),
+      kv.withLock("c", limits, () => {}),
+      kv.semaphore("d", 2, limits),
+      kv.elect("e", "me", limits),
+      kv.lease({ ttlMs: 5000, ...limits }),
+      kv.transaction((tx) => tx.get("k"), limits),
+    ];
+    const named = { code: "TIMEOUT", message: expect.stringContaining(`process ${owner.pid}`) };
+    await Promise.all(calls.map((call) => expect(call).rejects.toMatchObject(named)));
+    owner.child.kill("SIGCONT");
+  });
+
+  describe("a takeover that fails", () => {
+    /** Returns a guest whose owner has died, and whose `operation` fails until `spy` is restored. */
+    async function stranded(operation: "read" | "lock") {
+      const dataDir = scratch();
+      const owner = await sharer(dataDir);
+      const kv = await share(dataDir);
+      await kv.put("n", "1");
+      const spy = vi
+        .spyOn(nodeDisk, operation)
+        .mockRejectedValue(Object.assign(new Error("EMFILE"), { code: "EMFILE" }));
+      onTestFinished(() => spy.mockRestore());
+      await owner.kill();
+      return { kv, spy };
+    }
+
+    test("is retried while calls, watches and jobs wait, and the warning and TIMEOUT name the cause", async () => {
+      const warned = warnings();
+      const { kv, spy } = await stranded("lock");
+      const waiting = Promise.all([
+        kv.increment("n"),
+        kv.watch("n", { from: 1 })[Symbol.asyncIterator]().next(),
+        kv.follow("n")[Symbol.asyncIterator]().next(),
+        new Promise((resolve, onError) => kv.every("job", 50, () => resolve("ran"), { onError })),
+      ]);
+      const message = expect.stringContaining("EMFILE");
+      await expect.poll(warned).toContainEqual(message);
+      for (const call of [kv.get, kv.lock])
+        await expect(call("k", { timeoutMs: 20 })).rejects.toMatchObject({ code: "TIMEOUT", message });
+      spy.mockRestore();
+      expect(await waiting).toMatchObject([2, { done: false }, { done: false }, "ran"]);
+    });
+
+    test("does not hold up close", async () => {
+      const { kv } = await stranded("read");
+      await expect(kv.close()).resolves.toBeUndefined();
+    });
+
+    test("fails the calls if the log is damaged", async () => {
+      needs("openFiles");
+      const dataDir = scratch();
+      const owner = await sharer(dataDir, 'await kv.put("k", "v"); stay()');
+      const kv = await share(dataDir);
+      const folder = join(dataDir, "node-1/kv");
+      for (const name of readdirSync(folder).filter((each) => each.startsWith("wal-")))
+        writeFileSync(join(folder, name), "damage", { flag: "r+" });
+      await owner.kill();
+      await expect(kv.get("k")).rejects.toMatchObject({ code: "CORRUPT_LOG" });
+    });
   });
 
   test("a process that is closing does not take over", async () => {
