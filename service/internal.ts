@@ -43,3 +43,4 @@ export { otherEnds } from "./server/member-ends.js";
 export { WallClocks } from "./server/wall-clocks.js";
 export type { ReadableState } from "./server/state-access.js";
 export type { Frozen } from "./server/state-access.js";
+export { copyResult, decodeResult } from "./results.js";

@@ -1,6 +1,5 @@
 import { RemoteError, type CallHint, type ClientEnd, type Server } from "../../labrpc/internal.js";
-import { decode, encode } from "../../runtime/index.js";
-import { StoppedError } from "../../service/internal.js";
+import { copyResult, decodeResult, StoppedError } from "../../service/internal.js";
 import { RefusedError, type TcpEnd } from "../../transport/index.js";
 
 /** Returns an RPC endpoint that calls a server in this process. */
@@ -10,7 +9,7 @@ export function localEnd(server: Server): ClientEnd {
     if (handler instanceof RemoteError) throw handler;
     try {
       // Copy the reply, because it may alias the state. The arguments need no copy, because handlers do not retain them.
-      return decode(encode(await handler(args), "the reply")) as Reply;
+      return decodeResult(copyResult(await handler(args))) as Reply;
     } catch (cause) {
       throw new RemoteError("HANDLER_FAILED", `the handler of "${method}" failed: ${String(cause)}`, { cause });
     }
