@@ -40,12 +40,15 @@ export class KeyvKvraft extends EventEmitter {
   /** `namespace` is declared as a field, so that a subclass may declare it again. */
   #warnOfSecondNamespace(): void {
     let namespace: string | undefined;
+    let replaced: string | undefined;
     let hasWarned = false;
     const set = (next: string | undefined): void => {
-      if (namespace !== undefined && next !== namespace && !hasWarned) {
+      if (next !== namespace) replaced = namespace;
+      // Each Keyv listens for its store's errors. A single one may change its namespace freely.
+      if (replaced !== undefined && this.listenerCount("error") > 1 && !hasWarned) {
         hasWarned = true;
         emitWarning(
-          `KeyvKvraft: the namespace ${JSON.stringify(next)} replaces ${JSON.stringify(namespace)}. If two Keyv instances share ` +
+          `KeyvKvraft: the namespace ${JSON.stringify(next)} replaces ${JSON.stringify(replaced)}. If two Keyv instances share ` +
             "this store, each clears the other's entries; give each its own KeyvKvraft",
         );
       }

@@ -49,9 +49,11 @@ describe("Keyv 6", () => {
 test.each([
   [5, Keyv],
   [6, Keyv6],
-])("a store warns once if Keyv %i gives it a second namespace", (_, Library) => {
+])("a store warns once if a second Keyv %i gives it another namespace", (_, Library) => {
   const warn = vitest.vi.spyOn(process, "emitWarning").mockImplementation(() => {});
   vitest.onTestFinished(() => warn.mockRestore());
+  const alone = new Library({ store: new KeyvKvraft(kv, { prefix: "alone/" }), namespace: "first" });
+  alone.namespace = "second";
   const store = new KeyvKvraft(kv, { prefix: "shared/" });
   const open = (namespace) => new Library({ store, namespace });
   ["pages", "pages"].forEach(open);
