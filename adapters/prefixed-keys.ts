@@ -5,7 +5,14 @@
 // each name is a folder of its own, which spreads the names over the shards of a sharded store.
 
 import { JOBS, LOCKS, MAX_TTL_MS, type Clerk, type Entry, type ListOptions, type Value } from "../kvraft/internal.js";
-import { checkOptions, InvalidArgumentError, KvraftError, mustBe, type CallOptions } from "../runtime/index.js";
+import {
+  checkOptions,
+  InvalidArgumentError,
+  isBytes,
+  KvraftError,
+  mustBe,
+  type CallOptions,
+} from "../runtime/index.js";
 import type { ClerkSource } from "./clerk-source.js";
 
 /** The options that all adapters take. */
@@ -70,7 +77,9 @@ export class PrefixedKeys {
   async put(name: string, value: Value, ttlMs = Infinity): Promise<void> {
     if (ttlMs <= 0) return void (await this.delete(name));
     const options = ttlMs > MAX_TTL_MS ? this.limits : { ...this.limits, ttlMs: Math.ceil(ttlMs) };
-    await this.use((clerk) => clerk.put(this.keyOf(name), value, options));
+    // The Clerk may arrive only after the caller has reused its bytes.
+    const copy = isBytes(value) ? new Uint8Array(value) : value;
+    await this.use((clerk) => clerk.put(this.keyOf(name), copy, options));
   }
 
   async delete(name: string): Promise<boolean> {
@@ -110,7 +119,7 @@ export class PrefixedKeys {
 
 export const isCompacted = (error: unknown): boolean => error instanceof KvraftError && error.code === "COMPACTED";
 
-export const textOf = (value: Value): string => (typeof value === "string" ? value : new TextDecoder().decode(value));
+export const textOf = (value: Value): string => (typeof value === "string" ? value : Buffer.from(value).toString());
 
 /** Checks the options of the adapter `name`, and returns its keys. @throws InvalidArgumentError */
 export function prefixedKeys(

@@ -3,8 +3,10 @@
  * @module
  */
 
+import { types } from "node:util";
+
 import type { Clerk, Value } from "../kvraft/internal.js";
-import { checkSettingNames, emitWarning, KeyMap, mustBe } from "../runtime/index.js";
+import { checkSettingNames, emitWarning, isBytes, KeyMap, mustBe } from "../runtime/index.js";
 import { clerkSource, type ClerkSource } from "./clerk-source.js";
 import { claimDefaultPrefix } from "./default-prefix.js";
 import { LOCATION_OPTIONS, OwnClerk, type StoreLocation } from "./own-clerk.js";
@@ -125,7 +127,7 @@ function driverOf<T>(keys: PrefixedKeys, options: DriverOptions, getInstance: ()
     },
     getItemRaw: async (key) => {
       const value = (await keys.entry(key))?.value ?? null;
-      return value instanceof Uint8Array ? Buffer.from(value.buffer, value.byteOffset, value.length) : value;
+      return isBytes(value) ? Buffer.from(value.buffer, value.byteOffset, value.length) : value;
     },
     getMeta: async (key) => {
       const entry = await keys.entry(key);
@@ -224,7 +226,7 @@ async function report(
 
 function rawOf(value: unknown): Value {
   if (typeof value === "string") return value;
-  if (value instanceof ArrayBuffer) return new Uint8Array(value);
+  if (types.isAnyArrayBuffer(value)) return new Uint8Array(value);
   if (ArrayBuffer.isView(value)) return new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
   throw mustBe("the value of setItemRaw", "a string or bytes", value);
 }

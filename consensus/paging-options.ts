@@ -1,3 +1,4 @@
+import { isBytes } from "../runtime/index.js";
 import type { PagingOptions } from "../storage/index.js";
 import { EntryType, HeadAt } from "./core/index.js";
 
@@ -7,7 +8,7 @@ export function pagingOf(memoryBytes: number, streamsSnapshot: boolean): PagingO
     memoryBytes,
     streamsSnapshot,
     // The rows of both engines end with an entry's type and data.
-    isPageable: (row) => row.at(-2) === EntryType.command && row.at(-1) instanceof Uint8Array,
+    isPageable: (row) => row.at(-2) === EntryType.command && isBytes(row.at(-1)),
     // Phase 1 of Paxos proposes again the votes that are not known to be chosen. Raft stores no such index, and needs no data.
     residentFrom: (head) => ((head?.[HeadAt.chosen] as number | undefined) ?? Infinity) + 1,
   };

@@ -1,5 +1,5 @@
 // Checks and collects the snapshots that a service hands to its log.
-import { concatBytes, InvalidArgumentError, isCount, SnapshotBlob } from "../runtime/index.js";
+import { concatBytes, InvalidArgumentError, isBytes, isCount, SnapshotBlob } from "../runtime/index.js";
 import { extendChecksum } from "../storage/index.js";
 
 /** `takenIndex` is the highest index that applyCh has delivered. @throws InvalidArgumentError */
@@ -14,8 +14,8 @@ export function checkSnapshotIndex(index: number, takenIndex: number): void {
 
 /** @throws InvalidArgumentError */
 export function blobOf(snapshot: Uint8Array | readonly Uint8Array[]): SnapshotBlob {
-  const buffers = snapshot instanceof Uint8Array ? [concatBytes([snapshot])] : snapshot;
-  if (!Array.isArray(buffers) || !buffers.every((buffer) => buffer instanceof Uint8Array)) {
+  const buffers = isBytes(snapshot) ? [concatBytes([snapshot])] : snapshot;
+  if (!Array.isArray(buffers) || !buffers.every(isBytes)) {
     throw new InvalidArgumentError("a snapshot must be a Uint8Array or an array of them");
   }
   return new SnapshotBlob(buffers);

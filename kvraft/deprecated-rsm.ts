@@ -2,12 +2,13 @@
 // one bare command, and a snapshot is exactly the bytes that the state machine returned.
 
 import {
-  SnapshotBlob,
-  InvalidArgumentError,
-  refusal,
-  withDeadline,
   CALL_OPTIONS,
   checkOptions,
+  InvalidArgumentError,
+  isBytes,
+  refusal,
+  SnapshotBlob,
+  withDeadline,
   type CallOptions,
   type Runtime,
 } from "../runtime/index.js";
@@ -144,7 +145,7 @@ class OnePieceRsm<C, R> implements Rsm<C, R> {
 
   #compact(index: number): void {
     const state: unknown = this.#machine.snapshot();
-    if (!(state instanceof Uint8Array)) {
+    if (!isBytes(state)) {
       // An async `snapshot()` is reported by the error below. Its promise must not cause an unhandled rejection as well.
       if (state instanceof Promise) state.catch(() => {});
       const found = Object.prototype.toString.call(state);

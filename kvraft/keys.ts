@@ -4,7 +4,7 @@
 // Python's "surrogateescape": the 128 private-use characters U+10FE80 to U+10FEFF stand for the bytes 0x80 to 0xFF if those are not
 // valid UTF-8. A run of such escapes that would spell an ordinary character is no escape, and stands for its own UTF-8.
 
-import { isWellFormed, mustBe } from "../runtime/index.js";
+import { isBytes, isWellFormed, mustBe } from "../runtime/index.js";
 import type { ByteString } from "./etcd-commands.js";
 
 const NOT_ASCII = /[\u0080-\uffff]/;
@@ -170,7 +170,7 @@ export function keyToBytes(key: string): Uint8Array {
  * @throws InvalidArgumentError
  */
 export function keyFromBytes(bytes: Uint8Array): string {
-  if (!(bytes instanceof Uint8Array)) throw mustBe("the bytes of a key", "a Uint8Array", bytes);
+  if (!isBytes(bytes)) throw mustBe("the bytes of a key", "a Uint8Array", bytes);
   return fromByteString(Buffer.from(bytes).toString("latin1"));
 }
 

@@ -1,4 +1,4 @@
-import { isCount, isWellFormed } from "../runtime/index.js";
+import { isBytes, isCount, isWellFormed } from "../runtime/index.js";
 
 /** A stored value: a string or bytes. The store never converts one into the other. */
 export type Value = string | Uint8Array;
@@ -12,4 +12,4 @@ export function isText(value: unknown): value is string {
 }
 
 export const isTtl = (value: unknown): boolean => isCount(value) && value > 0 && value <= MAX_TTL_MS;
-export const isValue = (value: unknown): boolean => value instanceof Uint8Array || isText(value);
+export const isValue = (value: unknown): boolean => isBytes(value) || isText(value);

@@ -1,5 +1,10 @@
 import { lastingBytes, lastingCopy } from "./gc-pacing.js";
 
+/** Whether a value is a Uint8Array of any realm. Under a test runner's jsdom, even a Buffer fails `instanceof`. */
+export function isBytes(value: unknown): value is Uint8Array {
+  return ArrayBuffer.isView(value) && (value as Uint8Array)[Symbol.toStringTag] === "Uint8Array";
+}
+
 export function bytesIn(chunks: readonly Uint8Array[]): number {
   return chunks.reduce((bytes, chunk) => bytes + chunk.length, 0);
 }

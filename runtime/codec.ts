@@ -2,6 +2,7 @@
 import { addExtension, Packr, RESET_BUFFER_MODE } from "msgpackr/pack";
 import type { Packr as TypedPackr } from "msgpackr";
 
+import { isBytes } from "./bytes.js";
 import { MAX_DEPTH } from "./decode.js";
 import { errorOf } from "./errors.js";
 
@@ -22,7 +23,8 @@ const LARGEST_ARENA = 1 << 20;
  */
 const packr: TypedPackr = new Packr({ useRecords: false, variableMapSize: true, useToJSON: false });
 
-let sawNegativeZero = false;
+/** Whether the value being encoded has a part that msgpackr would write wrongly; see `normalize`. */
+let mustNormalize = false;
 
 /**
  * Encodes plain data as MessagePack: null, booleans, numbers, 64-bit bigints, strings, Uint8Array, and arrays and plain objects
@@ -45,11 +47,11 @@ export function encodeBriefly(value: unknown, what = "value"): Uint8Array {
 }
 
 function pack(value: unknown, what: string, mode: number): Uint8Array {
-  sawNegativeZero = false;
+  mustNormalize = false;
   if (value !== undefined && !isEncodable(value, 0)) {
     throw new EncodeError(findProblem(value, what, []) ?? `${what} changed while it was being encoded`);
   }
-  const bytes = packr.pack(sawNegativeZero ? markNegativeZeros(value) : value, mode);
+  const bytes = packr.pack(mustNormalize ? normalize(value) : value, mode);
   if (bytes.buffer.byteLength > LARGEST_ARENA) packr.useBuffer(Buffer.allocUnsafeSlow(ARENA_BYTES));
   return bytes;
 }
@@ -57,7 +59,7 @@ function pack(value: unknown, what: string, mode: number): Uint8Array {
 function isEncodable(value: unknown, depth: number): boolean {
   switch (typeof value) {
     case "number":
-      if (value === 0 && Object.is(value, -0)) sawNegativeZero = true;
+      if (value === 0 && Object.is(value, -0)) mustNormalize = true;
       return true;
     case "boolean":
       return true;
@@ -74,7 +76,10 @@ function isEncodable(value: unknown, depth: number): boolean {
 
 function isContainerEncodable(value: object, depth: number): boolean {
   const prototype: unknown = Object.getPrototypeOf(value);
-  if (prototype === Uint8Array.prototype || prototype === Buffer.prototype) return true;
+  if (isBytes(value)) {
+    if (!(value instanceof Uint8Array)) mustNormalize = true;
+    return true;
+  }
   if (depth === MAX_DEPTH) return false;
   if (prototype === Array.prototype) {
     const array = value as unknown[];
@@ -126,7 +131,7 @@ function findProblem(value: unknown, at: string, inside: object[]): string | nul
 function findContainerProblem(value: object, at: string, inside: object[]): string | null {
   if (inside.includes(value)) return `${at} is a circular reference, which cannot be encoded`;
   const prototype: unknown = Object.getPrototypeOf(value);
-  if (prototype === Uint8Array.prototype || prototype === Buffer.prototype) return null;
+  if (isBytes(value)) return null;
   if (inside.length === MAX_DEPTH) return `${at} is nested more than ${MAX_DEPTH} levels deep`;
   const within = [...inside, value];
   if (prototype === Array.prototype) {
@@ -156,8 +161,11 @@ class NegativeZero {}
 const NEGATIVE_ZERO_BYTES = Uint8Array.of(0xcb, 0x80, 0, 0, 0, 0, 0, 0, 0);
 let negativeZeroKnown = false;
 
-/** Copies validated data, replacing each -0 with a `NegativeZero`. This is rare, so it may be slow. */
-function markNegativeZeros(value: unknown): unknown {
+/**
+ * Copies validated data, replacing each -0 with a `NegativeZero`, and bytes with a view of this realm. This is rare, so
+ * it may be slow.
+ */
+function normalize(value: unknown): unknown {
   if (!negativeZeroKnown) {
     negativeZeroKnown = true;
     // Register the extension lazily, because msgpackr tests every byte string against every extension.
@@ -165,9 +173,10 @@ function markNegativeZeros(value: unknown): unknown {
     addExtension(extension);
   }
   if (Object.is(value, -0)) return new NegativeZero();
-  if (Array.isArray(value)) return value.map(markNegativeZeros);
-  if (typeof value !== "object" || value === null || value instanceof Uint8Array) return value;
-  return Object.fromEntries(Object.entries(value).map(([key, field]) => [key, markNegativeZeros(field)]));
+  if (Array.isArray(value)) return value.map(normalize);
+  if (isBytes(value)) return new Uint8Array(value.buffer, value.byteOffset, value.length);
+  if (typeof value !== "object" || value === null) return value;
+  return Object.fromEntries(Object.entries(value).map(([key, field]) => [key, normalize(field)]));
 }
 
 function writeNegativeZero(

@@ -24,14 +24,15 @@ let at = 0;
 /** The remaining budget of values. An array or a map is charged as soon as its length is read. */
 let valuesLeft = 0;
 let valuesAllowed = 0;
+let isPooling = false;
 
 const eight = new DataView(new ArrayBuffer(8));
 const pool = new BytePool();
 
 /**
  * Decodes the output of `encode` into a value that shares no memory with `bytes`, so no string or byte string retains the
- * message. Byte strings become plain Uint8Arrays. `maxValues` limits the number of values, keys included, for untrusted
- * senders: an empty map takes one byte in a message but about fifty in memory.
+ * message. Each byte string becomes a plain Uint8Array with a buffer of its own. `maxValues` limits the number of
+ * values, keys included, for untrusted senders: an empty map takes one byte in a message but about fifty in memory.
  *
  * msgpackr's decoder is faster for strings, but they are slices that retain the whole message. It also supports features that
  * `encode` never uses, such as references, with which a few hundred bytes can expand exponentially.
@@ -39,6 +40,20 @@ const pool = new BytePool();
  * @throws DecodeError for everything that `encode` does not write, including trailing bytes.
  */
 export function decode(bytes: Uint8Array, maxValues = Infinity): unknown {
+  isPooling = false;
+  return readMessage(bytes, maxValues);
+}
+
+/**
+ * Like `decode`, but short byte strings share slabs, which saves time and memory for log entries. They must never reach
+ * a user's code: it could read the whole slab, or detach it, as a web stream does.
+ */
+export function decodePooled(bytes: Uint8Array, maxValues = Infinity): unknown {
+  isPooling = true;
+  return readMessage(bytes, maxValues);
+}
+
+function readMessage(bytes: Uint8Array, maxValues: number): unknown {
   const { length } = bytes;
   if (length === 0) throw new DecodeError("there are no bytes to decode");
   valuesAllowed = valuesLeft = 0;
@@ -156,7 +171,8 @@ function readEight(): DataView {
 
 function readBytes(length: number): Uint8Array {
   const start = take(length);
-  return pool.own(source.subarray(start, at));
+  const bytes = source.subarray(start, at);
+  return isPooling ? pool.own(bytes) : BytePool.copy(bytes);
 }
 
 function readString(length: number): string {

@@ -1,5 +1,5 @@
 export { SnapshotBlob, type BlobFile } from "./snapshot-blob.js";
-export { BytePool, bytesIn, concatBytes, utf8Length } from "./bytes.js";
+export { BytePool, bytesIn, concatBytes, isBytes, utf8Length } from "./bytes.js";
 export { DirectoryLockedError } from "./disk.js";
 export {
   charge,
@@ -71,7 +71,7 @@ export {
   timeOfDay,
 } from "./real.js";
 export { encode, encodeBriefly, EncodeError, isWellFormed } from "./codec.js";
-export { decode, DecodeError, valuesDecoded } from "./decode.js";
+export { decode, DecodeError, decodePooled, valuesDecoded } from "./decode.js";
 export {
   allOf,
   hidden,

@@ -4,7 +4,7 @@
 // restore comes before the first snapshot, `snapshot()` is called once to find out. An old snapshot is stored as a single
 // chunk, so a machine can move to the current shape and keep its data.
 
-import { InvalidArgumentError } from "../runtime/index.js";
+import { InvalidArgumentError, isBytes } from "../runtime/index.js";
 import type { LogPosition, StateMachine } from "./state-machine.js";
 
 /**
@@ -29,7 +29,7 @@ const shapes = new WeakMap<Machine, Shape>();
 /** Takes a snapshot as chunks, whether the state machine returns chunks or, as in 0.1.0, a single Uint8Array. */
 export function snapshotOf(machine: Machine): Iterable<Uint8Array> {
   const snapshot = machine.snapshot();
-  const isOnePiece = snapshot instanceof Uint8Array;
+  const isOnePiece = isBytes(snapshot);
   shapes.set(machine, isOnePiece ? "single" : "chunks");
   return isOnePiece ? [snapshot] : snapshot;
 }

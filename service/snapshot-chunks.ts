@@ -1,9 +1,10 @@
 import {
-  Internal,
-  SnapshotBlob,
   concatBytes,
+  Internal,
   InvalidArgumentError,
   InvariantError,
+  isBytes,
+  SnapshotBlob,
   type Runtime,
 } from "../runtime/index.js";
 import { BlobReader } from "./blob-reader.js";
@@ -110,7 +111,7 @@ const sizeIn = (prefix: Uint8Array): number => prefix.reduce((sum, byte) => sum 
 function* checkChunks(chunks: unknown): Iterable<Uint8Array> {
   if (typeof (chunks as Iterable<unknown> | undefined)?.[Symbol.iterator] !== "function") throw notChunks(chunks);
   for (const chunk of chunks as Iterable<unknown>) {
-    if (!(chunk instanceof Uint8Array)) throw notChunks(chunk);
+    if (!isBytes(chunk)) throw notChunks(chunk);
     yield chunk;
   }
 }

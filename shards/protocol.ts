@@ -4,7 +4,7 @@
 // shard. The other kinds are the mover's. Each may be repeated by any mover at any time. The kinds continue the numbering of
 // `OpKind` and `QueryKind`, and are part of the log format.
 
-import { isCount } from "../runtime/index.js";
+import { isBytes, isCount } from "../runtime/index.js";
 import { isCommandFor, isQuery, isShardKind, isStreamQuery, minClusterVersion, QueryKind } from "../kvraft/internal.js";
 import type { Query, StreamQuery, WriteOp } from "../kvraft/internal.js";
 import { SINCE } from "../service/internal.js";
@@ -233,7 +233,6 @@ const isShard = (value: unknown): boolean => isCount(value) && value < MAX_SHARD
 const isEpoch = (value: unknown): boolean => isCount(value) && value > 0;
 const isText = (value: unknown): boolean => typeof value === "string" && value.length <= MAX_TEXT_LENGTH;
 const isMember = (value: unknown): boolean => Array.isArray(value) && value.length === 2 && value.every(isText);
-const isBytes = (value: unknown): boolean => value instanceof Uint8Array;
 const isFlag = (value: unknown): boolean => typeof value === "boolean";
 /** A shard takes neither etcd's commands nor its ReadIndex, because etcd's API has one revision for all keys. */
 const isInnerCommand = (op: unknown): boolean => isCommandFor("shard", op);

@@ -44,8 +44,10 @@ export interface SchedulerOptions {
   readonly onEnd: (outcome: Outcome) => void;
 }
 
-/** This is captured before a test runner can install fake timers. */
-const realSetImmediate = realFunction(setImmediate);
+/** This is captured before a test runner can install fake timers. Jest's jsdom has no such global. */
+const realSetImmediate = realFunction(
+  typeof setImmediate === "function" ? setImmediate : process.getBuiltinModule("node:timers").setImmediate,
+);
 
 /** Batches start small and grow, because the callbacks that a short run leaves unused still cost time. */
 const FIRST_BATCH = 256;

@@ -1,4 +1,4 @@
-import { assert, ChunkedArray } from "../runtime/index.js";
+import { assert, ChunkedArray, isBytes } from "../runtime/index.js";
 import { PagedBytes } from "./paging.js";
 import { type Packed, type Row, type StorageWrite } from "./types.js";
 
@@ -11,7 +11,7 @@ export const sizeOfBytes = ({ length }: { readonly length: number }): number =>
 /** Returns the encoded size of plain data: exact for numbers and bytes, approximate for strings. */
 export function sizeOf(field: unknown): number {
   if (typeof field === "number") return sizeOfNumber(field);
-  if (field instanceof Uint8Array) return sizeOfBytes(field);
+  if (isBytes(field)) return sizeOfBytes(field);
   if (typeof field === "string") return field.length + 2;
   if (typeof field !== "object" || field === null) return 1;
   if (field instanceof PagedBytes) return sizeOfBytes(field);

@@ -1,4 +1,4 @@
-import { decode, encode, isCount } from "../runtime/index.js";
+import { decodePooled, encode, isCount } from "../runtime/index.js";
 import { sizeOfRow } from "./contents.js";
 import { fieldsOf, NO_CHANGE, type Row, type StorageWrite } from "./types.js";
 
@@ -89,14 +89,14 @@ export function* encodeWrites(
 
 /** Decodes the first record of a segment. @throws Error if the payload is not a base record. */
 export function decodeBase(payload: Uint8Array): Base {
-  const [lastIndex, previousEnd, head] = listIn(decode(payload));
+  const [lastIndex, previousEnd, head] = listIn(decodePooled(payload));
   if (isCount(lastIndex) && isCount(previousEnd) && isHead(head)) return { lastIndex, previousEnd, head };
   throw new Error("the record is not a segment's base record");
 }
 
 /** Decodes a record, or returns null for a revocation of the previous one. @throws Error if the payload is malformed. */
 export function decodeRecord(payload: Uint8Array): LogRecord | null {
-  const [needs, ...changes] = listIn(decode(payload));
+  const [needs, ...changes] = listIn(decodePooled(payload));
   if (needs === REVOKES) return null;
   if (!isCount(needs)) throw new Error("the record does not begin with an index");
   return { needs, changes: changes.map(parseChange) };

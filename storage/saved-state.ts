@@ -1,7 +1,7 @@
 // The state that a student's Raft has saved. Such a Raft saves its whole log for each new entry, and encoding the log each time
 // takes most of a lab's time. So the elements of long arrays are encoded one by one, and only if they differ from the last save.
 // Elements are compared by value, because the caller may change them in place. Sizes and errors are those of `encode`.
-import { decode, encode } from "../runtime/index.js";
+import { decode, encode, isBytes } from "../runtime/index.js";
 
 /** A shorter array is encoded with the rest of the state. MessagePack's header of a longer one has 3 or 5 bytes. */
 const MIN_LENGTH = 16;
@@ -18,7 +18,7 @@ class Fields {
 
 function copyOf(value: unknown): unknown {
   if (typeof value !== "object" || value === null) return value;
-  if (value instanceof Uint8Array) return new Uint8Array(value);
+  if (isBytes(value)) return new Uint8Array(value);
   return Array.isArray(value) ? value.map(copyOf) : new Fields(value);
 }
 
@@ -37,7 +37,7 @@ function isSame(value: unknown, copy: unknown): boolean {
   if (Array.isArray(copy)) {
     return Array.isArray(value) && value.length === copy.length && copy.every((item, i) => isSame(value[i], item));
   }
-  return copy instanceof Uint8Array && value instanceof Uint8Array && Buffer.compare(value, copy) === 0;
+  return isBytes(copy) && isBytes(value) && Buffer.compare(value, copy) === 0;
 }
 
 const isPlain = (value: unknown): value is Record<string, unknown> =>

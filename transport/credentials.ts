@@ -8,7 +8,7 @@ import {
   type KeyObject,
 } from "node:crypto";
 
-import { InvalidArgumentError, randomBytes, type Runtime } from "../runtime/index.js";
+import { InvalidArgumentError, isBytes, randomBytes, type Runtime } from "../runtime/index.js";
 
 /** One secret for nodes and clients, or separate ones so that a client cannot impersonate a node. */
 export type Secret = string | Uint8Array | { readonly peer: string | Uint8Array; readonly client: string | Uint8Array };
@@ -94,10 +94,10 @@ export function signingKeyOf(seed: Uint8Array): KeyObject {
 }
 
 export const secretOfNodes = (secret: Secret): string | Uint8Array =>
-  typeof secret === "string" || secret instanceof Uint8Array ? secret : secret.peer;
+  typeof secret === "string" || isBytes(secret) ? secret : secret.peer;
 
 export const secretOfClients = (secret: Secret): string | Uint8Array =>
-  typeof secret === "string" || secret instanceof Uint8Array ? secret : secret.client;
+  typeof secret === "string" || isBytes(secret) ? secret : secret.client;
 
 export function isSameSecret(one: Secret, other: Secret): boolean {
   if (one === other) return true;
@@ -109,7 +109,7 @@ const MIN_SECRET_BYTES = 16;
 /** @throws InvalidArgumentError if a secret is too short. */
 export function checkSecret(secret: Secret): void {
   for (const one of [secretOfNodes(secret), secretOfClients(secret)]) {
-    if ((typeof one === "string" || one instanceof Uint8Array) && Buffer.byteLength(one) >= MIN_SECRET_BYTES) continue;
+    if ((typeof one === "string" || isBytes(one)) && Buffer.byteLength(one) >= MIN_SECRET_BYTES) continue;
     throw new InvalidArgumentError(
       `a secret must have at least ${MIN_SECRET_BYTES} bytes, or it can be guessed; make one with: openssl rand -hex 32`,
     );

@@ -1,4 +1,4 @@
-import { decode, DecodeError, encode, valuesDecoded } from "../runtime/index.js";
+import { DecodeError, decodePooled, encode, valuesDecoded } from "../runtime/index.js";
 import { carryOut, RemoteError, type Caller, type Handler, type Services } from "../labrpc/internal.js";
 import type { Channel } from "./channel.js";
 import { FrameError } from "./errors.js";
@@ -263,7 +263,7 @@ export class Requests {
     if (!this.#reserveArguments(request, bytes)) return;
     let args: unknown;
     try {
-      args = decode(bytes, flow === null ? Infinity : MAX_CLIENT_VALUES);
+      args = decodePooled(bytes, flow === null ? Infinity : MAX_CLIENT_VALUES);
       request.values = valuesDecoded();
     } catch (cause) {
       this.#end(request, 0);

@@ -1,4 +1,4 @@
-import { assert } from "../../runtime/index.js";
+import { assert, isBytes } from "../../runtime/index.js";
 import { PagedBytes, type Packed, type Row, type StoredSnapshot } from "../../storage/index.js";
 import { packMembers, unpackMembers } from "./member-list.js";
 import { PagedEntry } from "./paged-entries.js";
@@ -11,7 +11,7 @@ export function entryOf(row: Row | Packed | undefined): Entry {
   if (row !== undefined && "toRow" in row) return row as Entry;
   const [term, type, data] = row ?? [];
   if (row?.length === 3 && data instanceof PagedBytes) return new PagedEntry(term as number, data.length);
-  const isEntry = row?.length === 3 && data instanceof Uint8Array;
+  const isEntry = row?.length === 3 && isBytes(data);
   assert(isEntry, "the storage holds a record that is not a log entry; was it written by another engine?");
   return makeEntry(term as number, type as EntryType, data);
 }

@@ -1,4 +1,12 @@
-import { CALL_OPTIONS, checkOptions, InvalidArgumentError, isCount, mustBe, utf8Length } from "../../runtime/index.js";
+import {
+  CALL_OPTIONS,
+  checkOptions,
+  InvalidArgumentError,
+  isBytes,
+  isCount,
+  mustBe,
+  utf8Length,
+} from "../../runtime/index.js";
 import { isText, MAX_TRANSACTION_BYTES, type WriteOp } from "../commands.js";
 import { checkSurplus } from "../surplus-arguments.js";
 
@@ -10,7 +18,7 @@ const LONG_TEXT = 1024;
 /** Estimates the bytes of the strings and byte arrays in a command or query. */
 export function sizeOf(what: unknown): number {
   if (typeof what === "string") return what.length < LONG_TEXT ? what.length : utf8Length(what);
-  if (what instanceof Uint8Array) return what.length;
+  if (isBytes(what)) return what.length;
   if (!Array.isArray(what)) return 8;
   let bytes = 0;
   for (const element of what as unknown[]) bytes += typeof element === "number" ? 0 : sizeOf(element);
@@ -32,7 +40,7 @@ export function checkKey(key: unknown, what = "key", wanted = "a string"): void 
 }
 
 export function checkValue(value: unknown): void {
-  if (!(value instanceof Uint8Array)) checkKey(value, "value", "a string or a Uint8Array");
+  if (!isBytes(value)) checkKey(value, "value", "a string or a Uint8Array");
 }
 
 const KEY = [...CALL_OPTIONS, "onRevision"];

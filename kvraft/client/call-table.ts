@@ -22,6 +22,8 @@ export interface CallFacts {
   readonly lock?: "returns" | "runs";
   /** If it reports changes of keys, the field of its items that programs usually read. */
   readonly yields?: string;
+  /** Its arguments may hold bytes, which an interceptor must copy if it defers the call. */
+  readonly takesBytes?: true;
   readonly closes?: true;
 }
 
@@ -37,15 +39,15 @@ export const CALLS: Readonly<Record<keyof Clerk, CallFacts>> = {
   delete: KEY,
   list: { optionsAt: 1, known: Known.list },
   scan: { optionsAt: 1, known: Known.list, returns: "iterable" },
-  put: { optionsAt: 2, known: Known.put },
+  put: { optionsAt: 2, known: Known.put, takesBytes: true },
   putJSON: { optionsAt: 2, known: Known.put },
-  putIf: { optionsAt: 3, known: Known.put },
+  putIf: { optionsAt: 3, known: Known.put, takesBytes: true },
   append: { optionsAt: 2, known: Known.key },
   increment: { optionsAt: 2, known: Known.increment },
   touch: { optionsAt: 2, known: Known.key },
   deleteRange: { optionsAt: 1, known: Known.deleteRange },
   transaction: { optionsAt: 1, known: Known.key, isComposite: true },
-  compare: { optionsAt: 3, known: Known.key },
+  compare: { optionsAt: 3, known: Known.key, takesBytes: true },
   lease: { optionsAt: 0, known: Known.openLease, isComposite: true },
   tryLock: { ...LOCK, optionsAt: 1, known: Known.tryLock },
   lock: { ...LOCK, optionsAt: 1, waits: true },

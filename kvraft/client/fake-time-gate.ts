@@ -1,5 +1,6 @@
 import type { FakeTime } from "../../runtime/index.js";
 import type { Interceptor, Method } from "./call-table.js";
+import { ownOf } from "./values.js";
 
 /** Makes a program's calls wait until a store that follows fake timers has caught up with them. */
 export function fakeTimeGate(fake: FakeTime): Interceptor {
@@ -10,10 +11,18 @@ export function fakeTimeGate(fake: FakeTime): Interceptor {
     if (returns === "job") gate.admitJob(call.args);
     const settled = gate.enter();
     if (settled === undefined) return dispatch(call);
-    if (returns === undefined) return settled.then(() => dispatch(call));
+    if (returns === undefined) {
+      const args = call.facts.takesBytes ? (withCopiedBytes(call.args) as unknown[]) : call.args;
+      return settled.then(() => dispatch({ ...call, args }));
+    }
     // A watch or a job starts at once, and a scan waits before each step.
     return waits ? dispatch(call) : after(settled, dispatch(call) as AsyncIterable<unknown>);
   };
+}
+
+/** Copies the bytes among a call's arguments. The deepest are in a step, in one of the lists of `compare`. */
+function withCopiedBytes(value: unknown, levels = 3): unknown {
+  return Array.isArray(value) && levels > 0 ? value.map((each) => withCopiedBytes(each, levels - 1)) : ownOf(value);
 }
 
 /** The position of the job among the arguments of `every`. */

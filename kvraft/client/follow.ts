@@ -1,9 +1,10 @@
 // `Clerk.follow`: a list, and then a watch from the next revision. If the watch falls behind compaction, it lists again.
 
-import { abortingOnReturn, Internal, KeyMap, KvraftError } from "../../runtime/index.js";
+import { abortingOnReturn, crc32, Internal, KeyMap, KvraftError } from "../../runtime/index.js";
 import { ClosedError } from "../../service/internal.js";
 import type { Value } from "../commands.js";
 import type { Change, Changes, Entry } from "../entry.js";
+import { ownOf } from "./values.js";
 import type { LockStore } from "./lock.js";
 import type { WatchIterator } from "./watch.js";
 
@@ -15,7 +16,10 @@ export interface Followed extends Changes {
 
 /** `hasMore` is true if the next item has already arrived. */
 type Received = Changes & { readonly hasMore: boolean };
-type Known = Pick<Entry, "modified" | "value">;
+interface Known {
+  readonly modified: number;
+  readonly fingerprint: string | number;
+}
 type Source = Pick<LockStore, "entries" | "watch">;
 
 /** Options of `Clerk.follow`. */
@@ -48,7 +52,7 @@ export function follow(
 
 function applied(values: Map<string, Value>, { revision, changes }: Changes): Followed {
   for (const change of changes) {
-    if (change.type === "put") values.set(change.key, change.entry.value);
+    if (change.type === "put") values.set(change.key, ownOf(change.entry.value));
     else values.delete(change.key);
   }
   return { revision, changes, values };
@@ -111,7 +115,8 @@ export async function* listAndWatch(
   const known = new KeyMap<Known>();
   const remember = (item: Changes, watch: WatchIterator): Received => {
     for (const change of item.changes) {
-      if (change.type === "put") known.set(change.key, { modified: change.entry.modified, value: change.entry.value });
+      if (change.type === "put")
+        known.set(change.key, { modified: change.entry.modified, fingerprint: fingerprintOf(change.entry.value) });
       else known.delete(change.key);
     }
     return { ...item, hasMore: watch[Internal.hasUnread]?.() === true };
@@ -149,7 +154,10 @@ function differenceOf(known: KeyMap<Known>, entries: readonly Entry[]): Change[]
 
 /** The revision alone will not do, because a diverged replica may have served another value under it. */
 function isSame(known: Known | undefined, { modified, value }: Entry): boolean {
-  if (known?.modified !== modified) return false;
-  if (typeof value === "string" || typeof known.value === "string") return value === known.value;
-  return Buffer.compare(value, known.value) === 0;
+  return known?.modified === modified && known.fingerprint === fingerprintOf(value);
+}
+
+/** Bytes are remembered by their checksum, because the caller may change them. */
+function fingerprintOf(value: Value): string | number {
+  return typeof value === "string" ? value : crc32(value);
 }

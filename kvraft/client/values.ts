@@ -1,6 +1,6 @@
 // Encodes the value and the lifetime of a put, for every call that has one.
 
-import { InvalidArgumentError, isCount, type Runtime } from "../../runtime/index.js";
+import { InvalidArgumentError, isBytes, isCount, type Runtime } from "../../runtime/index.js";
 import { KEEP_LEASE, OpKind, type SimpleOp, type Value } from "../commands.js";
 import { NotJsonError } from "../errors.js";
 import { checkFlag } from "./arguments.js";
@@ -60,7 +60,7 @@ export function putOf(
 
 /** Makes a defensive copy of bytes, because the caller may modify them after the call. */
 export function ownOf<T>(value: T): T | Uint8Array {
-  return value instanceof Uint8Array ? new Uint8Array(value) : value;
+  return isBytes(value) ? new Uint8Array(value) : value;
 }
 
 /** The warnings that `toJson` has given to each clerk, so that a busy program gets each of them once. */

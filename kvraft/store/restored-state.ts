@@ -1,6 +1,6 @@
 // Reads the snapshots of all cluster versions. store-snapshot.ts describes their format.
 
-import { decode, InvariantError, KeySet, runToEnd } from "../../runtime/index.js";
+import { decodePooled, InvariantError, KeySet, runToEnd } from "../../runtime/index.js";
 import { SINCE, supports } from "../../service/internal.js";
 import type { Value } from "../commands.js";
 import { toVersion1Key, utf8Of } from "../keys.js";
@@ -59,7 +59,9 @@ function decodeChunk(bytes: Uint8Array): readonly Cell[] {
   const page = bytes.subarray(PAGE_PREFIX.bytes);
   const [array, , type] = bytes;
   const isPage = array === PAGE_PREFIX.array && type === PAGE_PREFIX.bin32 && page.length > 0;
-  return isPage && view.getUint32(3) === page.length ? [view.getInt8(1), page] : (decode(bytes) as readonly Cell[]);
+  return isPage && view.getUint32(3) === page.length
+    ? [view.getInt8(1), page]
+    : (decodePooled(bytes) as readonly Cell[]);
 }
 
 /** In MessagePack, a chunk of 16 to 65,535 cells begins with "array 16", their number and the kind. */

@@ -12,8 +12,6 @@ export const LONG_TEXT_BYTES = 1024;
 /** An append that needs a new buffer leaves room for more, so that a series of them takes linear time. */
 const GROWTH_FACTOR = 9 / 8;
 
-const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
-
 /**
  * Encodes `text` into a buffer of exactly its size. TextEncoder's `encodeInto` cannot do that, because from Node 25.4
  * on it may leave out the last characters (https://github.com/nodejs/node/issues/65994).
@@ -75,7 +73,7 @@ export class LongText {
   }
 
   toString(): string {
-    return decoder.decode(this.utf8);
+    return asPageBytes(this.utf8).utf8Slice(0, this.byteLength);
   }
 }
 

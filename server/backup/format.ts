@@ -13,6 +13,7 @@ import {
   decode,
   encode,
   InvalidArgumentError,
+  isBytes,
   isCount,
   SnapshotBlob,
 } from "../../runtime/index.js";
@@ -219,7 +220,7 @@ function isGroup(value: unknown): value is GroupHeader {
 function isEntry(value: unknown): value is BackupEntry {
   if (!Array.isArray(value)) return false;
   const [term, type, data] = value as unknown[];
-  return isCount(term) && isCount(type) && data instanceof Uint8Array;
+  return isCount(term) && isCount(type) && isBytes(data);
 }
 
 /** Checks that the parts follow the grammar, and that the groups are those of the header. */
@@ -252,8 +253,8 @@ class Order {
 /** Yields the chunks of a stream, or a buffer that holds the whole backup. @throws InvalidArgumentError for anything else. */
 export async function* chunksOf(source: BackupBytes): AsyncGenerator<Uint8Array, void> {
   const isStream = Symbol.asyncIterator in Object(source) || Symbol.iterator in Object(source);
-  for await (const chunk of isStream && !(source instanceof Uint8Array) ? source : [source]) {
-    if (chunk instanceof Uint8Array) yield chunk;
+  for await (const chunk of isStream && !isBytes(source) ? source : [source]) {
+    if (isBytes(chunk)) yield chunk;
     else throw new InvalidArgumentError("a backup must be a stream of bytes, such as createReadStream(file)");
   }
 }

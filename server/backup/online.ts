@@ -147,7 +147,8 @@ class Download {
     this.#totalBytes = group.bytes;
     const [id, { format }] = await this.#capture(name, "etcd");
     if (format === undefined) throw unsupported(id, "etcd's format");
-    for await (const bytes of this.#pieces(id, name)) if (bytes.length > 0) yield bytes;
+    // The caller gets copies, because each piece is verified after it has been yielded.
+    for await (const bytes of this.#pieces(id, name)) if (bytes.length > 0) yield bytes.slice();
   }
 
   /** Asks for the plan and follows it, within the caller's limits. */

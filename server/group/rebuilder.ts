@@ -23,7 +23,7 @@ export async function readMarker(directory: Directory, names: readonly string[])
   if (!names.includes(DIVERGED_FILE)) return null;
   // Without these ids, the replica finds a majority by a new comparison.
   const text = await directory.read(DIVERGED_FILE).then(
-    (bytes) => new TextDecoder().decode(bytes),
+    (bytes) => Buffer.from(bytes).toString(),
     () => "",
   );
   return /^\d+(,\d+)*$/.test(text) ? text.split(",").map(Number) : [];
@@ -81,7 +81,7 @@ export class Rebuilder {
   async #rebuild(number: number): Promise<void> {
     const { group, logger, replaceFiles, replica } = this.#options;
     const rebuilt = replica.rebuild((after) => this.#fetch(after));
-    const bytes = new TextEncoder().encode(this.#trusted.join(","));
+    const bytes = Buffer.from(this.#trusted.join(","));
     this.#mark(async (directory) => (await directory.create(DIVERGED_FILE, [bytes])).close());
     await Promise.all([rebuilt, this.#avoidLeading()]);
     logger.warn({ group }, "this replica has the state of the majority, and serves again; check this machine's memory");

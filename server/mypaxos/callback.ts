@@ -1,4 +1,4 @@
-import { decode, encode, EncodeError, InvalidArgumentError, InvariantError } from "../../runtime/index.js";
+import { decode, encode, EncodeError, InvalidArgumentError, InvariantError, isBytes } from "../../runtime/index.js";
 import {
   EntryKind,
   type ApplyContext,
@@ -38,8 +38,6 @@ export type Command = Uint8Array | readonly Uint8Array[];
 /** The results of a batch, one per item: `null` encodes undefined, and `[value]` any other result. */
 export type BatchResults = readonly (readonly [unknown] | null)[];
 
-const isBytes = (value: unknown): boolean => value instanceof Uint8Array;
-
 export function isCommand(value: unknown): boolean {
   return isBytes(value) || (Array.isArray(value) && value.length > 0 && value.every(isBytes));
 }
@@ -64,7 +62,7 @@ export class CallbackMachine implements StateMachine<Command, unknown> {
   }
 
   apply(command: Command, { index }: ApplyContext): unknown {
-    if (command instanceof Uint8Array) return this.#call(command, `in entry ${index}`);
+    if (isBytes(command)) return this.#call(command, `in entry ${index}`);
     return command.map((item, i) => {
       const result = this.#call(item, `at item ${i + 1} of ${command.length} in entry ${index}`);
       return result === undefined ? null : [result];
@@ -82,7 +80,7 @@ export class CallbackMachine implements StateMachine<Command, unknown> {
       );
     }
     const state: unknown = this.#guarded("in snapshot()", () => (this.#user as PaxosStateMachine).snapshot());
-    if (state instanceof Uint8Array) return [state];
+    if (isBytes(state)) return [state];
     throw this.#error(`returned ${state === null ? "null" : typeof state} in snapshot(); it must be a Uint8Array`);
   }
 

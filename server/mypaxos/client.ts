@@ -6,6 +6,7 @@ import {
   EncodeError,
   getOrMake,
   InvalidArgumentError,
+  isBytes,
   realRuntime,
   resolveSettings,
   withDeadline,
@@ -176,7 +177,7 @@ export class PaxosClient implements AsyncDisposable {
     if (this.#closing !== undefined) throw closedBefore();
     if (this.#nodes.size === 0) throw new NoAddressError();
     // An empty batch has an empty list of results, and needs no request.
-    if (!(command instanceof Uint8Array) && command.length === 0) return command;
+    if (!isBytes(command) && command.length === 0) return command;
     try {
       return await this.#senderOf(group).submit(command, options);
     } catch (error) {
@@ -254,7 +255,7 @@ const keyOf = (host: string, port: number): string => `${host}:${port}`;
 
 function bytesOf(item: unknown): Uint8Array {
   if (typeof item === "string") return Uint8Array.from(Buffer.from(item));
-  if (item instanceof Uint8Array) return Uint8Array.from(item);
+  if (isBytes(item)) return Uint8Array.from(item);
   throw new InvalidArgumentError(
     `an item must be a Uint8Array or a string, not ${item === null ? "null" : typeof item}`,
   );

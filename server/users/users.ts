@@ -1,4 +1,4 @@
-import { decode, encode, formatTimeOfDay, InvariantError } from "../../runtime/index.js";
+import { decode, encode, formatTimeOfDay, InvariantError, isBytes } from "../../runtime/index.js";
 import { SINCE, type StateMachine } from "../../service/internal.js";
 import { DEFAULT_USER, type User, type Users } from "../../transport/index.js";
 import type { UserRecord } from "../protocol/admin.js";
@@ -281,9 +281,8 @@ export function isUserCommand(command: unknown): boolean {
   return kind === OpKind.set && isComplete && isRole && [read, write].every(arePrefixes) && isVerifier;
 }
 
-const isPublicKey = (key: unknown): boolean => key instanceof Uint8Array && key.length === VERIFIER_BYTES;
-const isSealedRecord = (record: unknown): boolean =>
-  record instanceof Uint8Array && record.length <= MAX_RETIRED_KEY_BYTES;
+const isPublicKey = (key: unknown): boolean => isBytes(key) && key.length === VERIFIER_BYTES;
+const isSealedRecord = (record: unknown): boolean => isBytes(record) && record.length <= MAX_RETIRED_KEY_BYTES;
 
 function areDetails(details: unknown): boolean {
   const { nodesKey, previous } = (details ?? {}) as SecretDetails;

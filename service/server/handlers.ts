@@ -2,7 +2,7 @@
 // in the log (proposal-batcher.ts or sequencer.ts, then proposer.ts), and a read in the local state, after a read
 // barrier (queries.ts).
 
-import { Internal, RingMap, timeOfDay, type Runtime } from "../../runtime/index.js";
+import { decode, encode, Internal, RingMap, timeOfDay, type Runtime } from "../../runtime/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
 import { END_SESSION, EntryKind, NO_SESSION, parseFields, REGISTER } from "../entries.js";
 import type { Entry, Proof, Slot } from "../entries.js";
@@ -44,7 +44,8 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     this.id = parts.rsm.log.id;
     this.runtime = runtime;
     this.host = {
-      answer: (query) => stateMachine.query(query),
+      // The machine gets a copy, because the bytes of a request are pooled, or belong to a client in this process.
+      answer: (query) => stateMachine.query(typeof query === "object" ? (decode(encode(query)) as Q) : query),
       isHistorical: (query) => (stateMachine.isHistorical?.(query) ?? stateMachine.isTimeless?.(query)) === true,
     };
     this.#options = options;

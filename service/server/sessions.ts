@@ -6,7 +6,7 @@
 import {
   allowShadowing,
   charge,
-  decode,
+  decodePooled,
   encode,
   Internal,
   InvariantError,
@@ -364,11 +364,11 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   #restore(chunks: SnapshotChunks, take: () => Uint8Array): void | Promise<void> {
     const first = take();
     const old = chunks.isOld ? this.#old.snapshot(first) : undefined;
-    const [cluster, header] = splitClusterTag(old === undefined ? (decode(first) as unknown[]) : OLD_HEADER);
+    const [cluster, header] = splitClusterTag(old === undefined ? (decodePooled(first) as unknown[]) : OLD_HEADER);
     const [rules, sessionChunks, timeMs, ...limits] = header as Header;
     this.#checkVersions({ cluster, rules }, "the snapshot");
     const rows = [...(old?.sessions ?? [])];
-    for (let i = 0; i < sessionChunks; i++) rows.push(...(decode(take()) as SessionRow[]));
+    for (let i = 0; i < sessionChunks; i++) rows.push(...(decodePooled(take()) as SessionRow[]));
     const adopt = (): void => {
       this.#setVersions({ cluster, rules });
       this.#timeMs = timeMs;

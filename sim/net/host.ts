@@ -155,7 +155,7 @@ export class Host {
     if (this.hold === null) return 0;
     const leftMs = this.hold.untilMs - this.network.clock.now();
     if (leftMs <= 0) return 0;
-    const text = typeof message === "string" ? message : new TextDecoder().decode(message);
+    const text = typeof message === "string" ? message : Buffer.from(message).toString();
     return this.hold.methods.test(text) ? leftMs : 0;
   }
 

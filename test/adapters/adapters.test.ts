@@ -2,6 +2,7 @@
 
 import { EventEmitter } from "node:events";
 import { promisify } from "node:util";
+import { runInNewContext } from "node:vm";
 
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 
@@ -421,3 +422,15 @@ describe("stores without a prefix on one Clerk", () => {
     }),
   );
 });
+
+test(
+  "unstorage copies bytes of any realm before its Clerk arrives, and keeps a byte order mark",
+  story(async (clerk) => {
+    const driver = kvraftDriver(Promise.resolve(clerk));
+    const bytes = runInNewContext("Uint8Array.of(0xef, 0xbb, 0xbf, 0x61)");
+    const calls = [driver.setItemRaw("view", bytes), driver.setItemRaw("buffer", bytes.buffer)];
+    bytes.fill(0);
+    await Promise.all(calls);
+    expect([await driver.getItem("view"), await driver.getItem("buffer")]).toEqual(["\ufeffa", "\ufeffa"]);
+  }),
+);

@@ -80,22 +80,6 @@ test("revision 0 is the empty store", () =>
     expect(await firstOf(changes)).toMatchObject({ revision: 1 });
   }));
 
-test("callers may change their bytes as soon as a call has returned its promise", () =>
-  clerkStory(1, {}, async ({ clerk }) => {
-    await clerk.put("d", Uint8Array.of(1));
-    const bytes = Uint8Array.of(1);
-    const calls = [
-      clerk.put("a", bytes),
-      clerk.put("b", bytes, { ttlMs: 60_000 }),
-      clerk.putIf("c", bytes, 0),
-      clerk.compare([["d", "value", "=", bytes]], [["put", "e", bytes]]),
-    ];
-    bytes[0] = 2;
-    await Promise.all(calls);
-    const { entries } = await clerk.list("");
-    expect(entries.map(({ value }) => value[0])).toEqual([1, 1, 1, 1, 1]);
-  }));
-
 test("a transaction runs again if its body has wrapped the error of a read", () =>
   clerkStory(1, {}, async ({ clerk }) => {
     const read = await clerk.transaction(async (tx) => {

@@ -1,5 +1,6 @@
 // Pages on their way to and from a snapshot. A saved page is a sequence of records in the order of their keys, without gaps.
 
+import { isBytes } from "../../../runtime/index.js";
 import type { Leaf, MapItem } from "./leaf.js";
 import { Packer, Page } from "./page.js";
 import { asPageBytes, damagedPage, HEADER_BYTES, keyAt, keyLengthAt, reader, sizeAt } from "./records.js";
@@ -43,7 +44,7 @@ export function readPage<T extends MapItem>(
   records: unknown,
   onRecord: (bytes: PageBytes, offset: number) => void,
 ): Page<T> {
-  if (!(records instanceof Uint8Array)) throw damagedPage("it has no bytes");
+  if (!isBytes(records)) throw damagedPage("it has no bytes");
   const bytes = asPageBytes(records);
   const slots: number[] = [];
   for (let offset = 0, previous = -1; offset < bytes.length; previous = offset, offset += sizeAt(bytes, offset)) {
