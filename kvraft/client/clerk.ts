@@ -5,9 +5,16 @@
 // files. A program reaches these methods through the interceptors of call-table.ts, which have checked the options.
 
 import type { ClientEnd } from "../../labrpc/internal.js";
-import { checkOptions, forkRandom, InvalidArgumentError, isCount, mustBe } from "../../runtime/index.js";
+import {
+  checkOptions,
+  forkRandom,
+  ignoreExpected,
+  InvalidArgumentError,
+  isCount,
+  mustBe,
+} from "../../runtime/index.js";
 import type { CallOptions, Runtime } from "../../runtime/index.js";
-import { Client, VersionError } from "../../service/internal.js";
+import { Client, DISPOSE_TIMEOUT_MS, VersionError } from "../../service/internal.js";
 import type { BatcherPool, ClientOptions, InternalCallOptions } from "../../service/internal.js";
 import { VERSION_GATE } from "../command-versions.js";
 import { JOBS, LOCKS, OpKind, PutAt, QueryKind, ReadResultAt } from "../commands.js";
@@ -32,7 +39,15 @@ import { deleteRange } from "./delete-range.js";
 import { newLeaseId, newLocalLeaseId, randomName } from "./ids.js";
 import { JobRunner, type EveryOptions, type Job, type JobRun } from "./jobs/every.js";
 import { checkTtl, openLease, type Lease, type LeaseOptions, type LeaseStore } from "./lease.js";
-import { LockQueue, runLocked, type HeldLock, type LockStore, type Lock, type LockOptions } from "./lock.js";
+import {
+  LockQueue,
+  runLocked,
+  type HeldLock,
+  type LockStore,
+  type Lock,
+  type LockOptions,
+  type Waiter,
+} from "./lock.js";
 import { observe, type Holder } from "./observe.js";
 import { list } from "./ranges.js";
 import { RenewedLeases } from "./renewed-leases.js";
@@ -287,8 +302,8 @@ export class KVClerk implements Clerk {
     return await this.#acquire(name, value, options);
   }
 
-  #acquire(name: string, value: string, options: LockOptions): Promise<Lock> {
-    return this.#queue(LOCKS, name).acquire(value, options, true) as Promise<Lock>;
+  #acquire(name: string, value: string, options: LockOptions): Promise<Waiter> {
+    return this.#queue(LOCKS, name).acquire(value, options, true) as Promise<Waiter>;
   }
 
   observe(name: string, passed?: { readonly signal?: AbortSignal }): AsyncIterable<Holder | null> {
@@ -303,6 +318,7 @@ export class KVClerk implements Clerk {
     const store = {
       runtime,
       clerk: this.#internal,
+      closed: this.#leases.closed,
       queue,
       name,
       prefix: `${JOBS}${name}/`,
@@ -333,7 +349,13 @@ export class KVClerk implements Clerk {
         return { created, ahead };
       },
       renew: (lease, callOptions, route) =>
-        query(this.#client, [QueryKind.renewLease, lease], { ...leaseCall(callOptions, route), isUrgent: true }),
+        query(this.#client, [QueryKind.renewLease, lease], {
+          ...leaseCall(callOptions, route),
+          isUrgent: true,
+          isTracked: true,
+        }),
+      deleteWhileClosing: (key, callOptions) =>
+        submit(this.#client, [OpKind.delete, key], { ...callOf("delete", callOptions, key), isTracked: true }),
       delete: (key, callOptions) => this.#internal.delete(key, callOptions),
       entries: (prefix, callOptions) => this.#all(prefix, callOptions),
       watch: (watched, passed) => this.#internal.watch(watched, passed),
@@ -371,18 +393,20 @@ export class KVClerk implements Clerk {
   }
 
   async close(options?: CallOptions): Promise<void> {
-    this.#closeLeasesAndWatches();
+    KVClerk.closeLeasesAndWatches(this, options);
     await this.#client.close(options);
   }
 
   [Symbol.asyncDispose](): Promise<void> {
-    this.#closeLeasesAndWatches();
+    KVClerk.closeLeasesAndWatches(this, { timeoutMs: DISPOSE_TIMEOUT_MS });
     return this.#client[Symbol.asyncDispose]();
   }
 
-  #closeLeasesAndWatches(): void {
-    this.#leases.close();
-    this.#watches.close();
+  /** The first step of closing. The client stays open for the keep-alives and releases of locks that are in use. */
+  static closeLeasesAndWatches(clerk: KVClerk, options: CallOptions = {}): void {
+    const draining = clerk.#leases.close(options);
+    if (draining !== undefined) clerk.#client.track(() => draining).catch(ignoreExpected);
+    clerk.#watches.close();
   }
 
   #read(name: string, key: string, options?: KvCallOptions): Promise<ReadResult> {

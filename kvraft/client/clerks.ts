@@ -70,6 +70,7 @@ export class Clerks implements AsyncDisposable {
     checkOptions("close", options, CALL_OPTIONS);
     const refused = refusal("close", options);
     if (refused) throw refused;
+    for (const clerk of this.#open) KVClerk.closeLeasesAndWatches(clerk, options);
     this.#closing ??= this.#end();
     await withDeadline(this.#options.runtime.clock, "close", options, this.#closing);
   }

@@ -387,6 +387,9 @@ export interface Clerk {
    * Closes the clerk. It rejects further calls, releases its locks and leases, ends its watch loops quietly, and waits
    * for the other calls in flight. It then ends its session on the servers, unless it shares the session with other clerks.
    *
+   * If the function of a `withLock` or a job is running, its signal aborts, and its lock is released once it has stopped.
+   * That wait lasts at most a second, or half of `timeoutMs` if that is less.
+   *
    * @example
    * ```ts
    * await clerk.close({ timeoutMs: 5000 });

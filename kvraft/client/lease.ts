@@ -1,5 +1,4 @@
 import {
-  ignoreExpected,
   InvalidArgumentError,
   KvraftError,
   mustBe,
@@ -11,6 +10,7 @@ import type { TimerHandle } from "../../runtime/index.js";
 import { ClosedError } from "../../service/internal.js";
 import { isText, isTtl, MAX_TTL_MS } from "../commands.js";
 import { LeaseEndedError } from "../errors.js";
+import { bindMethods } from "./bind-methods.js";
 import { checkOnRead } from "./checked-signal.js";
 import type { RenewedLeases } from "./renewed-leases.js";
 
@@ -125,11 +125,13 @@ export class LeaseKeepAlive implements Lease {
   #renewTimer: TimerHandle | undefined;
   #expiryTimer: TimerHandle | undefined;
   #isReleased = false;
+  #isProtecting = false;
 
   constructor(store: KeepAliveStore, options: KeepAliveOptions) {
     this.#store = store;
     this.#options = options;
     this.id = store.newLease();
+    bindMethods(this, ["release", Symbol.asyncDispose]);
   }
 
   get route(): string | undefined {
@@ -243,9 +245,26 @@ export class LeaseKeepAlive implements Lease {
     for (const timer of [this.#renewTimer, this.#expiryTimer]) if (timer !== undefined) clock.clearTimeout(timer);
   }
 
-  /** Revokes the lease and aborts `signal` when the clerk closes. Keep-alives stop, so work under the lease must stop too. */
+  /** Runs a program's function. If the clerk closes meanwhile, the lease is kept so that the function can stop. */
+  async protect<T>(work: () => T | Promise<T>): Promise<T> {
+    if (this.isClosed) throw new ClosedError();
+    this.#isProtecting = true;
+    try {
+      return await work();
+    } finally {
+      if (this.isDraining) void this.release();
+      this.#isProtecting = false;
+    }
+  }
+
+  /** Whether the clerk is closed, but the function of `protect` still runs. */
+  get isDraining(): boolean {
+    return this.isClosed && this.#isProtecting;
+  }
+
   close(): void {
     this.isClosed = true;
+    if (this.isDraining) return this.#lost.abort(this.#options.lostError());
     void this.release();
     this.#lose();
   }
@@ -258,7 +277,7 @@ export class LeaseKeepAlive implements Lease {
     this.#isReleased = true;
     this.#store.leases.delete(this);
     this.#stop();
-    await this.#options.end({ timeoutMs: this.#options.ttlMs }).catch(ignoreExpected);
+    await this.#options.end({ timeoutMs: this.#options.ttlMs }).catch(() => {});
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -54,6 +54,8 @@ export interface LockStore extends KeepAliveStore {
   /** Appends a new key to a wait queue, with a dedicated lease. */
   join(queue: string, key: string, value: string, lease: number, ttlMs: number, options: CallOptions): Promise<Joined>;
   delete(key: string, options: CallOptions): Promise<boolean>;
+  /** Deletes a key although the clerk already refuses calls. */
+  deleteWhileClosing(key: string, options: CallOptions): Promise<unknown>;
   /** Returns all keys with this prefix, and the revision at which they were read. */
   entries(
     prefix: string,
@@ -173,7 +175,7 @@ export class LockQueue {
 
 /** Runs `work`, whose signal also follows `signal`, and then releases the lock. */
 export async function runLocked<T>(
-  lock: Lock,
+  lock: Waiter,
   signal: AbortSignal | undefined,
   work: (lock: HeldLock) => T | Promise<T>,
 ): Promise<T> {
@@ -183,7 +185,7 @@ export async function runLocked<T>(
   for (const each of signals) if (each.aborted) stop.abort(each.reason);
   if (signal) checkOnRead(stop.signal, () => signals.some(({ aborted }) => aborted));
   try {
-    return await work({ token: lock.token, signal: signal ? stop.signal : lock.signal });
+    return await lock.protect(() => work({ token: lock.token, signal: signal ? stop.signal : lock.signal }));
   } finally {
     for (const remove of removers) remove();
     await lock.release();
@@ -199,7 +201,7 @@ export class Waiter extends LeaseKeepAlive implements Lock {
     super(store, {
       ttlMs,
       route: key,
-      end: (callOptions) => store.delete(key, callOptions),
+      end: (options) => (this.isDraining ? store.deleteWhileClosing(key, options) : store.delete(key, options)),
       lostError: () => new LockLostError(key),
     });
   }

@@ -1,12 +1,17 @@
-import { Internal, realClockOf, type Clock, type Runtime, type TimerHandle } from "../../runtime/index.js";
+import { Internal, realClockOf, refusal, watchDeadline } from "../../runtime/index.js";
+import type { CallOptions, Clock, Runtime, TimerHandle } from "../../runtime/index.js";
 
 /** No timer fires when a system resumes, so a clerk with leases checks for a suspend at this interval. */
 const SUSPEND_POLL_MS = 100;
+/** Closing waits at most this long for the functions that run under locks. */
+const MAX_DRAIN_MS = 1000;
 
 export interface RenewedLease {
   /** A key in the lease's folder, if it has one. */
   readonly route?: string | undefined;
+  /** Tells the owner that the clerk closes, and releases the lease as soon as no function runs under it. */
   close(): void;
+  release(): Promise<void>;
   /** Called after a system suspend, which has delayed the lease's timers. */
   onResume(): void;
   /** Called after fake timers have skipped ahead, before the store's own timers would expire the lease. */
@@ -26,6 +31,8 @@ export class RenewedLeases {
   readonly #leases = new Set<RenewedLease>();
   /** The leases that are not lost. Only they keep the poll running, because its timer keeps the process alive. */
   readonly #live = new Set<RenewedLease>();
+  readonly #closed = new AbortController();
+  readonly #emptyWaiters: (() => void)[] = [];
   #suspendedMs = 0;
   #hasWarned = false;
   #timer: TimerHandle | undefined;
@@ -34,6 +41,11 @@ export class RenewedLeases {
   constructor(runtime: Runtime) {
     this.clock = realClockOf(runtime.clock);
     this.#runtime = runtime;
+  }
+
+  /** Aborts when the clerk is closed. */
+  get closed(): AbortSignal {
+    return this.#closed.signal;
   }
 
   now(): number {
@@ -50,6 +62,7 @@ export class RenewedLeases {
   delete(lease: RenewedLease): void {
     this.#leases.delete(lease);
     this.forget(lease);
+    if (this.#leases.size === 0) for (const resolve of this.#emptyWaiters.splice(0)) resolve();
   }
 
   /** Stops reporting suspends to a lease that is lost. Closing the clerk still revokes it. */
@@ -60,9 +73,30 @@ export class RenewedLeases {
     this.#timer = undefined;
   }
 
-  close(): void {
-    this.#ignoreSkips?.();
+  /**
+   * Releases all leases. Those under which a function runs are kept until it has stopped, but at most for half of the
+   * timeout, which leaves the other half for the release. If there are any, it returns a promise for that wait.
+   */
+  close(options: CallOptions): Promise<void> | undefined {
     for (const lease of this.#leases) lease.close();
+    this.#closed.abort();
+    if (this.#leases.size === 0 || refusal("close", options) !== undefined) {
+      this.#releaseAll();
+      return undefined;
+    }
+    const timeoutMs = Math.min(MAX_DRAIN_MS, (options.timeoutMs ?? Infinity) / 2);
+    const emptied = new Promise<void>((resolve) => this.#emptyWaiters.push(resolve));
+    const limits = { signal: options.signal, timeoutMs } as CallOptions;
+    const stopWatching = watchDeadline(this.clock, "close", limits, () => this.#releaseAll());
+    return emptied.then(() => {
+      stopWatching?.();
+      this.#ignoreSkips?.();
+    });
+  }
+
+  #releaseAll(): void {
+    this.#ignoreSkips?.();
+    for (const lease of this.#leases) void lease.release();
   }
 
   /** Gives up all leases, or those whose route passes `isLost`. One that an owner takes in response is kept. */

@@ -235,6 +235,31 @@ describe("a job", () => {
       expect(s.runs.map(({ dueMs }) => (dueMs - START) / PERIOD)).toEqual(Array.from({ length: 202 }, (_, i) => i + 1));
     }));
 
+  test.each([1000, 8000])("catches up after a long outage although its only worker is replaced every %d ms", (lifeMs) =>
+    scene(async (s) => {
+      await (await s.join()).job.close();
+      s.skippedMs = 200 * PERIOD;
+      for (let passedMs = 0; passedMs < 32_000; passedMs += lifeMs) {
+        const { job } = await s.join();
+        await s.runtime.clock.sleep(lifeMs - 1000);
+        await job.close();
+      }
+      expect([...new Set(s.periods)].slice(0, 200)).toEqual(Array.from({ length: 200 }, (_, i) => i + 1));
+    }),
+  );
+
+  test("does not count an earlier worker's wait for a clock that is far ahead of it", () =>
+    scene(async (s) => {
+      await (await s.join()).job.close();
+      s.skippedMs = 200 * PERIOD;
+      for (const wrongMs of [0, DAY]) {
+        const { job } = await s.join(wrongMs);
+        await s.runtime.clock.sleep(15_000);
+        await job.close();
+      }
+      expect(s.runs).toEqual([]);
+    }));
+
   test("keeps its pace if its only process restarts with a clock that is behind", () =>
     scene(async (s) => {
       const first = await s.join();

@@ -377,13 +377,20 @@ describe("every", () => {
     story(async ({ runtime, clerk }) => {
       let isHeld = true;
       const over = new AbortController();
-      const waiter = { token: 1, signal: over.signal, isStillHeld: async () => isHeld, release: async () => {} };
+      const waiter = {
+        token: 1,
+        signal: over.signal,
+        isStillHeld: async () => isHeld,
+        protect: (work) => work(),
+        release: async () => {},
+      };
       const store = {
         runtime,
         queue: { acquire: async () => (await runtime.clock.sleep(1), waiter) } as never,
         clerk: clerk(),
         name: "job",
         prefix: "every/job/",
+        closed: over.signal,
         id: "a",
       };
       await store.clerk.put("warm", "");

@@ -5,17 +5,19 @@ import {
   Internal,
   InvalidArgumentError,
   isCount,
-  KvraftError,
   mustBe,
   onAbort,
 } from "../../../runtime/index.js";
 import { alarmIn, refusal, withDeadline, type CallOptions } from "../../../runtime/index.js";
 import { checkCallback, closeOptionsOf } from "../arguments.js";
+import { bindMethods } from "../bind-methods.js";
 import { checkTtl, MIN_KEEP_ALIVE_TTL_MS } from "../lease.js";
 import { checkOnRead, wasAborted } from "../checked-signal.js";
 import type { Waiter } from "../lock.js";
-import { ClockSkewError, describeMs, JobClock, TOLERANCE_MS } from "./clock.js";
+import { describeMs, JobClock, TOLERANCE_MS } from "./clock.js";
+import { OutageWait } from "./outage.js";
 import { CHECK_INTERVAL_MS, ClockPoll } from "./poll.js";
+import { codeOf, isLasting, JobFailure, JobReporter } from "./reporter.js";
 import { isSameSchedule, nextPeriod, periodStart, readProgress, writeProgress } from "./schedule.js";
 import type { Progress, Schedule } from "./schedule.js";
 import { countJob, type JobStore } from "./store.js";
@@ -51,8 +53,9 @@ export interface EveryOptions {
    * Called with any error that the job throws. The run is retried after a backoff, possibly in another process. Without
    * `onError`, this process stops running the job, and the error becomes an unhandled rejection, which ends a Node process.
    *
-   * It is also called with a `ClockSkewError` (`CLOCK_SKEW`) when the job detects a wrong wall clock. Without `onError`, that
-   * is a process warning.
+   * It is also called with the store's errors, and with a `ClockSkewError` (`CLOCK_SKEW`) for a wrong wall clock. The
+   * job continues, unless no retry can help, as after a failed disk. Without `onError`, these are process warnings,
+   * except that `UNAVAILABLE` counts as an error of the job.
    */
   readonly onError?: (error: unknown) => void;
 }
@@ -71,12 +74,6 @@ const INITIAL_BACKOFF_MS = 500;
 const MAX_BACKOFF_MS = 60_000;
 /** `close` waits this long for a run, unless the caller sets a timeout. */
 const CLOSE_GRACE_MS = 60_000;
-/** A gap in a job's runs is a long outage if it exceeds an hour and two periods, or a minute and this many periods. */
-const LONG_OUTAGE_PERIODS = 100;
-/** Before it catches up after a short or a long outage, a process polls the other clocks this many times, at this interval. */
-const SHORT_OUTAGE_POLLS = 3;
-const OUTAGE_POLLS = 10;
-const OUTAGE_POLL_INTERVAL_MS = 2000;
 
 /** The time during which this process holds the job's lock. */
 interface Tenure {
@@ -109,6 +106,7 @@ export class JobRunner implements Job {
   readonly #options: EveryOptions;
   readonly #clock: JobClock;
   readonly #poll: ClockPoll;
+  readonly #reporter: JobReporter;
   readonly #closing = new AbortController();
   readonly #graceOver = new AbortController();
   /**
@@ -116,7 +114,6 @@ export class JobRunner implements Job {
    * that time. A later majority may show that the choice was wrong.
    */
   #guessedAt: number | undefined;
-  #outagePollsLeft = 0;
   /**
    * The version of the progress key (`.last`) for which a last run in the future was reported, so that the warning is not
    * repeated.
@@ -140,12 +137,16 @@ export class JobRunner implements Job {
     this.#schedule = { periodMs, offsetMs };
     this.#job = job;
     this.#options = options;
-    this.#clock = new JobClock(store.runtime, (what) => this.#reportSkew(`${what}; check the time synchronization`));
+    this.#reporter = new JobReporter(store, options.onError);
+    this.#clock = new JobClock(store.runtime, (what) => this.#reporter.skew(`${what}; check the time synchronization`));
     this.#poll = new ClockPoll(store, this.#clock);
     this.#startedAt = store.runtime.clock.now();
     countJob(store, this.#closing.signal);
     store.runtime[Internal.processRef]?.ref();
+    bindMethods(this, ["close", Symbol.asyncDispose]);
+    const removeListener = onAbort(store.closed, () => this.#closing.abort());
     this.#ended = this.#participate().finally(() => {
+      removeListener();
       this.#closing.abort();
       store.runtime[Internal.processRef]?.unref();
     });
@@ -163,7 +164,7 @@ export class JobRunner implements Job {
     const giveUp = (): void => this.#graceOver.abort();
     const timer = options.timeoutMs === undefined ? clock.setTimeout(giveUp, CLOSE_GRACE_MS) : undefined;
     try {
-      await withDeadline(clock, "close", options, this.#ended);
+      await this.#reporter.watchClose(withDeadline(clock, "close", options, this.#ended));
     } finally {
       if (timer !== undefined) clock.clearTimeout(timer);
     }
@@ -173,26 +174,19 @@ export class JobRunner implements Job {
     return this.close();
   }
 
-  /** Notices a jump of the wall clock while this process waits for the lock or runs the job. */
+  /** Notices a jump of the wall clock, also while this process waits for the lock, and a run that does not end. */
   async #watchClock(): Promise<void> {
     const { signal } = this.#closing;
     while (!signal.aborted) {
       this.#clock.check();
+      this.#reporter.checkRun(this.#schedule.periodMs);
       await this.#store.runtime.clock.sleep(CHECK_INTERVAL_MS, signal).catch(() => {});
     }
   }
 
-  #reportSkew(what: string): void {
-    const { onError } = this.#options;
-    const message = `job ${JSON.stringify(this.#store.name)}: ${what}`;
-    if (onError === undefined) this.#store.runtime.warn?.(message);
-    // `onError` may throw or close the job, so it is deferred and does not run in the middle of a scheduling decision.
-    else void Promise.resolve(new ClockSkewError(message)).then(onError);
-  }
-
   async #participate(): Promise<void> {
     const { runtime, queue } = this.#store;
-    const { ttlMs, onError } = this.#options;
+    const { ttlMs } = this.#options;
     const backoff = new Backoff(runtime.random, INITIAL_BACKOFF_MS, MAX_BACKOFF_MS);
     const { signal } = this.#closing;
     while (!signal.aborted) {
@@ -201,19 +195,24 @@ export class JobRunner implements Job {
         try {
           await this.#lead(lock, () => backoff.reset());
         } finally {
-          await lock.release();
+          if (!lock.isDraining) await lock.release();
         }
-      } catch (caught) {
-        if (isEnd(caught, signal)) return;
-        const error = caught instanceof JobFailure ? caught.cause : caught;
-        if (onError === undefined) throw error;
-        onError(error);
+      } catch (error) {
+        if (this.#isFromClosing(error)) return;
+        this.#reporter.failure(error);
+        if (isLasting(error)) return;
         const backoffMs = backoff.next();
         const removeAlarm = alarmIn(runtime.clock, backoffMs);
         await runtime.clock.sleep(backoffMs, signal).catch(() => {});
         removeAlarm?.();
       }
     }
+  }
+
+  /** Whether the error only means that the job or its clerk was closed. */
+  #isFromClosing(error: unknown): boolean {
+    if (error instanceof JobFailure) return false;
+    return this.#store.closed.aborted || codeOf(error) === "CLOSED" || isAborted(error, this.#closing.signal);
   }
 
   /** Runs the job as long as this process holds the lock. */
@@ -225,7 +224,6 @@ export class JobRunner implements Job {
     const graceOver = this.#graceOver.signal;
     const onChange = (): void => {
       stop.abort();
-      if (lock.isClosed) this.#closing.abort();
       if (lock.signal.aborted) run.abort(lock.signal.reason);
       else if (graceOver.aborted) run.abort(new AbortError("the job was closed", false, undefined));
       if (closing.aborted && run.signal.aborted) abandon.abort();
@@ -236,7 +234,6 @@ export class JobRunner implements Job {
     const tenure = { lock, stop: stop.signal, signal: run.signal, abandoned: abandon.signal };
     this.#poll.reset();
     this.#guessedAt = undefined;
-    this.#outagePollsLeft = OUTAGE_POLLS;
     try {
       const work = this.#runDue(tenure, onDone);
       await withDeadline(this.#store.runtime.clock, "the job", { signal: abandon.signal }, work);
@@ -249,28 +246,33 @@ export class JobRunner implements Job {
 
   async #runDue({ lock, stop, signal, abandoned }: Tenure, onDone: () => void): Promise<void> {
     const { periodMs } = this.#schedule;
+    const outage = new OutageWait(this.#store, this.#clock, this.#poll);
     while (!stop.aborted) {
       const progress = await readProgress(this.#store, stop);
       await this.#poll.update(progress.lastMs, stop);
       const plan = await this.#plan(progress, stop);
       if (plan === null || !(await this.#until(plan.nextMs, progress, stop))) continue;
       const { nextMs, version, createdMs } = plan;
-      if (await this.#awaitsSecondOpinion(nextMs, stop)) continue;
+      if (await outage.awaitsSecondOpinion(nextMs, periodMs, stop)) continue;
       // A process that was paused may have lost the lock, and another process may have run this period.
       if (!(await lock.isStillHeld(signal))) return;
       if (stop.aborted) return;
       const currentMs = periodStart(this.#schedule, this.#clock.now());
       const dueMs = this.#options.skipMissed === true ? Math.max(nextMs, currentMs) : nextMs;
+      this.#reporter.onRunStart();
       try {
-        await this.#job({ dueMs, token: lock.token, signal });
+        await lock.protect(() => this.#job({ dueMs, token: lock.token, signal }));
       } catch (error) {
         // A job may throw in response to its aborted signal. That is not a failure.
         if (!wasAborted(signal)) throw new JobFailure("the job has failed", { cause: error });
+      } finally {
+        this.#reporter.onRunEnd();
       }
       // A job that has blocked the event loop beyond the TTL without reading its signal is complete, and must not run again.
       if (wasAborted(signal)) return;
       const done = { ...this.#schedule, createdMs, lastMs: dueMs, nextMs: dueMs + periodMs };
       await writeProgress(this.#store, version, done, abandoned);
+      this.#reporter.onRecorded();
       onDone();
     }
   }
@@ -318,7 +320,7 @@ export class JobRunner implements Job {
 
   #reportDropped(firstMs: number, lastMs: number): void {
     const [first, last] = [firstMs, lastMs].map(formatTimeOfDay);
-    this.#reportSkew(
+    this.#reporter.skew(
       `the periods from ${first} to ${last} will not run, because the clock that created the job seems to have been behind; ` +
         "if that machine was suspended instead, run them by hand",
     );
@@ -341,34 +343,9 @@ export class JobRunner implements Job {
     const remedy = rewinds
       ? "the job continues from the present, so periods that ran early will run again"
       : `the job continues from that run; if this clock is right, delete the key ${this.#store.prefix}.last`;
-    if (version !== this.#reportedVersion) this.#reportSkew(`${found}; ${remedy}`);
+    if (version !== this.#reportedVersion) this.#reporter.skew(`${found}; ${remedy}`);
     this.#reportedVersion = version;
     return rewinds;
-  }
-
-  /**
-   * Overdue periods can mean an outage, a clock that is ahead, or a job that was created by a clock that was behind. Only other
-   * processes can tell these apart, so this one polls their clocks before it catches up. Returns whether it waited for them.
-   */
-  async #awaitsSecondOpinion(nextMs: number, signal: AbortSignal): Promise<boolean> {
-    const clock = this.#clock;
-    const { periodMs } = this.#schedule;
-    const longMs = Math.min(Math.max(3_600_000, 2 * periodMs), Math.max(60_000, LONG_OUTAGE_PERIODS * periodMs));
-    const isCertain = clock.isConfirmed && clock.origin !== undefined;
-    const overdueMs = clock.now() - nextMs;
-    const isEarlyInWait = OUTAGE_POLLS - this.#outagePollsLeft < SHORT_OUTAGE_POLLS;
-    const doubtsOwnClock = overdueMs > TOLERANCE_MS && !clock.isEstablished && isEarlyInWait;
-    const doubtsOutage = overdueMs > longMs && !isCertain;
-    if (!(doubtsOwnClock || doubtsOutage) || this.#outagePollsLeft === 0 || clock.isFake) {
-      this.#outagePollsLeft = 0;
-      clock.isEstablished = true;
-      return false;
-    }
-    this.#outagePollsLeft--;
-    await this.#store.runtime.clock.sleep(OUTAGE_POLL_INTERVAL_MS, signal);
-    this.#poll.reset();
-    await this.#poll.update(nextMs - periodMs, signal);
-    return true;
   }
 
   /** Sleeps until the job's clock reaches `timeMs`. Returns false if a clock changes first, so the next run must be rescheduled. */
@@ -394,14 +371,5 @@ export class JobRunner implements Job {
 }
 
 function isAborted(error: unknown, signal: AbortSignal): boolean {
-  return signal.aborted && (error === signal.reason || (error instanceof KvraftError && error.code === "ABORTED"));
-}
-
-/** Wraps an error that the job's function threw, so that a `ClosedError` from another client is not taken for this clerk's own. */
-class JobFailure extends Error {}
-
-/** Whether the error means that the clerk was closed, or that closing the job aborted the wait for the lock. */
-function isEnd(error: unknown, closing: AbortSignal): boolean {
-  if (!(error instanceof KvraftError)) return false;
-  return error.code === "CLOSED" || error.code === "STOPPED" || (error.code === "ABORTED" && closing.aborted);
+  return signal.aborted && (error === signal.reason || codeOf(error) === "ABORTED");
 }

@@ -4,10 +4,10 @@
 // result goes to `.poll` again, so that the next process to run the job knows the time too. Replies and results also carry the
 // job's age, if their sender knows it. All these keys expire. Clients of earlier releases do not reply, and have no vote.
 
-import { KvraftError } from "../../../runtime/index.js";
 import { isInQueue } from "../../commands.js";
 import type { Entry } from "../../entry.js";
 import { POLL_INTERVAL_MS, type JobClock, type Reading } from "./clock.js";
+import { codeOf } from "./reporter.js";
 import { fieldsOf, ignoreStoreFull, isTime, type JobStore } from "./store.js";
 
 /** The interval at which a process checks its wall clock, and the lock holder looks for processes that have joined the job. */
@@ -127,10 +127,9 @@ export class ClockPoll {
           for (const change of changes) if (change.type === "put") await this.#onPoll(change.entry, signal);
         }
       } catch (error) {
-        if (!(error instanceof KvraftError)) throw error;
         // Retry the watch for clock polls without reporting the error. If it persists, the calls that run the job fail and report
         // it.
-        await runtime.clock.sleep(error.code === "COMPACTED" ? 100 : CHECK_INTERVAL_MS, signal).catch(() => {});
+        await runtime.clock.sleep(codeOf(error) === "COMPACTED" ? 100 : CHECK_INTERVAL_MS, signal).catch(() => {});
       }
     }
   }

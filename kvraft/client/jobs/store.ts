@@ -27,6 +27,8 @@ export interface JobClerk {
 export interface JobStore {
   readonly runtime: Runtime;
   readonly clerk: JobClerk;
+  /** Aborts when the clerk is closed. */
+  readonly closed: AbortSignal;
   readonly queue: LockQueue;
   readonly name: string;
   /** All keys of the job begin with this. */

@@ -1,0 +1,70 @@
+// The wait before a job catches up.
+//
+// Overdue periods can mean an outage, a clock that is ahead, or a job that was created by a clock that was behind. Only
+// other processes can tell these apart, so the holder of the job's lock polls their clocks for a while. It counts its
+// polls in an expiring key, from which the next holder continues. Otherwise short-lived workers would never run the job.
+
+import { isCount } from "../../../runtime/index.js";
+import { TOLERANCE_MS, type JobClock } from "./clock.js";
+import type { ClockPoll } from "./poll.js";
+import { fieldsOf, ignoreStoreFull, isTime, type JobStore } from "./store.js";
+
+/** A gap in a job's runs is a long outage if it exceeds an hour and two periods, or a minute and this many periods. */
+const LONG_OUTAGE_PERIODS = 100;
+const SHORT_OUTAGE_POLLS = 3;
+const LONG_OUTAGE_POLLS = 10;
+const POLL_INTERVAL_MS = 2000;
+const COUNT_TTL_MS = 600_000;
+
+/** The wait of one holder of the job's lock. */
+export class OutageWait {
+  readonly #store: JobStore;
+  readonly #clock: JobClock;
+  readonly #poll: ClockPoll;
+  readonly #key: string;
+  /** The polls so far, including those of earlier holders. It is Infinity once the wait is over. */
+  #polls: number | undefined;
+
+  constructor(store: JobStore, clock: JobClock, poll: ClockPoll) {
+    this.#store = store;
+    this.#clock = clock;
+    this.#poll = poll;
+    this.#key = `${store.prefix}.outage`;
+  }
+
+  /** Polls once more if the period at `nextMs` is suspiciously late. Returns whether it did. */
+  async awaitsSecondOpinion(nextMs: number, periodMs: number, signal: AbortSignal): Promise<boolean> {
+    const { clerk, runtime } = this.#store;
+    const needed = this.#neededPolls(nextMs, periodMs);
+    this.#polls ??= needed > 0 ? await this.#earlierPolls(nextMs, signal) : 0;
+    if (this.#polls >= needed) {
+      this.#polls = Infinity;
+      this.#clock.isEstablished = true;
+      return false;
+    }
+    // The poll counts from its start, because this process may not live to its end.
+    const count = JSON.stringify({ polls: ++this.#polls, timeMs: Math.round(this.#clock.now()) });
+    await clerk.put(this.#key, count, { ttlMs: COUNT_TTL_MS, signal }).catch(ignoreStoreFull);
+    await runtime.clock.sleep(POLL_INTERVAL_MS, signal);
+    this.#poll.reset();
+    await this.#poll.update(nextMs - periodMs, signal);
+    return true;
+  }
+
+  #neededPolls(nextMs: number, periodMs: number): number {
+    const clock = this.#clock;
+    if (clock.isFake) return 0;
+    const longMs = Math.min(Math.max(3_600_000, 2 * periodMs), Math.max(60_000, LONG_OUTAGE_PERIODS * periodMs));
+    const isCertain = clock.isConfirmed && clock.origin !== undefined;
+    const overdueMs = clock.now() - nextMs;
+    if (overdueMs > longMs && !isCertain) return LONG_OUTAGE_POLLS;
+    return overdueMs > TOLERANCE_MS && !clock.isEstablished ? SHORT_OUTAGE_POLLS : 0;
+  }
+
+  /** An earlier holder's polls count if this period was already due for it, and its clock was close to this one. */
+  async #earlierPolls(nextMs: number, signal: AbortSignal): Promise<number> {
+    const { polls, timeMs } = fieldsOf(await this.#store.clerk.entry(this.#key, { signal }));
+    const isSameOutage = isTime(timeMs) && nextMs <= timeMs && Math.abs(this.#clock.now() - timeMs) <= COUNT_TTL_MS;
+    return isSameOutage && isCount(polls) ? polls : 0;
+  }
+}

@@ -1,0 +1,113 @@
+// What a job tells its program, through `onError` or in warnings.
+
+import { emitWarning, KvraftError, realClockOf } from "../../../runtime/index.js";
+import { ClockSkewError, describeMs } from "./clock.js";
+import type { JobStore } from "./store.js";
+
+/** A run is long once it has lasted both this many periods and this real time. */
+const LONG_RUN_PERIODS = 3;
+const LONG_RUN_MS = 60_000;
+const SLOW_CLOSE_MS = 5000;
+
+/** The codes of errors that no retry cures. An operator can cure most others, such as a missing permission. */
+const LASTING = [
+  "CORRUPT_LOG",
+  "DATA_LOST",
+  "ENCODE",
+  "FORMAT_TOO_NEW",
+  "HEAP_TOO_SMALL",
+  "INVALID_ARGUMENT",
+  "INVARIANT",
+  "WRONG_DIRECTORY",
+];
+
+/** Wraps an error that the job's function threw, so that it is not taken for an error of the job's own store. */
+export class JobFailure extends Error {}
+
+export const codeOf = (error: unknown): string => (error instanceof KvraftError ? error.code : "");
+
+export function isLasting(error: unknown): boolean {
+  if (codeOf(error) !== "STOPPED") return LASTING.includes(codeOf(error));
+  // A store that has failed names the cause. It resumes only if its files were gone and come back.
+  const { cause } = error as Error;
+  return cause !== undefined && codeOf(cause) !== "FILES_GONE";
+}
+
+export class JobReporter {
+  readonly #store: JobStore;
+  readonly #onError: ((error: unknown) => void) | undefined;
+  readonly #warned = new Set<"retry" | "run" | "close">();
+  /** When the current run began, by the store's clock, which may follow fake timers, and by the real one. */
+  #run: { readonly at: number; readonly realAt: number } | undefined;
+
+  constructor(store: JobStore, onError: ((error: unknown) => void) | undefined) {
+    this.#store = store;
+    this.#onError = onError;
+  }
+
+  skew(what: string): void {
+    const message = this.#named(what);
+    if (this.#onError === undefined) this.#store.runtime.warn?.(message);
+    // `onError` may throw or close the job, so it is deferred and does not run in the middle of a scheduling decision.
+    else void Promise.resolve(new ClockSkewError(message)).then(this.#onError);
+  }
+
+  /** Without `onError`, this rethrows the errors of the job's function and UNAVAILABLE, and warns of the others. */
+  failure(caught: unknown): void {
+    const onError = this.#onError;
+    const error = caught instanceof JobFailure ? caught.cause : caught;
+    if (onError !== undefined) return onError(error);
+    if (caught instanceof JobFailure || codeOf(error) === "UNAVAILABLE") throw error;
+    // Unlike advice, an error must also reach a program whose runtime has no `warn`.
+    const { warn = emitWarning } = this.#store.runtime;
+    if (isLasting(error)) warn(this.#named(`it has ended in this process after ${String(error)}`));
+    else if (!this.#warned.has("retry")) warn(this.#named(`it keeps retrying after ${String(error)}`));
+    this.#warned.add("retry");
+  }
+
+  /** Called when a run has been recorded. The store's next error is then news again. */
+  onRecorded(): void {
+    this.#warned.delete("retry");
+  }
+
+  onRunStart(): void {
+    const { clock } = this.#store.runtime;
+    this.#run = { at: clock.now(), realAt: realClockOf(clock).now() };
+  }
+
+  onRunEnd(): void {
+    this.#run = undefined;
+  }
+
+  /** Warns if the current run is long. */
+  checkRun(periodMs: number): void {
+    if (this.#run === undefined) return;
+    const { clock } = this.#store.runtime;
+    const realMs = realClockOf(clock).now() - this.#run.realAt;
+    if (realMs < LONG_RUN_MS || clock.now() - this.#run.at < LONG_RUN_PERIODS * periodMs) return;
+    const advice = "give the calls in its function a timeout, or lengthen the period";
+    this.#warnOnce("run", `a run has lasted ${describeMs(realMs)}, and later periods wait for it; ${advice}`);
+  }
+
+  /** Waits for `closing`, and warns if that is slow. */
+  async watchClose(closing: Promise<void>): Promise<void> {
+    const clock = realClockOf(this.#store.runtime.clock);
+    const timer = clock.setTimeout(() => {
+      const what =
+        this.#run === undefined
+          ? "the store; check that it is reachable"
+          : "a run; if that run awaits close(), it waits for itself, so call close() there without await";
+      this.#warnOnce("close", `close() has waited ${describeMs(SLOW_CLOSE_MS)} for ${what}`);
+    }, SLOW_CLOSE_MS);
+    await closing.finally(() => clock.clearTimeout(timer));
+  }
+
+  #warnOnce(kind: "run" | "close", what: string): void {
+    if (!this.#warned.has(kind)) this.#store.runtime.warn?.(this.#named(what));
+    this.#warned.add(kind);
+  }
+
+  #named(what: string): string {
+    return `job ${JSON.stringify(this.#store.name)}: ${what}`;
+  }
+}
