@@ -34,25 +34,36 @@ import { openShared } from "./shared/handle.js";
 import { makeNode } from "./start.js";
 import { stopAfterClosing, storeNodeOptions, untilFailed } from "./store-node.js";
 
-/** The options of which the owner's count in a shared store. */
-const LIMITS = [
-  "maxValueBytes",
-  "maxMemoryBytes",
-  "maxStateBytes",
-  "maxKeys",
-  "maxHistoryBytes",
-  "maxWatches",
-  "ttlIgnoresDowntime",
-  "maxRaftState",
-  "maxClusterVersion",
-] as const;
-/** The options that mean the same as in `startNode`. */
-const COMMON_OPTIONS = ["engine", ...LIMITS, "logger", "runtime", "disk"] as const;
-const NODE_OPTIONS = ["dataDir", ...COMMON_OPTIONS] as const;
-export const STORE_OPTIONS: readonly (keyof StoreOptions)[] = [...NODE_OPTIONS, "timeoutMs", "shared"];
+/** What takes each option. A limit goes to the node too, and in a shared store that of the owner counts. */
+const OPTION_KINDS: Readonly<Record<keyof StoreOptions, "node" | "limit" | "store">> = {
+  dataDir: "node",
+  engine: "node",
+  maxValueBytes: "limit",
+  maxMemoryBytes: "limit",
+  maxStateBytes: "limit",
+  maxKeys: "limit",
+  maxHistoryBytes: "limit",
+  maxWatches: "limit",
+  ttlIgnoresDowntime: "limit",
+  maxRaftState: "limit",
+  maxClusterVersion: "limit",
+  logger: "node",
+  runtime: "node",
+  disk: "node",
+  timeoutMs: "store",
+  shared: "store",
+};
+export const STORE_OPTIONS = Object.keys(OPTION_KINDS) as readonly (keyof StoreOptions)[];
+const NODE_OPTIONS = STORE_OPTIONS.filter((name) => OPTION_KINDS[name] !== "store");
+const LIMITS = STORE_OPTIONS.filter((name) => OPTION_KINDS[name] === "limit");
 
 /** The options of `openStore`. All but `dataDir`, `shared` and `timeoutMs` mean the same as in `startNode`. */
-export interface StoreOptions extends DefaultTimeout, Pick<NodeOptions, (typeof COMMON_OPTIONS)[number]> {
+export interface StoreOptions
+  extends
+    DefaultTimeout,
+    Pick<NodeOptions, "maxValueBytes" | "maxStateBytes" | "maxKeys" | "maxHistoryBytes" | "maxWatches">,
+    Pick<NodeOptions, "maxMemoryBytes" | "ttlIgnoresDowntime">,
+    Pick<NodeOptions, "engine" | "maxRaftState" | "maxClusterVersion" | "logger" | "runtime" | "disk"> {
   /** The directory of a durable store. It is created if it is missing. Without it, the store is in memory. */
   readonly dataDir?: string | undefined;
   /**
@@ -163,7 +174,7 @@ async function openSharedStore(options: WithUnits<StoreOptions>, timeoutMs: numb
   // A guest checks its options now, and not only when it takes over.
   const { logger: _logger, runtime: _runtime, disk: _disk, ...settings } = node;
   const config = resolveNode({ ...settings, maxMemoryBytes: options.maxMemoryBytes });
-  const limits = Object.fromEntries(LIMITS.map((name) => [name, String(config[name] ?? "the default")]));
+  const limits = Object.fromEntries(LIMITS.map((name) => [name, String(Reflect.get(config, name) ?? "the default")]));
   const warn = warnerOf(options);
   const { clerk, backup } = await openShared({ dataDir: config.dataDir, node, limits, warn, isCommand: false });
   return Object.assign(withDefaultTimeout(clerk, timeoutMs), { backup });
