@@ -11,7 +11,7 @@ export { DISPOSE_TIMEOUT_MS, invalidOptions } from "./client/client.js";
 export { batchesIn, clusterTag, randomToken } from "./entries.js";
 export { NEVER_OPENED } from "./entries.js";
 export { Method, type Denial } from "./messages.js";
-export { copyResult, decodeResult } from "./results.js";
+export { copyResult, decodeResult, firstResults } from "./results.js";
 export type { CopyStore, StateCopy } from "./server/rebuild.js";
 export { checkMaxRaftState, DEFAULT_MAX_PENDING_BYTES, Rsm } from "./server/rsm.js";
 export type { Host, Permit } from "./server/host.js";

@@ -11,6 +11,7 @@ import { RELEASE } from "../config/release.js";
 import { WrongDirectoryError } from "../identity/identity.js";
 import { untilClosed } from "../peers/local-end.js";
 import { stopAfterClosing } from "../store-node.js";
+import { MAX_DIRECT_GETS } from "./direct-reads.js";
 import { SharedDirectory } from "./directory.js";
 import type { Link, Sharing } from "./link.js";
 import { Participant, type Handle } from "./participant.js";
@@ -148,6 +149,7 @@ function handleOf(
     servers: [untilClosed(participant.endOf("store"), state)],
     runtime,
     maxBytes: resolveLimits().maxClientFrameBytes,
+    splitQueriesAt: MAX_DIRECT_GETS,
     onWaiting: ({ reason }) => warn(`calls of a shared store have no reply yet. ${reason}`, WAITING_WARNING_MS),
     [Internal.readLocally]: (query: Query) => participant.link?.readLocally?.(query),
   });

@@ -46,6 +46,11 @@ export interface BatcherPoolOptions {
   /** @internal If false, each call is sent in its own request. Default: true. */
   readonly isBatching?: boolean;
   /**
+   * @internal Double buffering: beyond this many queued queries, a client fills a second request. It can then process
+   * one reply while the server prepares the other. Default: no limit.
+   */
+  readonly splitQueriesAt?: number;
+  /**
    * Called once per request that has had no reply for three seconds (long polls: five), with the reason. The client keeps
    * retrying its calls until their own deadlines end them.
    */
@@ -78,6 +83,7 @@ export class BatcherPool {
   readonly #runtime: Runtime;
   /** The target number of batchers each for commands, queries and urgent queries, not counting slow or full batchers. */
   readonly #targetSize: number;
+  readonly #splitQueriesAt: number;
   readonly #commands: CommandBatcher[] = [];
   readonly #queries: QueryBatcher[] = [];
   readonly #urgent: QueryBatcher[] = [];
@@ -95,6 +101,7 @@ export class BatcherPool {
     this.#runtime = runtime;
     const clock = realClockOf(runtime.clock);
     this.#targetSize = targetSize;
+    this.#splitQueriesAt = options.splitQueriesAt ?? Infinity;
     const methods = methodsOf(name);
     this.#options = {
       methods,
@@ -128,6 +135,11 @@ export class BatcherPool {
   }
 
   forQuery(last: QueryBatcher | undefined, bytes: number): QueryBatcher {
+    if (last !== undefined && this.#splitQueriesAt !== Infinity) {
+      if (last.queuedCalls < this.#splitQueriesAt && !last.isBusy) return last;
+      const other = (this.#queries[last === this.#queries[0] ? 1 : 0] ??= new QueryBatcher(this.#options));
+      return other.isBusy || (!last.isBusy && other.queuedCalls >= last.queuedCalls) ? last : other;
+    }
     return this.#choose(this.#queries, last, bytes, () => new QueryBatcher(this.#options));
   }
 

@@ -137,6 +137,11 @@ export abstract class Batcher implements CallQueue {
     return false;
   }
 
+  /** @internal The number of calls that are not part of a request yet. */
+  get queuedCalls(): number {
+    return this.#queue.length;
+  }
+
   get isIdle(): boolean {
     return this.#queue.length === 0 && !this.isBusy;
   }

@@ -54,6 +54,7 @@ const CLIENT_OPTIONS = [
   "runtime",
   "maxBytes",
   "isBatching",
+  "splitQueriesAt",
   "onWaiting",
   "gate",
   "sizeOf",

@@ -41,7 +41,7 @@ test.each(ENGINE_NAMES)("the disk of a new owner counts as idle before its first
   ),
 );
 
-test("a guest's single read is answered at once, if it is well-formed and the owner may read directly", () =>
+test("a guest's read is answered at once, if it is well-formed and the owner may read directly", () =>
   withNodes(
     async (cluster) => {
       const { clock } = cluster.runtime;
@@ -54,7 +54,12 @@ test("a guest's single read is answered at once, if it is well-formed and the ow
       expect(ask([["k"], false]), "before a read barrier").toBe("the usual way");
       await clock.sleep(100);
       expect(ask([["k"], false])).toEqual([Status.ok, 1, [["v", expect.any(Number)]]]);
-      for (const args of [null, [], ["k"], [[null]], [["k", "k"], false]]) expect(ask(args)).toBe("the usual way");
+      for (const args of [null, [], ["k"], [[null]], [["k", 7], false]]) expect(ask(args)).toBe("the usual way");
+      // A time slice has 1,025 reads, so the last of these replies is cut short.
+      const hundred = [Array(100).fill("absent"), false];
+      for (const count of [...Array(10).fill(100), 24])
+        expect(ask(hundred)).toEqual([Status.ok, 1, Array(count).fill(null)]);
+      expect(ask(hundred)).toBe("the usual way");
       group.suspension.set(new Error("the files are gone"));
       await clock.sleep(1);
       expect(ask([["k"], false])).toBe("the usual way");

@@ -139,6 +139,20 @@ describe("opening", () => {
   });
 });
 
+test("a guest's bursts of gets keep their order among its puts", async () => {
+  const dataDir = scratch();
+  await sharer(dataDir);
+  const kv = await share(dataDir);
+  const keys = Array.from({ length: 250 }, (_, i) => `k${i}`);
+  const round = async (value: string) => {
+    const puts = keys.map((key) => kv.put(key, key + value));
+    const [values] = await Promise.all([Promise.all(keys.map((key) => kv.get(key))), ...puts]);
+    expect(values).toEqual(keys.map((key) => key + value));
+  };
+  await round("first");
+  await Promise.all(["a", "b", "c"].map(round));
+});
+
 describe("the life of a process", () => {
   const USE = `await kv.put("k", "v", { ttlMs: 3_600_000 }); await kv.lock(String(process.pid), { ttlMs: 3000 });
     for await (const _ of kv.follow("k")) break; await kv.every("job", 1000, () => {}).close()`;
