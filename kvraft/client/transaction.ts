@@ -117,6 +117,13 @@ function afterMicrotasks({ clock }: Runtime): Promise<void> {
   return realClockOf(clock).sleep(0);
 }
 
+/**
+ * An attempt outlasts its function by this many microtasks. The result of a read that has just ended may still be on
+ * its way through the program's async functions to a write. Waiting for all microtasks would slow every transaction.
+ */
+const GRACE_MICROTASKS = 6;
+const RESOLVED = Promise.resolve();
+
 class Attempt implements Transaction {
   readonly #host: TransactionHost;
   /** The revision that all reads see. Undefined until the first read returns. */
@@ -152,6 +159,7 @@ class Attempt implements Transaction {
   /** Runs the function, and ends the attempt. So each write is either part of the commit, or throws. */
   async run<T>(body: (tx: Transaction) => T | Promise<T>): Promise<T> {
     const result = await body(this);
+    for (let i = 0; i < GRACE_MICROTASKS && this.#pendingReads === 0; i++) await RESOLVED;
     if (this.#pendingReads > 0) this.#host.onMissingAwait();
     // As in IndexedDB, the transaction stays open for the code that directly follows a read, which may read again.
     while (this.#pendingReads > 0) {

@@ -37,6 +37,25 @@ onEveryClerk(
   [MISSING_AWAIT],
 );
 
+onEveryClerk("a write that trails the function by a few microtasks is committed", async ({ kv }) => {
+  const putSoon = async (tx, key, microtasks) => {
+    for (let i = 0; i < microtasks; i++) await Promise.resolve();
+    tx.put(key, "1");
+  };
+  await kv.transaction(async (tx) => void putSoon(tx, "t/no-read", 4));
+  await kv.transaction(async (tx) => {
+    const read = tx.get("t/lamps");
+    void read.then(() => putSoon(tx, "t/ended-read", 4));
+    await read;
+  });
+  await kv.transaction(async (tx) => {
+    tx.put("t/own-write", "0");
+    void tx.get("t/own-write").then(() => putSoon(tx, "t/own-write", 3));
+    await Promise.resolve();
+  });
+  expect((await kv.list("t/")).entries.map(({ value }) => value)).toEqual(["1", "1", "1"]);
+});
+
 onEveryClerk("a write during the commit or after it throws", async ({ kv }) => {
   let leaked;
   const writeLate = () => expect(() => leaked.put("t/late", "")).toThrow("this transaction has ended");
