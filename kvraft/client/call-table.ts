@@ -3,6 +3,7 @@
 // A call passes a chain of interceptors before its method runs. Every Clerk traces it and checks its options. Whatever
 // creates a Clerk may add more, such as a default timeout. An interceptor decides by this table, and keeps no list of names.
 
+import { rejectAtCaller, type CallOptions } from "../../runtime/index.js";
 import { isArrayCallback } from "../surplus-arguments.js";
 import { checkArguments, isSignalName, Known, refuseListener, refuseWork } from "./arguments.js";
 import type { Clerk } from "./contract.js";
@@ -98,7 +99,13 @@ export function checkCall(call: Call, next: Dispatch): unknown {
     if (returns !== undefined) throw error;
     return Promise.reject(error);
   }
-  return next(call);
+  if (returns !== undefined || !isRefused(call.args[optionsAt] as CallOptions | undefined)) return next(call);
+  return Promise.resolve(next(call)).catch(rejectAtCaller);
+}
+
+/** Whether a call fails before it starts. Its error needs a new stack, because the Clerk's frames fill the first. */
+function isRefused(options: CallOptions | undefined): boolean {
+  return options?.timeoutMs === 0 || options?.signal?.aborted === true;
 }
 
 /** Drops what an array passes to its callback after the element, and what a process passes to a signal handler. */

@@ -12,6 +12,7 @@ import {
   InvalidArgumentError,
   isCount,
   mustBe,
+  rejectAtCaller,
 } from "../../runtime/index.js";
 import type { CallOptions, Runtime } from "../../runtime/index.js";
 import { Client, DISPOSE_TIMEOUT_MS, VersionError } from "../../service/internal.js";
@@ -282,7 +283,7 @@ export class KVClerk implements Clerk {
     if (typeof work !== "function" || surplus.some((argument) => argument !== undefined))
       throw new InvalidArgumentError("withLock takes a function as its last argument: withLock(name, [options], work)");
     checkOptions("withLock", options, Known.lease);
-    const lock = await this.#acquire(name, "", options as LockOptions);
+    const lock = await this.#acquire(name, "", options as LockOptions).catch(rejectAtCaller);
     return await runLocked(lock, (options as LockOptions).signal, work as (lock: HeldLock) => T);
   }
 

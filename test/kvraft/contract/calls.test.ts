@@ -1,7 +1,7 @@
 // @module-tag slow
 // The rules for all calls. These tests walk the table of calls, so a new call needs its example here.
 
-import { expect, test, vi } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 
 import { CALLS } from "../../../kvraft/client/call-table.js";
 import { KVClerk } from "../../../kvraft/internal.js";
@@ -136,6 +136,21 @@ async function checkout(name: string, call): Promise<void> {
 }
 
 const leadsToCaller = (code: string) => ({ code, stack: expect.stringMatching(/at (async )?checkout /) });
+
+onEveryClerk("the stack of a call that fails before it starts has the caller", async ({ kv }) => {
+  await kv.put(KEY, "1");
+  // The test runner raises Node's limit of ten frames.
+  const { stackTraceLimit } = Error;
+  onTestFinished(() => void (Error.stackTraceLimit = stackTraceLimit));
+  Error.stackTraceLimit = 10;
+  const limits = { ABORTED: { signal: AbortSignal.abort() }, TIMEOUT: { timeoutMs: 0 } };
+  for (const name of STAYING_OPEN.filter((each) => CALLS[each].known.includes("timeoutMs"))) {
+    for (const [code, limit] of Object.entries(limits)) {
+      const ended = checkout(name, () => kv[name](...argumentsOf(name, limit)));
+      await expect(ended, name).rejects.toMatchObject(leadsToCaller(code));
+    }
+  }
+});
 
 onEveryClerk("the stack of ABORTED and TIMEOUT has the caller", async ({ kv }) => {
   await kv.lock("t/lock");
