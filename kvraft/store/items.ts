@@ -89,10 +89,19 @@ function isSameValue(stored: StoredValue, other: Value): boolean {
   return Buffer.compare(one, other) === 0;
 }
 
+/** Sees each comparison of a stored value that a command makes. It has no influence on the outcome. */
+export type ValueObserver = (item: Item, operand: Value) => void;
+
 /** Evaluates a condition against its key's item, which is undefined if the key is absent. */
-export function holds(condition: Condition, item: Item | undefined, unknown: UnknownRevision): boolean {
+export function holds(
+  condition: Condition,
+  item: Item | undefined,
+  unknown: UnknownRevision,
+  onValue: ValueObserver,
+): boolean {
   const [, field, relation, operand] = condition;
   if (field === Field.value) {
+    if (item !== undefined && operand !== null) onValue(item, operand as Value);
     const isSame =
       item === undefined ? operand === null : operand !== null && isSameValue(item.value, operand as Value);
     return relation === "=" ? isSame : relation === "!=" && !isSame;

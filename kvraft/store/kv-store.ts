@@ -20,6 +20,7 @@ import type { Int64 } from "../etcd-commands.js";
 import { fromByteString } from "../keys.js";
 import { canonicalChunks } from "./canonical.js";
 import { Changeset, isRemoval, type Step } from "./changeset.js";
+import { isDamagedCopy } from "./damaged-text.js";
 import { Fanout } from "./fanout.js";
 import { History } from "./history.js";
 import type { PublicItem } from "./items.js";
@@ -52,6 +53,8 @@ interface StoreHooks {
   onSavedHistory?: () => void;
   /** Called after a snapshot has replaced the state. */
   onRestore?: () => void;
+  /** Called when a command compares a key's text with a damaged copy of it (damaged-text.ts). */
+  onDamagedCopy?: ((key: string) => void) | undefined;
   listener?: StoreListener | undefined;
   /**
    * The last recall, which found the store at `revision`. A diverged replica may have served wrong data up to `served`, which is
@@ -329,6 +332,10 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
 
   #writerAt(revision: number): Writer {
     return new Writer(this.#keys, revision, {
+      onValue: (item, operand) => {
+        const { onDamagedCopy } = this.#hooks;
+        if (onDamagedCopy !== undefined && isDamagedCopy(operand, item)) onDamagedCopy(fromByteString(item.key));
+      },
       onGarbage: () => this.#hooks.onWork?.(),
       onRevision: (steps, context) => this.#commit(steps, context),
     });

@@ -15,7 +15,7 @@ import {
 import type { Condition, KeyValue, RangeCondition, Refusal, SimpleOp } from "../commands.js";
 import type { TransactionOp, TransactionResult, WriteOp } from "../commands.js";
 import { dryRunOf, withoutStoreLimits } from "./dry-run.js";
-import { holds, rowOf, type UnknownRevision } from "./items.js";
+import { holds, rowOf, type UnknownRevision, type ValueObserver } from "./items.js";
 import type { Keyspace } from "./keyspace.js";
 import { boundsOf } from "./reads.js";
 import type { WriteContext } from "./refusals.js";
@@ -26,6 +26,7 @@ export type TransactionWrite = Extract<WriteOp, { readonly 0: typeof OpKind.tran
 export interface TransactionTarget {
   readonly keys: Keyspace;
   readonly unknown: UnknownRevision;
+  readonly onValue: ValueObserver;
   write(op: SimpleOp, context: WriteContext): Steps<number | Refusal>;
   revision(): number;
   /** Undoes all writes of this transaction. */
@@ -47,13 +48,13 @@ export function* applyTransaction(
 
 function* areMet(
   conditions: readonly (Condition | RangeCondition)[],
-  { keys, unknown }: TransactionTarget,
+  { keys, unknown, onValue }: TransactionTarget,
 ): Steps<boolean> {
   for (const condition of conditions) {
     if (mustPause()) yield;
     const isMet = isRange(condition)
       ? yield* isUnchanged(condition, keys)
-      : holds(condition, keys.items.get(condition[0]), unknown);
+      : holds(condition, keys.items.get(condition[0]), unknown, onValue);
     if (!isMet) return false;
   }
   return true;

@@ -32,7 +32,7 @@ import { applyEtcd, applyEtcdPut, type EtcdTarget } from "./etcd/writes.js";
 import { pastOf } from "./change-log.js";
 import type { RemovedItems } from "./item-map.js";
 import { isShort } from "./item-record.js";
-import { ITEM_BYTES, sizeOf, Surcharge, unknownKind, type Item } from "./items.js";
+import { ITEM_BYTES, sizeOf, Surcharge, unknownKind, type Item, type ValueObserver } from "./items.js";
 import { maxGrowthOf } from "./footprint.js";
 import { MAX_EAGER_DELETES, type Keyspace } from "./keyspace.js";
 import { LARGE_LEASE_KEYS, type Granted, type Leases } from "./leases.js";
@@ -63,6 +63,7 @@ type NewLease = { readonly lease: number; readonly ttlMs: number; readonly isRen
 const MAX_COPIED_STEPS = 8192;
 
 export interface WriterListener {
+  readonly onValue: ValueObserver;
   /** Called when a bulk delete has left items for `Keyspace.collect`. */
   onGarbage(): void;
   /** Called with the undo log of each revision, which the listener must empty. It returns the rest of its work, if any. */
@@ -83,6 +84,7 @@ export class Writer {
     this.#listener = listener;
     this.#etcdTarget = {
       keys,
+      onValue: listener.onValue,
       revision: () => this.#revision,
       put: (key, item, value, lease, context) => this.#put(key, item, value, context, lease),
       deleteRange: (from, to, context) => this.#deleteRange(["", from, to], context),
@@ -252,6 +254,7 @@ export class Writer {
   #transact(op: TransactionWrite, context: WriteContext): Steps<ResultOf<TransactionWrite> | Refusal> {
     return applyTransaction(op, context, {
       keys: this.#keys,
+      onValue: this.#listener.onValue,
       unknown: supports(context.rules, "etcdApi") ? 1 : 0,
       write: (step, stepContext) => this.#write(step, stepContext),
       revision: () => this.#revision,

@@ -124,7 +124,8 @@ export class NodeFiles {
     const { clock } = this.#options.runtime;
     const { logger } = this.#options;
     const storage = this.#storages.get(group.name);
-    const files = storage && new GroupSpace(group, storage.durable, takesSnapshots, clock, logger);
+    const warn = (message: string): void => this.#warn(message);
+    const files = storage && new GroupSpace(group, storage.durable, takesSnapshots, clock, logger, warn);
     this.#groups.push(group);
     if (takesSnapshots && group.kv !== null) this.#shrinkers.push(new Shrinker(group, files, clock));
     const { keeper } = this.space;

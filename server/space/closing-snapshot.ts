@@ -58,7 +58,7 @@ async function snapshotIfWorth(store: ClosingStore, timeoutMs: number, signal: A
   if (files.isCompacting) await files.compactEarly(signal);
   // A state that is still being replayed looks smaller than it is.
   const { appliedIndex, lastIndex } = raft.status();
-  if (appliedIndex < lastIndex) return;
+  if (appliedIndex < lastIndex || files.replay.keepsLog) return;
   // The keys of a large delete count until they have been collected, one slice at a time.
   const isCollected = (): boolean => kv.isReadable && !kv.store.work();
   if (!isCollected()) await poll(clock, { intervalMs: 1, timeoutMs: timeoutMs / 2, signal }, isCollected);

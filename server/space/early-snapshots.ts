@@ -86,7 +86,7 @@ export class EarlySnapshots {
     const { files, group, keeper } = this.#options;
     const { failure, kv, raft, suspension } = group;
     if (kv === null || failure !== null || suspension.cause !== null || kv.isRestoring) return false;
-    if (kv[Internal.isTakingSnapshot]) return false;
+    if (kv[Internal.isTakingSnapshot] || files?.replay.keepsLog) return false;
     const { lastIncludedIndex, lastIndex } = raft.status();
     const entries = lastIndex - lastIncludedIndex;
     if (lastIndex - kv.lastApplied >= MAX_UNAPPLIED * entries) return false;

@@ -3,6 +3,7 @@ import { MAP_SHARD } from "../../shards/internal.js";
 import { DiskFullError, type DurableStorage } from "../../storage/index.js";
 import { reportTo, type Logger } from "../../transport/index.js";
 import type { Group } from "../group/group.js";
+import { ReplayCheck } from "./replay-check.js";
 
 /** Covers what a snapshot holds beside the keys, such as sessions, and the first block of a new segment. */
 const OVERHEAD_BYTES = 16 << 10;
@@ -28,6 +29,7 @@ export function stateBytesOf({ kv }: Group): number {
 export class GroupSpace {
   readonly group: Group;
   readonly takesSnapshots: boolean;
+  readonly replay: ReplayCheck;
   readonly #storage: DurableStorage;
   readonly #clock: Clock;
   readonly #report: (error: unknown) => void;
@@ -37,8 +39,16 @@ export class GroupSpace {
   #leanIndex = 0;
   #compacting: Promise<void> | null = null;
 
-  constructor(group: Group, storage: DurableStorage, takesSnapshots: boolean, clock: Clock, logger: Logger) {
+  constructor(
+    group: Group,
+    storage: DurableStorage,
+    takesSnapshots: boolean,
+    clock: Clock,
+    logger: Logger,
+    warn: (message: string) => void,
+  ) {
     this.group = group;
+    this.replay = new ReplayCheck(group, warn);
     this.#storage = storage;
     this.takesSnapshots = takesSnapshots;
     this.#clock = clock;

@@ -17,7 +17,7 @@ const SETTLE_MS = 5000;
 const NOOP_WAIT = { intervalMs: 10, timeoutMs: 1000 };
 
 /** The snapshot and the log of a group. */
-type Files = Pick<GroupSpace, "fileBytes" | "compactEarly">;
+type Files = Pick<GroupSpace, "fileBytes" | "compactEarly"> & Partial<Pick<GroupSpace, "replay">>;
 
 /** Returns the size of a group's state and history. It is 0 for a custom state machine, whose size is unknown. */
 export function liveBytesOf(group: Group): number {
@@ -57,6 +57,7 @@ export class Shrinker {
     const oversized = (this.#oversized ??= { dueAtMs: nowMs + SETTLE_MS, waitMs: SETTLE_MS, lastIndex });
     // A state looks small until its log has been applied, which after a restart needs a leader.
     if (nowMs < oversized.dueAtMs || appliedIndex < Math.min(oversized.lastIndex, lastIndex)) return;
+    if (this.#files.replay?.keepsLog) return;
     // Attempts that do not help back off exponentially.
     oversized.waitMs *= 2;
     oversized.dueAtMs = nowMs + oversized.waitMs;

@@ -129,6 +129,7 @@ export class GroupStore extends KvStore {
     // The map is small, and a node reads it at any time, so its commands do not pause.
     if (shard === MAP_SHARD) return store.apply(op, { rules: context.rules, limits: MAP_LIMITS });
     if (!this.#belongs(op, shard)) return Outcome.misplaced;
+    store[Internal.hooks].onDamagedCopy = this[Internal.hooks].onDamagedCopy;
     const result = yield* this.usage.apply(store, op, context);
     if (!isRefusal(result)) this.onWrite?.(store, op, context);
     return result;

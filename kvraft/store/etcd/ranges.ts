@@ -19,7 +19,7 @@ import type { Branches, ByteString, EtcdCompare, EtcdRow, RangeStep } from "../.
 import { dependsOnOrder } from "../../keys.js";
 import type { Value } from "../../values.js";
 import { borrowValue, compareInPages, isBelow, ItemRefs } from "../item-refs.js";
-import type { Item } from "../items.js";
+import type { Item, ValueObserver } from "../items.js";
 import { NumberList } from "../number-list.js";
 import { undecoded, type StoredValue } from "../stored-value.js";
 import { byNumber, LUMP, sortIndexes, sortRefs, type Comparator } from "./merge-sort.js";
@@ -75,16 +75,21 @@ function compareValues(a: StoredValue, b: StoredValue): number {
 // ---- comparisons ------------------------------------------------------------------------------------------------------------------
 
 /** Evaluates the comparisons of a transaction and of those nested in its chosen branch. Appends the outcomes in pre-order. */
-export function* choosePath(keys: Keys, [compares, success, failure]: Branches, path: boolean[]): Work<void> {
+export function* choosePath(
+  keys: Keys,
+  [compares, success, failure]: Branches,
+  path: boolean[],
+  onValue?: ValueObserver,
+): Work<void> {
   let succeeded = true;
-  for (const compare of compares) succeeded &&= yield* holds(keys, compare);
+  for (const compare of compares) succeeded &&= yield* holds(keys, compare, onValue);
   path.push(succeeded);
   for (const step of succeeded ? success : failure) {
-    if (step[0] === StepKind.txn) yield* choosePath(keys, branchesOf(step), path);
+    if (step[0] === StepKind.txn) yield* choosePath(keys, branchesOf(step), path, onValue);
   }
 }
 
-function* holds(keys: Keys, compare: EtcdCompare): Work<boolean> {
+function* holds(keys: Keys, compare: EtcdCompare, onValue: ValueObserver | undefined): Work<boolean> {
   const [key, rangeEnd, target, result, operand] = compare;
   const isValue = target === CompareTarget.value;
   let isEmpty = true;
@@ -95,6 +100,7 @@ function* holds(keys: Keys, compare: EtcdCompare): Work<boolean> {
     }
     isEmpty = false;
     yield 1 + (isValue ? (item.bytes + (operand as Value).length) / BYTES_PER_WORK : 0);
+    if (isValue) onValue?.(item, operand as Value);
     const order = isValue
       ? compareValues(item.value, operand as Value)
       : compareOrdered(numberOf(item, target), operand);

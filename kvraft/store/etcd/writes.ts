@@ -24,7 +24,7 @@ import {
 } from "../../etcd-commands.js";
 import type { Branches, DeleteStep, EtcdOp, EtcdRow, EtcdStep, EtcdTxnResult, Failed } from "../../etcd-commands.js";
 import type { EtcdPut, Int64, PutStep, RangeStep, StepResult, TxnStep } from "../../etcd-commands.js";
-import { sizeOf, type Item } from "../items.js";
+import { sizeOf, type Item, type ValueObserver } from "../items.js";
 import { maxGrowthOf } from "../footprint.js";
 import { MAX_EAGER_DELETES, type Keyspace } from "../keyspace.js";
 import type { WriteContext } from "../refusals.js";
@@ -35,6 +35,7 @@ import { UntouchedKeys } from "./untouched-keys.js";
 /** The store, as an etcd command sees it. */
 export interface EtcdTarget {
   readonly keys: Keyspace;
+  readonly onValue: ValueObserver;
   revision(): number;
   put(key: string, item: Item | undefined, value: StoredValue, lease: Int64, context: WriteContext): number | Refusal;
   deleteRange(from: string, to: string, context: WriteContext): Steps<number>;
@@ -125,7 +126,7 @@ class Txn {
     this.#keys.leases.beginTransaction();
     let result: EtcdTxnResult | Failed;
     try {
-      yield* this.#spend(choosePath(this.#keys.items.lazy(), txn, this.#path));
+      yield* this.#spend(choosePath(this.#keys.items.lazy(), txn, this.#path, this.#store.onValue));
       const steps = flatten(txn, this.#path.toReversed(), []);
       for (const step of steps) {
         if (step[0] === StepKind.put) this.#checkPut(step);

@@ -1,0 +1,42 @@
+// Keeps a group's log if its replay may have lost writes (kvraft/store/damaged-text.ts). Only the release that has
+// written that log can still get them out of it, and a snapshot would delete it.
+
+import { Internal } from "../../runtime/index.js";
+import type { Group } from "../group/group.js";
+
+export class ReplayCheck {
+  readonly #group: Group;
+  /** The end of the log when the node started. */
+  readonly #endIndex: number;
+  #hasWarned = false;
+
+  constructor(group: Group, warn: (message: string) => void) {
+    const { kv, name, raft } = group;
+    this.#group = group;
+    this.#endIndex = raft.status().lastIndex;
+    if (kv === null) return;
+    const hooks = kv.store[Internal.hooks];
+    hooks.onDamagedCopy = (key) => {
+      hooks.onDamagedCopy = undefined;
+      if (kv.lastApplied >= this.#endIndex) return;
+      this.#hasWarned = true;
+      warn(warningOf(name, key));
+    };
+  }
+
+  /** Whether optional snapshots must wait, because the replay has found such a comparison or may still find one. */
+  get keepsLog(): boolean {
+    const { appliedIndex, lastIndex } = this.#group.raft.status();
+    return this.#hasWarned || appliedIndex < Math.min(this.#endIndex, lastIndex);
+  }
+}
+
+function warningOf(group: string, key: string): string {
+  return (
+    `acknowledged writes may be missing: the log compares the key ${JSON.stringify(key)} with text that a release ` +
+    "from 0.3.0 to 0.5.0 seems to have damaged, so this replay may decide that and later transactions differently. " +
+    "To get them back, stop, copy the data directory, open the copy with the old release on the version of Node that " +
+    `wrote it, back it up, and restore that backup. If nothing is missing, "kvraft snapshot --group ${group}" ends ` +
+    "this warning, and the way back. See kvraft/docs/operate/recovery.md#transactions-that-an-upgrade-has-lost"
+  );
+}
