@@ -109,16 +109,8 @@ test.each([
   const logger = { ...silentLogger, warn: log, error: log };
   const fail = vi.fn<() => Promise<never>>().mockRejectedValue(cause);
   const service = { lastApplied: 0 };
-  const raft = { stateSize: () => 0 };
-  const group = {
-    raft: { status: () => ({ lastIndex: 0 }) },
-    name: "kv",
-    kv: null,
-    raft,
-    service,
-    integrity: { logNoop: fail },
-    snapshot: fail,
-  };
+  const raft = { stateSize: () => 0, status: () => ({ lastIndex: 0 }) };
+  const group = { name: "kv", kv: null, raft, service, integrity: { logNoop: fail }, snapshot: fail };
   const storage = { closedIndex: 3, health: {}, stats: () => ({ logBytes: 2 ** 30, snapshotBytes: 0 }) };
   const reserve = { bytes: 2 ** 30, freeBytes: async () => 0, fill: async () => {} };
   await simulate({ seed: SEED }, async ({ clock }) => {
