@@ -55,6 +55,24 @@ export interface FileProbe {
   realPath?(directory: string): Promise<string>;
   /** Whether a path names this open file. It may reject with ENOENT instead of resolving to false. */
   names(path: string, file: DiskFile): Promise<boolean>;
+  readonly inspector?: FileInspector;
+}
+
+/** Shows what other processes have done to the files of the real file system. */
+export interface FileInspector {
+  /** Resolves to null if the file is missing. */
+  stamp(path: string): Promise<FileStamp | null>;
+  /** Returns the name of a lock's file. */
+  nameOf(lock: DiskLock): string;
+  /** Whether an open file ends where its own preallocation does, if it has one. Call it between writes. */
+  hasOwnLength(file: DiskFile): Promise<boolean>;
+}
+
+export interface FileStamp {
+  readonly size: number;
+  readonly isSocket: boolean;
+  /** Changes when the file is written or replaced. */
+  readonly version: string;
 }
 
 /** An exclusive lock on a data directory, which is held until `release` is called. */
@@ -78,7 +96,8 @@ export class DirectoryLockedError extends KvraftError {
         ? `the data directory ${directory} is already open in this process; close that store first ` +
             `(if hot reloading runs your module again, pass shared: true to every openStore; see ${RECIPE})`
         : `the data directory ${directory} is in use by process ${pid}; stop that process, or use another directory ` +
-            `(to use one store from several processes, pass shared: true to openStore in all of them; see ${RECIPE})`,
+            `(to use one store from several processes, pass shared: true to openStore in all of them; see ${RECIPE}); ` +
+            "never delete the lock file, because two writers destroy the data, and a lock ends with its process",
     );
     this.directory = directory;
     this.pid = pid;

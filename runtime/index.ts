@@ -14,7 +14,7 @@ export {
 } from "./work.js";
 export { abortingOnReturn, interruptible } from "./iterators.js";
 export { KeyMap, KeySet, MAX_HASHED_LENGTH } from "./key-map.js";
-export type { Disk, DiskFile, DiskLock, FileProbe } from "./disk.js";
+export type { Disk, DiskFile, DiskLock, FileInspector, FileProbe, FileStamp } from "./disk.js";
 export type { Listener, Resolver, Socket, Sockets } from "./sockets.js";
 export { followingRuntime } from "./following-clock.js";
 export type { CallOptions, CallTracer, Clock, FakeTime, Random, Runtime, TimerHandle, TracedCall } from "./types.js";

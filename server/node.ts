@@ -228,8 +228,11 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
   }
 
   /** @internal See `NodeFiles.prepareToClose`. Only `openStore` calls it. */
-  [Internal.prepareToClose](limits: CallOptions): Promise<void> {
-    return this.#parts.files.prepareToClose(limits);
+  async [Internal.prepareToClose](limits: CallOptions): Promise<void> {
+    const { files, goneFiles, runtime } = this.#parts;
+    const endMs = runtime.clock.now() + (limits.timeoutMs ?? Infinity);
+    await goneFiles.repairAtClose(limits);
+    await files.prepareToClose({ ...limits, timeoutMs: Math.max(0, endMs - runtime.clock.now()) });
   }
 
   /** @internal Called once by `startNode`, or by `openStore`, whose node has no port. */

@@ -29,7 +29,12 @@ const LINK_BYTES = "/kvraft-XXXXXX/d/".length;
 /** The names of this process's sockets. The pid in a name proves nothing, because a process in another container may have it too. */
 const ownNames = (): Set<string> => processWide("directoryLocks", () => new Set());
 
-export async function lockDirectory(directory: string): Promise<DiskLock> {
+export interface DirectoryLock extends DiskLock {
+  /** The name of the lock's file. */
+  readonly name: string;
+}
+
+export async function lockDirectory(directory: string): Promise<DirectoryLock> {
   // The process may change its working directory before it releases the lock.
   const path = absolute(directory);
   const isPipe = process.platform === "win32";
@@ -59,7 +64,7 @@ export async function lockDirectory(directory: string): Promise<DiskLock> {
       await release();
       throw error;
     }
-    return { release };
+    return { name, release };
   } finally {
     await close();
   }

@@ -1,17 +1,23 @@
 // Notices that a node's files were deleted, moved or replaced. A write to an open file succeeds even then, and is lost.
 //
 // All of a node's I/O passes through `FileWatch.disk`, so the watch knows the log segments that are open for writing.
-// It periodically checks that each one's real path still names that file. Writes cost nothing extra. An operation on
+// It periodically checks that each one's real path still names that file. A write needs no check. An operation on
 // names, such as creating a snapshot, is checked first and waits while the files are missing: it would otherwise fail
 // the storage for good, or change the files of whatever has taken their place.
+//
+// On the real file system, it also watches the segments' last writes (write-samples.ts), the locks (watched-lock.ts)
+// and the other files that a start needs (inventory.ts).
 
 import { basename, dirname } from "node:path";
 
-import { Internal, KvraftError, type Disk, type DiskFile, type FileProbe } from "../runtime/index.js";
+import { Internal, KvraftError, type Disk, type DiskFile, type DiskLock, type FileProbe } from "../runtime/index.js";
 import { isAbsence } from "./errors.js";
+import { Inventory, type ChangedFile } from "./inventory.js";
 import { joinPath } from "./paths.js";
+import { WatchedLock } from "./watched-lock.js";
+import { WriteSamples } from "./write-samples.js";
 
-const SEGMENT = /^wal-\d+\.log$/;
+const isSegment = (path: string): boolean => /^wal-\d+\.log$/.test(basename(path));
 /** A client finds this text in the timeout of a call to such a node. */
 export const FILES_ARE_GONE = "was deleted, moved or replaced, so this node serves nothing";
 const REMEDY = 'move the same files back, or save its memory with "kvraft backup FILE" or backup() before you stop it';
@@ -30,7 +36,10 @@ export class FilesGoneError extends KvraftError {
 /** A file that is open for writing. */
 interface OpenFile {
   readonly file: DiskFile;
+  readonly samples: WriteSamples | undefined;
   path: string;
+  /** Whether the last check has found that the path no longer names this file. */
+  isDetached?: boolean;
 }
 
 export class FileWatch {
@@ -38,12 +47,19 @@ export class FileWatch {
   readonly disk: Disk;
   /** Set once two checks in a row have found a file missing, and until a check finds all of them. */
   error: FilesGoneError | null = null;
+  /** Undefined on any disk but the real one. */
+  readonly inventory: Inventory | undefined;
+  onRelock: (directory: string) => void = () => {};
   readonly #inner: Disk;
   readonly #probe: FileProbe;
   readonly #realDirectories = new Map<string, string>();
   readonly #open = new Set<OpenFile>();
   /** The operations that wait for the files to return. */
   readonly #held: (() => void)[] = [];
+  readonly #locks = new Set<WatchedLock>();
+  /** The operations in flight, and the number of those that have ever begun. */
+  readonly #running = new Set<Promise<unknown>>();
+  #begun = 0;
   #wasMissing = false;
   #isWatching = false;
   #isClosed = false;
@@ -51,17 +67,18 @@ export class FileWatch {
   constructor(inner: Disk) {
     this.#inner = inner;
     this.#probe = probeOf(inner);
+    this.inventory = this.#probe.inspector && new Inventory(inner, this.#probe.inspector);
     const { freeBytes } = inner;
     this.disk = {
       makeDirectory: (path, isPrivate) => this.#whilePresent(() => this.#makeDirectory(path, isPrivate)),
-      list: (path) => this.#whilePresent(() => inner.list(this.#real(path))),
-      read: (path) => this.#whilePresent(() => inner.read(this.#real(path))),
-      open: (path, mode) => this.#whilePresent(() => this.#openFile(this.#real(path), mode)),
-      rename: (from, to) => this.#whilePresent(() => this.#rename(this.#real(from), this.#real(to))),
-      remove: (path) => this.#whilePresent(() => this.#remove(this.#real(path))),
-      syncDirectory: (path) => this.#whilePresent(() => inner.syncDirectory(this.#real(path))),
-      lock: (path) => inner.lock(path),
-      ...(freeBytes && { freeBytes: (path: string) => freeBytes.call(inner, this.#real(path)) }),
+      list: (path) => this.#whilePresent(() => inner.list(this.realPath(path))),
+      read: (path) => this.#whilePresent(() => inner.read(this.realPath(path))),
+      open: (path, mode) => this.#whilePresent(() => this.#openFile(this.realPath(path), mode)),
+      rename: (from, to) => this.#whilePresent(() => this.#rename(this.realPath(from), this.realPath(to))),
+      remove: (path) => this.#whilePresent(() => this.#remove(this.realPath(path))),
+      syncDirectory: (path) => this.#whilePresent(() => inner.syncDirectory(this.realPath(path))),
+      lock: (path) => this.#lock(path),
+      ...(freeBytes && { freeBytes: (path: string) => freeBytes.call(inner, this.realPath(path)) }),
     };
   }
 
@@ -72,27 +89,92 @@ export class FileWatch {
 
   /** Updates `error`. A check that fails proves nothing, and so changes nothing. */
   async check(): Promise<void> {
-    const missing = await this.findMissing();
+    const missing = await (this.inventory ? this.relock() : this.findMissing());
     if (missing === null) {
       this.error = null;
       this.#releaseHeld();
-    } else if (missing !== undefined && this.#wasMissing) this.error ??= new FilesGoneError(missing);
+    } else if (missing !== undefined) {
+      // A lock that could not be taken again needs no second check.
+      const remedy = [...this.#locks].find(({ file }) => file === missing)?.remedy;
+      const error = new FilesGoneError(missing, remedy);
+      if (remedy !== undefined && error.message !== this.error?.message) this.error = error;
+      else if (this.#wasMissing) this.error ??= error;
+    }
     this.#wasMissing = typeof missing === "string";
   }
 
-  /** Returns the path of a segment that is missing now, null if all are there, and undefined if that is unknown. */
+  /** Takes the lost locks again, if all open segments are in place. Returns what `findMissing` finds after that. */
+  async relock(): Promise<string | null | undefined> {
+    const missing = await this.findMissing();
+    const lost = [...this.#locks].filter(({ isLost }) => isLost);
+    if (!lost.some(({ file }) => file === missing)) return missing;
+    for (const lock of lost) {
+      await lock.retake(() => this.#isUntouched(lock.directory));
+      if (lock.isLost) return lock.file;
+      if (this.error === null) this.onRelock(lock.directory);
+    }
+    this.#releaseHeld();
+    return this.findMissing();
+  }
+
+  /** Returns the path of an open segment or a lock that is lost now, null if none is, and undefined if that is unknown. */
   async findMissing(): Promise<string | null | undefined> {
+    const missing = await this.#findMissingName();
+    if (missing !== null || this.inventory === undefined) return missing;
+    return this.#findSegment(async ({ samples }) => samples?.areIntact().catch(() => undefined));
+  }
+
+  async #findMissingName(): Promise<string | null | undefined> {
+    const detached = await this.#findSegment(async (open) => {
+      const isThere = await this.#probe
+        .names(open.path, open.file)
+        .catch((error) => (isAbsence(error) ? false : undefined));
+      open.isDetached = isThere === false;
+      return isThere;
+    });
+    if (this.inventory === undefined) return detached;
+    await Promise.all(Array.from(this.#locks, (lock) => lock.check()));
+    return detached ?? this.#lostLock()?.file ?? detached;
+  }
+
+  /** Returns the other data files that have changed. It leaves out those that this node was changing itself. */
+  async findChanged(): Promise<ChangedFile[]> {
+    const changed = (await this.inventory?.findChanged()) ?? [];
+    if (changed.length > 0) await Promise.allSettled(this.#running);
+    return changed.every((file) => file.isCurrent()) ? changed : this.findChanged();
+  }
+
+  async #findSegment(isSound: (open: OpenFile) => Promise<boolean | undefined>): Promise<string | null | undefined> {
     let isKnown = true;
     for (const open of this.#open) {
-      const { file, path } = open;
-      if (!SEGMENT.test(basename(path))) continue;
-      const isThere = await this.#probe.names(path, file).catch((error) => (isAbsence(error) ? false : undefined));
+      if (!isSegment(open.path)) continue;
+      const verdict = await isSound(open);
       // Compaction may have closed and removed the segment meanwhile.
       if (!this.#open.has(open)) continue;
-      if (isThere === false) return path;
-      if (isThere === undefined) isKnown = false;
+      if (verdict === false) return open.path;
+      if (verdict === undefined) isKnown = false;
     }
     return isKnown ? null : undefined;
+  }
+
+  #lostLock(): WatchedLock | undefined {
+    for (const lock of this.#locks) if (lock.isLost) return lock;
+    return undefined;
+  }
+
+  /** Whether a directory is as this node has left it, or undefined if the node itself was busy there. */
+  async #isUntouched(directory: string): Promise<boolean | undefined> {
+    while (this.#running.size > 0) await Promise.allSettled(this.#running);
+    const begun = this.#begun;
+    let isSame = await this.inventory?.matches(directory);
+    for (const { file, path, samples } of this.#open) {
+      if (samples === undefined || !isSegment(path) || dirname(joinPath(path)) !== directory) continue;
+      isSame &&= await this.#probe.inspector?.hasOwnLength(file);
+      isSame &&= (await samples.areIntact()) && (await samples.areLast());
+      // The directory may have been moved during the comparison.
+      if (!(await this.#probe.names(path, file))) return undefined;
+    }
+    return begun === this.#begun ? isSame : undefined;
   }
 
   /** From now on, an operation fails instead of waiting for the files. */
@@ -110,24 +192,41 @@ export class FileWatch {
     await this.#awaitFiles();
     for (;;) {
       try {
-        return await operation();
+        return await this.#track(operation());
       } catch (error) {
         if (!isAbsence(error) || !(await this.#awaitFiles())) throw error;
       }
     }
   }
 
+  #track<T>(operation: Promise<T>): Promise<T> {
+    const end = (): boolean => this.#running.delete(operation);
+    this.#begun++;
+    this.#running.add(operation);
+    operation.then(end, end);
+    return operation;
+  }
+
+  /** Holds a write while another process may own the file. @throws FilesGoneError if the node closes first */
+  #whileLocked<T>(open: OpenFile, write: () => Promise<T>): Promise<T> {
+    const lost = this.#lostLock();
+    if (lost === undefined || open.isDetached) return this.#track(write());
+    if (this.#isClosed) return Promise.reject(new FilesGoneError(lost.file, lost.remedy));
+    return new Promise<void>((release) => this.#held.push(release)).then(() => this.#whileLocked(open, write));
+  }
+
   /** Resolves to whether it had to wait. @throws FilesGoneError if the node closes first */
   async #awaitFiles(): Promise<boolean> {
     for (let hasWaited = false; ; hasWaited = true) {
-      const missing = this.error?.file ?? (await this.findMissing());
+      const missing = this.error?.file ?? (await this.#findMissingName());
       if (typeof missing !== "string") return hasWaited;
       if (this.#isClosed) throw (this.error ??= new FilesGoneError(missing));
       await new Promise<void>((release) => this.#held.push(release));
     }
   }
 
-  #real(path: string): string {
+  /** Returns the path under which a file or directory is watched. */
+  realPath(path: string): string {
     const known = this.#realDirectories.get(path);
     if (known !== undefined) return known;
     const parent = dirname(path);
@@ -136,17 +235,38 @@ export class FileWatch {
   }
 
   async #makeDirectory(path: string, isPrivate: boolean | undefined): Promise<void> {
-    const target = this.#real(path);
+    const target = this.realPath(path);
     await this.#inner.makeDirectory(target, isPrivate);
     const real = await this.#probe.realPath?.(target).catch(() => undefined);
     if (real !== undefined) this.#realDirectories.set(path, real);
+    if (!this.#isWatching) await this.inventory?.note(joinPath(this.realPath(path), "node.json"));
+  }
+
+  async #lock(path: string): Promise<DiskLock> {
+    const { inspector } = this.#probe;
+    if (inspector === undefined) return this.#inner.lock(path);
+    const lock = new WatchedLock(joinPath(this.realPath(path)), this.#inner, inspector);
+    await lock.adopt(await this.#inner.lock(path));
+    await this.inventory?.survey(lock.directory);
+    this.#locks.add(lock);
+    return {
+      release: () => {
+        this.#locks.delete(lock);
+        return lock.release();
+      },
+    };
   }
 
   async #openFile(path: string, mode: Parameters<Disk["open"]>[1]): Promise<DiskFile> {
     const file = await this.#inner.open(path, mode);
     if (mode === "read") return file;
-    const open: OpenFile = { file, path };
+    const samples = this.inventory && basename(path).startsWith("wal-") ? new WriteSamples(file) : undefined;
+    const open: OpenFile = { file, path, samples };
     this.#open.add(open);
+    if (samples !== undefined) {
+      await this.inventory?.note(path, true);
+      return this.#sampled(open, samples);
+    }
     return {
       size: () => file.size(),
       read: (position, length) => file.read(position, length),
@@ -161,16 +281,49 @@ export class FileWatch {
     };
   }
 
+  #sampled(open: OpenFile, samples: WriteSamples): DiskFile {
+    const { file } = open;
+    const sampling =
+      (write: DiskFile["write"]): DiskFile["write"] =>
+      (bytes, position) =>
+        this.#whileLocked(open, async () => {
+          const count = await write.call(file, bytes, position);
+          samples.add(bytes.subarray(0, count), position);
+          return count;
+        });
+    const close = async (): Promise<void> => {
+      const hasName = this.#open.delete(open);
+      const isIntact = await samples.areIntact().catch(() => true);
+      await file.close();
+      if (hasName) await this.inventory?.settle(open.path, isIntact);
+    };
+    return {
+      size: () => file.size(),
+      read: (position, length) => file.read(position, length),
+      write: sampling(file.write),
+      ...(file.writeSynced && { writeSynced: sampling(file.writeSynced) }),
+      sync: () => file.sync(),
+      truncate: (size) =>
+        this.#whileLocked(open, () => {
+          samples.truncate(size);
+          return file.truncate(size);
+        }),
+      close: () => this.#track(close()),
+    };
+  }
+
   /** A new segment is open under a temporary name before it gets its own. */
   async #rename(from: string, to: string): Promise<void> {
     this.#forget(to);
-    await this.#inner.rename(from, to);
+    const rename = (): Promise<void> => this.#inner.rename(from, to);
+    await (this.inventory?.move(from, to, isSegment(to), rename) ?? rename());
     for (const open of this.#open) if (open.path === from) open.path = to;
   }
 
-  #remove(path: string): Promise<void> {
+  async #remove(path: string): Promise<void> {
     this.#forget(path);
-    return this.#inner.remove(path);
+    await this.#inner.remove(path);
+    this.inventory?.forget(path);
   }
 
   #forget(path: string): void {

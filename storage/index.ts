@@ -32,3 +32,4 @@ export { absolutePath, joinPath } from "./paths.js";
 export { FILES_ARE_GONE, FilesGoneError, FileWatch } from "./file-watch.js";
 export { checkUnlocked, socketAddressesIn, untilHoldersRun } from "./directory-lock.js";
 export { inheritOwner, isOfOtherUser } from "./file-owner.js";
+export type { ChangedFile } from "./inventory.js";

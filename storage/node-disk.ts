@@ -1,10 +1,10 @@
 import * as fs from "node:fs";
 import { dirname } from "node:path";
 
-import { Internal, type Disk, type DiskFile, type DiskLock, type FileProbe } from "../runtime/index.js";
+import { Internal, type Disk, type DiskFile, type DiskLock, type FileProbe, type FileStamp } from "../runtime/index.js";
 import { diagnose } from "./diagnosis.js";
-import { lockDirectory } from "./directory-lock.js";
-import { isDiskFull } from "./errors.js";
+import { lockDirectory, type DirectoryLock } from "./directory-lock.js";
+import { isAbsence, isDiskFull } from "./errors.js";
 import { inheritOwner } from "./file-owner.js";
 import { freeBytesOf } from "./free-space.js";
 
@@ -107,6 +107,11 @@ class NodeFile implements DiskFile {
     return own.ino === named.ino && (own.dev === named.dev || process.platform === "win32");
   }
 
+  async hasOwnLength(): Promise<boolean> {
+    await this.#filling;
+    return this.#isFull || this.#filled < 0 || this.#filled === (await this.size());
+  }
+
   async size(): Promise<number> {
     return (await call<fs.Stats>((callback) => fs.fstat(this.#fd, callback))).size;
   }
@@ -145,6 +150,16 @@ class NodeFile implements DiskFile {
     const zeros = this.#zeros;
     if (zeros !== null) await call((callback) => fs.close(zeros, callback));
     await call((callback) => fs.close(this.#fd, callback));
+  }
+}
+
+async function stampOf(path: string): Promise<FileStamp | null> {
+  try {
+    const stats = await call<fs.Stats>((callback) => fs.stat(path, callback));
+    return { size: stats.size, isSocket: stats.isSocket(), version: `${stats.ino} ${stats.size} ${stats.mtimeMs}` };
+  } catch (error) {
+    if (isAbsence(error)) return null;
+    throw error;
   }
 }
 
@@ -194,6 +209,11 @@ class NodeDisk implements Disk {
     disk: this,
     realPath: (directory) => call((callback) => fs.realpath(directory, callback)),
     names: async (path, file) => (file as NodeFile).isAt(path),
+    inspector: {
+      stamp: stampOf,
+      nameOf: (lock) => (lock as DirectoryLock).name,
+      hasOwnLength: (file) => (file as NodeFile).hasOwnLength(),
+    },
   };
 
   /** Avoids mkdir's `recursive`, which in Node 20 hangs if the parent cannot have subdirectories, as with /proc. */

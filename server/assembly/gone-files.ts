@@ -1,8 +1,11 @@
 // While its files are gone (storage/file-watch.ts), a node suspends its groups. It keeps running, because
-// its memory may be the last copy of the data.
+// its memory may be the last copy of the data. A change to any other data file starts a scrub, and so a repair.
 
-import { emitWarning } from "../../runtime/index.js";
-import { FilesGoneError } from "../../storage/index.js";
+import { dirname } from "node:path";
+
+import { emitWarning, poll, withDeadline, type CallOptions } from "../../runtime/index.js";
+import { FilesGoneError, type ChangedFile } from "../../storage/index.js";
+import { reportTo } from "../../transport/index.js";
 import { canElect, healthOf } from "../monitoring/health.js";
 import type { NodeParts } from "../parts/node-parts.js";
 import { clusterStatus } from "../parts/node-status.js";
@@ -12,12 +15,19 @@ export const FILE_CHECK_MS = 1000;
  * The peers may have lost their files at the same moment, so their health counts only after they would have noticed.
  */
 const REPLACE_AFTER_MS = 5000;
+/** A close without a timeout waits this long for a repair. */
+const REPAIR_MS = 30_000;
+const REPAIR_POLL_MS = 20;
 const REPLACEMENT = "a majority has the data, so start this node again, and it will get a fresh copy";
 
 export class GoneFiles {
   readonly #node: NodeParts;
   readonly #stop: (error: Error) => void;
   #goneAtMs = 0;
+  /** The paths that the last check has found changed. */
+  #suspects = new Set<string>();
+  #scrubbing: Promise<void> | undefined;
+  #hasGivenUp = false;
 
   /** `stop` fails the node, so that its supervisor starts it again. */
   constructor(node: NodeParts, stop: (error: Error) => void) {
@@ -33,15 +43,72 @@ export class GoneFiles {
     const { error } = files.watch;
     if (this.#node.isClosing) return;
     if (error !== before) this.#onChange(error);
+    if (error === null && files.watch.inventory !== undefined) await this.#checkOthers();
     if (error === null || !config.replaceLostData || runtime.clock.now() < this.#goneAtMs + REPLACE_AFTER_MS) return;
     if (await this.#isMajorityHealthy()) this.#stop(new FilesGoneError(error.file, REPLACEMENT));
   }
 
+  /** Tries once to leave files that the next start can open. It never rejects, and `warnAtClose` reports a failure. */
+  async repairAtClose(limits: CallOptions): Promise<void> {
+    const { files, runtime } = this.#node;
+    const { inventory, error } = files.watch;
+    if (inventory === undefined || error !== null || this.#hasGivenUp) return;
+    const ended = new AbortController();
+    const { signal } = ended;
+    const repair = async (): Promise<void> => {
+      if (typeof (await files.watch.relock()) === "string") return;
+      await this.#scrubbing;
+      const changed = await files.watch.findChanged();
+      if (signal.aborted) return;
+      await this.#scrub(changed);
+      await poll(runtime.clock, { intervalMs: REPAIR_POLL_MS, signal }, () => !files.isRepairing);
+    };
+    const timeoutMs = Number.isFinite(limits.timeoutMs) ? (limits.timeoutMs as number) : REPAIR_MS;
+    const repairing = repair().catch(
+      reportTo({ logger: this.#node.logger }, "a repair before closing has failed", signal),
+    );
+    await withDeadline(runtime.clock, "repair", { ...limits, timeoutMs }, repairing).catch(
+      () => (this.#hasGivenUp = true),
+    );
+    ended.abort();
+  }
+
   /** Closing never fails over missing files, because tests often delete a folder first. */
   async warnAtClose(): Promise<void> {
-    const file = await this.#node.files.missingFile();
-    if (file === undefined) return;
-    this.#report("warn", `${file} was deleted, moved or replaced before closing, so the next start will lack its data`);
+    const { files } = this.#node;
+    const file = await files.missingFile();
+    if (file !== undefined) {
+      this.#report("warn", `${file} was deleted, moved or replaced before closing, so the next start may lack data`);
+    } else if (await files.hasUnrepaired()) {
+      const what = `files in ${files.identity.directory} were changed or damaged, and not repaired before closing`;
+      this.#report("warn", `${what}; if the next start fails, follow its error message`);
+    }
+  }
+
+  /** The scrub runs in the background, because it may have to wait for a later check. */
+  async #checkOthers(): Promise<void> {
+    if (this.#scrubbing !== undefined) return;
+    const changed = await this.#node.files.watch.findChanged();
+    const lasting = changed.filter(({ path }) => this.#suspects.has(path));
+    this.#suspects = new Set(changed.map(({ path }) => path));
+    if (lasting.length === 0 || this.#node.isClosing) return;
+    this.#scrubbing = this.#scrub(lasting)
+      .catch(reportTo({ logger: this.#node.logger }, "a scrub of changed files has failed; retrying"))
+      .finally(() => (this.#scrubbing = undefined));
+  }
+
+  async #scrub(changed: readonly ChangedFile[]): Promise<void> {
+    const { files, groups } = this.#node;
+    for (const directory of new Set(changed.map(({ path }) => dirname(path)))) {
+      const within = changed.filter(({ path }) => dirname(path) === directory);
+      const paths = within.map(({ path }) => path);
+      const group = [...groups.values()].find(({ name }) => files.realDirectoryOf(name) === directory);
+      const damaged = await (group?.integrity.scrubNow() ?? files.scrubIdentity());
+      for (const file of within) file.accept();
+      if (damaged === 0) continue;
+      const what = `${paths.join(", ")} was deleted or changed, and this node writes its data anew from memory`;
+      this.#report("warn", `${what}; keep other programs out of its directory`);
+    }
   }
 
   #onChange(error: FilesGoneError | null): void {

@@ -113,6 +113,11 @@ export class Integrity {
     await this.#scrubber?.scrubSlowly();
   }
 
+  /** @internal See `Scrubber.scrubNow`. */
+  async scrubNow(): Promise<number> {
+    return (await this.#scrubber?.scrubNow(() => {})) ?? 0;
+  }
+
   onBadSnapshot(node: number, index: number): void {
     const { group, logger } = this.#options;
     this.#badSnapshots++;

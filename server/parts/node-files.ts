@@ -79,6 +79,7 @@ export class NodeFiles {
     this.#options = options;
     this.#memoryRelease = new MemoryRelease(runtime);
     this.watch = new FileWatch(disk);
+    this.watch.onRelock = (path) => this.#warn(`the lock of ${path} was deleted, and is taken again; never delete it`);
     this.reserve = new Reserve(dir, this.watch.disk);
     this.space = new SpaceGate({ reserve: this.reserve, dir, myid: config.myid, peers, clock: runtime.clock, logger });
     this.space.keeper.kept.push(new KeptFiles({ dir, disk: this.watch.disk, clock: runtime.clock, logger }));
@@ -156,6 +157,31 @@ export class NodeFiles {
     if (!config.enableDataPersistence) return undefined;
     const finding = withDeadline(runtime.clock, "check", { timeoutMs: MAX_CHECK_MS }, this.watch.findMissing());
     return (await finding.catch(() => null)) ?? undefined;
+  }
+
+  /** Whether a group that still runs has damaged files to replace. */
+  get isRepairing(): boolean {
+    return this.#groups.some(
+      ({ name, failure }) => failure === null && this.storageOf(name)?.durable.stats().damagedFiles,
+    );
+  }
+
+  /** Whether a file is damaged, or has changed since its last scrub. It does not wait long for a disk that hangs. */
+  async hasUnrepaired(): Promise<boolean> {
+    if (this.watch.inventory === undefined) return false;
+    if (this.stats().some(({ damagedFiles }) => damagedFiles)) return true;
+    const finding = withDeadline(
+      this.#options.runtime.clock,
+      "check",
+      { timeoutMs: MAX_CHECK_MS },
+      this.watch.findChanged(),
+    );
+    return (await finding.catch(() => [])).length > 0;
+  }
+
+  realDirectoryOf(group: string): string {
+    const { dataDir, myid } = this.#options.config;
+    return this.watch.realPath(groupDirectory(dataDir, myid, group));
   }
 
   /** Leaves files that are small and quick to load. It never rejects, because the log has all data anyway. */

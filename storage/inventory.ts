@@ -1,0 +1,98 @@
+// The metadata of the files that a start needs, as this node has left them. A difference is only a suspicion, because
+// `touch` causes one too. A scrub then decides whether the file is damaged.
+
+import { basename, dirname } from "node:path";
+
+import type { Disk, FileInspector, FileStamp } from "../runtime/index.js";
+import { joinPath } from "./paths.js";
+
+const NEEDED = /^(wal-\d+\.log|snapshot-\d+\.data|node\.json)$/;
+/** No file has this stamp, so the next check reports a change. */
+const SUSPECT: FileStamp = { size: -1, isSocket: false, version: "" };
+
+interface Entry {
+  /** Null if the file is known to be missing, and undefined while it is being written or could not be inspected. */
+  stamp?: FileStamp | null | undefined;
+}
+
+export interface ChangedFile {
+  readonly path: string;
+  /** False once this node has replaced or removed the file. */
+  isCurrent(): boolean;
+  /** Takes the change for known, so that it is not reported again. */
+  accept(): void;
+}
+
+export class Inventory {
+  readonly #disk: Disk;
+  readonly #inspector: FileInspector;
+  readonly #entries = new Map<string, Entry>();
+
+  constructor(disk: Disk, inspector: FileInspector) {
+    this.#disk = disk;
+    this.#inspector = inspector;
+  }
+
+  /** Records a directory's files as they are now. */
+  async survey(directory: string): Promise<void> {
+    for (const path of this.#entries.keys()) if (dirname(path) === directory) this.forget(path);
+    await Promise.all((await this.#list(directory).catch(() => [])).map((path) => this.note(path)));
+  }
+
+  /** Records a file as it is now, or only its name if it will still grow. */
+  async note(path: string, isGrowing = false): Promise<void> {
+    if (!NEEDED.test(basename(path))) return;
+    const entry: Entry = {};
+    this.#entries.set(joinPath(path), entry);
+    if (!isGrowing) entry.stamp = await this.#inspector.stamp(path).catch(() => undefined);
+  }
+
+  /** Records a file that has stopped growing, unless compaction has removed it already. */
+  async settle(path: string, isIntact: boolean): Promise<void> {
+    const entry = this.#entries.get(joinPath(path));
+    if (entry === undefined) return;
+    const stamp = isIntact ? await this.#inspector.stamp(path).catch(() => undefined) : null;
+    entry.stamp = stamp === null ? SUSPECT : stamp;
+  }
+
+  /** Runs `rename`. The stamp is taken before it, so that no change under the new name passes for this node's own. */
+  async move(from: string, to: string, isGrowing: boolean, rename: () => Promise<void>): Promise<void> {
+    const stamp = isGrowing ? undefined : await this.#inspector.stamp(from).catch(() => undefined);
+    await rename();
+    this.forget(from);
+    if (NEEDED.test(basename(to))) this.#entries.set(joinPath(to), { stamp });
+  }
+
+  forget(path: string): void {
+    this.#entries.delete(joinPath(path));
+  }
+
+  async findChanged(): Promise<ChangedFile[]> {
+    const changed: ChangedFile[] = [];
+    for (const [path, entry] of Array.from(this.#entries)) {
+      if (entry.stamp === undefined) continue;
+      const stamp = await this.#inspector.stamp(path).catch(() => entry.stamp);
+      if (stamp?.version === entry.stamp?.version) continue;
+      changed.push({
+        path,
+        isCurrent: () => this.#entries.get(path) === entry,
+        accept: () => void (entry.stamp = stamp),
+      });
+    }
+    return changed;
+  }
+
+  /** Whether a directory has just the recorded names and lengths. Call it between writes. @throws the disk's error */
+  async matches(directory: string): Promise<boolean> {
+    for (const [path, { stamp }] of this.#entries) {
+      if (dirname(path) !== directory || stamp === undefined) continue;
+      if ((await this.#inspector.stamp(path))?.size !== stamp?.size) return false;
+    }
+    return (await this.#list(directory)).every((path) => this.#entries.has(path));
+  }
+
+  async #list(directory: string): Promise<string[]> {
+    const names = await this.#disk.list(directory);
+    return names.filter((name) => NEEDED.test(name)).map((name) => joinPath(directory, name));
+  }
+}
