@@ -24,6 +24,7 @@ import { randomToken, type CopyStore, type StateCopy } from "../../service/inter
 import { ShardMemberAt, type ShardController, type ShardGroup } from "../../shards/internal.js";
 import { RELEASE } from "../config/release.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
+import { LAST_COPY } from "../protocol/status.js";
 import { BackupError } from "./errors.js";
 import { noSuchStore } from "./etcd-format.js";
 import { writeBackup, type BackupPart } from "./format.js";
@@ -304,6 +305,7 @@ class Download {
     const deadline = clock.now() + this.#requestTimeoutMs;
     let leader: number | null = null;
     let busy: KvraftError | null = null;
+    let lastCopy: KvraftError | null = null;
     const memoryIndexes = new Map<number, number>();
     for (let oldRounds = 0; clock.now() < deadline; await this.#backOff()) {
       const untried = new Set(this.#route.ids());
@@ -324,6 +326,7 @@ class Download {
         const error = new BackupError(reply.code, reply.message);
         if (!TRANSIENT.includes(reply.code)) throw error;
         if (reply.code === "BUSY") busy = error;
+        if (reply.message.startsWith(LAST_COPY)) lastCopy = error;
         if (reply.memoryIndex === undefined) memoryIndexes.delete(id);
         else memoryIndexes.set(id, reply.memoryIndex);
         hasNew = true;
@@ -335,7 +338,11 @@ class Download {
     }
     const fromMemory = this.#needsLeader ? undefined : await this.#openMemory<T>(memoryIndexes, args);
     if (fromMemory !== undefined) return fromMemory;
-    const advice = "check `kvraft status`; if the majority is lost for good, use `kvraft backup FILE --from-dir DIR`";
+    if (lastCopy !== null) throw lastCopy;
+    if (memoryIndexes.size > 0 && !this.#needsLeader)
+      throw new BackupError("UNAVAILABLE", `${LAST_COPY}; no node has sent its memory, so take the backup again`);
+    const advice =
+      "check `kvraft status`; if no node says that its files are gone, and the majority is lost for good, use `kvraft backup FILE --from-dir DIR`";
     throw busy ?? new BackupError("UNAVAILABLE", `${problem} within ${this.#requestTimeoutMs} ms; ${advice}`);
   }
 
@@ -360,8 +367,10 @@ class Download {
       this.#holders.add(id);
       const reply = await this.#call<T>(id, "Open", [token, group, format, true], this.#requestTimeoutMs);
       if (reply === "old" || reply?.ok !== true) continue;
-      const what = `group "${group as string}" has no leader, so it is read from the memory of node ${id}`;
-      this.#onLoss(`${what}, whose files are gone; the backup may be behind, and lack acknowledged writes`);
+      const what = `Since group "${group as string}" has no leader, it is read from the memory of node ${id}`;
+      this.#onLoss(
+        `${LAST_COPY} until this backup is complete. ${what}; the backup may be behind, and lack acknowledged writes`,
+      );
       return [id, reply.value];
     }
     return undefined;

@@ -10,8 +10,8 @@ import type { CallOptions, Clock, TimerHandle } from "../../runtime/index.js";
 import { StateMachineError, type ReadableState } from "../../service/internal.js";
 import { MAP_SHARD, NodeShardServer } from "../../shards/internal.js";
 import { USERS_GROUP } from "../config/settings.js";
-import type { GroupStatus } from "../protocol/status.js";
-import { BusyError, type Access } from "../users/access.js";
+import { LAST_COPY, type GroupStatus } from "../protocol/status.js";
+import { BusyError, isUser, type Access } from "../users/access.js";
 import { buffersOf, Capture, PIECE_BYTES, type Capturable } from "./capture.js";
 import { BackupError } from "./errors.js";
 import { loadEtcdWriter } from "./etcd-format.js";
@@ -32,6 +32,7 @@ export const IDLE_MS = 120_000;
 export const EVICTABLE_MS = 15_000;
 const BARRIER_TIMEOUT_MS = 2000;
 const MAX_TOKEN_LENGTH = 64;
+const NO_USERS = "only a majority can confirm a user, so take the backup with the nodes' secret or certificate";
 const WHAT = "take a backup";
 
 /** The members of a `Group` that a backup uses. */
@@ -54,7 +55,7 @@ export interface SenderOptions {
   readonly groups: ReadonlyMap<string, SendingGroup>;
   /** Includes an unlisted system group, which is no part of a backup, but which a peer copies if its replica has diverged. */
   readonly allGroups?: ReadonlyMap<string, SendingGroup>;
-  readonly access: Pick<Access, "checkOperator" | "operate">;
+  readonly access: Pick<Access, "checkOperator" | "operate" | "users">;
   readonly clock: Clock;
   readonly timeOfDay: () => number;
   /** The size limit of a message to a client. */
@@ -95,6 +96,9 @@ export class BackupSender {
       async (args: unknown, caller?: Caller): Promise<BackupReply<T>> => {
         const list: readonly unknown[] = Array.isArray(args) ? args : [];
         try {
+          // A node without its files cannot catch up with the users, and the caller would not outwait the attempt.
+          if (caller && isUser(caller) && [...options.groups.values()].some(offersMemory) && !access.users.isCurrent())
+            throw new BusyError(`${LAST_COPY}; ${NO_USERS}`);
           await access.checkOperator(caller, WHAT);
           return { ok: true, value: await act(list, caller) };
         } catch (error) {

@@ -8,7 +8,7 @@ import { RELEASE, UNREPORTED_RELEASE } from "../config/release.js";
 import { prefersOthers } from "../group/leader-preference.js";
 import { loneFounderWarnings } from "./lone-founders.js";
 import { overviewOf } from "./member-overview.js";
-import { DISK_IS_FULL, notHealthy, type NodeStatus, type Sample } from "../protocol/status.js";
+import { DISK_IS_FULL, LAST_COPY, notHealthy, type NodeStatus, type Sample } from "../protocol/status.js";
 import { FULL, fullness, NEARLY_FULL, type StoreStatus } from "../protocol/store-status.js";
 import { OPEN_DEFAULT_NOTICE } from "../users/users.js";
 import { bytes, count, percent } from "./figures.js";
@@ -30,6 +30,7 @@ export interface Finding {
 /** Returns the findings, causes before their effects. */
 export function findingsOf(health: Health): Finding[] {
   const { samples } = health;
+  if (isMemoryLastCopy(health)) return rescueFindings(health);
   const outage = outageOf(health);
   const isDefaultOpen = samples.some(({ status }) => status?.isDefaultOpen);
   const warnings = [...loneFounderWarnings(samples), ...(isDefaultOpen ? [OPEN_DEFAULT_NOTICE] : [])];
@@ -61,6 +62,26 @@ export function findingsOf(health: Health): Finding[] {
     ...warnings.map((text): Finding => ({ severity: "warning", text })),
     ...rotationNotes(samples),
   ];
+}
+
+/** Whether a node's files are gone, and no majority is known to serve without it. */
+export function isMemoryLastCopy(health: Health): boolean {
+  if (health.samples.every(({ status }) => status?.filesGone === undefined)) return false;
+  const intact = health.samples.flatMap(({ id, status }) => (status && status.filesGone === undefined ? id : []));
+  const hasMajority = ({ voters }: Health["electorates"][number]): boolean =>
+    2 * voters.filter((id) => intact.includes(id)).length > voters.length;
+  return !health.electorates.every(hasMajority) || (isWhole(health) && !overviewOf(health).hasMajority);
+}
+
+/** All other advice is left out, because most of it needs a restart. */
+function rescueFindings(health: Health): Finding[] {
+  const advice = `move the same files back, or run "kvraft backup FILE" with the nodes' secret or certificate; see "Files that are gone" in docs/operate/recovery.md`;
+  const effects = [...outageOf(health), ...nodeErrors(health, true)].map(({ severity, text, node }) => ({
+    severity,
+    text,
+    ...(node !== undefined && { node }),
+  }));
+  return [{ severity: "error", text: LAST_COPY, advice }, ...effects];
 }
 
 /** Whether all members were asked. A user may name only some, to see just those. */

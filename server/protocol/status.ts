@@ -325,3 +325,6 @@ export type MemberStateName =
   | "member"
   | "removed"
   | "displaced";
+
+/** Comes before any other advice while files are gone, and no majority is known to have the data. */
+export const LAST_COPY = "memory may be the last copy of the data, because files are gone: keep every node running";

@@ -314,9 +314,9 @@ describe("errors", () => {
     [["inspect", "/no/such/dir"], 2, /cannot be read/],
     [["inspect", "bench"], 2, /hold no node data/],
     [["serve", "--nodes", "127.0.0.1:1", "--myid", "1", "--data-dir", "LICENSE"], 2, /dataDir: .* cannot be used/],
-    [["cluster", "--data-dir", "LICENSE"], 2, /LICENSE cannot be created/],
+    [["cluster", "--port", "0", "--data-dir", "LICENSE"], 2, /LICENSE cannot be created/],
     // Not even root can create a directory there.
-    [["cluster", "--data-dir", UNCREATABLE], 2, /\/proc\/kvraft cannot be created/],
+    [["cluster", "--port", "0", "--data-dir", UNCREATABLE], 2, /\/proc\/kvraft cannot be created/],
     [["serve", "--nodes", "127.0.0.1:1", "--myid", "1", "--data-dir", UNCREATABLE], 2, /dataDir: .* cannot be used/],
     [["get"], 2, /missing required argument 'key'/],
     [["cluster", "--size", "0"], 2, /--size must be an integer from 1 to 9, not 0/],

@@ -21,7 +21,7 @@ test("kvraft restore reads a file or a pipe, takes flags or a configuration, and
   const truncated = await kvraft(["restore", "-", ...into("new")], {}, { input: input.subarray(0, -1) });
   expect([truncated.err, existsSync(at("new"))]).toEqual([expect.stringContaining("[BACKUP_TRUNCATED]"), false]);
   expect((await kvraft(["restore", at("none"), ...into("new")])).err).toContain("(ENOENT)");
-  expect((await kvraft(["restore", at("backup")])).err).toContain("--nodes");
+  expect((await kvraft(["restore", at("backup")])).err).toContain("--data-dir");
 
   const piped = await kvraft(["restore", "-", ...into("new"), "--engine", "raft"], {}, { input });
   expect(piped.out).toContain("--skip-missed-jobs:\n  report, last run 1970-01-01");

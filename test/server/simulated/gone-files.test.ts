@@ -73,6 +73,12 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
           await clock.sleep(30_000);
           expect(lock.signal.aborted).toBe(true);
           expect(cluster.failures).toEqual([]);
+          const [first, ...others] = findingsOf(healthOf(await client.status()));
+          expect(first).toMatchObject({
+            text: expect.stringContaining("last copy"),
+            advice: expect.stringContaining("kvraft backup FILE"),
+          });
+          expect(others.filter(({ advice }) => advice !== undefined)).toEqual([]);
           expect(await backUp(client)).toContainEqual(expect.stringContaining("may be behind"));
         },
         { nodes, settings: { engine, verifyInterval: 500, maxRaftState: 2000, replaceLostData: nodes > 1 } },

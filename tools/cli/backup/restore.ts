@@ -24,7 +24,12 @@ const ownFlags = {
     "<file>",
     "the new cluster's configuration file, instead of the next four flags",
   ),
-  nodes: setting(nodeSettings.nodes, undefined, "<list>", "the nodes of the new cluster: 1=host:port,2=host:port,..."),
+  nodes: setting(
+    nodeSettings.nodes,
+    undefined,
+    "<list>",
+    "the new cluster: 1=host:port,2=host:port,... (default: a store for openStore)",
+  ),
   dataDir: setting(nonEmpty, undefined, "<dir>", "where to write node-ID for each node"),
   engine: setting(nodeSettings.engine, undefined, "<name>", "raft or paxos (default: as in the backup)"),
   clusterId: setting(nonEmpty, undefined, "<name>", "name of the new cluster (default: as in the backup)"),
@@ -83,13 +88,17 @@ async function run(file: string, texts: Texts, outside: Outside): Promise<number
   const inFile = config === undefined ? {} : { ...defaultsOf(shared), ...readConfigFile(config) };
   const { etcdGroup, groups, maxMemoryBytes } = nodeSettings;
   const given = combine({ ...shared, etcdGroup, groups, maxMemoryBytes }, { file: inFile, environment, flags: texts });
-  if (given.nodes === undefined) {
-    throw new ConfigError("nodes", "name the nodes of the new cluster with --nodes 1=host:port,... or --config FILE");
-  }
   if (given.dataDir === undefined) throw new ConfigError("dataDir", "say where to write the nodes with --data-dir DIR");
   refuseEtcdDirectory(file);
   const bar = new ProgressBar({ write: outside.err, isTerminal: outside.isTerminal && texts["json"] === undefined });
-  const options = { nodes: given.nodes, dataDir: given.dataDir, engine: given.engine, clusterId: given.clusterId };
+  const isStore = given.nodes === undefined;
+  // `openStore` must open the result, whichever cluster the backup is from.
+  const options = {
+    nodes: given.nodes,
+    dataDir: given.dataDir,
+    engine: given.engine ?? (isStore ? engine.defaultValue : undefined),
+    clusterId: given.clusterId ?? (isStore ? clusterId.defaultValue : undefined),
+  };
   const ofEtcd = {
     keepRevisions,
     etcdGroup: given.etcdGroup ?? given.groups?.[0],
@@ -99,7 +108,8 @@ async function run(file: string, texts: Texts, outside: Outside): Promise<number
     const bytes = withHints(read(file, outside, bar, signal), file, bar);
     return restore(bytes, { ...options, ...ofEtcd, shardGroups, above, skipMissedJobs, trial, signal });
   }).finally(() => bar.clear());
-  outside.out(visible(`${texts["json"] === undefined ? describe(report) : JSON.stringify(report)}\n`));
+  const text = [...describe(report), ...(isStore ? stepsForStore(given.dataDir) : stepsForCluster(report))].join("\n");
+  outside.out(visible(`${texts["json"] === undefined ? text : JSON.stringify(report)}\n`));
   return Exit.ok;
 }
 
@@ -150,7 +160,7 @@ async function inputOf(outside: Outside): Promise<AsyncIterable<Uint8Array> | Ui
   return outside.inputStream?.() ?? [await outside.input()];
 }
 
-function describe(report: RestoreReport): string {
+function describe(report: RestoreReport): string[] {
   const { backup, etcd, jobs, users, stores, shardClusters = [] } = report;
   const origin = etcd === undefined ? `the backup of ${timeOf(backup.createdAtMs)}` : nameOfFile(etcd);
   const lines = [
@@ -173,24 +183,34 @@ function describe(report: RestoreReport): string {
       "these users exist, even if they were removed after the backup; their secrets need the old nodes' secret";
     lines.push("", `${what}:`, ...listed(users));
   }
+  return lines;
+}
+
+function stepsForStore(dataDir: string): string[] {
+  const open = `openStore({ dataDir: ${JSON.stringify(dataDir)} })`;
+  return ["", `open it with ${open}; for a cluster, restore with --nodes 1=host:port,... instead`];
+}
+
+function stepsForCluster(report: RestoreReport): string[] {
+  const { etcd, shardClusters = [] } = report;
   const settingsOf = ({ engine, clusterId }: RestoredCluster): string =>
     `engine ${engine} and cluster id "${clusterId}"`;
   const directoriesOf = ({ nodes }: RestoredCluster): string[] => nodes.map(({ directory }) => `  ${directory}`);
   const old = report.shardClusters === undefined ? "all old nodes" : "all old nodes, of the map and of every group";
   const stop = etcd === undefined ? `stop ${old}, then` : "stop etcd, then";
   const first = report.isTrial ? "this is a trial, which no client of the real cluster follows;" : stop;
-  lines.push(
+  const lines = [
     "",
     `${first} copy each directory to its machine and start the node there, with ${settingsOf(report)}:`,
     ...directoriesOf(report),
-  );
+  ];
   for (const cluster of shardClusters) {
     const names = cluster.shardGroups?.map(({ name }) => name).join(" and ");
     lines.push(`the cluster of ${names}, with ${settingsOf(cluster)}:`, ...directoriesOf(cluster));
   }
   if (etcd !== undefined && report.nodes.length > 1)
     lines.push("unlike with etcd, do not restore on each machine: every run makes a different cluster");
-  return lines.join("\n");
+  return lines;
 }
 
 function describeRevisions({ etcd, revision, revisionWarning, isTrial }: RestoreReport): string[] {

@@ -10,6 +10,8 @@ import { KvraftError, poll, realRuntime } from "../../../runtime/index.js";
 import { addressText, nodeOf } from "../../../server/config/address-text.js";
 import { CLUSTER_FILE, findCluster } from "../../../server/config/find-cluster.js";
 import { connect, type KvClient } from "../../../server/connect.js";
+import { isMemoryLastCopy } from "../../../server/monitoring/findings.js";
+import { healthOf } from "../../../server/monitoring/health.js";
 import { Exit } from "../outside.js";
 import { claimPorts, CLOSE_TIMEOUT_MS, nodeFile, writePlan, type Plan, type Planned } from "./plan.js";
 import { addressesIn, holdsDataOf, rosterOf, type Roster } from "./roster.js";
@@ -26,6 +28,8 @@ export interface ClusterSupervisorHooks {
   readonly report: Report;
   /** Called when a node serves for the first time, or is no longer run. */
   readonly onChange: () => void;
+  /** Called repeatedly while the memory of the nodes may be the last copy of the data. */
+  readonly onLastCopy: () => void;
   /** Called if none of the nodes can start. */
   readonly onFailed: () => void;
 }
@@ -112,6 +116,7 @@ export class ClusterSupervisor {
       if (error instanceof KvraftError) return [];
       throw error;
     });
+    if (!this.#stopping.signal.aborted && isMemoryLastCopy(healthOf(samples))) this.#hooks.onLastCopy();
     const roster = rosterOf(samples, this.#plan.engine);
     const before = this.#plan.roster;
     // A node that has just started, or is the only one to answer, may not know the newest members.
@@ -120,7 +125,7 @@ export class ClusterSupervisor {
     const isMember = (node: Planned): boolean =>
       roster.members.some(({ id, address }) => id === node.id && address === addressText(node));
     const gone = this.#plan.nodes.filter((node) => !isMember(node));
-    this.#write({ roster, nodes: this.#plan.nodes.filter(isMember) });
+    if (!this.#write({ roster, nodes: this.#plan.nodes.filter(isMember) })) return;
     for (const { id } of gone) this.#release(id);
     if (before === null || listOf(before) !== listOf(roster)) this.#reportMembers(roster);
     if (gone.length > 0) this.#hooks.onChange();
@@ -130,8 +135,7 @@ export class ClusterSupervisor {
     for (const member of this.#guests()) {
       const node = await claimPorts(nodeOf(member), this.#plan);
       if (node === null || this.#stopping.signal.aborted) continue;
-      this.#write({ nodes: [...this.#plan.nodes, node].sort((a, b) => a.id - b.id) });
-      this.#run(node);
+      if (this.#write({ nodes: [...this.#plan.nodes, node].sort((a, b) => a.id - b.id) })) this.#run(node);
     }
   }
 
@@ -141,9 +145,17 @@ export class ClusterSupervisor {
     return roster?.members.filter((member) => !this.#running.has(member.id) && holdsDataOf(directory, member)) ?? [];
   }
 
-  #write(change: Partial<Plan>): void {
-    this.#plan = { ...this.#plan, ...change };
-    writePlan(this.#plan);
+  /** Returns false while the directory is gone. An error would stop the nodes, whose memory is then the last copy. */
+  #write(change: Partial<Plan>): boolean {
+    const plan = { ...this.#plan, ...change };
+    try {
+      writePlan(plan);
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code === "ENOENT") return false;
+      throw error;
+    }
+    this.#plan = plan;
+    return true;
   }
 
   /** A removed node that still runs exits by itself, once it has handed over its clients. */

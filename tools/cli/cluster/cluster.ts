@@ -13,6 +13,7 @@ import { visible } from "../visible.js";
 import { ClusterSupervisor, type Report } from "./cluster-supervisor.js";
 import { HOST, HTTP_OFFSET, prepareDirectory, SECRET_FILE } from "./plan.js";
 import type { ClusterFlags, Plan, Planned } from "./plan.js";
+import { Rescue } from "./rescue.js";
 import { setUpShards } from "./shard-setup.js";
 
 const MAX_SIZE = 9;
@@ -25,6 +26,7 @@ const clusterFlags = {
     "<path>",
     "directory for data, configuration and logs; reuse it to resume the cluster",
   ),
+  from: setting(nonEmpty, undefined, "<path>", "begin with a copy of this closed store's directory, or of this backup"),
   size: setting(
     integer(1, MAX_SIZE),
     3,
@@ -71,9 +73,18 @@ function memoryFlags(allNodes: number, { environment }: Outside): string[] {
 }
 
 async function runCluster(flags: ClusterFlags, json: boolean, outside: Outside): Promise<number> {
-  const { dataDir } = flags;
-  const plans = await prepareDirectory(flags);
+  const { dataDir, from } = flags;
   const report: Report = (event, text) => outside.out(visible(json ? `${JSON.stringify(event)}\n` : `${text}\n`));
+  if (from !== undefined) {
+    // Only a copy needs the code of a store in this process.
+    const { copyStore } = await import("./copy.js");
+    const { addresses, keys } = await copyStore(from, flags, outside);
+    flags = { ...flags, addresses };
+    const copied = `copied ${keys} ${keys === 1 ? "key" : "keys"} from ${from} to ${dataDir}`;
+    report({ event: "copied", from, keys }, `${copied}; leave out --from at the next start`);
+  }
+  const plans = await prepareDirectory(flags);
+  const rescue = new Rescue(dataDir, report);
   const stopping = new AbortController();
   let end: (outcome: number | Error) => void = () => {};
   const ended = new Promise<number | Error>((resolve) => {
@@ -91,16 +102,20 @@ async function runCluster(flags: ClusterFlags, json: boolean, outside: Outside):
     if (text !== announced) report({ event: announced === "" ? "ready" : "hints" }, text);
     announced = text;
   };
-  const hooks = { report, onChange: () => void announce().catch(end), onFailed: () => end(Exit.usage) };
+  // The backup of a sharded store begins at its first cluster, whichever one has lost its files.
+  const onLastCopy = (): void => rescue.offer((clusters[0] as ClusterSupervisor).plan);
+  const hooks = { report, onLastCopy, onChange: () => void announce().catch(end), onFailed: () => end(Exit.usage) };
   const nodeFlags = memoryFlags(plans.flatMap(({ nodes }) => nodes).length, outside);
   const clusters = plans.map((plan) => new ClusterSupervisor(plan, hooks, nodeFlags));
   // If this process exits abruptly, kill the nodes so that none is orphaned.
   process.on("exit", () => clusters.forEach((cluster) => cluster.kill()));
+  process.on("exit", () => rescue.close());
   onStop(() => {
     report({ event: "stopping" }, "stopping; press Ctrl-C again to stop immediately");
     end(Exit.ok);
   });
   const reload = (): void => {
+    rescue.readSecret();
     for (const cluster of clusters) cluster.reload();
     report(
       { event: "reloading" },

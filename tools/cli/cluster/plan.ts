@@ -18,6 +18,7 @@ import type { EngineName, LogLevel, NodeAddress, NodeConfig } from "../../../ser
 import { readConfigFile } from "../../../server/config/sources.js";
 import { hideClusterFromGit, nodeDisk } from "../../../storage/index.js";
 import { holdsOnly, keepSecret, writePrivately } from "../private-files.js";
+import { checkFit, engineOfData, findNodes } from "./found-data.js";
 import { addressesIn, readRoster, ROSTER_FILE, type Roster } from "./roster.js";
 
 export const HOST = "127.0.0.1";
@@ -31,6 +32,9 @@ export const CLOSE_TIMEOUT_MS = 5000;
 /** The flags of `kvraft cluster`. Those that are undefined follow the previous run. */
 export interface ClusterFlags {
   readonly dataDir: string;
+  readonly from?: string | undefined;
+  /** The addresses that a copy has recorded in the data. They take the place of `port`. */
+  readonly addresses?: readonly NodeAddress[] | undefined;
   readonly size: number;
   readonly shardGroups: number | undefined;
   readonly port: number;
@@ -67,13 +71,28 @@ export async function prepareDirectory(flags: ClusterFlags): Promise<readonly Pl
   const { dataDir, etcdPort } = flags;
   const isNew = !existsSync(join(dataDir, CLUSTER_FILE));
   const groups = groupsOf(flags, isNew);
-  await makeDirectories(dataDir, groups);
-  const wanted = groups.map((group, i) => (isNew ? makePlan(flags, group, i) : readPlan(flags, group)));
+  const wanted: Plan[] = [];
+  for (const [i, group] of groups.entries()) {
+    const found = await findNodes(directoryOf(dataDir, group));
+    const engine = flags.engine ?? engineOfData(found);
+    const plan = isNew ? makePlan({ ...flags, engine }, group, i) : readPlan(flags, group);
+    // With a roster, an empty node waits to be added, and begins no cluster.
+    if (plan.roster === null)
+      checkFit(found, { dataDir, ids: plan.nodes.map(({ id }) => id), engine: plan.engine, isNew });
+    wanted.push(plan);
+  }
   const nodes = await probe(wanted.flatMap((plan) => withEtcdPorts(plan.nodes, etcdPort)));
   const plans = wanted.map((plan) => ({ ...plan, nodes: nodes.splice(0, plan.nodes.length) }));
+  await makeDirectories(dataDir, groups);
   // The first cluster goes last, because it writes the cluster.json at the top.
   for (const plan of plans.toReversed()) writePlan(plan);
   return plans;
+}
+
+/** Returns the addresses for a new plain cluster. @throws ConfigError if one of its ports is in use. */
+export async function firstAddresses(flags: ClusterFlags): Promise<NodeAddress[]> {
+  const plan = makePlan(flags, undefined, 0);
+  return addressesOf({ ...plan, nodes: await probe(withEtcdPorts(plan.nodes, flags.etcdPort)) });
 }
 
 /** Returns the `group` of each cluster. @throws ConfigError if the flags contradict the directory or each other. */
@@ -201,7 +220,7 @@ export async function claimPorts(node: NodeAddress, { nodes }: Plan): Promise<Pl
 function makePlan(flags: ClusterFlags, group: string | undefined, index: number): Plan {
   const { dataDir, size, port: first, logLevel, engine = DEFAULT_ENGINE } = flags;
   const nodes = Array.from({ length: size }, (_, i) => {
-    const port = first === 0 ? 0 : first + index * size + i;
+    const port = flags.addresses?.[i]?.port ?? (first === 0 ? 0 : first + index * size + i);
     return { id: i + 1, host: HOST, port, httpPort: first === 0 ? 0 : port + HTTP_OFFSET };
   });
   return { group, directory: directoryOf(dataDir, group), nodes, roster: null, engine, logLevel };

@@ -1,0 +1,70 @@
+// `kvraft cluster --from`: a backup of the source, restored into the new cluster's directory.
+
+import { existsSync } from "node:fs";
+import { stat } from "node:fs/promises";
+import { join } from "node:path";
+
+import { backupFromDirectory } from "../../../server/backup/directory.js";
+import { restore } from "../../../server/backup/restore.js";
+import { ConfigError } from "../../../server/config/error.js";
+import { CLUSTER_FILE } from "../../../server/config/find-cluster.js";
+import { DEFAULT_GROUP, nodeSettings, type NodeAddress } from "../../../server/config/settings.js";
+import { read } from "../../../server/identity/identity-file.js";
+import { nodeDisk } from "../../../storage/index.js";
+import { refuseEtcdDirectory } from "../backup/etcd-report.js";
+import { counted, fileBytes, MAY_LACK_WRITES } from "../backup/files.js";
+import { warn } from "../command.js";
+import { interruptible } from "../interruption.js";
+import type { Outside } from "../outside.js";
+import { copyCommand, findNodes, isUnfinished, membersOf } from "./found-data.js";
+import { firstAddresses, type ClusterFlags } from "./plan.js";
+
+const NOT_SHARDED = '--from does not run a sharded store; use "kvraft backup" and "kvraft restore --shard-groups"';
+
+/** Writes the nodes' data, and returns their addresses and the number of keys. @throws ConfigError, and what `restore` throws */
+export async function copyStore(
+  source: string,
+  flags: ClusterFlags,
+  outside: Outside,
+): Promise<{ addresses: NodeAddress[]; keys: number }> {
+  const { dataDir, engine } = flags;
+  if (flags.shardGroups !== undefined) throw new ConfigError("shardGroups", NOT_SHARDED);
+  await checkUnused(source, flags);
+  refuseEtcdDirectory(source);
+  const isDirectory = (await stat(source).catch(() => null))?.isDirectory() === true;
+  const nodes = await firstAddresses(flags);
+  const report = await interruptible((signal) => {
+    const backup = isDirectory ? backupFromDirectory(source, { signal }) : fileBytes(source, outside);
+    return restore(backup, { dataDir, nodes, engine, clusterId: nodeSettings.clusterId.defaultValue, signal });
+  }).catch((error: unknown) => {
+    throw error instanceof ConfigError && error.field === "shardGroups" ? new ConfigError("from", NOT_SHARDED) : error;
+  });
+  if (report.shardGroups !== undefined)
+    throw new ConfigError("from", `${NOT_SHARDED}, and discard the copy in ${dataDir}`);
+
+  if (isDirectory && !(await isOnlyMember(source))) warn(outside, MAY_LACK_WRITES);
+  for (const loss of report.backup.losses ?? []) warn(outside, loss);
+  for (const name of [...report.stores.map(({ group }) => group), ...report.customGroups])
+    if (name !== DEFAULT_GROUP) warn(outside, `group ${name} is copied, but this command serves only ${DEFAULT_GROUP}`);
+  if (report.users.length > 0)
+    warn(outside, `the secrets of the copy's ${counted(report.users.length, "user")} need the old nodes' secret`);
+  return { addresses: nodes, keys: report.stores.reduce((sum, { keys }) => sum + keys, 0) };
+}
+
+async function checkUnused(source: string, { dataDir, size }: ClusterFlags): Promise<void> {
+  const found = [...(await findNodes(dataDir)), ...(await findNodes(join(dataDir, "g1")))];
+  // `restore` replaces the remains of an interrupted copy, and nothing else.
+  const hasData = found.length > 0 && !found.some(isUnfinished);
+  if (!hasData && !existsSync(join(dataDir, CLUSTER_FILE))) return;
+  const advice = `leave out --from to resume it, or run "${copyCommand(source, size)}"`;
+  throw new ConfigError(
+    "dataDir",
+    `${dataDir} already holds a cluster or a store, which --from never overwrites; ${advice}`,
+  );
+}
+
+/** The only member of a cluster has every acknowledged write. `source` is its directory, or the one above. */
+async function isOnlyMember(source: string): Promise<boolean> {
+  const [node] = await findNodes(source);
+  return membersOf(node ?? { identity: await read(source, nodeDisk) })?.length === 1;
+}

@@ -1,0 +1,98 @@
+// Compares the data in a directory with the nodes that `kvraft cluster` is about to run. Empty nodes beside the data of
+// other members could form a majority, and would then serve an empty store.
+
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+
+import { shell } from "../../../runtime/index.js";
+import { ConfigError } from "../../../server/config/error.js";
+import { DEFAULT_DATA_DIR, DEFAULT_ENGINE, type EngineName } from "../../../server/config/settings.js";
+import { holdsData, read, UNFINISHED, type StoredContent } from "../../../server/identity/identity-file.js";
+import { nodeDisk } from "../../../storage/index.js";
+
+export interface FoundNode {
+  readonly id: number;
+  readonly path: string;
+  /** The content of node.json, or null if only logs are left. */
+  readonly identity: StoredContent | null;
+}
+
+/** The cluster that the command has been asked to run. */
+export interface Request {
+  readonly dataDir: string;
+  readonly ids: readonly number[];
+  readonly engine: EngineName;
+  /** Whether the directory has no configuration files yet. */
+  readonly isNew: boolean;
+}
+
+export const isUnfinished = ({ identity }: FoundNode): boolean => (identity?.format as unknown) === UNFINISHED;
+
+/** Returns the nodes that have files in `directory`, sorted by id. */
+export async function findNodes(directory: string): Promise<FoundNode[]> {
+  const found: FoundNode[] = [];
+  for (const name of await nodeDisk.list(directory).catch(() => [])) {
+    const [, id] = /^node-(\d+)$/.exec(name) ?? [];
+    if (id === undefined) continue;
+    const path = join(directory, name);
+    const identity = await read(path, nodeDisk);
+    if (identity !== null || (await holdsData(path, nodeDisk))) found.push({ id: Number(id), path, identity });
+  }
+  return found.sort((a, b) => a.id - b.id);
+}
+
+/** Returns the engine that wrote the data, or undefined if there are none. */
+export function engineOfData(found: readonly FoundNode[]): EngineName | undefined {
+  const identity = found.find((node) => node.identity !== null)?.identity;
+  return identity ? ((identity.engine ?? DEFAULT_ENGINE) as EngineName) : undefined;
+}
+
+/** Returns the founders, or undefined if they are unknown or may no longer be the members. */
+export function membersOf({ identity }: Pick<FoundNode, "identity">): readonly number[] | undefined {
+  return identity?.firstGroups === undefined && identity?.joinedAt === undefined ? identity?.nodes : undefined;
+}
+
+/** Returns the command that starts a cluster with a copy of `source`, in a directory that does not exist yet. */
+export function copyCommand(source: string, size: number): string {
+  let target = DEFAULT_DATA_DIR;
+  for (let i = 2; existsSync(target); i++) target = `${DEFAULT_DATA_DIR}-${i}`;
+  return shell`kvraft cluster --from ${source} --data-dir ${target} --size ${String(size)}`;
+}
+
+/** @throws ConfigError with a command that works, if the data belong to another cluster than the requested one. */
+export function checkFit(found: readonly FoundNode[], request: Request): void {
+  const { dataDir, ids, engine, isNew } = request;
+  const requested = found.filter(({ id }) => ids.includes(id));
+  if (requested.some(isUnfinished)) {
+    const advice = 'repeat the "kvraft cluster --from" or "kvraft restore" that began it';
+    throw new ConfigError("dataDir", `${dataDir} holds an unfinished copy; ${advice}`);
+  }
+  const isMajorityEmpty = 2 * requested.length < ids.length;
+  for (const node of isNew ? found : requested) {
+    if (node.identity?.blank === true || isUnfinished(node)) continue;
+    const members = membersOf(node) ?? ids;
+    // An earlier run may have been given only some members, while the others run elsewhere.
+    const fits = ids.every((id) => members.includes(id)) && (!isNew || members.length === ids.length);
+    if (!fits || isMajorityEmpty) throw misfit(node, found, request);
+  }
+  const written = engineOfData(requested) ?? engine;
+  if (isNew && written !== engine) {
+    const command = shell`kvraft cluster --data-dir ${dataDir} --size ${String(ids.length)} --engine ${written}`;
+    throw new ConfigError("engine", `${dataDir} holds data of the engine ${written}, not ${engine}; run "${command}"`);
+  }
+}
+
+function misfit(node: FoundNode, found: readonly FoundNode[], { dataDir, ids, isNew }: Request): ConfigError {
+  const members = membersOf(node);
+  const present = found.map(({ id }) => id).join(", ");
+  const owner = members?.length === 1 ? "a store of one node" : `a cluster of ${members?.length ?? "other"} nodes`;
+  const sentences = [
+    `${node.path} belongs to ${owner}, and there are files of node ${present}, so ${ids.length} nodes cannot start there`,
+    `To start a cluster with a copy of that node's data, run "${copyCommand(node.path, ids.length)}"`,
+  ];
+  if (isNew && members?.join(", ") === present && members.every((id, i) => id === i + 1)) {
+    const command = shell`kvraft cluster --data-dir ${dataDir} --size ${String(members.length)}`;
+    sentences.push(`To serve the data in place, run "${command}"`);
+  }
+  return new ConfigError("dataDir", sentences.join(". "));
+}
