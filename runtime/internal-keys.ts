@@ -76,6 +76,7 @@ export const lendsChunks = Symbol.for("kvraft.key.lendsChunks");
 export const prefetch = Symbol.for("kvraft.key.prefetch");
 export const pauseIfLong = Symbol.for("kvraft.key.pauseIfLong");
 export const prepareToClose = Symbol.for("kvraft.key.prepareToClose");
+export const files = Symbol.for("kvraft.key.files");
 export const newCommands = Symbol.for("kvraft.key.newCommands");
 export const hasUnread = Symbol.for("kvraft.key.hasUnread");
 export const refuseSimulated = Symbol.for("kvraft.key.refuseSimulated");

@@ -235,6 +235,11 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     await files.prepareToClose({ ...limits, timeoutMs: Math.max(0, endMs - runtime.clock.now()) });
   }
 
+  /** @internal */
+  get [Internal.files](): Assembly["files"] {
+    return this.#parts.files;
+  }
+
   /** @internal Called once by `startNode`, or by `openStore`, whose node has no port. */
   async start({ hasPort = true } = {}): Promise<this> {
     await this.#parts.start(hasPort);

@@ -31,8 +31,9 @@ import { LocalReads } from "./local-reads.js";
 import type { KvNode } from "./node.js";
 import { untilClosed } from "./peers/local-end.js";
 import { openShared } from "./shared/handle.js";
+import { DEFAULT_LIMIT } from "./shared/link.js";
 import { makeNode } from "./start.js";
-import { stopAfterClosing, storeNodeOptions, untilFailed } from "./store-node.js";
+import { diskForOtherUser, hideForOtherUser, stopAfterClosing, storeNodeOptions, untilFailed } from "./store-node.js";
 
 /** What takes each option. A limit goes to the node too, and in a shared store that of the owner counts. */
 const OPTION_KINDS: Readonly<Record<keyof StoreOptions, "node" | "limit" | "store">> = {
@@ -126,7 +127,11 @@ export async function openStore(given: GivenOptions = {}): Promise<Store> {
     ...(dataDir === undefined ? followingRuntime() : realRuntime()),
     [Internal.runningJobs]: new Map(),
   };
-  const node = makeNode(nodeOptionsOf(options, runtime));
+  const isReal = typeof dataDir === "string" && options.disk === undefined && options.runtime === undefined;
+  if (isReal) refuseIfSimulated(runtime);
+  const disk = isReal ? diskForOtherUser(dataDir) : undefined;
+  const node = makeNode({ ...nodeOptionsOf(options, runtime), ...(disk && { disk }) });
+  if (isReal) await hideForOtherUser(dataDir, disk);
   // The caller cannot listen to the node, so a failure is reported by the clerk's calls instead of crashing the process.
   node.on("error", () => {});
   await node.start({ hasPort: false });
@@ -174,7 +179,7 @@ async function openSharedStore(options: WithUnits<StoreOptions>, timeoutMs: numb
   // A guest checks its options now, and not only when it takes over.
   const { logger: _logger, runtime: _runtime, disk: _disk, ...settings } = node;
   const config = resolveNode({ ...settings, maxMemoryBytes: options.maxMemoryBytes });
-  const limits = Object.fromEntries(LIMITS.map((name) => [name, String(Reflect.get(config, name) ?? "the default")]));
+  const limits = Object.fromEntries(LIMITS.map((name) => [name, String(Reflect.get(config, name) ?? DEFAULT_LIMIT)]));
   const warn = warnerOf(options);
   const { clerk, backup } = await openShared({ dataDir: config.dataDir, node, limits, warn, isCommand: false });
   return Object.assign(withDefaultTimeout(clerk, timeoutMs), { backup });

@@ -2,16 +2,20 @@ import { existsSync } from "node:fs";
 import * as fs from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 
-import { StoppedError } from "../../kvraft/internal.js";
-import { DiskFullError, FilesGoneError, inheritOwner, isDiskFull, nodeDisk } from "../../storage/index.js";
+import type { Disk, DiskLock } from "../../runtime/index.js";
+import { DiskFullError, FilesGoneError, inheritOwner, nodeDisk, Reserve, writeAll } from "../../storage/index.js";
 import { FILE, makeDirectory, read, type StoredContent } from "../identity/identity-file.js";
+import { diskForOtherUser, errorOfFailed } from "../store-node.js";
 
 /** The owner publishes this to the other processes, in a file that only its user can read. */
-export interface Announcement {
+export interface Announcement extends OwnerFacts {
   /** The name of its socket, which no other owner uses. */
   readonly socket: string;
   /** A guest proves with this that it may read the directory, because a named pipe has no file mode. */
   readonly secret: string;
+}
+
+export interface OwnerFacts {
   readonly pid: number;
   /** The incarnation in node.json. */
   readonly incarnation: string;
@@ -41,7 +45,8 @@ export class SharedDirectory {
     const missing: string[] = [];
     for (let each = path; !existsSync(each) && each !== dirname(each); each = dirname(each)) missing.unshift(each);
     await makeDirectory(path, nodeDisk);
-    if (isCommand) missing.forEach(inheritOwner);
+    // If an application of root creates the dataDir itself, the store is root's.
+    (isCommand ? missing : missing.slice(-1)).forEach(inheritOwner);
     // A deployment may point a symbolic link elsewhere, and the process may change its working directory.
     return new SharedDirectory(await fs.realpath(dirname(path)));
   }
@@ -55,7 +60,19 @@ export class SharedDirectory {
   async goneError(): Promise<Error | undefined> {
     if (this.incarnation === undefined || this.incarnation === (await this.identity())?.incarnation) return undefined;
     const cause = new FilesGoneError(join(this.path, FILE), "put the directory back, or open the store again");
-    return Object.assign(new StoppedError(`the store has stopped: ${cause.message}`), { cause });
+    return errorOfFailed(cause);
+  }
+
+  /** Takes the lock that elects the owner. On a full disk it draws on the reserve. @throws DirectoryLockedError */
+  async lock(): Promise<DiskLock> {
+    try {
+      return await nodeDisk.lock(this.path);
+    } catch (error) {
+      if (!(error instanceof DiskFullError)) throw error;
+      const reserve = new Reserve(this.path, diskForOtherUser(this.dataDir) ?? nodeDisk);
+      await reserve.load();
+      return reserve.disk.lock(this.path).finally(() => reserve.close().catch(() => {}));
+    }
   }
 
   /** Returns the announcement of the last owner, which may have died since. */
@@ -70,13 +87,9 @@ export class SharedDirectory {
     }
   }
 
-  async announce(owner: Announcement): Promise<void> {
-    const file = join(this.path, owner.socket + SUFFIX);
-    await fs.writeFile(file, JSON.stringify(owner), { flag: "wx", mode: 0o600 }).catch((error: unknown) => {
-      throw isDiskFull(error) ? new DiskFullError(this.path, error) : error;
-    });
-    inheritOwner(file);
-    inheritOwner(join(this.path, owner.socket));
+  async announce(owner: Announcement, disk: Disk): Promise<void> {
+    const file = await disk.open(join(this.path, owner.socket + SUFFIX), "create");
+    await writeAll(file, Buffer.from(JSON.stringify(owner)), 0).finally(() => file.close());
   }
 
   withdraw({ socket }: Announcement): Promise<void> {

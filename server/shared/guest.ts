@@ -11,13 +11,14 @@ import { localSockets } from "./sockets.js";
 const LIMITS = { handshakeMs: MAX_TIMEOUT_MS, idleMs: MAX_TIMEOUT_MS, pingMs: 10_000 };
 
 /**
- * Connects to an owner. Resolves to undefined if it has ended, or `signal` is aborted. `mayTakeOver` asks a command to
- * hand over the directory. @throws RefusedError if the two releases have no protocol in common
+ * Connects to an owner. Resolves to undefined if it has ended, or `signal` is aborted. It asks the owner to hand
+ * over the directory if `wantsHandOver` says so.
+ * @throws RefusedError if the two releases have no protocol in common
  */
 export async function joinOwner(
   { directory, runtime }: Sharing,
   owner: Announcement,
-  mayTakeOver: boolean,
+  wantsHandOver: (link: Link) => Promise<boolean>,
   signal: AbortSignal,
 ): Promise<Link | undefined> {
   const addresses = await socketAddressesIn(directory.path);
@@ -39,7 +40,7 @@ export async function joinOwner(
   await Promise.race([end.ready({ signal }).catch(() => {}), ended]);
   const { status, error } = end.state();
   if (status === "ready") {
-    if (!owner.isCommand || !mayTakeOver) return link;
+    if (!(await wantsHandOver(link))) return link;
     const reply = await link.node.call<{ isDeferred: boolean }>(`${OWNER_SERVICE}.HandOver`, []).catch(() => null);
     if (reply?.isDeferred === true) return link;
   }

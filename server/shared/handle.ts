@@ -1,6 +1,6 @@
 // A handle of a shared store is a Clerk with a session of its own. It has no socket, and no timer while it is idle.
 
-import { KV_SERVICE, KVClerk, StoppedError, type Clerk, type Query } from "../../kvraft/internal.js";
+import { KV_SERVICE, KVClerk, StoppedError, StoreFullError, type Clerk, type Query } from "../../kvraft/internal.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { backgroundRuntime, emitWarning, getOrMake, Internal, ProcessRef, processWide } from "../../runtime/index.js";
 import { realRuntime, TimeoutError, type CallOptions } from "../../runtime/index.js";
@@ -24,6 +24,9 @@ const OPEN_WAIT_MS = 2000;
 const WAITING_WARNING_MS = 30_000;
 /** A timeout is blamed on an owner that has been silent for this long, or for half of the call. */
 const STALLED_MS = 1000;
+/** The frequent reads cannot fail with STORE_FULL, and are spared the cost of a handler for it. */
+const READS = new Set<keyof Clerk>(["get", "getJSON", "read", "entry"]);
+const WHOSE_LIMITS = "; the limits are those of ";
 
 export interface SharedOptions extends Pick<Sharing, "node" | "limits" | "isCommand"> {
   readonly dataDir: string;
@@ -135,6 +138,13 @@ function namingStall<T>(participant: Participant, result: Promise<T>): Promise<T
   });
 }
 
+/** Adds the owner to STORE_FULL, because the caller's own options and heap may be ample. */
+function namingOwnerOfLimits(participant: Participant, error: unknown): never {
+  if (!(error instanceof StoreFullError) || error.message.includes(WHOSE_LIMITS)) throw error;
+  const message = `${error.message}${WHOSE_LIMITS}${participant.endOf("store").about?.().name}`;
+  throw Object.assign(error, { stack: error.stack?.replace(error.message, () => message), message });
+}
+
 function handleOf(
   participant: Participant,
   handle: Handle,
@@ -163,8 +173,10 @@ function handleOf(
     if (error instanceof TimeoutError && ownerAtClose !== undefined) error.message += `; it waited for ${ownerAtClose}`;
     throw error;
   };
+  const explainLimit = (error: unknown): never => namingOwnerOfLimits(participant, error);
   KVClerk.intercept(clerk, (call, next) => {
-    const result = next(call) as Promise<unknown>;
+    let result = next(call) as Promise<unknown>;
+    if (call.facts.returns === undefined && !READS.has(call.name)) result = result.catch(explainLimit);
     // The client itself keeps the process alive only during a request.
     if (call.facts.isComposite) return calls.during(namingStall(participant, result));
     if (!call.facts.closes) return result;

@@ -2,17 +2,22 @@ import type { ClientEnd } from "../../labrpc/internal.js";
 import type { Runtime } from "../../runtime/index.js";
 import type { NodeOptions } from "../parts/node-options.js";
 import type { LocalReads } from "../local-reads.js";
-import type { Announcement, SharedDirectory } from "./directory.js";
+import type { OwnerFacts, SharedDirectory } from "./directory.js";
 
 /** The service that an owner offers in the group "node", beside backups. */
 export const OWNER_SERVICE = "Owner";
 /** The cluster id in the handshakes on an owner's socket. */
 export const SOCKET_CLUSTER_ID = "shared-store";
 
+/** The text in `Sharing.limits` for an option that is not set. */
+export const DEFAULT_LIMIT = "the default";
+
 /** The reply to `Owner.Status`. */
 export interface OwnerStatus {
   readonly clusterVersion: number;
   readonly historyBytes: number;
+  /** Whether the store has nearly reached a default limit that follows the owner's heap. Release 0.6.0 omits it. */
+  readonly needsLargerHeap?: boolean;
 }
 
 /** A process opens a shared store with these settings. */
@@ -30,7 +35,7 @@ export interface Sharing {
 
 /** The way to one owner, in this process or another. */
 export interface Link {
-  readonly owner: Announcement;
+  readonly owner: OwnerFacts;
   /** The services of the store, and those of its node. */
   readonly store: ClientEnd;
   readonly node: ClientEnd;

@@ -1,12 +1,8 @@
-import { randomBytes } from "node:crypto";
-import { join } from "node:path";
-
-import type { KVServer } from "../../kvraft/internal.js";
+import { maxBytesOf, type KVServer } from "../../kvraft/internal.js";
 import { makeService, Server } from "../../labrpc/internal.js";
 import { roundOf } from "../../paxos/internal.js";
 import { ignoreExpected, Internal, poll, type DiskLock } from "../../runtime/index.js";
 import { HANDLERS } from "../../service/internal.js";
-import { hideNodeFromGit, IGNORE_FILE, inheritingDisk, inheritOwner, isOfOtherUser } from "../../storage/index.js";
 import { socketAddressesIn } from "../../storage/index.js";
 import { listen } from "../../transport/index.js";
 import type { NodeOptions } from "../parts/node-options.js";
@@ -18,13 +14,15 @@ import { LocalReads } from "../local-reads.js";
 import type { KvNode } from "../node.js";
 import { localEnd } from "../peers/local-end.js";
 import { groupServices } from "../protocol/group-routes.js";
+import { NEARLY_FULL } from "../protocol/status.js";
 import { makeNode } from "../start.js";
-import { errorOfFailed, untilFailed } from "../store-node.js";
+import { diskForOtherUser, errorOfFailed, hideForOtherUser, untilFailed } from "../store-node.js";
 import { withDirectReads } from "./direct-reads.js";
-import type { Announcement } from "./directory.js";
+import type { Announcement, OwnerFacts } from "./directory.js";
 import { withExitWindows } from "./exit-window.js";
 import { LeaseLedger } from "./lease-ledger.js";
-import { OWNER_SERVICE, SOCKET_CLUSTER_ID, type Link, type OwnerStatus, type Sharing } from "./link.js";
+import { DEFAULT_LIMIT, OWNER_SERVICE, SOCKET_CLUSTER_ID, type Link, type OwnerStatus, type Sharing } from "./link.js";
+import { Presence } from "./presence.js";
 import { localSockets } from "./sockets.js";
 
 /** A guest may compute for a long time, and any number of them may start at once. */
@@ -48,7 +46,8 @@ type Undo = (() => unknown)[];
  */
 export async function becomeOwner(sharing: Sharing, lock: DiskLock, signal: AbortSignal): Promise<Link> {
   const { runtime } = sharing;
-  const undo: Undo = [() => lock.release()];
+  const presence = new Presence(sharing, lock);
+  const undo: Undo = [() => presence.release()];
   try {
     let end: (failure: Error | undefined) => void = () => {};
     const ended = new Promise<Error | undefined>((resolve) => (end = resolve));
@@ -61,8 +60,15 @@ export async function becomeOwner(sharing: Sharing, lock: DiskLock, signal: Abor
     const group = node.groupOf(DEFAULT_GROUP);
     await catchUp(sharing, group, ledger, signal);
     const services = servicesOf(sharing, node, () => end(undefined));
+    const owner = await factsOf(sharing);
+    const addresses = await socketAddressesIn(sharing.directory.path);
+    undo.unshift(addresses.close);
+    undo.push(() => presence.withdraw());
+    const serve = ({ socket, secret }: Announcement): Promise<() => Promise<void>> =>
+      serveGuests(sharing, group, services, { address: addresses.prefix + socket, secret });
+    await presence.start({ owner, files: node[Internal.files], serve }, signal);
     return {
-      owner: await serveGuests(sharing, group, services, undo),
+      owner,
       store: untilFailed(group, group.localEnd),
       node: localEnd(services),
       readLocally: new LocalReads(group, runtime, () => true).answer,
@@ -86,11 +92,8 @@ async function unwind(undo: Undo): Promise<void> {
 
 async function nodeOf({ directory, node: options, runtime, isCommand }: Sharing): Promise<KvNode> {
   const stored = await directory.identity();
-  const isForOtherUser = isOfOtherUser(directory.path);
-  if (isForOtherUser) {
-    hideNodeFromGit(directory.path);
-    for (const path of [directory.dataDir, directory.path]) inheritOwner(join(path, IGNORE_FILE));
-  }
+  const disk = diskForOtherUser(directory.dataDir);
+  await hideForOtherUser(directory.dataDir, disk);
   return makeNode({
     ...options,
     runtime,
@@ -98,7 +101,7 @@ async function nodeOf({ directory, node: options, runtime, isCommand }: Sharing)
     engine: options.engine ?? (stored?.engine as NodeOptions["engine"]) ?? "raft",
     // A cluster version never falls, so this leaves it as it is.
     ...(isCommand && stored !== null && { maxClusterVersion: 1 }),
-    ...(isForOtherUser && { disk: inheritingDisk }),
+    ...(disk && { disk }),
   });
 }
 
@@ -122,7 +125,6 @@ async function catchUp(sharing: Sharing, group: Group, ledger: LeaseLedger, sign
     return group.raft.getState().isLeader && begin().catch(ignoreExpected);
   });
   if (group.kv?.group.isSharded === true) throw memberError(directory.dataDir);
-  await directory.remove(await directory.filesOfOwners());
 }
 
 export function memberError(dataDir: string): WrongDirectoryError {
@@ -137,7 +139,17 @@ function keepLimits(server: KVServer): void {
   proposer.limitPolicy = () => (server.limits.valueBytes === Infinity ? defaults : server.limits);
 }
 
-function servicesOf({ runtime }: Sharing, node: KvNode, resign: () => void): Server {
+/** It uses this process's limits, because those in the log may still be the previous owner's. */
+function needsLargerHeap(server: KVServer, given: Sharing["limits"]): boolean {
+  if (given["maxStateBytes"] !== DEFAULT_LIMIT) return false;
+  const { limits } = server[HANDLERS].proposer;
+  const status = server.status();
+  if (given["maxMemoryBytes"] !== DEFAULT_LIMIT && limits.heapBytes !== undefined)
+    return status.heapBytes >= NEARLY_FULL * limits.heapBytes;
+  return status.bytes >= NEARLY_FULL * maxBytesOf({ ...status, limits });
+}
+
+function servicesOf({ runtime, limits }: Sharing, node: KvNode, resign: () => void): Server {
   const server = node.groupOf(DEFAULT_GROUP).kv as KVServer;
   const services = new Server();
   services.addService(node.backups.service);
@@ -146,6 +158,7 @@ function servicesOf({ runtime }: Sharing, node: KvNode, resign: () => void): Ser
       Status: (): OwnerStatus => ({
         clusterVersion: server.versions.cluster,
         historyBytes: server.status().historyBytes,
+        needsLargerHeap: needsLargerHeap(server, limits),
       }),
       HandOver: () => {
         // A backup cannot go on with another owner.
@@ -164,17 +177,18 @@ export function hasAppliedAll({ raft }: Group): boolean {
   return appliedIndex >= lastIndex;
 }
 
-async function serveGuests(sharing: Sharing, group: Group, services: Server, undo: Undo): Promise<Announcement> {
-  const { directory, runtime, isCommand, limits } = sharing;
-  const owner: Announcement = {
-    socket: `lock-${process.pid}-${randomBytes(6).toString("hex")}.sock.rpc`,
-    secret: randomBytes(32).toString("hex"),
-    pid: process.pid,
-    incarnation: (await directory.identity())?.incarnation ?? "",
-    isCommand,
-    heapBytes: runtime.heapBytes ?? 0,
-    limits,
-  };
+async function factsOf({ directory, runtime, isCommand, limits }: Sharing): Promise<OwnerFacts> {
+  const incarnation = (await directory.identity())?.incarnation ?? "";
+  return { pid: process.pid, incarnation, isCommand, heapBytes: runtime.heapBytes ?? 0, limits };
+}
+
+/** Resolves to a function that closes the socket. */
+async function serveGuests(
+  { runtime }: Sharing,
+  group: Group,
+  services: Server,
+  { address, secret }: { address: string; secret: string },
+): Promise<() => Promise<void>> {
   const groups = new Map([
     [DEFAULT_GROUP, { servers: group.servers }],
     [NODE_GROUP, { servers: { peer: services, client: services } }],
@@ -184,13 +198,9 @@ async function serveGuests(sharing: Sharing, group: Group, services: Server, und
     isBusy: () => (runtime[Internal.processRef]?.count ?? 0) > 0,
     isDiskIdle: () => hasAppliedAll(group),
   });
-  const addresses = await socketAddressesIn(directory.path);
-  undo.push(addresses.close);
-  const sockets = localSockets(addresses.prefix + owner.socket);
-  const { secret } = owner;
   const transport = await listen({
     runtime,
-    sockets,
+    sockets: localSockets(address),
     server: withDirectReads(server, new LocalReads(group, runtime, () => true), group.raft.id),
     // A guest batches its calls, so its replies rarely share a tick.
     coalesce: false,
@@ -199,12 +209,9 @@ async function serveGuests(sharing: Sharing, group: Group, services: Server, und
     nodeId: "1",
     limits: LIMITS,
   });
-  undo.push(async () => {
-    await directory.withdraw(owner);
+  return async () => {
     const drained = transport.close({ timeoutMs: DRAIN_MS });
     group.kv?.releaseWatches();
     await drained;
-  });
-  await directory.announce(owner);
-  return owner;
+  };
 }

@@ -10,13 +10,21 @@ import { join } from "node:path";
 
 import { StoppedError } from "../../kvraft/internal.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
-import { Backoff, DirectoryLockedError, HeapTooSmallError, Internal, onAbort } from "../../runtime/index.js";
+import {
+  Backoff,
+  DirectoryLockedError,
+  HeapTooSmallError,
+  Internal,
+  onAbort,
+  withDeadline,
+} from "../../runtime/index.js";
 import { ProcessRef, realRuntime, type Clock, type DiskLock, type LastReply } from "../../runtime/index.js";
 import { Status, type Reply } from "../../service/internal.js";
-import { checkUnlocked, isDiskFull, nodeDisk, untilHoldersRun } from "../../storage/index.js";
+import { checkUnlocked, FILES_ARE_GONE, FilesGoneError, isDiskFull, untilHoldersRun } from "../../storage/index.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
+import { errorOfFailed } from "../store-node.js";
 import { joinOwner } from "./guest.js";
-import type { Link, Sharing } from "./link.js";
+import { OWNER_SERVICE, type Link, type OwnerStatus, type Sharing } from "./link.js";
 import { becomeOwner } from "./owner.js";
 
 const MIN_BACKOFF_MS = 4;
@@ -30,6 +38,8 @@ const UNSHARED_MS = 200;
 /** The bounds of the backoff after an attempt that has failed. */
 const MIN_RETRY_MS = 50;
 const RETRY_MS = 1000;
+/** A process relieves an owner whose store is nearly full if its own heap is this many times as large. */
+const LARGER_HEAP = 2;
 /** The codes of the errors that waiting does not mend. */
 const LASTING: ReadonlySet<unknown> = new Set([
   "CORRUPT_LOG",
@@ -75,6 +85,8 @@ export class Participant {
   #unsharedSinceMs: number | undefined;
   /** Since when another process, which is the owner, owes this one a reply and has sent none. */
   #silentSinceMs: number | undefined;
+  /** A process offers its larger heap only once, because each change of owner stalls all calls. */
+  #hasOfferedHeap = false;
   #isProbing = false;
   #stop = new AbortController();
   #snapshotMs: number | undefined;
@@ -150,6 +162,9 @@ export class Participant {
     if (reply !== null) this.#silentSinceMs = undefined;
     // An owner whose files are gone answers as a node that knows no leader.
     if ((reply as Reply | null)?.[0] !== Status.notLeader) return reply;
+    const [_status, _server, _leader, reason] = reply as unknown[];
+    const [file = "", remedy] = String(reason).split(` ${FILES_ARE_GONE}; `);
+    if (remedy !== undefined) return Promise.reject(errorOfFailed(new FilesGoneError(file, remedy)));
     return this.sharing.directory.goneError().then(
       (error) => (error === undefined ? reply : Promise.reject(error)),
       () => reply,
@@ -230,13 +245,13 @@ export class Participant {
 
   /** Makes one attempt. Resolves to undefined if another process is in the way for now. */
   async #findLink(signal: AbortSignal): Promise<Link | undefined> {
-    const { directory, isCommand } = this.sharing;
+    const { directory } = this.sharing;
     const owner = await directory.announcement();
     const gone = await directory.goneError();
     if (gone !== undefined) throw gone;
     if (owner !== undefined) {
       this.#holder ??= { pid: owner.pid, isSharing: true };
-      const link = await joinOwner(this.sharing, owner, !isCommand && this.#unfitness === undefined, signal);
+      const link = await joinOwner(this.sharing, owner, (joined) => this.#wantsHandOver(joined, signal), signal);
       if (link !== undefined) {
         this.#holder = { pid: owner.pid, isSharing: true };
         return link;
@@ -247,6 +262,19 @@ export class Participant {
     return lock === undefined ? this.#failIfUnshared() : this.#takeOver(lock, signal);
   }
 
+  /** An application takes the directory from a command, and from an owner whose small heap keeps the store from growing. */
+  async #wantsHandOver({ owner, node }: Link, signal: AbortSignal): Promise<boolean> {
+    const { isCommand, runtime } = this.sharing;
+    if (isCommand || this.#unfitness !== undefined) return false;
+    if (owner.isCommand) return true;
+    if (this.#hasOfferedHeap || this.isClosing || (runtime.heapBytes ?? 0) < LARGER_HEAP * owner.heapBytes)
+      return false;
+    const asking = node.call<OwnerStatus>(`${OWNER_SERVICE}.Status`, []);
+    const status = await withDeadline(runtime.clock, "status", { signal }, asking).catch(() => null);
+    this.#hasOfferedHeap = status?.needsLargerHeap === true;
+    return this.#hasOfferedHeap;
+  }
+
   /** Test and test-and-set, because two contenders for the lock may both give up. */
   async #tryLock(signal: AbortSignal): Promise<DiskLock | undefined> {
     const { path } = this.sharing.directory;
@@ -254,7 +282,7 @@ export class Participant {
     try {
       await checkUnlocked(path);
       if (!this.#wantsToOwn()) return undefined;
-      lock = await nodeDisk.lock(path);
+      lock = await this.sharing.directory.lock();
       if (existsSync(join(path, DEFAULT_GROUP))) await checkUnlocked(join(path, DEFAULT_GROUP));
       this.#unsharedSinceMs = undefined;
       return lock;

@@ -4,11 +4,12 @@
 import { cpSync, mkdirSync, readdirSync, renameSync, rmSync, symlinkSync, unlinkSync } from "node:fs";
 import { join } from "node:path";
 
-import { expect, onTestFinished, test, vi } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 
 import { openStore, restore } from "../../server/index.js";
 import { needs } from "../harness/platform.js";
 import { scratch } from "../harness/process/nodes.js";
+import { share, sharer } from "../harness/process/sharers.js";
 
 const logOf = (dataDir) => join(dataDir, "node-1/kv/wal-0000000000000001.log");
 const outcomeOf = (call) =>
@@ -25,46 +26,53 @@ function spyOnWarnings() {
 
 function replaceByCopy(path) {
   renameSync(path, `${path}.old`);
-  cpSync(`${path}.old`, path, { recursive: true, filter: (file) => !file.endsWith(".sock") });
+  cpSync(`${path}.old`, path, { recursive: true, filter: (file) => !/\.sock(\.rpc)?$/.test(file) });
 }
 
-test.each([
-  ["directory is deleted", (dataDir) => rmSync(dataDir, { recursive: true })],
-  ["directory is replaced", replaceByCopy],
-  ["log is deleted", (dataDir) => rmSync(logOf(dataDir))],
-  ["log is replaced", (dataDir) => replaceByCopy(logOf(dataDir))],
-])("a store whose %s refuses calls, and its backup restores", async (_, harm) => {
-  needs("openFiles");
-  const warnings = spyOnWarnings();
-  const dataDir = join(scratch(), "data");
-  const store = await openStore({ dataDir });
-  await store.put("k", "kept");
-  harm(dataDir);
-  await expect.poll(() => outcomeOf(store.put("other", ""))).toBe("FILES_GONE");
-  expect(await outcomeOf(store.get("k"))).toBe("FILES_GONE");
+describe.each(["sole user", "owner", "guest"])("as the %s", (role) => {
+  async function open(dataDir, options = {}) {
+    const owner = role === "guest" ? await sharer(dataDir, "await kv.get('k'); stay()", { store: options }) : undefined;
+    const store = await share(dataDir, { ...options, shared: role !== "sole user" });
+    return { store, close: () => store.close().then(owner?.kill) };
+  }
 
-  const restored = join(scratch(), "restored");
-  await restore(store.backup(), { dataDir: restored });
-  await store.close();
-  expect(warnings()).toEqual(
-    [/serves nothing/, /may be behind/, /before closing/].map((text) => expect.stringMatching(text)),
-  );
-  await using next = await openStore({ dataDir: restored });
-  expect(await next.get("k")).toBe("kept");
-});
+  test.each([
+    ["directory is deleted", (dataDir) => rmSync(dataDir, { recursive: true })],
+    ["directory is replaced", replaceByCopy],
+    ["log is deleted", (dataDir) => rmSync(logOf(dataDir))],
+    ["log is replaced", (dataDir) => replaceByCopy(logOf(dataDir))],
+  ])("a store whose %s refuses calls, and its backup restores", async (_, harm) => {
+    needs("openFiles");
+    const warnings = spyOnWarnings();
+    const dataDir = join(scratch(), "data");
+    const { store, close } = await open(dataDir);
+    await store.put("k", "kept");
+    harm(dataDir);
+    await expect.poll(() => outcomeOf(store.put("other", ""))).toBe("FILES_GONE");
+    expect(await outcomeOf(store.get("k"))).toBe("FILES_GONE");
 
-test("a store resumes when its directory is moved back", async () => {
-  needs("openFiles");
-  spyOnWarnings();
-  const dataDir = join(scratch(), "data");
-  const store = await openStore({ dataDir, maxRaftState: 1000 });
-  renameSync(dataDir, `${dataDir}.old`);
-  await expect.poll(() => outcomeOf(store.put("k", "x".repeat(500)))).toBe("FILES_GONE");
-  renameSync(`${dataDir}.old`, dataDir);
-  await expect.poll(() => outcomeOf(store.put("k", "back"))).toBe("ok");
-  await store.close();
-  await using next = await openStore({ dataDir });
-  expect(await next.get("k")).toBe("back");
+    const restored = join(scratch(), "restored");
+    await restore(store.backup(), { dataDir: restored });
+    await close();
+    const expected = role === "guest" ? [/may be behind/] : [/serves nothing/, /may be behind/, /before closing/];
+    expect(warnings()).toEqual(expected.map((text) => expect.stringMatching(text)));
+    await using next = await openStore({ dataDir: restored });
+    expect(await next.get("k")).toBe("kept");
+  });
+
+  test("a store resumes when its directory is moved back", async () => {
+    needs("openFiles");
+    spyOnWarnings();
+    const dataDir = join(scratch(), "data");
+    const { store, close } = await open(dataDir, { maxRaftState: 1000 });
+    renameSync(dataDir, `${dataDir}.old`);
+    await expect.poll(() => outcomeOf(store.put("k", "x".repeat(500)))).toBe("FILES_GONE");
+    renameSync(`${dataDir}.old`, dataDir);
+    await expect.poll(() => outcomeOf(store.put("k", "back"))).toBe("ok");
+    await close();
+    await using next = await openStore({ dataDir });
+    expect(await next.get("k")).toBe("back");
+  });
 });
 
 test("close only warns right after the folder was deleted", async () => {

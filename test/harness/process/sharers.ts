@@ -18,12 +18,18 @@ export async function share(dataDir: string, options = {}) {
 interface SharerOptions {
   readonly store?: object;
   readonly flags?: readonly string[];
+  /** A command that starts Node. */
+  readonly starter?: readonly string[];
   /** Code that runs before the store is opened. */
   readonly before?: string;
 }
 
 /** Starts a process that opens a shared store as `kv`, and runs `code`. Resolves once that has run. */
-export async function sharer(dataDir: string, code = "stay()", { store, flags = [], before = "" }: SharerOptions = {}) {
+export async function sharer(
+  dataDir: string,
+  code = "stay()",
+  { store, flags = [], starter = [], before = "" }: SharerOptions = {},
+) {
   const program = `
     import { openStore } from ${JSON.stringify(BUILT_SERVER)};
     const stay = () => process.stdin.resume();
@@ -32,7 +38,8 @@ export async function sharer(dataDir: string, code = "stay()", { store, flags = 
     const kv = await openStore(${JSON.stringify({ dataDir, shared: true, ...store })});
     ${code};
     console.log("ready");`;
-  const child = spawn(process.execPath, [...flags, "--input-type=module", "--eval", program]);
+  const [file, ...args] = [...starter, process.execPath, ...flags, "--input-type=module", "--eval", program];
+  const child = spawn(file, args);
   const ended = once(child, "close").then(([exitCode]) => exitCode);
   const kill = () => (child.kill("SIGKILL"), ended);
   onTestFinished(async () => void (await kill()));

@@ -1,0 +1,123 @@
+// Other processes find an owner by three files: the lock that elected it, its socket, and its announcement. A cleaner
+// of temporary files may remove them, so the owner checks them periodically, and makes them anew. It does so only while
+// its node holds the lock of the log, because another process may be the owner otherwise.
+
+import { randomBytes } from "node:crypto";
+import { readdir } from "node:fs/promises";
+import { join } from "node:path";
+
+import { withDeadline, type DiskLock } from "../../runtime/index.js";
+import { inheritOwner, isDiskFull, nodeDisk } from "../../storage/index.js";
+import { DEFAULT_GROUP } from "../config/settings.js";
+import type { NodeFiles } from "../parts/node-files.js";
+import type { Announcement, OwnerFacts } from "./directory.js";
+import type { Sharing } from "./link.js";
+
+const CHECK_MS = 1000;
+
+interface Host {
+  readonly owner: OwnerFacts;
+  readonly files: Pick<NodeFiles, "reserve" | "watch">;
+  /** Serves guests on the announced socket. Resolves to a function that ends this. */
+  serve(announcement: Announcement): Promise<() => Promise<void>>;
+}
+
+export class Presence {
+  readonly #sharing: Sharing;
+  readonly #stop = new AbortController();
+  #lock: DiskLock;
+  #current: { readonly announcement: Announcement; readonly close: () => Promise<void> } | undefined;
+  #running: Promise<void> = Promise.resolve();
+
+  constructor(sharing: Sharing, lock: DiskLock) {
+    this.#sharing = sharing;
+    this.#lock = lock;
+  }
+
+  /** If not even the reserve has room for the announcement, the owner serves only its own process until there is. */
+  start(host: Host, signal: AbortSignal): Promise<void> {
+    const first = this.#publish(host).catch((error: unknown) => {
+      if (!isDiskFull(error)) throw error;
+    });
+    this.#running = first.then(() => this.#maintain(host)).catch(() => {});
+    return withDeadline(this.#sharing.runtime.clock, "openStore", { signal }, first);
+  }
+
+  /** Stops serving guests. Call it before the node closes. */
+  withdraw(): Promise<void> {
+    this.#stop.abort();
+    return this.#closeSocket();
+  }
+
+  /** Releases the lock. Call it after the node has closed, because a check may wait for missing files until then. */
+  async release(): Promise<void> {
+    await this.#running;
+    await this.#closeSocket().finally(() => this.#lock.release());
+  }
+
+  async #maintain(host: Host): Promise<void> {
+    for (;;) {
+      await this.#sharing.runtime.clock.sleep(CHECK_MS, this.#stop.signal);
+      // The next check tries again, and the node itself reports missing files and a full disk.
+      await this.#check(host).catch(() => {});
+    }
+  }
+
+  async #check(host: Host): Promise<void> {
+    const { directory } = this.#sharing;
+    const names = await readdir(directory.path);
+    const isElected = names.some(isOwnLock);
+    const isReachable = await this.#isReachable(names);
+    if ((isElected && isReachable) || !(await this.#holdsLog(host))) return;
+    if (!isElected) {
+      const lost = this.#lock;
+      this.#lock = await nodeDisk.lock(directory.path);
+      await lost.release();
+    }
+    if (!isReachable) await this.#publish(host);
+  }
+
+  async #isReachable(names: readonly string[]): Promise<boolean> {
+    if (this.#current === undefined) return false;
+    const { announcement } = this.#current;
+    // A named pipe has no file.
+    const hasSocket = process.platform === "win32" || names.includes(announcement.socket);
+    return hasSocket && JSON.stringify(await this.#sharing.directory.announcement()) === JSON.stringify(announcement);
+  }
+
+  async #holdsLog({ files: { watch } }: Host): Promise<boolean> {
+    const hasLock = (await readdir(join(this.#sharing.directory.path, DEFAULT_GROUP))).some(isOwnLock);
+    return hasLock && (await watch.findMissing()) === null && watch.error === null && !this.#stop.signal.aborted;
+  }
+
+  /** Replaces the socket and the announcement. The guests then join again, as after a change of owner. */
+  async #publish({ owner, files, serve }: Host): Promise<void> {
+    const { directory } = this.#sharing;
+    const socket = `lock-${process.pid}-${randomBytes(6).toString("hex")}.sock.rpc`;
+    const announcement = { socket, secret: randomBytes(32).toString("hex"), ...owner };
+    const previous = this.#current;
+    await directory.remove(await directory.filesOfOwners());
+    try {
+      // On a full disk, the space that this draws from the reserve leaves room for the socket.
+      await directory.announce(announcement, files.reserve.disk);
+      this.#current = { announcement, close: await serve(announcement) };
+    } catch (error) {
+      await directory.withdraw(announcement);
+      throw error;
+    }
+    inheritOwner(join(directory.path, socket));
+    await previous?.close();
+  }
+
+  async #closeSocket(): Promise<void> {
+    const current = this.#current;
+    if (current === undefined) return;
+    this.#current = undefined;
+    await this.#sharing.directory.withdraw(current.announcement);
+    await current.close();
+  }
+}
+
+function isOwnLock(name: string): boolean {
+  return name.startsWith(`lock-${process.pid}-`) && name.endsWith(".sock");
+}
