@@ -138,10 +138,11 @@ export class FileWatch {
   }
 
   /** Returns the other data files that have changed. It leaves out those that this node was changing itself. */
-  async findChanged(): Promise<ChangedFile[]> {
+  async findChanged(retries = 1): Promise<ChangedFile[]> {
     const changed = (await this.inventory?.findChanged()) ?? [];
     if (changed.length > 0) await Promise.allSettled(this.#running);
-    return changed.every((file) => file.isCurrent()) ? changed : this.findChanged();
+    const current = changed.filter((file) => file.isCurrent());
+    return current.length < changed.length && retries > 0 ? this.findChanged(retries - 1) : current;
   }
 
   async #findSegment(isSound: (open: OpenFile) => Promise<boolean | undefined>): Promise<string | null | undefined> {

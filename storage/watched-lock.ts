@@ -15,7 +15,7 @@ export class WatchedLock implements DiskLock {
   readonly #disk: Disk;
   readonly #inspector: FileInspector;
   #lock: DiskLock | undefined;
-  /** Undefined if the file could not be inspected even when it was new, so that its absence proves nothing. */
+  /** Undefined if the first file could not be inspected even when it was new, so that its absence proves nothing. */
   #isSocket: boolean | undefined;
   #retaking: Promise<void> | undefined;
   #isReleased = false;
@@ -28,7 +28,7 @@ export class WatchedLock implements DiskLock {
 
   async adopt(lock: DiskLock): Promise<void> {
     this.file = joinPath(this.directory, this.#inspector.nameOf(lock));
-    this.#isSocket = (await this.#inspector.stamp(this.file).catch(() => null))?.isSocket;
+    this.#isSocket ??= (await this.#inspector.stamp(this.file).catch(() => null))?.isSocket;
     this.#lock = lock;
     this.isLost = false;
     this.remedy = undefined;

@@ -171,6 +171,18 @@ test("a node resumes after another holder of the lock has written nothing", asyn
   expect(watch.error).toBeNull();
 });
 
+test("a lock that is deleted again while it is being taken stays watched", async () => {
+  const { dir, watch } = await watchedLog();
+  removeAll(dir, /^lock-/);
+  vi.spyOn(watch.inventory, "matches").mockImplementationOnce(async () => {
+    removeAll(dir, /^lock-/);
+    return true;
+  });
+  await watch.check();
+  await watch.check();
+  expect([watch.error, filesIn(dir, /^lock-/).length]).toEqual([null, 1]);
+});
+
 test("later writes hide no overwrite, and neither the log's own truncation nor bit rot is one", async () => {
   const { path, watch, file, append } = await watchedLog();
   await append(100);
