@@ -29,7 +29,7 @@ export interface GroupSummary {
 }
 
 /** A key/value group of a backup, without its keys. */
-export interface ReplayedStore {
+export interface ReplayedStore extends Pick<LoadedStore, "damagedKey"> {
   readonly name: string;
   readonly store: SavedGroup;
   readonly clusterVersion: number;
@@ -113,13 +113,13 @@ function reloaded<T>(spooled: Spooled, replay: (group: BackupGroup) => Promise<T
   return () => spooled().then(replay);
 }
 
-function summarize({ store, clusterVersion }: LoadedStore): Omit<ReplayedStore, "name" | "load"> {
+function summarize({ store, clusterVersion, damagedKey }: LoadedStore): Omit<ReplayedStore, "name" | "load"> {
   const shards = new Map<number, StoreContents>();
   for (const [shard, slot] of store.slots)
     if (slot.store && shard !== MAP_SHARD) shards.set(shard, measure(slot.store));
   const highestNumber = highestNumberIn(store);
   if (!Number.isSafeInteger(highestNumber)) throw new Error(`${highestNumber} is no revision`);
-  return { store: outlineOf(store), clusterVersion, highestNumber, plain: measure(store), shards };
+  return { store: outlineOf(store), clusterVersion, damagedKey, highestNumber, plain: measure(store), shards };
 }
 
 function measure(store: KvStore): StoreContents {

@@ -108,6 +108,8 @@ function* framed(chunks: Iterable<Uint8Array>): Generator<Uint8Array> {
 export interface LoadedStore {
   readonly store: GroupStore;
   readonly clusterVersion: number;
+  /** The first key that the log compares with damaged text. The replay may then have lost writes. */
+  readonly damagedKey: string | undefined;
   /** Returns the group's first state, in which `state` is the snapshot of the store. */
   beginWith(state: () => Iterable<Uint8Array>): FirstState;
 }
@@ -124,11 +126,14 @@ const NO_HISTORY: Retention = {
 export async function replayStore(group: BackupGroup, retention = NO_HISTORY): Promise<LoadedStore> {
   const store = new GroupStore(0);
   store[Internal.hooks].retention = retention;
+  let damagedKey: string | undefined;
+  store[Internal.hooks].onDamagedCopy = (key) => void (damagedKey ??= key);
   const sessions = await replay(group, new Sessions(store, { old: oldFormat }));
   const end = endOf(group);
   return {
     store,
     clusterVersion: sessions.clusterVersion,
+    damagedKey,
     beginWith: (state) => compacted(end, sessions, state),
   };
 }

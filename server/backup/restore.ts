@@ -22,6 +22,7 @@ import { ConfigError, configured } from "../config/error.js";
 import { DEFAULT_ENGINE, DEFAULT_GROUP, nodeSettings, type EngineName, type NodeAddress } from "../config/settings.js";
 import { expandHome } from "../config/typed-files.js";
 import { newClusterIdentity, newInstanceId } from "../protocol/instance.js";
+import { replayWarning } from "../space/replay-check.js";
 import { BackupFileError } from "./errors.js";
 import type { EtcdContents } from "./etcd-contents.js";
 import { etcdHeader, locate, withEtcdFile, type EtcdFile } from "./etcd-file.js";
@@ -111,6 +112,8 @@ export interface RestoreReport extends RestoredCluster {
   readonly revision: number;
   /** Says in which case this restore or a later one would lower revisions, and how to prevent that. */
   readonly revisionWarning: string;
+  /** Present if the backup's log compares text that an old release has damaged, so that writes may be missing. */
+  readonly replayWarning?: string;
   /** Set for a sharded store: its clusters other than the one with the map. */
   readonly shardClusters?: readonly RestoredCluster[];
   /** The jobs of `every`, with the start of the last period that the backup knows to be done. */
@@ -274,8 +277,11 @@ async function write(replayed: Replayed, chosen: ResolvedOptions, context: Write
   checkCancelled();
   await writeClusters(clusters, context);
   const [first, ...others] = replayed.clusters.map((each, i) => describe(replayed, each, clusters[i] as NewCluster));
+  const damagedKey = stores.find((each) => each.damagedKey !== undefined)?.damagedKey;
+  const advice = "Keep the original directory, because the restored one has no way back";
   return {
     backup: header,
+    ...(damagedKey !== undefined && { replayWarning: replayWarning(damagedKey, advice) }),
     ...(first as RestoredCluster),
     revision: floor,
     revisionWarning: scaleWarning(floor, nowMs),

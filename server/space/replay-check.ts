@@ -4,6 +4,10 @@
 import { Internal } from "../../runtime/index.js";
 import type { Group } from "../group/group.js";
 
+const OPENING = "acknowledged writes may be missing: the log compares";
+
+export const isReplayWarning = (message: string): boolean => message.startsWith(OPENING);
+
 export class ReplayCheck {
   readonly #group: Group;
   /** The end of the log when the node started. */
@@ -20,7 +24,8 @@ export class ReplayCheck {
       hooks.onDamagedCopy = undefined;
       if (kv.lastApplied >= this.#endIndex) return;
       this.#hasWarned = true;
-      warn(warningOf(name, key));
+      const ending = `If nothing is missing, "kvraft snapshot --group ${name}" ends this warning, and the way back`;
+      warn(replayWarning(key, ending));
     };
   }
 
@@ -31,12 +36,12 @@ export class ReplayCheck {
   }
 }
 
-function warningOf(group: string, key: string): string {
+export function replayWarning(key: string, advice: string): string {
   return (
-    `acknowledged writes may be missing: the log compares the key ${JSON.stringify(key)} with text that a release ` +
+    `${OPENING} the key ${JSON.stringify(key)} with text that a release ` +
     "from 0.3.0 to 0.5.0 seems to have damaged, so this replay may decide that and later transactions differently. " +
     "To get them back, stop, copy the data directory, open the copy with the old release on the version of Node that " +
-    `wrote it, back it up, and restore that backup. If nothing is missing, "kvraft snapshot --group ${group}" ends ` +
-    "this warning, and the way back. See kvraft/docs/operate/recovery.md#transactions-that-an-upgrade-has-lost"
+    `wrote it, back it up, and restore that backup. ${advice}. ` +
+    "See kvraft/docs/operate/recovery.md#transactions-that-an-upgrade-has-lost"
   );
 }

@@ -7,7 +7,9 @@ import { join } from "node:path";
 import { expect, test, vi } from "vitest";
 
 import { connect, openStore } from "../../server/index.js";
+import { kvraft } from "../harness/process/command-line.js";
 import { scratch, TestNodes } from "../harness/process/nodes.js";
+import { Program } from "../harness/process/processes.js";
 
 const TEXT = "Ж".repeat(512);
 const DAMAGED = `${TEXT.slice(1)}\0\0`;
@@ -55,6 +57,31 @@ test.each([
   await expect.poll(hasSnapshot).toBe(operand === TEXT);
   await kv.close();
   expect(hasSnapshot()).toBe(operand === TEXT);
+});
+
+test.each([
+  [true, DAMAGED],
+  [false, TEXT],
+])("a restore replays the log of a directory's backup, and warns: %s", async (warns, operand) => {
+  const file = join(scratch(), "kv.backup");
+  await kvraft(["backup", file, "--from-dir", await directoryWith(TEXT, operand)]);
+  const restored = await kvraft(["restore", file, "--data-dir", scratch()]);
+  expect(restored).toMatchObject({ code: 0, err: warns ? WARNING[0] : expect.not.stringContaining("compares") });
+});
+
+test("kvraft cluster --from warns too", async () => {
+  const source = await directoryWith(TEXT, DAMAGED);
+  const program = new Program(["cluster", "--from", source, "--data-dir", scratch(), "--port", "0", "--size", "1"]);
+  await program.event(({ event }) => event === "ready");
+  await program.kill("SIGINT");
+  expect(program.stderr).toEqual(WARNING[0]);
+});
+
+test("kvraft cluster shows the warning of a node", async () => {
+  const dataDir = await directoryWith(TEXT, DAMAGED);
+  const program = new Program(["cluster", "--data-dir", dataDir, "--port", "0", "--size", "1"]);
+  expect(await program.event(({ event }) => event === "warning")).toMatchObject({ id: 1, text: WARNING[0] });
+  await program.kill("SIGINT");
 });
 
 test("a shard's replay warns too", async () => {

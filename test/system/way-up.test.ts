@@ -44,13 +44,13 @@ async function refusalOf(dataDir: string, ...flags: string[]) {
   return err;
 }
 
-const prepare = (dataDir: string, size: number) =>
+const prepare = (dataDir: string, size: number, shardGroups?: number) =>
   prepareDirectory({
     dataDir,
     size,
     port: 0,
     logLevel: "info",
-    shardGroups: undefined,
+    shardGroups,
     etcdPort: undefined,
     engine: undefined,
   });
@@ -102,6 +102,12 @@ test("kvraft cluster starts no empty nodes beside a store, and copies none that 
   expect(await prepare(dataDir, 1)).toMatchObject([{ nodes: [{ id: 1 }] }]);
   await using _ = await openStore({ dataDir, shared: true });
   expect(await refusalOf(scratch(), "--from", dataDir)).toContain("DIRECTORY_LOCKED");
+});
+
+test("kvraft cluster --from says how to copy a sharded store", async () => {
+  const source = scratch();
+  await prepare(source, 1, 2);
+  expect(await refusalOf(scratch(), "--from", source)).toContain("kvraft restore --shard-groups");
 });
 
 test("kvraft cluster believes the data, and not its own configuration", async () => {

@@ -9,7 +9,7 @@ import { restore, type RestoredCluster, type RestoreReport } from "../../../serv
 import { ConfigError } from "../../../server/config/error.js";
 import { nodeSettings } from "../../../server/config/settings.js";
 import { combine, readConfigFile } from "../../../server/config/sources.js";
-import { addCommand, readFlags, type Texts } from "../command.js";
+import { addCommand, readFlags, warn, type Texts } from "../command.js";
 import { interruptible } from "../interruption.js";
 import { Exit, type Outside } from "../outside.js";
 import { ProgressBar } from "../progress.js";
@@ -108,6 +108,7 @@ async function run(file: string, texts: Texts, outside: Outside): Promise<number
     const bytes = withHints(read(file, outside, bar, signal), file, bar);
     return restore(bytes, { ...options, ...ofEtcd, shardGroups, above, skipMissedJobs, trial, signal });
   }).finally(() => bar.clear());
+  if (report.replayWarning !== undefined) warn(outside, report.replayWarning);
   const text = [...describe(report), ...(isStore ? stepsForStore(given.dataDir) : stepsForCluster(report))].join("\n");
   outside.out(visible(`${texts["json"] === undefined ? text : JSON.stringify(report)}\n`));
   return Exit.ok;

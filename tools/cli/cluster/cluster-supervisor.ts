@@ -203,6 +203,7 @@ export class ClusterSupervisor {
         running.state = "up";
         onChange();
       },
+      onWarning: (text) => report({ event: "warning", group, id, text }, `${name} warns: ${text}`),
       onExit: (how, errorOutput, restartMs, code) => {
         const isRemoved = code === Exit.removed || this.#running.get(id) !== running;
         const final = isRemoved ? "it was removed from the cluster, and stays stopped" : "it cannot start";

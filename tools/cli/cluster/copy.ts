@@ -29,6 +29,7 @@ export async function copyStore(
 ): Promise<{ addresses: NodeAddress[]; keys: number }> {
   const { dataDir, engine } = flags;
   if (flags.shardGroups !== undefined) throw new ConfigError("shardGroups", NOT_SHARDED);
+  if (existsSync(join(source, "g1", CLUSTER_FILE))) throw new ConfigError("from", NOT_SHARDED);
   await checkUnused(source, flags);
   refuseEtcdDirectory(source);
   const isDirectory = (await stat(source).catch(() => null))?.isDirectory() === true;
@@ -43,6 +44,7 @@ export async function copyStore(
     throw new ConfigError("from", `${NOT_SHARDED}, and discard the copy in ${dataDir}`);
 
   if (isDirectory && !(await isOnlyMember(source))) warn(outside, MAY_LACK_WRITES);
+  if (report.replayWarning !== undefined) warn(outside, report.replayWarning);
   for (const loss of report.backup.losses ?? []) warn(outside, loss);
   for (const name of [...report.stores.map(({ group }) => group), ...report.customGroups])
     if (name !== DEFAULT_GROUP) warn(outside, `group ${name} is copied, but this command serves only ${DEFAULT_GROUP}`);

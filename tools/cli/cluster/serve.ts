@@ -6,6 +6,7 @@ import { CREDENTIAL_SETTINGS } from "../../../server/config/credential-files.js"
 import { nodeSettings, type NodeConfig } from "../../../server/config/settings.js";
 import { combine, readConfigFile, unknownVariables } from "../../../server/config/sources.js";
 import type { KvNode } from "../../../server/node.js";
+import { isReplayWarning } from "../../../server/space/replay-check.js";
 import { startNode } from "../../../server/start.js";
 import { isLookingUp, type Logger } from "../../../transport/index.js";
 import { addCommand, readFlags, warn, type Texts } from "../command.js";
@@ -13,6 +14,12 @@ import { jsonLogger } from "../json-logger.js";
 import { Exit, type Outside } from "../outside.js";
 import { onHangUp, onStop } from "../signals.js";
 import { etcdFlagsError, etcdVariables } from "./etcd-flags.js";
+
+/** A warning that is too urgent for the log alone. It never precedes the `ReadyMessage`. */
+export interface WarningMessage {
+  readonly type: "warning";
+  readonly text: string;
+}
 
 /** The IPC message that `serve` sends to its parent process once it is listening. */
 export interface ReadyMessage {
@@ -66,7 +73,9 @@ async function serve(texts: Texts, outside: Outside): Promise<number> {
     }
   };
   const [config, { myid, logLevel, closeTimeout }] = configure();
-  const logger = jsonLogger(logLevel, { node: myid }, outside.err);
+  let onAnnounced!: () => void;
+  const announced = new Promise<void>((resolve) => (onAnnounced = resolve));
+  const logger = tellingParent(jsonLogger(logLevel, { node: myid }, outside.err), announced);
   for (const { variable, message } of unknown) logger.warn({ variable }, message);
   // The cast is safe, because `resolveNode` has checked that the required settings are present.
   const starting = startNode({ ...(config as NodeConfig), logger });
@@ -81,7 +90,21 @@ async function serve(texts: Texts, outside: Outside): Promise<number> {
   );
   const node = await untilStarted(starting, stopRequest);
   announce(node, texts["json"] !== undefined, outside);
+  onAnnounced();
   return untilStopped(node, stopRequest, closeTimeout, logger);
+}
+
+/** Passes the warning of a replay on to `kvraft cluster`, whose user does not see the log. */
+function tellingParent(logger: Logger, announced: Promise<void>): Logger {
+  return {
+    ...logger,
+    warn(fields, text) {
+      logger.warn(fields, text);
+      if (!isReplayWarning(text)) return;
+      const message: WarningMessage = { type: "warning", text };
+      void announced.then(() => process.connected && process.send?.(message));
+    },
+  };
 }
 
 /** Takes up the secrets and certificates that the configuration names now. Other settings need a restart. */

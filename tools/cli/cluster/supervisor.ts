@@ -2,12 +2,13 @@ import { spawn, type ChildProcess } from "node:child_process";
 import { closeSync, fchmodSync, fstatSync, openSync, readSync } from "node:fs";
 
 import { PRIVATE_FILE } from "../private-files.js";
-import type { ReadyMessage } from "./serve.js";
+import type { ReadyMessage, WarningMessage } from "./serve.js";
 
 export interface SupervisorOptions {
   /** The program and its arguments. */
   readonly command: readonly string[];
   readonly onReady: (message: ReadyMessage, pid: number) => void;
+  readonly onWarning?: (text: string) => void;
   /** Called when the process exits, with its last error output. It restarts after `restartMs`, or never if that is null. */
   readonly onExit: (how: string, errorOutput: string, restartMs: number | null, code: number | null) => void;
   /** The process's standard error is appended to this file. */
@@ -56,10 +57,11 @@ export class Supervisor {
     this.#child = child;
     this.#isReady = false;
     this.#isReloadPending = false;
-    child.on("message", (message) => {
+    child.on("message", (message: ReadyMessage | WarningMessage) => {
+      if (message.type === "warning") return this.#options.onWarning?.(message.text);
       this.#isReady = true;
       if (this.#isReloadPending) this.reload();
-      this.#options.onReady(message as ReadyMessage, child.pid as number);
+      this.#options.onReady(message, child.pid as number);
     });
     // If the spawn fails, there is an "error" event but no "exit".
     child.once("error", (error) => this.#onEnd(error.message, null, startedAt, logStart));
