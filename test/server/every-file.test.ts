@@ -6,10 +6,12 @@ import { basename, join } from "node:path";
 
 import { expect, onTestFinished, test, vi } from "vitest";
 
-import { openStore, startNode } from "../../server/index.js";
+import { connect, openStore, startNode } from "../../server/index.js";
 import { FileWatch, nodeDisk } from "../../storage/index.js";
+import { Child } from "../../tools/launcher/index.js";
 import { needs } from "../harness/platform.js";
-import { addresses, scratch } from "../harness/process/nodes.js";
+import { addresses, freePorts, scratch } from "../harness/process/nodes.js";
+import { PROGRAM } from "../harness/process/processes.js";
 
 const LOG = "wal-0000000000000001.log";
 
@@ -37,15 +39,14 @@ const embedded = (shared) => async (options) => {
 const HOSTS = {
   openStore: embedded(false),
   "a shared store": embedded(true),
-  "a node": async (options) => {
-    const node = await startNode({
-      ...options,
-      myid: 1,
-      nodes: await addresses(1),
-      electionTimeout: 150,
-      heartbeatInterval: 30,
-    });
-    return { clerk: node.clerk, close: () => node.close() };
+  "kvraft serve": async ({ dataDir }) => {
+    const nodes = `1=127.0.0.1:${(await freePorts(1))[0]}`;
+    const args = [PROGRAM, "serve", "--nodes", nodes, "--myid", "1", "--data-dir", dataDir];
+    // Its log takes the place of an embedded store's warnings.
+    const child = new Child(process.execPath, args, { onErrorLine: (line) => process.emitWarning(line) });
+    onTestFinished(() => child.signal("SIGKILL"));
+    const client = connect(nodes, { connectTimeoutMs: Infinity });
+    return { clerk: client.clerk, close: () => client.close().then(() => child.kill("SIGTERM")) };
   },
 };
 
@@ -70,7 +71,9 @@ test.each(Object.keys(HOSTS).flatMap((host) => Object.keys(HARMS).map((harm) => 
   async (host, harm) => {
     const warnings = spyOnWarnings();
     const open = HOSTS[host];
-    const seed = await seeded(open);
+    // Only the run that is harmed needs a process of its own.
+    const reopen = host === "kvraft serve" ? HOSTS.openStore : open;
+    const seed = await seeded(reopen);
     for (let i = 0, count = 1; i < count; i++) {
       const dataDir = scratch();
       fs.cpSync(seed, dataDir, { recursive: true });
@@ -87,7 +90,7 @@ test.each(Object.keys(HOSTS).flatMap((host) => Object.keys(HARMS).map((harm) => 
       if (basename(path).startsWith("wal-") && warnings.text().includes(`${basename(path)} was deleted, moved`))
         continue;
       expect(warnings.text(), path).not.toContain("before closing");
-      const next = await open({ dataDir });
+      const next = await reopen({ dataDir });
       const values = await Promise.all([next.clerk.get("old"), next.clerk.get("new")]).finally(next.close);
       expect(values, path).toEqual(["kept", "kept"]);
     }
