@@ -107,7 +107,7 @@ test("kvraft cluster starts no empty nodes beside a store, and copies none that 
 test("kvraft cluster --from says how to copy a sharded store", async () => {
   const source = scratch();
   await prepare(source, 1, 2);
-  expect(await refusalOf(scratch(), "--from", source)).toContain("kvraft restore --shard-groups");
+  expect(await refusalOf(scratch(), "--from", source)).toContain("kvraft restore FILE --shard-groups");
 });
 
 test("kvraft cluster believes the data, and not its own configuration", async () => {

@@ -19,7 +19,8 @@ import type { Outside } from "../outside.js";
 import { copyCommand, findNodes, isUnfinished, membersOf } from "./found-data.js";
 import { firstAddresses, type ClusterFlags } from "./plan.js";
 
-const NOT_SHARDED = '--from does not run a sharded store; use "kvraft backup" and "kvraft restore --shard-groups"';
+const NOT_SHARDED =
+  '--from does not run a sharded store; use "kvraft backup FILE" and "kvraft restore FILE --shard-groups GROUPS"';
 
 /** Writes the nodes' data, and returns their addresses and the number of keys. @throws ConfigError, and what `restore` throws */
 export async function copyStore(

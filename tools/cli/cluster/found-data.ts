@@ -64,7 +64,7 @@ export function checkFit(found: readonly FoundNode[], request: Request): void {
   const { dataDir, ids, engine, isNew } = request;
   const requested = found.filter(({ id }) => ids.includes(id));
   if (requested.some(isUnfinished)) {
-    const advice = 'repeat the "kvraft cluster --from" or "kvraft restore" that began it';
+    const advice = 'repeat the "kvraft cluster --from PATH" or "kvraft restore FILE" that began it';
     throw new ConfigError("dataDir", `${dataDir} holds an unfinished copy; ${advice}`);
   }
   const isMajorityEmpty = 2 * requested.length < ids.length;
