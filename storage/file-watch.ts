@@ -6,11 +6,20 @@
 // the storage for good, or change the files of whatever has taken their place.
 //
 // On the real file system, it also watches the segments' last writes (write-samples.ts), the locks (watched-lock.ts)
-// and the other files that a start needs (inventory.ts).
+// and the other files that a start needs (inventory.ts). After a pause of the process, a write waits for a check of the
+// locks, because another writer may have come meanwhile.
 
 import { basename, dirname } from "node:path";
 
-import { Internal, KvraftError, type Disk, type DiskFile, type DiskLock, type FileProbe } from "../runtime/index.js";
+import {
+  Internal,
+  KvraftError,
+  type Clock,
+  type Disk,
+  type DiskFile,
+  type DiskLock,
+  type FileProbe,
+} from "../runtime/index.js";
 import { isAbsence } from "./errors.js";
 import { Inventory, type ChangedFile } from "./inventory.js";
 import { joinPath } from "./paths.js";
@@ -18,6 +27,8 @@ import { WatchedLock } from "./watched-lock.js";
 import { WriteSamples } from "./write-samples.js";
 
 const isSegment = (path: string): boolean => /^wal-\d+\.log$/.test(basename(path));
+/** Checks come every second, so a longer gap means that the process was paused or blocked. */
+const OVERDUE_MS = 1500;
 /** A client finds this text in the timeout of a call to such a node. */
 export const FILES_ARE_GONE = "was deleted, moved or replaced, so this node serves nothing";
 const REMEDY = 'move the same files back, or save its memory with "kvraft backup FILE" or backup() before you stop it';
@@ -51,6 +62,7 @@ export class FileWatch {
   readonly inventory: Inventory | undefined;
   onRelock: (directory: string) => void = () => {};
   readonly #inner: Disk;
+  readonly #clock: Pick<Clock, "now">;
   readonly #probe: FileProbe;
   readonly #realDirectories = new Map<string, string>();
   readonly #open = new Set<OpenFile>();
@@ -60,11 +72,14 @@ export class FileWatch {
   /** The operations in flight, and the number of those that have ever begun. */
   readonly #running = new Set<Promise<unknown>>();
   #begun = 0;
+  /** When the last completed check of the locks began. */
+  #checkedAtMs = Infinity;
   #wasMissing = false;
   #isWatching = false;
   #isClosed = false;
 
-  constructor(inner: Disk) {
+  constructor(inner: Disk, clock: Pick<Clock, "now">) {
+    this.#clock = clock;
     this.#inner = inner;
     this.#probe = probeOf(inner);
     this.inventory = this.#probe.inspector && new Inventory(inner, this.#probe.inspector);
@@ -85,6 +100,7 @@ export class FileWatch {
   /** Call it once the node has started, and `check` periodically from then on. */
   start(): void {
     this.#isWatching = true;
+    this.#checkedAtMs = this.#clock.now();
   }
 
   /** Updates `error`. A check that fails proves nothing, and so changes nothing. */
@@ -133,7 +149,9 @@ export class FileWatch {
       return isThere;
     });
     if (this.inventory === undefined) return detached;
+    const beganAtMs = this.#clock.now();
     await Promise.all(Array.from(this.#locks, (lock) => lock.check()));
+    this.#checkedAtMs = beganAtMs;
     return detached ?? this.#lostLock()?.file ?? detached;
   }
 
@@ -206,6 +224,11 @@ export class FileWatch {
     this.#running.add(operation);
     operation.then(end, end);
     return operation;
+  }
+
+  #write<T>(open: OpenFile, write: () => Promise<T>): Promise<T> {
+    if (this.#clock.now() - this.#checkedAtMs < OVERDUE_MS) return this.#whileLocked(open, write);
+    return this.#findMissingName().then(() => this.#whileLocked(open, write));
   }
 
   /** Holds a write while another process may own the file. @throws FilesGoneError if the node closes first */
@@ -287,7 +310,7 @@ export class FileWatch {
     const sampling =
       (write: DiskFile["write"]): DiskFile["write"] =>
       (bytes, position) =>
-        this.#whileLocked(open, async () => {
+        this.#write(open, async () => {
           const count = await write.call(file, bytes, position);
           samples.add(bytes.subarray(0, count), position);
           return count;
@@ -305,7 +328,7 @@ export class FileWatch {
       ...(file.writeSynced && { writeSynced: sampling(file.writeSynced) }),
       sync: () => file.sync(),
       truncate: (size) =>
-        this.#whileLocked(open, () => {
+        this.#write(open, () => {
           samples.truncate(size);
           return file.truncate(size);
         }),

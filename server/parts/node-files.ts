@@ -78,7 +78,7 @@ export class NodeFiles {
     const dir = joinPath(config.dataDir, `node-${config.myid}`);
     this.#options = options;
     this.#memoryRelease = new MemoryRelease(runtime);
-    this.watch = new FileWatch(disk);
+    this.watch = new FileWatch(disk, runtime.clock);
     this.watch.onRelock = (path) => this.#warn(`the lock of ${path} was deleted, and is taken again; never delete it`);
     this.reserve = new Reserve(dir, this.watch.disk);
     this.space = new SpaceGate({ reserve: this.reserve, dir, myid: config.myid, peers, clock: runtime.clock, logger });

@@ -124,10 +124,10 @@ test("close warns if it has no time to repair, but not of files that were only t
 });
 
 /** Returns a watched log with one record. Only the test runs its checks. */
-async function watchedLog() {
+async function watchedLog(clock = { now: () => 0 }) {
   needs("openFiles");
   const dir = scratch();
-  const watch = new FileWatch(nodeDisk);
+  const watch = new FileWatch(nodeDisk, clock);
   await watch.disk.makeDirectory(dir);
   const lock = await watch.disk.lock(dir);
   const path = join(dir, LOG);
@@ -161,6 +161,19 @@ test.each([
   watch.close();
   await expect(held).rejects.toMatchObject({ code: "FILES_GONE" });
   expect([fs.readFileSync(path).equals(left), filesIn(dir, /^lock-/)]).toEqual([true, []]);
+});
+
+test("the first write after a pause checks the lock", async () => {
+  let now = 0;
+  const { dir, path, watch, append } = await watchedLog({ now: () => now });
+  now += 2000;
+  await append(100);
+  removeAll(dir, /^lock-/);
+  now += 2000;
+  const held = append(200);
+  watch.close();
+  await expect(held).rejects.toMatchObject({ code: "FILES_GONE" });
+  expect(fs.readFileSync(path).lastIndexOf(1)).toBe(199);
 });
 
 test("a node resumes after another holder of the lock has written nothing", async () => {
