@@ -33,7 +33,7 @@ import { untilClosed } from "./peers/local-end.js";
 import { openShared } from "./shared/handle.js";
 import { DEFAULT_LIMIT } from "./shared/link.js";
 import { makeNode } from "./start.js";
-import { diskForOtherUser, hideForOtherUser, stopAfterClosing, storeNodeOptions, untilFailed } from "./store-node.js";
+import { stopAfterClosing, storeNodeOptions, untilFailed } from "./store-node.js";
 
 /** What takes each option. A limit goes to the node too, and in a shared store that of the owner counts. */
 const OPTION_KINDS: Readonly<Record<keyof StoreOptions, "node" | "limit" | "store">> = {
@@ -127,11 +127,7 @@ export async function openStore(given: GivenOptions = {}): Promise<Store> {
     ...(dataDir === undefined ? followingRuntime() : realRuntime()),
     [Internal.runningJobs]: new Map(),
   };
-  const isReal = typeof dataDir === "string" && options.disk === undefined && options.runtime === undefined;
-  if (isReal) refuseIfSimulated(runtime);
-  const disk = isReal ? diskForOtherUser(dataDir) : undefined;
-  const node = makeNode({ ...nodeOptionsOf(options, runtime), ...(disk && { disk }) });
-  if (isReal) await hideForOtherUser(dataDir, disk);
+  const node = makeNode(nodeOptionsOf(options, runtime));
   // The caller cannot listen to the node, so a failure is reported by the clerk's calls instead of crashing the process.
   node.on("error", () => {});
   await node.start({ hasPort: false });

@@ -1,16 +1,11 @@
 // Every `openStore` uses these functions on its node, whether it shares the directory or not.
 
-import { existsSync } from "node:fs";
-import { join } from "node:path";
-
 import { KVClerk, remainingOf, StoppedError, type Call, type Dispatch } from "../kvraft/internal.js";
 import type { ClientEnd } from "../labrpc/internal.js";
-import { HeapTooSmallError, type CallOptions, type Clock, type Disk, type Runtime } from "../runtime/index.js";
-import { hideNodeFromGit, IGNORE_FILE, inheritingDisk, inheritOwner, isOfOtherUser } from "../storage/index.js";
+import { HeapTooSmallError, type CallOptions, type Clock, type Runtime } from "../runtime/index.js";
 import type { NodeOptions } from "./parts/node-options.js";
 import { partOfMemory } from "./config/state-limits.js";
 import type { Group } from "./group/group.js";
-import { makeDirectory } from "./identity/identity-file.js";
 
 /** The store takes one of so many parts of the machine's memory, and leaves the others to its application. */
 const MEMORY_PARTS = 4;
@@ -26,21 +21,6 @@ export function storeNodeOptions(given: Readonly<Record<string, unknown>>, runti
     runtime,
     enableDataPersistence: given["dataDir"] !== undefined,
   };
-}
-
-/** If root opens another user's store, returns a disk whose new files belong to that user. */
-export function diskForOtherUser(dataDir: string): Disk | undefined {
-  const nearest = [join(dataDir, "node-1"), dataDir].find((path) => existsSync(path));
-  return nearest !== undefined && isOfOtherUser(nearest) ? inheritingDisk : undefined;
-}
-
-/** Writes the ignore files in another user's store, because a node writes them only on the ordinary disk. */
-export async function hideForOtherUser(dataDir: string, disk: Disk | undefined): Promise<void> {
-  if (disk === undefined) return;
-  const ofNode = join(dataDir, "node-1");
-  await makeDirectory(ofNode, disk);
-  hideNodeFromGit(ofNode);
-  for (const path of [dataDir, ofNode]) inheritOwner(join(path, IGNORE_FILE));
 }
 
 /** Makes a clerk call `stop` once, after it has closed, even if its pending calls do not finish in time. */

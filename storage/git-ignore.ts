@@ -9,6 +9,7 @@ import { existsSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSyn
 import { basename, dirname, join } from "node:path";
 
 import { emitWarning } from "../runtime/index.js";
+import { inheritOwner } from "./file-owner.js";
 import { parseNames } from "./format.js";
 
 /** A directory that has only this file counts as empty. */
@@ -150,6 +151,7 @@ function create(directory: string, text: string): void {
   const file = join(directory, IGNORE_FILE);
   try {
     writeFileSync(file, text, { flag: "wx", mode: 0o600 });
+    inheritOwner(file);
   } catch (error) {
     // A partial file would pass for the user's, and never be completed. After any other error, the file is not ours.
     if ((error as NodeJS.ErrnoException).syscall === "write") discard(file);
@@ -160,7 +162,9 @@ function create(directory: string, text: string): void {
 function replace(directory: string, text: string): boolean {
   const temporary = join(directory, `${IGNORE_FILE}.${process.pid}.tmp`);
   try {
-    writeFileSync(temporary, text, { mode: 0o600, flush: true });
+    discard(temporary);
+    writeFileSync(temporary, text, { flag: "wx", mode: 0o600, flush: true });
+    inheritOwner(temporary);
     renameSync(temporary, join(directory, IGNORE_FILE));
     return true;
   } catch {

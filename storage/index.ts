@@ -18,7 +18,7 @@ export { formatInspection, inspect, type Describer, type Inspection } from "./in
 export { sizeOf, sizeOfRow } from "./contents.js";
 export { segmentLayoutOf, snapshotPaddingOf, type ByteRange, type SegmentLayout } from "./layout.js";
 export { storageLimits } from "./limits.js";
-export { inheritingDisk, nodeDisk } from "./node-disk.js";
+export { isRealDisk, nodeDisk, realDiskFor } from "./node-disk.js";
 export { openStorage, type StorageOptions } from "./open.js";
 export { PagedBytes, type ChunkWrite, type IncomingChunk } from "./paging.js";
 export { Reserve } from "./reserve.js";
@@ -31,5 +31,5 @@ export { discard, hideClusterFromGit, hideNodeFromGit, IGNORE_FILE, storesIn } f
 export { absolutePath, joinPath } from "./paths.js";
 export { FILES_ARE_GONE, FilesGoneError, FileWatch } from "./file-watch.js";
 export { checkUnlocked, socketAddressesIn, untilHoldersRun } from "./directory-lock.js";
-export { inheritOwner, isOfOtherUser } from "./file-owner.js";
+export { inheritOwner } from "./file-owner.js";
 export type { ChangedFile } from "./inventory.js";

@@ -5,7 +5,7 @@ import { Internal, type Disk, type DiskFile, type DiskLock, type FileProbe, type
 import { diagnose } from "./diagnosis.js";
 import { lockDirectory, type DirectoryLock } from "./directory-lock.js";
 import { isAbsence, isDiskFull } from "./errors.js";
-import { inheritOwner } from "./file-owner.js";
+import { inheritOwner, isOfOtherUser } from "./file-owner.js";
 import { freeBytesOf } from "./free-space.js";
 
 type Callback<T> = (error: NodeJS.ErrnoException | null, value?: T) => void;
@@ -23,7 +23,7 @@ function call<T = void>(start: (callback: Callback<T>) => void): Promise<T> {
  * would add half of the disk's own latency. On other systems the flag is missing or does not flush the drive's cache.
  */
 const SYNCED = process.platform === "linux" ? fs.constants.O_DSYNC : 0;
-const { O_CREAT, O_RDONLY, O_RDWR, O_TRUNC } = fs.constants;
+const { O_CREAT, O_EXCL, O_NOFOLLOW, O_RDONLY, O_RDWR, O_TRUNC } = fs.constants;
 const FLAGS = { create: O_RDWR | O_CREAT | O_TRUNC | SYNCED, existing: O_RDWR | SYNCED, read: O_RDONLY } as const;
 
 /** The minimum and maximum bytes that are preallocated at a time. Within these bounds, a file roughly doubles each time. */
@@ -276,6 +276,13 @@ class NodeDisk implements Disk {
 export const nodeDisk: Disk = new NodeDisk();
 
 class InheritingDisk extends NodeDisk {
+  readonly #extraFlags: number;
+
+  constructor(extraFlags = 0) {
+    super();
+    this.#extraFlags = extraFlags;
+  }
+
   override async makeDirectory(path: string, isPrivate?: boolean): Promise<void> {
     const isNew = !(await isDirectory(path));
     await super.makeDirectory(path, isPrivate);
@@ -283,13 +290,33 @@ class InheritingDisk extends NodeDisk {
   }
 
   override async open(path: string, mode: keyof typeof FLAGS): Promise<DiskFile> {
-    // The directory's owner must not be able to lead root to another file.
-    const flags = FLAGS[mode] | fs.constants.O_NOFOLLOW;
-    const fd = await call<number>((callback) => fs.open(path, flags, 0o600, callback));
-    if (mode === "create") inheritOwner(path);
+    const open = (flags: number): Promise<number> =>
+      call((callback) => fs.open(path, FLAGS[mode] | flags, 0o600, callback));
+    if (mode !== "create") return new NodeFile(await open(this.#extraFlags));
+    // A leftover name may be a link, whose target root must neither overwrite nor give away.
+    const fd = await open(O_EXCL).catch(async (error: NodeJS.ErrnoException) => {
+      if (error.code !== "EEXIST") throw error;
+      await this.remove(path);
+      return open(O_EXCL);
+    });
+    inheritOwner(path);
     return new NodeFile(fd);
   }
 }
 
-/** The real file system for root in another user's directory. Whatever it creates belongs to that user. */
-export const inheritingDisk: Disk = new InheritingDisk();
+const inheritingDisk: Disk = new InheritingDisk();
+const noFollowDisk: Disk = new InheritingDisk(O_NOFOLLOW);
+
+/**
+ * Returns the real file system for a node's directory. If root runs in another user's directory, what it creates
+ * belongs to that user. With `noFollow`, it then opens no file that is a symbolic link.
+ */
+export function realDiskFor(nodeDirectory: string, { noFollow = false } = {}): Disk {
+  const nearest = [nodeDirectory, dirname(nodeDirectory)].find((path) => fs.existsSync(path));
+  if (nearest === undefined || !isOfOtherUser(nearest)) return nodeDisk;
+  return noFollow ? noFollowDisk : inheritingDisk;
+}
+
+export function isRealDisk(disk: Disk): boolean {
+  return disk === nodeDisk || disk === inheritingDisk || disk === noFollowDisk;
+}

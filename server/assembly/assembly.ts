@@ -6,7 +6,7 @@ import type { EventEmitter } from "node:events";
 import { InvalidArgumentError, KvraftError, realRuntime, refuseIfSimulated } from "../../runtime/index.js";
 import type { Runtime } from "../../runtime/index.js";
 import type { ClusterView } from "../../service/internal.js";
-import { nodeDisk } from "../../storage/index.js";
+import { joinPath, nodeDisk, realDiskFor } from "../../storage/index.js";
 import { ConnectionBudget, memoryFor, resolveLimits, silentLogger, type Keyring } from "../../transport/index.js";
 import type { Logger, TransportServer } from "../../transport/index.js";
 import { NodeBackups } from "../backup/node-backups.js";
@@ -117,9 +117,10 @@ export class Assembly implements NodeParts {
     this.runtime = options.runtime ?? realRuntime();
     refuseIfSimulated(this.runtime);
     this.logger = options.logger ?? silentLogger;
+    const directory = joinPath(config.dataDir, `node-${config.myid}`);
     this.files = new NodeFiles({
       config,
-      disk: options.disk ?? nodeDisk,
+      disk: options.disk ?? (config.enableDataPersistence ? realDiskFor(directory) : nodeDisk),
       runtime: this.runtime,
       logger: this.logger,
       peers: () => this.peers,

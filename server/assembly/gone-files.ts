@@ -4,7 +4,7 @@
 import { dirname } from "node:path";
 
 import { emitWarning, poll, withDeadline, type CallOptions } from "../../runtime/index.js";
-import { FilesGoneError, inheritingDisk, type ChangedFile } from "../../storage/index.js";
+import { FilesGoneError, isRealDisk, type ChangedFile } from "../../storage/index.js";
 import { reportTo } from "../../transport/index.js";
 import { canElect, healthOf } from "../monitoring/health.js";
 import type { NodeParts } from "../parts/node-parts.js";
@@ -122,7 +122,7 @@ export class GoneFiles {
   /** A program without a logger must hear of lost files too. */
   #report(level: "warn" | "error", message: string): void {
     const { logger, options } = this.#node;
-    const isOwnDisk = options.disk === undefined || options.disk === inheritingDisk;
+    const isOwnDisk = options.disk === undefined || isRealDisk(options.disk);
     if (options.logger === undefined && isOwnDisk) emitWarning(message);
     else logger[level]({}, message);
   }

@@ -17,9 +17,9 @@ import {
   hideNodeFromGit,
   IGNORE_FILE,
   isDiskFull,
+  isRealDisk,
   joinPath,
   NO_CHANGE,
-  nodeDisk,
   openStorage,
 } from "../../storage/index.js";
 import type { Row, StorageWrite } from "../../storage/index.js";
@@ -128,7 +128,7 @@ export async function writeClusters(clusters: readonly NewCluster[], context: Wr
       throw error;
     });
     const created = directories.map(({ path }) => path);
-    if (disk === nodeDisk) for (const path of created) hideNodeFromGit(path, { created });
+    if (isRealDisk(disk)) for (const path of created) hideNodeFromGit(path, { created });
   } catch (error) {
     const cause = error instanceof DiskFullError ? error.cause : error;
     if (isDiskFull(cause)) throw new DiskFullError(dataDir, cause, RETRY_ADVICE);

@@ -16,7 +16,7 @@ import {
 import { withDeadline, type CallOptions, type Disk, type Runtime } from "../../runtime/index.js";
 import { randomToken, SINCE } from "../../service/internal.js";
 import type { NewStore } from "../../shards/internal.js";
-import { absolutePath, nodeDisk } from "../../storage/index.js";
+import { absolutePath, realDiskFor } from "../../storage/index.js";
 import { addressText } from "../config/address-text.js";
 import { ConfigError, configured } from "../config/error.js";
 import { DEFAULT_ENGINE, DEFAULT_GROUP, nodeSettings, type EngineName, type NodeAddress } from "../config/settings.js";
@@ -156,7 +156,8 @@ export async function restore(backup: BackupBytes, options: RestoreOptions): Pro
   // A file's stream reports a failure to open as an event, which would end the process while nothing reads the stream.
   (backup as Partial<NodeJS.EventEmitter> | undefined)?.on?.("error", () => {});
   const chosen = configured(() => resolveOptions(options));
-  const { runtime = realRuntime(), disk = nodeDisk, signal, timeoutMs = Infinity } = options;
+  const directory = nodeDirectory(chosen.dataDir, idsOf(chosen.nodes)[0] as number);
+  const { runtime = realRuntime(), disk = realDiskFor(directory), signal, timeoutMs = Infinity } = options;
   const { clock } = runtime;
   const deadline = clock.now() + timeoutMs;
   const checkCancelled = (): void => {
@@ -168,7 +169,6 @@ export async function restore(backup: BackupBytes, options: RestoreOptions): Pro
   checkCancelled();
   await checkEmpty([{ dataDir: chosen.dataDir, ids: idsOf(chosen.nodes) }], disk);
   const limits = { ...(signal && { signal }), ...(timeoutMs !== Infinity && { timeoutMs }) };
-  const directory = nodeDirectory(chosen.dataDir, idsOf(chosen.nodes)[0] as number);
   const spool = new Spool({ directory, disk, runtime, retryAdvice: RETRY_ADVICE });
   try {
     const reading = openSource(backup).then(async (source) => {

@@ -10,9 +10,9 @@ import {
   hideNodeFromGit,
   isDamage,
   isOutOfInodes,
+  isRealDisk,
   joinPath,
   NO_INODES,
-  nodeDisk,
   Reserve,
   storesIn,
 } from "../../storage/index.js";
@@ -94,7 +94,7 @@ export class NodeFiles {
     const { config, disk, runtime } = this.#options;
     if (config.enableDataPersistence) await this.reserve.load();
     this.#identity = await Identity.open(config, runtime, this.reserve.disk);
-    if (config.enableDataPersistence && disk === nodeDisk) {
+    if (config.enableDataPersistence && isRealDisk(disk)) {
       hideNodeFromGit(this.#identity.directory, { warn: (message) => this.#warn(message) });
       this.#warnOfOtherId();
     }
@@ -282,7 +282,7 @@ export class NodeFiles {
     return poll(this.#options.runtime.clock, { intervalMs: SAMPLE_MS, signal }, async () => {
       const bytes = await this.reserve.disk.freeBytes?.(this.identity.directory).catch(() => undefined);
       this.freeBytes = Number.isFinite(bytes) ? bytes : undefined;
-      if (this.#options.disk === nodeDisk) await this.#checkInodes();
+      if (isRealDisk(this.#options.disk)) await this.#checkInodes();
       for (const kept of this.space.keeper.kept) if (!signal.aborted) await kept.survey();
     });
   }

@@ -3,9 +3,17 @@ import * as fs from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 
 import type { Disk, DiskLock } from "../../runtime/index.js";
-import { DiskFullError, FilesGoneError, inheritOwner, nodeDisk, Reserve, writeAll } from "../../storage/index.js";
+import {
+  DiskFullError,
+  FilesGoneError,
+  inheritOwner,
+  nodeDisk,
+  realDiskFor,
+  Reserve,
+  writeAll,
+} from "../../storage/index.js";
 import { FILE, makeDirectory, read, type StoredContent } from "../identity/identity-file.js";
-import { diskForOtherUser, errorOfFailed } from "../store-node.js";
+import { errorOfFailed } from "../store-node.js";
 
 /** The owner publishes this to the other processes, in a file that only its user can read. */
 export interface Announcement extends OwnerFacts {
@@ -51,6 +59,11 @@ export class SharedDirectory {
     return new SharedDirectory(await fs.realpath(dirname(path)));
   }
 
+  /** The directory's user must not be able to lead a command of root to another file. */
+  get disk(): Disk {
+    return realDiskFor(this.path, { noFollow: true });
+  }
+
   /** Returns the content of node.json, or null. @throws ConfigError if this user may not read it */
   identity(): Promise<StoredContent | null> {
     return read(this.path, nodeDisk);
@@ -69,7 +82,7 @@ export class SharedDirectory {
       return await nodeDisk.lock(this.path);
     } catch (error) {
       if (!(error instanceof DiskFullError)) throw error;
-      const reserve = new Reserve(this.path, diskForOtherUser(this.dataDir) ?? nodeDisk);
+      const reserve = new Reserve(this.path, this.disk);
       await reserve.load();
       return reserve.disk.lock(this.path).finally(() => reserve.close().catch(() => {}));
     }

@@ -16,7 +16,7 @@ import { localEnd } from "../peers/local-end.js";
 import { groupServices } from "../protocol/group-routes.js";
 import { NEARLY_FULL } from "../protocol/status.js";
 import { makeNode } from "../start.js";
-import { diskForOtherUser, errorOfFailed, hideForOtherUser, untilFailed } from "../store-node.js";
+import { errorOfFailed, untilFailed } from "../store-node.js";
 import { withDirectReads } from "./direct-reads.js";
 import type { Announcement, OwnerFacts } from "./directory.js";
 import { withExitWindows } from "./exit-window.js";
@@ -92,8 +92,6 @@ async function unwind(undo: Undo): Promise<void> {
 
 async function nodeOf({ directory, node: options, runtime, isCommand }: Sharing): Promise<KvNode> {
   const stored = await directory.identity();
-  const disk = diskForOtherUser(directory.dataDir);
-  await hideForOtherUser(directory.dataDir, disk);
   return makeNode({
     ...options,
     runtime,
@@ -101,7 +99,7 @@ async function nodeOf({ directory, node: options, runtime, isCommand }: Sharing)
     engine: options.engine ?? (stored?.engine as NodeOptions["engine"]) ?? "raft",
     // A cluster version never falls, so this leaves it as it is.
     ...(isCommand && stored !== null && { maxClusterVersion: 1 }),
-    ...(disk && { disk }),
+    disk: directory.disk,
   });
 }
 

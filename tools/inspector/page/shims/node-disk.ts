@@ -3,4 +3,5 @@ export function nodeDisk(): never {
   throw new Error("a page has no disk");
 }
 
-export const inheritingDisk: typeof nodeDisk = nodeDisk;
+export const realDiskFor: typeof nodeDisk = nodeDisk;
+export const isRealDisk = (): boolean => false;
