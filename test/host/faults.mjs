@@ -4,7 +4,7 @@ import { rmSync, writeFileSync } from "node:fs";
 import { connect as dial } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { ETCD_PORT, kvraft, newClient, OPEN_FILES, until } from "./cluster.mjs";
+import { ETCD_PORT, kvraft, newClient, OPEN_FILES, until, WAIT } from "./cluster.mjs";
 import { sh } from "./network.mjs";
 
 const HOUR_MS = 3_600_000;
@@ -31,7 +31,7 @@ export const FIRST_FAULTS = {
       return node.log.includes("no free inodes");
     });
     assert.match((await kvraft("status")).output, /node 1: .* no free inodes/);
-    await assert.rejects(operator.snapshot(node.id), /no free inodes/);
+    await assert.rejects(operator.snapshot(node.id, WAIT), /no free inodes/);
     await node.stop();
     useUpInodes();
     await failsToStart(/no free inodes/);
@@ -110,7 +110,7 @@ export const FAULTS = {
       /node 1 has \d+ of the \d+ client connections/.test((await kvraft("status")).output),
     );
     await write(cluster);
-    await cluster.operator.snapshot(1);
+    await cluster.operator.snapshot(1, WAIT);
     for (const { log } of cluster.nodes) assert.doesNotMatch(log, /EMFILE/);
     for (const socket of sockets) socket.destroy();
     await Promise.all(clients.map((client) => client.close()));
