@@ -35,7 +35,7 @@ import { DEFAULT_LIMIT } from "./shared/link.js";
 import { makeNode } from "./start.js";
 import { stopAfterClosing, storeNodeOptions, untilFailed } from "./store-node.js";
 
-/** What takes each option. A limit goes to the node too, and in a shared store that of the owner counts. */
+/** The node gets the options of the kinds "node" and "limit". In a shared store, the owner's limits apply. */
 const OPTION_KINDS: Readonly<Record<keyof StoreOptions, "node" | "limit" | "store">> = {
   dataDir: "node",
   engine: "node",

@@ -4,7 +4,10 @@
 import type { DiskFile } from "../runtime/index.js";
 
 const SAMPLE_BYTES = 32;
-/** Of more writes between two checks, the oldest and the newest are kept. Those after an overwrite are intact. */
+/**
+ * If there are more writes between two checks, only the oldest and the newest are sampled. The newest alone could miss
+ * an overwrite, because the writes that follow it are intact.
+ */
 const MAX_WRITES = 64;
 /** Samples that lie within this span take one read. */
 const MAX_SPAN_BYTES = 256 << 10;

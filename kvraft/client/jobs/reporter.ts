@@ -1,4 +1,4 @@
-// What a job tells its program, through `onError` or in warnings.
+// Reports a job's errors and delays to the program, through `onError` or in warnings.
 
 import { emitWarning, KvraftError, realClockOf } from "../../../runtime/index.js";
 import { ClockSkewError, describeMs } from "./clock.js";
