@@ -420,8 +420,8 @@ export abstract class ServerState<
   }
 
   /**
-   * Queues a heartbeat reply, which waits only for the term and vote to be durable. If it waited for megabytes of entries,
-   * the leader would consider this server dead. The reply must not acknowledge anything beyond `durableIndex`.
+   * Queues the reply to a heartbeat or a pre-vote, which waits only for the term and vote to be durable. If it waited for
+   * megabytes of entries, this server would seem dead. The reply must not acknowledge anything beyond `durableIndex`.
    */
   replyToHeartbeat(request: number, message: A): void {
     this.persistHardState();

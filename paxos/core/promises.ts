@@ -29,7 +29,11 @@ export function handlePrepare(state: PaxosState, request: number, message: Prepa
     // livelock, preempting each other with new ballots forever.
     if (isNew || next !== 0) state.waitForPromises(MAX_PREPARE_TIMEOUTS / 4);
   }
-  state.reply(request, makePrepareReply(state, message, granted, votes, next));
+  const reply = makePrepareReply(state, message, granted, votes, next);
+  // A probe promises nothing, so its reply does not wait for the votes that a slow disk is syncing. If it did, this
+  // server's own timer would fire meanwhile, and the two proposers would duel.
+  if (message.probe) state.replyToHeartbeat(request, reply);
+  else state.reply(request, reply);
 }
 
 function makePrepareReply(

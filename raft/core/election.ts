@@ -50,13 +50,17 @@ export function handleRequestVote(state: RaftState, request: number, message: Re
     if (state.votedFor === null) state.setTerm(state.term, message.candidate);
     state.resetElectionTimer();
   }
-  state.reply(request, {
+  const reply: RequestVoteReply = {
     type: "requestVoteReply",
     term: state.term,
     requestTerm: message.term,
     preVote: message.preVote,
     granted,
-  });
+  };
+  // A pre-vote promises nothing, so its reply does not wait for the entries that a slow disk is syncing. If it did, this
+  // server's own timer would fire meanwhile, both servers would win their pre-votes, and they would split the vote.
+  if (message.preVote) state.replyToHeartbeat(request, reply);
+  else state.reply(request, reply);
 }
 
 /** The vote rule, with the steps of Figure 2. */
