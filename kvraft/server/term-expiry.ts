@@ -105,6 +105,8 @@ export class TermExpiry {
   /** The earliest deadline in each batch in flight, oldest batch first. */
   readonly #batches: number[] = [];
   #batchKeys = BATCH_KEYS;
+  /** Whether the last batch had no room for all due leases. If it had, any lag comes from the log, not from writers. */
+  #hasBacklog = false;
   /** Counts the deadlines that were set. */
   #restarts = 0;
   #nextBatchAt = 0;
@@ -279,7 +281,7 @@ export class TermExpiry {
   }
 
   #reportLag(expired = 0): void {
-    this.#options.throttle?.report(this, !this.#isClosed && this.lagMs > LATE_MS, expired);
+    this.#options.throttle?.report(this, !this.#isClosed && this.#hasBacklog && this.lagMs > LATE_MS, expired);
   }
 
   /** Takes the next step of catching up, if calls wait for that, and arms the timer. */
@@ -372,11 +374,12 @@ export class TermExpiry {
     const { clock } = this.#options;
     if (this.#options.leases().size === 0 && this.#defers(() => this.#arm())) return;
     const now = clock.now();
-    const at = Math.min(this.#batchAt, this.#checkpointAt(now), this.#clockCheckAt(now));
+    // Work may be long due because it has waited for the disk. A time in the past would look like a pause.
+    const at = Math.max(now, Math.min(this.#batchAt, this.#checkpointAt(now), this.#clockCheckAt(now)));
     if (this.#isClosed || at >= this.#timerAt) return;
     if (this.#timer !== undefined) clock.clearTimeout(this.#timer);
     this.#timerAt = at;
-    this.#timer = clock.setTimeout(this.#onTimer, Math.max(0, at - now));
+    this.#timer = clock.setTimeout(this.#onTimer, at - now);
   }
 
   readonly #onTimer = (): void => {
@@ -410,6 +413,7 @@ export class TermExpiry {
     const dueAt = this.deadlines.next;
     const maxKeys = isBatched ? this.#batchKeys : V1_BATCH_KEYS;
     const ids = this.deadlines.takeDue(nowMs, Math.min(maxKeys, this.#maxIds));
+    this.#hasBacklog = this.deadlines.next <= nowMs;
     if (ids.length === 0) return this.#goOn();
     this.#batches.push(dueAt);
     if (isOverdue) this.#overdueBatches++;

@@ -8,7 +8,7 @@ import type { Permit } from "../../service/internal.js";
 import { servesLock, ttlsIn } from "../command-table.js";
 import type { WriteOp } from "../commands.js";
 
-/** Expiry is late once the earliest key that still exists is overdue by this much. */
+/** Expiry is late if its batches are full, and the earliest key that still exists is overdue by this much. */
 export const LATE_MS = 500;
 const TTLS_PER_EXPIRY = 1 / 2;
 

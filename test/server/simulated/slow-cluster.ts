@@ -7,10 +7,18 @@ import { Pool } from "../../harness/sim/pool.js";
 
 export const LONG = { timeoutMs: 300_000 };
 
+/** A node without a wall clock neither counts downtime nor holds calls after a pause, unlike a real one. */
+function addWallClock(machine, clock) {
+  const run = machine.run.bind(machine);
+  machine.run = (process) => run(Object.assign(process, { timeOfDay: () => 1.9e12 + clock.now() }));
+}
+
 export const withCluster = (options, tell, seed = SEED) =>
   simulate({ seed, limitMs: 3_600_000 }, async (runtime) => {
     const { clock } = runtime;
-    const cluster = await NodeCluster.start(runtime, options);
+    const cluster = new NodeCluster(runtime, options);
+    for (const machine of cluster.cluster.machines) addWallClock(machine, clock);
+    await cluster.startAll();
     const client = cluster.connect();
     await client.clerk.put("k", "first");
     await clock.sleep(2000);
