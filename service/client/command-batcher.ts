@@ -31,6 +31,9 @@ const IDLE_FRACTION = 1 / 3;
 const PIPELINED_REQUESTS = 16;
 const EMPTY_REQUEST: Request = { calls: [], firstSeq: 0 };
 
+/** How a request was sent. `isCopy` means that one of its commands had been sent before. */
+type Attempt = Readonly<Record<"isPipelined" | "isCopy" | "hasMore", boolean>>;
+
 /** Batches commands in a client session, so that each is applied exactly once and in the order in which it was added. */
 export class CommandBatcher extends Batcher {
   readonly #runtime: Runtime;
@@ -90,76 +93,101 @@ export class CommandBatcher extends Batcher {
   }
 
   protected attempt(request: Request): Promise<boolean> {
+    if (request.firstSeq !== 0) return this.#request(request);
+    if (this.needsSession || this.#mayHaveExpired || request.calls.some(this.#versions.isTooNew))
+      return this.#openSessionFor(request);
+    this.#sessionUsedAt = this.options.clock.now();
+    this.#number(request);
     return this.#request(request);
   }
 
-  /** Makes one attempt to send commands. `hasMore` means that the rest of a split request follows in the same session. */
-  async #request(request: Request, hasMore = false): Promise<boolean> {
-    if (request.firstSeq === 0) {
-      if (request.calls.some(this.#versions.isTooNew) && !(await this.#versions.check(request.calls))) return false;
-      if (hasEnded(request)) return true;
-      const now = this.options.clock.now();
-      if (this.#mayHaveExpired && !(await this.#abandon())) return false;
-      this.#sessionUsedAt = now;
-      if (this.#session === 0 && !(await this.#register())) return false;
-      this.#number(request);
-    }
-    const { calls, firstSeq } = request;
+  /** Makes the first attempt of a request that must wait for a check of the cluster version, or for a new session. */
+  async #openSessionFor(request: Request): Promise<boolean> {
+    if (request.calls.some(this.#versions.isTooNew) && !(await this.#versions.check(request.calls))) return false;
     if (hasEnded(request)) return true;
+    const now = this.options.clock.now();
+    if (this.#mayHaveExpired && !(await this.#abandon())) return false;
+    this.#sessionUsedAt = now;
+    if (this.needsSession && !(await this.#register())) return false;
+    this.#number(request);
+    return this.#request(request);
+  }
+
+  /**
+   * Sends numbered commands once. Returns false if they must be retried, which keeps their session and their numbers.
+   * `hasMore` means that the rest of a split request follows in the same session.
+   */
+  async #request(request: Request, hasMore = false): Promise<boolean> {
+    if (hasEnded(request)) return true;
+    const { calls, firstSeq } = request;
+    const { clock, window } = this.options;
     const early = this.#shouldPipeline(request) ? this.#pipeline.open(request) : undefined;
     this.#fresh = undefined;
     const isCopy = early?.isCopy ?? calls.some((call) => call.wasSent);
-    const sentAt = this.options.clock.now();
+    const sentAt = clock.now();
     this.#isAcknowledged = false;
     let reply: Reply | null;
     try {
       reply = await (early === undefined ? this.#sendAlone(request) : this.#awaitEarly(request, early));
     } catch (error) {
-      if (early !== undefined && error instanceof RemoteError && !isReplyTooLarge(error)) {
-        // A server of an earlier release may have become the leader. Any other error will come again.
-        this.#pipeline.session = null;
-        return this.#request(request);
-      }
-      // The commands may have been applied if this copy failed on the server, or if an earlier copy was sent.
-      if (error instanceof KvraftError) error.maybeApplied ||= isCopy || error instanceof RemoteError;
-      if (!isReplyTooLarge(error)) throw error;
-      const half = calls.length >> 1;
-      if (half === 0) {
-        fail(calls[0] as Call, error);
-        return true;
-      }
-      // The reply was too large. The servers cache the results until the next request, so fetch each half separately.
-      const isDone = await this.#request({ calls: calls.slice(0, half), firstSeq }, true);
-      return isDone && this.#request({ calls: calls.slice(half), firstSeq: firstSeq + half }, hasMore);
+      return this.#recover(error, request, { isPipelined: early !== undefined, isCopy, hasMore });
     }
+    if (reply?.[0] === Status.ok && early === undefined && !isCopy) window.sample(bytesOf(calls), clock.now() - sentAt);
+    const answered = this.#settle(calls, firstSeq, reply, isCopy);
+    if (answered === null) return false;
+    // The reply may hold only the first results. The servers cache the rest until the next request.
+    if (answered < calls.length)
+      return this.#request({ calls: calls.slice(answered), firstSeq: firstSeq + answered }, hasMore);
+    if (this.#shouldRelease && !hasMore && this.#isAcknowledged) await this.leave();
+    return true;
+  }
+
+  /** Sends a request again in a form that avoids an error. @throws the error, if there is no such form */
+  async #recover(error: unknown, request: Request, { isPipelined, isCopy, hasMore }: Attempt): Promise<boolean> {
+    if (isPipelined && error instanceof RemoteError && !isReplyTooLarge(error)) {
+      // A server of an earlier release may have become the leader. Any other error will come again.
+      this.#pipeline.session = null;
+      return this.#request(request);
+    }
+    // The commands may have been applied if this copy failed on the server, or if an earlier copy was sent.
+    if (error instanceof KvraftError) error.maybeApplied ||= isCopy || error instanceof RemoteError;
+    if (!isReplyTooLarge(error)) throw error;
+    const { calls, firstSeq } = request;
+    if (calls.length <= 1) {
+      for (const call of calls) fail(call, error);
+      return true;
+    }
+    // The reply was too large. The servers cache the results until the next request, so fetch each half separately.
+    const half = calls.length >> 1;
+    const isDone = await this.#request({ calls: calls.slice(0, half), firstSeq }, true);
+    return isDone && this.#request({ calls: calls.slice(half), firstSeq: firstSeq + half }, hasMore);
+  }
+
+  /** Ends the calls that a reply decides. Returns the number of its results, or null if it is not a leader's reply. */
+  #settle(calls: readonly Call[], firstSeq: number, reply: Reply | null, isCopy: boolean): number | null {
     if (reply?.[0] === Status.expired) {
-      // The session has expired, so this copy of the request was not applied, but an earlier attempt or a network duplicate may
-      // have been. Retrying in a new session could apply the commands twice, so the calls fail.
+      // This copy of the request was not applied, but an earlier attempt or a network duplicate may have been. Retrying
+      // in a new session could apply the commands twice, so the calls fail.
       this.#session = 0;
       for (const call of this.#pipeline.clear()) fail(call, new SessionExpiredError());
       throw new SessionExpiredError();
     }
-    // "refused" means that the log cannot take this request as an entry. So no earlier copy was applied either: a leader holds
-    // every committed entry, and could not have received this one.
+    // "refused" means that the log cannot take this request as an entry. So no earlier copy was applied either: a
+    // leader holds every committed entry, and could not have received this one.
     if (reply?.[0] === Status.refused) throw new EncodeError(reply[RefusedReplyAt.why]);
     if (reply?.[0] === Status.denied) {
       deny(calls, reply[DeniedReplyAt.denials], isCopy);
-      return this.#request({ calls, firstSeq }, hasMore);
+      return 0;
     }
-    if (reply?.[0] !== Status.ok) return false;
+    if (reply?.[0] !== Status.ok) return null;
     const results = reply[OkReplyAt.answers] as readonly Result[];
     this.#isAcknowledged = results.length > 0 && firstSeq + calls.length === this.#nextSeq;
-    if (early === undefined && !isCopy) this.options.window.sample(bytesOf(calls), this.options.clock.now() - sentAt);
     for (const [i, result] of results.entries()) {
       if (result === null) fail(calls[i] as Call, new LostAnswerError());
       else settle(calls[i] as Call, decodeResult(result));
     }
-    // The reply may hold only the first results. The servers cache the rest until the next request.
-    const rest = calls.slice(results.length);
     this.#shouldRelease ||= reply[OkReplyAt.open]?.[0] === LEAVE[0];
-    if (rest.length > 0) return this.#request({ calls: rest, firstSeq: firstSeq + results.length }, hasMore);
-    if (this.#shouldRelease && !hasMore && this.#isAcknowledged) await this.leave();
-    return true;
+    return results.length;
   }
 
   get #mayHaveExpired(): boolean {

@@ -18,7 +18,10 @@ const PROBE_BYTES = 16 << 10;
  * leader gets no backlog for other calls to wait behind.
  */
 export class SendWindow {
-  /** The recent minimum time from a write to its reply, or 0 before the first reply. */
+  /**
+   * The recent minimum time from a write to its reply, or 0 before the first reply. Unlike the batchers' `fastestRttMs`
+   * it leaves reads out: they wait for no sync, so next to them every write on a slow disk would look queued.
+   */
   rttMs = 0;
   #hasSample = false;
   #maxBytes = INITIAL_BYTES;

@@ -5,9 +5,7 @@ const LEADER = "raft/core/leader.ts";
 const CLIENT = "service/client/client.ts";
 const COMMANDS = "service/client/command-batcher.ts";
 const READS = "consensus/core/reads.ts";
-const EXPIRED = "throw new SessionExpiredError();";
-const REFUSED =
-  "    if (reply?.[0] !== Status.ok) return false;\n    const results = reply[OkReplyAt.answers] as readonly Result[];";
+const SETTLE = "    const answered = this.#settle(";
 const RSM = "service/server/rsm.ts";
 const SEQUENCER = "service/server/sequencer.ts";
 const SESSIONS = "service/server/sessions.ts";
@@ -163,14 +161,17 @@ export const serviceMutants: readonly Mutant[] = [
   {
     name: "retry-under-a-new-number",
     bug: "a client gives its writes new sequence numbers when it retries",
-    edits: [[COMMANDS, REFUSED, `    if (reply?.[0] !== Status.ok) request.firstSeq = 0;\n${REFUSED}`]],
+    edits: [[COMMANDS, SETTLE, `    if (reply?.[0] !== Status.ok) request.firstSeq = 0;\n${SETTLE}`]],
     scripts: clerks,
     sweep: 200,
   },
   {
     name: "doubtful-write-in-a-new-session",
     bug: "a write whose session expired is sent in a new one although it may have happened",
-    edits: [[COMMANDS, EXPIRED, "request.firstSeq = 0;\n      return false;"]],
+    edits: [
+      [COMMANDS, "throw new SessionExpiredError();", "return null;"],
+      [COMMANDS, SETTLE, `    if (reply?.[0] === Status.expired) request.firstSeq = 0;\n${SETTLE}`],
+    ],
     scripts: clerks,
     sweep: 1500,
   },
