@@ -30,7 +30,7 @@ import { Promotions } from "./promotions.js";
 import { credentialVariablesOf } from "./start-command.js";
 import { setIdentity, setTarget, type SystemState } from "../users/system-state.js";
 
-const LOG_DEADLINE = { timeoutMs: 5000 };
+const READ_DEADLINE = { timeoutMs: 5000 };
 /** How long a new node may take to answer. It covers the backoff of a connection that has failed before. */
 const STARTUP_MS = 2500;
 const RETRY_MS = 100;
@@ -118,7 +118,7 @@ export class System {
       identity,
       committed: () => this.#state.clusterIdentity,
       mayPropose: () => group.raft.getState().isLeader && supports(group.service.versions.cluster, "clusterIdentity"),
-      propose: (drawn) => clients.clientOf(group).submit(setIdentity(drawn), { ...LOG_DEADLINE, signal }),
+      propose: (drawn) => clients.clientOf(group).submit(setIdentity(drawn), { signal }),
       draw: () => newClusterIdentity(runtime),
       clock: runtime.clock,
       logger,
@@ -145,7 +145,7 @@ export class System {
   async #logFounders(group: Group, signal: AbortSignal): Promise<void> {
     const { clients, id, identity, logger, peers, transport } = this.#parts;
     const client = clients.clientOf(group);
-    const limits = { ...LOG_DEADLINE, signal };
+    const limits = { signal };
     if ((await client.read(() => this.desired(), limits)) !== null) return;
     const founders = peers.complete(group.raft.members().committed, transport.advertised);
     // An address may come from the old cluster's settings, or from an empty node that has called under a member's id. So it counts
@@ -170,7 +170,7 @@ export class System {
     const group = groups.get(USERS_GROUP) as Group;
     const client = clients.clientOf(group);
     for (;;) {
-      const stored = await client.read(() => this.desired(), LOG_DEADLINE);
+      const stored = await client.read(() => this.desired(), READ_DEADLINE);
       const { cluster } = group.service.versions;
       if (!supports(cluster, "memberChanges"))
         throw new VersionError(versionTooLow(SINCE.memberChanges, cluster, true));

@@ -86,7 +86,10 @@ export function makePeerService(
   });
 }
 
-/** The limit for a node's own write. Its first takes two commits, and each may wait for two syncs of a slow disk. */
+/**
+ * The limit for a write that a node makes while a remote caller waits. Its first takes two commits, and each may wait
+ * for two syncs of a slow disk. Background work writes to the node's own groups without a timeout.
+ */
 export const WRITE_DEADLINE = { timeoutMs: 18_000 };
 
 /** A node's persistent record of one peer. */

@@ -1,4 +1,4 @@
-import { ignoreExpected, onAbort, type CallOptions, type Clock, type KvraftError } from "../../runtime/index.js";
+import { ignoreExpected, onAbort, type CallOptions, type Clock } from "../../runtime/index.js";
 import { groupsOf, type ShardGroup, type ShardMapState } from "../../shards/internal.js";
 import { reportTo, singleFlight, type Logger, type SingleFlight } from "../../transport/index.js";
 import { addressText } from "../config/address-text.js";
@@ -10,9 +10,11 @@ import type { StoreRoutes } from "../shards/store-routes.js";
 
 /** The map is read at this interval, and whenever its groups or their members change. */
 const POLL_MS = 5000;
-/** A write on slow disks needs longer than this, so its timeout doubles with each attempt that runs out of time. */
-const CALL_TIMEOUT_MS = 3000;
-const MAX_CALL_TIMEOUT_MS = 24_000;
+/**
+ * A group that leaves a read unanswered for this long counts as down. Calls to the map have no timeout: this node leads
+ * the map, and the keeper is aborted when that ends.
+ */
+const READ_TIMEOUT_MS = 3000;
 /** The pause after an acknowledgement that a group could not log. */
 const RETRY_MS = 1000;
 
@@ -36,8 +38,6 @@ export class AddressKeeper {
   readonly #inBackground: SingleFlight<GroupConnection>;
   /** The summary of each group at its last acknowledgement. */
   readonly #confirmed = new WeakMap<GroupConnection, string>();
-  /** The timeout of each group's next acknowledgement, if the last one has timed out. */
-  readonly #receiptTimeouts = new WeakMap<GroupConnection, number>();
   #isStale = false;
   #wake: (() => void) | undefined;
 
@@ -58,13 +58,10 @@ export class AddressKeeper {
   async run(signal: AbortSignal): Promise<void> {
     onAbort(signal, () => this.#onChange());
     try {
-      let timeoutMs = CALL_TIMEOUT_MS;
       while (!signal.aborted) {
         this.#isStale = false;
-        const hasTimedOut = await this.#update({ signal, timeoutMs }).catch(isTimeout);
-        timeoutMs = hasTimedOut ? doubled(timeoutMs) : CALL_TIMEOUT_MS;
-        // A group may be waiting for this update. A timeout has paused the keeper for long enough.
-        if (!this.#isStale && !hasTimedOut) await this.#pause();
+        await this.#update({ signal }).catch(ignoreExpected);
+        if (!this.#isStale) await this.#pause();
       }
     } finally {
       await Promise.all(Array.from(this.#connections.values(), (connection) => connection.close()));
@@ -90,10 +87,10 @@ export class AddressKeeper {
     const { keepsIdentities, logger, routes } = this.#options;
     const { group, discovery } = connection;
     if (discovery.home.identity === null || !keepsIdentities()) return;
-    const clusterIdentity = await connection.lastingIdentity(CALL_TIMEOUT_MS);
+    const clusterIdentity = await connection.lastingIdentity(READ_TIMEOUT_MS);
     if (clusterIdentity === undefined) return;
     const identified = { ...group, clusterIdentity };
-    if (!(await identifyJoined(routes.controller(), state, identified, { ...limits, ...WRITE_DEADLINE }))) return;
+    if (!(await identifyJoined(routes.controller(), state, identified, limits))) return;
     logger.info({ shardGroup: group.name, clusterIdentity }, `the shard map has the identity of group ${group.name}`);
     this.#onChange();
   }
@@ -102,11 +99,8 @@ export class AddressKeeper {
   async #confirm(connection: GroupConnection, state: ShardMapState): Promise<void> {
     const summary = summaryOf(connection);
     if (connection.discovery.listed === null || this.#confirmed.get(connection) === summary) return;
-    const timeoutMs = this.#receiptTimeouts.get(connection) ?? CALL_TIMEOUT_MS;
-    this.#receiptTimeouts.delete(connection);
-    const isLogged = await connection.sendReceipt(state, connection.group.servers, timeoutMs).catch((error) => {
-      if (isTimeout(error)) this.#receiptTimeouts.set(connection, doubled(timeoutMs));
-    });
+    const { servers } = connection.group;
+    const isLogged = await connection.sendReceipt(state, servers, WRITE_DEADLINE.timeoutMs).catch(ignoreExpected);
     if (isLogged) this.#confirmed.set(connection, summary);
     else if (isReachable(connection)) await connection.discovery.until(() => false, RETRY_MS);
     // The members may have changed during the call. The return of a group that is down wakes the keeper by itself.
@@ -120,7 +114,9 @@ export class AddressKeeper {
     if (group.clusterIdentity !== undefined) return [group];
     // An address may lead to another cluster by now, so the members count only if they are this group.
     const controller = this.#options.routes.controller();
-    const report = await controller.admit(group, { ...limits, dryRun: true }).catch(ignoreExpected);
+    const report = await controller
+      .admit(group, { ...limits, timeoutMs: READ_TIMEOUT_MS, dryRun: true })
+      .catch(ignoreExpected);
     return report?.member ? [group] : [];
   }
 
@@ -146,7 +142,7 @@ export class AddressKeeper {
   /** Tells a group that has left that its changes of members need not wait for the map any more. */
   async #release(connection: GroupConnection, state: ShardMapState): Promise<void> {
     try {
-      if (connection.group.clusterIdentity !== undefined) await connection.sendReceipt(state, null, CALL_TIMEOUT_MS);
+      if (connection.group.clusterIdentity !== undefined) await connection.sendReceipt(state, null, READ_TIMEOUT_MS);
     } catch (error) {
       ignoreExpected(error);
     } finally {
@@ -187,14 +183,6 @@ export class AddressKeeper {
     await woken;
     this.#options.clock.clearTimeout(timer);
   }
-}
-
-const doubled = (timeoutMs: number): number => Math.min(2 * timeoutMs, MAX_CALL_TIMEOUT_MS);
-
-/** Returns whether an expected error is a timeout. @throws any unexpected one */
-function isTimeout(error: unknown): boolean {
-  ignoreExpected(error);
-  return (error as KvraftError).code === "TIMEOUT";
 }
 
 const isReachable = ({ discovery }: GroupConnection): boolean => discovery.links.some(({ isUsable }) => isUsable);

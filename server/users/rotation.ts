@@ -30,7 +30,6 @@ const CLOCK_CHECK_MS = 60_000;
 const MAX_NAMED_USERS = 20;
 const RETRY_MS = 200;
 const SHARE_RETRY_MS = 1000;
-const SUBMIT_TIMEOUT_MS = 5000;
 
 export class Rotation {
   readonly #parts: Parts;
@@ -170,8 +169,7 @@ export class Rotation {
     const record = this.#missingRecord();
     if (record === null || group === undefined) return true;
     if (!group.service.isCurrent || !supports(group.service.versions.cluster, "userDetails")) return false;
-    const limits = { timeoutMs: SUBMIT_TIMEOUT_MS, signal };
-    await clients.clientOf(group).submit(retireKeys(record), limits).catch(ignoreExpected);
+    await clients.clientOf(group).submit(retireKeys(record), { signal }).catch(ignoreExpected);
     return false;
   }
 
