@@ -1,4 +1,4 @@
-// Finds a disk or a link that stays slow. A figure is the least of several samples, so a single stall reports nothing.
+// Finds a disk or a link that stays slow. Several samples must be slow, so a single stall reports nothing.
 
 import { getOrMake } from "../../runtime/index.js";
 import type { StorageStats } from "../../storage/index.js";
@@ -6,7 +6,11 @@ import type { Logger } from "../../transport/index.js";
 import type { NodeStatus, Slowness } from "../protocol/status.js";
 
 export const SLOWNESS_CHECK_MS = 1000;
-const SYNC_SAMPLES = 3;
+/** A disk is slow if `SLOW_SYNCS` of its last `SYNC_SAMPLES` sampled syncs were, even with fast ones in between. */
+const SYNC_SAMPLES = 10;
+const SLOW_SYNCS = 3;
+/** A fast sync after this many checks without any sync clears the samples, because the disk may have been repaired. */
+const IDLE_CHECKS = 10;
 const PING_SAMPLES = 5;
 const SLOW_SYNC_MS = 200;
 /**
@@ -30,6 +34,7 @@ export class SlownessWatch {
   readonly #syncCounts: number[] = [];
   readonly #syncs: number[] = [];
   readonly #pings = new Map<number, number[]>();
+  #idleChecks = 0;
 
   constructor(options: SlownessOptions) {
     this.#options = options;
@@ -47,11 +52,16 @@ export class SlownessWatch {
   }
 
   #slowDisk(): Slowness[] {
+    this.#idleChecks++;
     for (const [i, { syncs, lastSyncMs }] of this.#options.storages().entries()) {
-      if (syncs > (this.#syncCounts[i] ?? 0)) addSample(this.#syncs, lastSyncMs, SYNC_SAMPLES);
+      if (syncs > (this.#syncCounts[i] ?? 0)) {
+        if (lastSyncMs < SLOW_SYNC_MS && this.#idleChecks > IDLE_CHECKS) this.#syncs.length = 0;
+        this.#idleChecks = 0;
+        addSample(this.#syncs, lastSyncMs, SYNC_SAMPLES);
+      }
       this.#syncCounts[i] = syncs;
     }
-    return this.#judge(null, this.#syncs, SYNC_SAMPLES, SLOW_SYNC_MS);
+    return this.#judge(null, this.#syncs, SLOW_SYNCS, SLOW_SYNC_MS);
   }
 
   #slowLinks(): Slowness[] {
@@ -65,10 +75,10 @@ export class SlownessWatch {
     });
   }
 
-  /** The limit has hysteresis, so that a figure near it does not fill the log. */
+  /** Reports the time that `needed` samples have reached. Hysteresis keeps a time near the limit from filling the log. */
   #judge(peer: number | null, samples: readonly number[], needed: number, limitMs: number): Slowness[] {
-    const ms = Math.round(Math.min(...samples));
-    return samples.length === needed && ms >= (this.#isKnown(peer) ? 0.8 * limitMs : limitMs) ? [{ peer, ms }] : [];
+    const ms = Math.round(samples.toSorted((a, b) => b - a)[needed - 1] ?? 0);
+    return ms >= (this.#isKnown(peer) ? 0.8 * limitMs : limitMs) ? [{ peer, ms }] : [];
   }
 
   #isKnown(peer: number | null): boolean {
