@@ -24,6 +24,7 @@ import { randomToken, type CopyStore, type StateCopy } from "../../service/inter
 import { ShardMemberAt, type ShardController, type ShardGroup } from "../../shards/internal.js";
 import { RELEASE } from "../config/release.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
+import { hasReason } from "../protocol/reasons.js";
 import { LAST_COPY } from "../protocol/status.js";
 import { BackupError } from "./errors.js";
 import { noSuchStore } from "./etcd-format.js";
@@ -326,7 +327,7 @@ class Download {
         const error = new BackupError(reply.code, reply.message);
         if (!TRANSIENT.includes(reply.code)) throw error;
         if (reply.code === "BUSY") busy = error;
-        if (reply.message.startsWith(LAST_COPY)) lastCopy = error;
+        if (hasReason(reply.message, "lastCopy")) lastCopy = error;
         if (reply.memoryIndex === undefined) memoryIndexes.delete(id);
         else memoryIndexes.set(id, reply.memoryIndex);
         hasNew = true;

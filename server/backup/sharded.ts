@@ -6,7 +6,7 @@
 import { KvraftError, onAbort, type CallOptions } from "../../runtime/index.js";
 import { ifLost, MoveBlockedError, ShardMemberAt, stateOf } from "../../shards/internal.js";
 import type { ShardController, ShardGroup, ShardMapState } from "../../shards/internal.js";
-import { FILES_ARE_GONE } from "../../storage/index.js";
+import { hasReason } from "../protocol/reasons.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
 import { placeOf } from "../protocol/shards.js";
 import { BackupError } from "./errors.js";
@@ -59,7 +59,7 @@ export class PausedStore {
       this.#paused = Promise.resolve();
     }
     for (const { group, report, error } of await this.#controller.reports(this.#state, this.#limits)) {
-      if (error?.includes(FILES_ARE_GONE)) {
+      if (hasReason(error, "filesGone")) {
         this.groups.push({ group, bytes: 0 });
         continue;
       }

@@ -3,7 +3,7 @@
 
 import { KvraftError, poll, type Clock } from "../../runtime/index.js";
 import { allGroups, type GroupStatus, type NodeStatus, type Sample } from "../protocol/status.js";
-import { isSilence } from "../protocol/unavailable.js";
+import { hasReason } from "../protocol/reasons.js";
 
 const STALL_MS = 10_000;
 const STATUS_TIMEOUT_MS = 1000;
@@ -35,7 +35,7 @@ export async function transfer(route: TransferRoute, deadline: number): Promise<
   } catch (error) {
     const hasGivenUp = error instanceof KvraftError && error.code === "TRANSFER_FAILED";
     // A retry of a superseded transfer would undo the newer one.
-    if (!hasGivenUp || error.message.includes("superseded") || !(await takesOverLate(route, deadline))) throw error;
+    if (!hasGivenUp || hasReason(error.message, "superseded") || !(await takesOverLate(route, deadline))) throw error;
   }
 }
 
@@ -52,7 +52,7 @@ async function takesOverLate({ clock, group, request, targets }: TransferRoute, 
     if (roles.includes("leader")) return "done";
     if (roles.includes("candidate")) return undefined;
     if (samples.every(({ status }) => status === null))
-      return samples.some(({ error }) => isSilence(error ?? "")) ? undefined : "failed";
+      return samples.some(({ error }) => hasReason(error, "silent")) ? undefined : "failed";
     if (hasRetried) return "failed";
     // Another attempt would only stall the writes again until the target has stored the entries that it lacked.
     const followers = replicas.filter(({ leader, isCaughtUp }) => leader !== null && isCaughtUp !== false);

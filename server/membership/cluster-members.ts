@@ -13,8 +13,9 @@ import { NotPermittedError, SINCE, supports, VersionError, versionTooLow } from 
 import { nodeSettings, USERS_GROUP, type NodeAddress } from "../config/settings.js";
 import { CATCH_UP_TIMEOUT_MS, checkReadiness } from "../monitoring/readiness.js";
 import type { AdminReply, MemberReply } from "../protocol/admin.js";
+import { hasReason } from "../protocol/reasons.js";
 import { newestLeader, type Sample } from "../protocol/status.js";
-import { isSilence, UnavailableError } from "../protocol/unavailable.js";
+import { UnavailableError } from "../protocol/unavailable.js";
 import { changeOf, desiredOf, memberOf } from "../monitoring/group-views.js";
 import { loneFounderWarnings } from "../monitoring/lone-founders.js";
 import { MemberChangeError, REFUSALS, type MemberRequest } from "./member-change.js";
@@ -59,10 +60,11 @@ const ACCEPT_TIMEOUT_MS = 30_000;
 /** One request covers the leader's pause between operator commands, and its calls to nodes that are down. */
 const REQUEST_TIMEOUT_MS = 10_000;
 const STATUS_TIMEOUT_MS = 1000;
-/** How long a change waits for a silent node before it is refused, and how long a list does. */
+/** How long a change waits for a silent node before it is refused. */
 const STALL_MS = 10_000;
 /** The leader reconnects with backoff, so for this long it may still report a node as down that has restarted. */
 const RECONNECT_MS = 1500;
+/** How long a list waits for a silent node. While no node answers, a longer `timeoutMs` of the caller extends it. */
 const LIST_STALL_MS = 3000;
 const POLL_INTERVAL_MS = 100;
 
@@ -89,12 +91,17 @@ export class ClusterMembers {
     const timeoutMs = Math.min((options.timeoutMs ?? Infinity) / 2, STATUS_TIMEOUT_MS);
     // Each poll of a node that is down takes its whole timeout, so a short call does not wait for nodes that lag.
     const waitMs = (options.timeoutMs ?? Infinity) > 4 * CATCH_UP_TIMEOUT_MS ? CATCH_UP_TIMEOUT_MS : 0;
-    const stallEndsAtMs = clock.now() + Math.min((options.timeoutMs ?? Infinity) - 4 * timeoutMs, LIST_STALL_MS);
+    // The polls end a little before the caller's time does, so that lasting silence gives UNAVAILABLE and its reason.
+    const maxStallMs = options.timeoutMs === undefined ? LIST_STALL_MS : options.timeoutMs - 4 * timeoutMs;
+    const begunAtMs = clock.now();
     const sample = async (): Promise<readonly Sample[]> => {
       for (;;) {
         const samples = await statuses(timeoutMs);
-        if (clock.now() > stallEndsAtMs || !isSilence(errorsOf(samples))) return samples;
+        const hasAnswer = samples.some(({ status }) => status !== null);
+        const stallMs = hasAnswer ? Math.min(maxStallMs, LIST_STALL_MS) : maxStallMs;
+        if (clock.now() - begunAtMs > stallMs || !hasReason(errorsOf(samples), "silent")) return samples;
         await clock.sleep(POLL_INTERVAL_MS);
+        if (options.signal?.aborted === true) return samples;
       }
     };
     const checked = checkReadiness(sample, clock, waitMs);
@@ -205,8 +212,9 @@ export class ClusterMembers {
       const attemptMs = clock.now() - sentAtMs + 2 * STATUS_TIMEOUT_MS;
       call.retriesUntilMs = Math.min(call.retriesUntilMs ?? Infinity, clock.now() + STALL_MS);
       call.refusedAtMs ??= clock.now();
-      const isUnconnected = refusal === "NO_MAJORITY" && reply.message.includes("cannot connect");
-      const mayPass = isSilence(reply.message) || (isUnconnected && sentAtMs < call.refusedAtMs + RECONNECT_MS);
+      const isUnconnected = refusal === "NO_MAJORITY" && hasReason(reply.message, "unconnected");
+      const mayPass =
+        hasReason(reply.message, "silent") || (isUnconnected && sentAtMs < call.refusedAtMs + RECONNECT_MS);
       if (!mayPass || clock.now() + attemptMs > call.retriesUntilMs)
         throw new MemberChangeError(refusal, reply.message);
     }

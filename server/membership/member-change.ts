@@ -10,7 +10,7 @@ import type { Target } from "../protocol/admin.js";
 import type { Capacity } from "../protocol/standing.js";
 import { allGroups, type NodeStatus } from "../protocol/status.js";
 import type { MemoryCapacity } from "../config/state-limits.js";
-import { isSilence } from "../protocol/unavailable.js";
+import { hasReason } from "../protocol/reasons.js";
 import { shortageOf } from "./capacity.js";
 import { startCommandOf } from "./start-command.js";
 
@@ -247,7 +247,7 @@ async function checkMajority(members: readonly DesiredMember[], survey: Survey):
         ? "this change would leave no voter; add another node first"
         : `this change would leave ${living} of ${stage.length} voters alive, which is no majority; ` +
           `first start, replace or remove ${dead.join(", ")}`;
-    const caution = dead.some(isSilence)
+    const caution = dead.some((problem) => hasReason(problem, "silent"))
       ? "; a silent node may be paused, so remove it only if it is gone for good"
       : "";
     throw new MemberChangeError("NO_MAJORITY", what + caution);
