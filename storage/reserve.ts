@@ -22,8 +22,8 @@ export class Reserve {
   readonly disk: Disk;
   /** The size of the file. */
   bytes = 0;
-  /** Returns the bytes that the next snapshots need. The logs leave them that much, even of space that is free. */
-  logFloor: () => number = () => 0;
+  /** Returns the space that an append of `bytes` to the segment at `path` must leave for the next snapshots. */
+  logFloor: (path: string, bytes: number) => number = () => 0;
   /** Returns the size beyond which a snapshot of this node gets nothing from the reserve. */
   maxSnapshotBytes: () => number = () => Infinity;
   /** Called when a write has found no space. */
@@ -159,7 +159,7 @@ export class Reserve {
       (write: DiskFile["write"]): DiskFile["write"] =>
       (bytes, position) => {
         const step = (): Promise<number> => write.call(file, bytes, position);
-        if (isLog) return this.#append(step, bytes.length);
+        if (isLog) return this.#append(step, path, bytes.length);
         if (isOwnSnapshot) count(position);
         const isTooLarge = (): boolean => isOwnSnapshot && position + bytes.length > this.maxSnapshotBytes();
         const writing = this.#withRoom(step, () => (isTooLarge() ? Infinity : 0), bytes.length);
@@ -184,8 +184,8 @@ export class Reserve {
     };
   }
 
-  #append(step: () => Promise<number>, bytes: number): Promise<number> {
-    const floor = (): number => Math.max(0, this.logFloor() - this.#snapshotBytes);
+  #append(step: () => Promise<number>, path: string, bytes: number): Promise<number> {
+    const floor = (): number => Math.max(0, this.logFloor(path, bytes) - this.#snapshotBytes);
     const append = (): Promise<number> => this.#withRoom(step, floor, bytes);
     this.onLogWrite(bytes);
     if (this.bytes >= floor()) return append();

@@ -4,6 +4,10 @@
 // the reserve follows the state in the background. While it is tight, a write is admitted only once the reserve covers it (gate.ts).
 // If the reserve cannot be filled, the node is "freeing": it deletes the files that repairs have kept (kept-files.ts), and replaces
 // its logs with snapshots. If that is not enough, it is "full".
+//
+// For example, a state of 80 MB has a margin of 10 MB, and so a reserve of 100 MB. When the disk fills up, the log may
+// take 20 MB of that. After the first 10 MB the node writes a snapshot into the reserve's space, deletes the old
+// snapshot and the log, and fills the reserve again.
 
 import { ignoreExpected, type Clock, type TimerHandle } from "../../runtime/index.js";
 import type { Reserve } from "../../storage/index.js";
@@ -33,6 +37,8 @@ const GRACE_MS = 3000;
 const HEADROOM_FACTOR = 8;
 /** A write takes space in the log, and again in the reserve. */
 const WRITE_FACTOR = 2;
+/** The record that commits a snapshot is larger than this only if it also carries many later entries. */
+const MAX_COMMIT_RECORD_BYTES = 16 << 10;
 
 export interface KeeperOptions {
   readonly reserve: Reserve;
@@ -75,7 +81,7 @@ export class SpaceKeeper {
   constructor(options: KeeperOptions) {
     this.#options = options;
     const { clock, reserve } = options;
-    reserve.logFloor = () => this.#logFloor();
+    reserve.logFloor = (path, bytes) => (this.#commitsSnapshot(path, bytes) ? 0 : this.#logFloor());
     reserve.maxSnapshotBytes = () => {
       const needed = this.#neededBytes();
       return this.#keepsLargeHistory ? needed + marginOf(needed) / 4 : Infinity;
@@ -302,7 +308,16 @@ export class SpaceKeeper {
     return this.groups.some(({ isBlocked }) => isBlocked);
   }
 
-  /** A snapshot that is being committed has its space already, and needs a few records in the log. */
+  /**
+   * Whether an append is one of the records with which a blocked log commits a snapshot. These may use the space of
+   * other groups' snapshots, because nothing else can free that log.
+   */
+  #commitsSnapshot(path: string, bytes: number): boolean {
+    const files = this.groups.find(({ group, isBlocked }) => isBlocked && group.name === path.split(/[/\\]/).at(-2));
+    return files?.isSaving === true && bytes <= MAX_COMMIT_RECORD_BYTES;
+  }
+
+  /** Returns the space that logs must leave for snapshots. A snapshot that is being committed has its space already. */
   #logFloor(): number {
     if (!this.isTight || this.#hasNoFloor) return 0;
     const needed = this.groups.reduce((sum, group) => sum + (group.isSaving ? 0 : group.neededBytes), 0);
