@@ -57,6 +57,7 @@ export const cutRecorder = Symbol.for("kvraft.key.cutRecorder");
 export const onHealed = Symbol.for("kvraft.key.onHealed");
 export const uncountedBytes = Symbol.for("kvraft.key.uncountedBytes");
 export const readLocally = Symbol.for("kvraft.key.readLocally");
+export const keepsOrder = Symbol.for("kvraft.key.keepsOrder");
 export const isTakingSnapshot = Symbol.for("kvraft.key.isTakingSnapshot");
 export const hurrySnapshots = Symbol.for("kvraft.key.hurrySnapshots");
 export const submitOwn = Symbol.for("kvraft.key.submitOwn");

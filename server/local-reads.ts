@@ -43,7 +43,8 @@ export class LocalReads {
     const { host } = server[HANDLERS];
     // The host may first have to expire the keys that ran out while the store was closed.
     if (host.prepare?.([query])?.catch(ignoreExpected) !== undefined) return undefined;
-    const result = host.answer(query, undefined) as QueryResult;
+    const result = host.answer(query, undefined);
+    if (result instanceof Promise) return undefined;
     // Bytes may belong to the store, which the caller must not change.
     return hasBytes(result) ? (decode(encode(result)) as QueryResult) : result;
   };

@@ -14,7 +14,7 @@ export { Method, type Denial } from "./messages.js";
 export { copyResult, decodeResult, firstResults } from "./results.js";
 export type { CopyStore, StateCopy } from "./server/rebuild.js";
 export { checkMaxRaftState, DEFAULT_MAX_PENDING_BYTES, Rsm } from "./server/rsm.js";
-export type { Host, Permit } from "./server/host.js";
+export { ASK_AGAIN, type Host, type Permit } from "./server/host.js";
 export { DEFAULT_MAX_SESSIONS, REPLICA_OPTIONS } from "./server/options.js";
 export { HANDLERS } from "./server/server.js";
 export type { SharedStep, Step, Write } from "./server/steps.js";

@@ -8,6 +8,7 @@ import type { ClientEnd } from "../../labrpc/internal.js";
 import {
   checkOptions,
   forkRandom,
+  Internal,
   ignoreExpected,
   InvalidArgumentError,
   isCount,
@@ -87,7 +88,7 @@ export class KVClerk implements Clerk {
 
   /** `batchers` and `streams` are shared with other clerks. If they are omitted, the clerk creates its own. */
   constructor(options: ClientOptions, batchers?: BatcherPool, streams?: ClientStreams) {
-    this.#client = new Client({ ...options, sizeOf, gate: VERSION_GATE }, batchers);
+    this.#client = new Client({ ...options, sizeOf, gate: VERSION_GATE, [Internal.keepsOrder]: true }, batchers);
     this.#runtime = { ...options.runtime, random: forkRandom(options.runtime.random, "clerk") };
     this.#leases = new RenewedLeases(options.runtime);
     this.#watches = new Watches(

@@ -9,8 +9,8 @@ import { isTtlLease, type TtlLeases } from "../store/ttl-leases.js";
 import { DeadlineHeap } from "./deadline-heap.js";
 
 export class Deadlines {
-  /** The leases whose expiry has been proposed. */
-  readonly ending = new Set<Int64>();
+  /** The leases whose expiry has been proposed, with their deadlines. */
+  readonly ending = new Map<Int64, number>();
   readonly #heap = new DeadlineHeap();
   readonly #ttls: () => TtlLeases;
   readonly #ttlOrigin: () => number;
@@ -57,9 +57,10 @@ export class Deadlines {
     const take = (lease: Granted): boolean => {
       if (this.ending.has(lease.id)) return true;
       if (keysLeft <= 0) return false;
-      taken.push({ id: lease.id, time: this.get(lease) as number });
+      const time = this.get(lease) as number;
+      taken.push({ id: lease.id, time });
       this.#heap.delete(lease);
-      this.ending.add(lease.id);
+      this.ending.set(lease.id, time);
       keysLeft -= Math.max(1, lease.keyCount);
       return true;
     };

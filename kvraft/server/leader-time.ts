@@ -1,7 +1,16 @@
-// One leader's readings of the lease clock and the TTL clock, and the downtime that it has counted.
+// Converts between one leader's monotonic clock and the store's two replicated clocks.
 //
-// A leader counts downtime when its term begins. From cluster version 4 on it counts again after a suspend of its machine, and when
-// wall clocks that were behind at the beginning have been corrected. At any other time, setting a wall clock changes no TTL.
+// The lease clock runs only while the cluster has a leader, so an outage costs no lock. The TTL clock also counts
+// downtime, so a key expires on time despite an outage. The log holds only readings of both. A new leader continues from
+// the last readings, and adds to the TTL clock the downtime that a majority's wall clocks confirm. It learns that from
+// the last stamp, which is a reading of the TTL clock together with the wall-clock time.
+//
+// For example, the log ends with a lease clock of 40 s, and a stamp of 100 s at 12:00:00. The next leader begins at
+// 12:00:30, so its lease clock starts at 40 s and its TTL clock at 130 s. A key that was put at 90 s with a TTL of 60 s
+// expires 20 s after `startedAt`.
+//
+// From cluster version 4 on, a leader counts downtime again after a suspend of its machine, and when wall clocks that
+// were behind at its start have been corrected. At any other time, setting a wall clock changes no TTL.
 
 import type { WallClocks } from "../../service/internal.js";
 import type { ConfirmedTime, Stamp } from "../stamps.js";
@@ -14,8 +23,12 @@ const BEHIND_MS = 1000;
 export class LeaderTime {
   /** The moment at which this leader had applied all entries of earlier terms, on its monotonic clock. */
   readonly startedAt: number;
-  /** The moment at which it last counted downtime, and the result, if the wall clocks gave one. */
+  /** When this leader last counted downtime, on its monotonic clock. */
   countedAt: number;
+  /**
+   * The result of that count, if the wall clocks gave one: the wall-clock time minus the TTL clock, and the latest
+   * start of a TTL to which the downtime applies.
+   */
   confirmed: ConfirmedTime | undefined;
   readonly #leases: Leases;
   readonly #wallClocks: WallClocks | undefined;
@@ -55,7 +68,7 @@ export class LeaderTime {
     return this.#leaseClockMs + Math.floor(nowMs - this.startedAt);
   }
 
-  /** It rounds up, so that no TTL starts before its write. */
+  /** Reads the TTL clock, rounded up so that no TTL starts before its write. */
   #ttlClockAt(nowMs: number): number {
     return this.#ttlClockMs + Math.floor(nowMs - this.startedAt) + 1;
   }
@@ -91,8 +104,8 @@ export class LeaderTime {
   }
 
   /**
-   * Counts downtime again, right after a poll. A suspend concerns all keys. A correction concerns only those of earlier terms,
-   * because this leader has written the others under the wrong clock.
+   * Counts downtime again. Poll the wall clocks first. A suspend shortens all TTLs. A correction shortens only those of
+   * earlier terms, because this leader has written the others under the wrong clock.
    */
   recount(nowMs: number, wasSuspended: boolean): void {
     if (this.isCorrected(nowMs)) this.#awaitedWallMs = undefined;

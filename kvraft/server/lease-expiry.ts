@@ -37,6 +37,15 @@ export class LeaseExpiry implements LeaseListener {
     return this.#expiry?.lagMs ?? 0;
   }
 
+  /** See `TermExpiry.holdsReads`. */
+  get holdsReads(): boolean {
+    return this.#expiry?.holdsReads === true;
+  }
+
+  isOverdue(lease: Granted): boolean {
+    return this.#expiry?.isOverdue(lease) === true;
+  }
+
   /** Starts or stops expiring leases. Call it whenever this server may have gained or lost leadership. */
   check(): void {
     const term = this.#options.leadingTerm();
@@ -97,8 +106,8 @@ export class LeaseExpiry implements LeaseListener {
   }
 
   /**
-   * Returns null if keep-alives for these leases can be served now. Otherwise it logs their renewal, and resolves when the
-   * caller should check again.
+   * Logs the first renewal of each lease in this term. Returns null if the keep-alives can be served now, and otherwise
+   * resolves when the caller should check again.
    */
   logRenewals(ids: readonly Int64[]): Promise<void> | null {
     const { clusterVersion, leases } = this.#options;

@@ -1,11 +1,24 @@
 // The parts of a server that belong to one store and are not replicated: lease expiry, watch streams, long polls and deferred work.
 // A key/value server has one `StoreHost`, and a shard server one more for each shard that it serves.
+//
+// A query can wait in two places. If `prepare` returns a promise, the whole request waits. If `answer` does, only that
+// query waits, because the client resends it as a long poll. For example, a request gets "config" and "session", whose
+// expiry is stuck on a stalled disk. The reply has the value of "config", and the poll for "session" ends when that key
+// is deleted.
 
 import { Internal, SLICE_WORK, TimeSlicer, turnsOf, workDone, type TimerHandle } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
-import { supports, type Host, type Permit } from "../../service/internal.js";
+import { ASK_AGAIN, supports, type Host, type Permit } from "../../service/internal.js";
 import { hasSmallResult, setsTtl } from "../command-table.js";
-import { ChangesQueryAt, LeaseTtlQueryAt, ListQueryAt, QueryKind, RenewLeaseQueryAt, revisionOf } from "../commands.js";
+import {
+  ChangesQueryAt,
+  EntryQueryAt,
+  LeaseTtlQueryAt,
+  ListQueryAt,
+  QueryKind,
+  RenewLeaseQueryAt,
+  revisionOf,
+} from "../commands.js";
 import type {
   ChangesResult,
   Compacted,
@@ -118,8 +131,10 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   }
 
   answer(query: Query | StreamQuery, caller: Caller | undefined): QueryResult | Promise<QueryResult> {
-    if (typeof query === "string") return this.store.query(query);
+    if (typeof query === "string") return this.#awaitExpiry(query, () => null) ?? this.store.query(query);
     if (isForStream(query)) return this.streams.query(query, caller) as QueryResult | Promise<QueryResult>;
+    if (query[0] === QueryKind.entry && !this.store.isHistorical(query))
+      return this.#awaitExpiry(query[EntryQueryAt.key], (revision) => [revision, null]) ?? this.store.query(query);
     if (query[0] === QueryKind.readIndex && this.log.readIndex) return this.log.readIndex();
     if (query[0] === QueryKind.leaseTtl) return this.#timeToLive(query[LeaseTtlQueryAt.lease]);
     if (query[0] === QueryKind.sizes || query[0] === QueryKind.leases) return this.#survey(query, caller) as never;
@@ -131,6 +146,24 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     if (query[0] === QueryKind.list) return this.#withRecall(withOrder(result as ListResult | Compacted, query));
     if (!isProbe(query)) return result;
     return [...(result as ChangesResult), HAS_STREAMS, ...(supports(version, "ttlCalls") ? [version] : [])] as never;
+  }
+
+  /**
+   * Holds the read of a key whose TTL is overdue, and returns null for any other key. The read takes effect right after
+   * the deletion, so it does not see a write that its client has sent meanwhile. If the watch ends in any other way, as
+   * it does after a few seconds and on a change of leader, the client asks again.
+   */
+  #awaitExpiry(key: string, missingAt: (revision: number) => QueryResult): Promise<QueryResult> | null {
+    if (!this.#expiry.holdsReads) return null;
+    const { encodeKey, items, leases, revision } = this.store.view;
+    const lease = leases.get(items.get(encodeKey(key))?.lease ?? 0);
+    if (lease?.isOwn !== true || !this.#expiry.isOverdue(lease)) return null;
+    const watch = this.store.query([QueryKind.changes, key, revision + 1]) as Promise<ChangesResult | Compacted>;
+    return watch.then(([, changes = []]) => {
+      for (const [changedAt, ...rows] of changes)
+        if (rows.some(([changed, value]) => changed === key && value === undefined)) return missingAt(changedAt);
+      return ASK_AGAIN as never;
+    });
   }
 
   isUrgent(query: Query): boolean {

@@ -9,6 +9,11 @@
 // From version 3 on, a new leader first catches up: it adds the downtime that a majority's wall clocks confirm to the TTL clock
 // (ttl-clock.ts), commits that reading, and expires the keys that are overdue by it. Reads and writes wait until then. From version 4
 // on, it catches up again whenever it finds more downtime (leader-time.ts), and after its process was paused.
+//
+// For example, a key is due at 10 s. The timer fires then and proposes its expiry, which deletes the key one sync later.
+// - If the disks stall, the timer is still on time, so calls go on. From 12 s on, reads of that key wait (`isOverdue`).
+// - If the process is frozen from 9 s to 15 s, the timer is late. The leader then catches up: all calls wait until the
+//   keys that were due by 15 s are gone.
 
 import { ignoreExpected, Internal, type Clock, type TimerHandle } from "../../runtime/index.js";
 import { supports, type WallClocks, type ReadableState } from "../../service/internal.js";
@@ -69,6 +74,8 @@ const MAX_CHECKPOINT_MS = 30_000;
 const CLOCK_CHECK_MS = 1000;
 /** A timer that is later than this shows that the process was frozen, or its event loop blocked. */
 const PAUSE_MS = 1000;
+/** A key can be read for this long after its deadline, so that an ordinary expiry delays no read. */
+const READ_GRACE_MS = 2000;
 
 const maxIdsIn = (maxEntryBytes = Infinity): number => Math.max(1, Math.floor(maxEntryBytes / BYTES_PER_ID));
 
@@ -94,10 +101,10 @@ export class TermExpiry {
   /** When the last pause of this process ended. */
   #resumedAt = -Infinity;
   #isScheduled = false;
-  /** The wait of the calls that need this leader to catch up, once there is one. */
+  /** Set once a call has had to wait for this leader to catch up. */
   #catchingUp: { readonly done: Promise<void>; readonly resolve: () => void } | undefined;
+  /** Whether a checkpoint has committed the latest count of downtime. */
   #hasStamped = false;
-  #overdueBatches = 0;
   #isClosed = false;
   readonly #closing = new AbortController();
   #timer: TimerHandle | undefined;
@@ -115,8 +122,9 @@ export class TermExpiry {
   #checkpointedAt = -Infinity;
   readonly #createdAt: number;
   readonly #removeAlarm: (() => void) | undefined;
+  /** The leases whose renewal is not applied yet, oldest first. Each checkpoint carries the first `#maxRenewals`. */
   readonly #renewals = new Set<Int64>();
-  #renewalWaiters: (() => void)[] = [];
+  readonly #renewalWaiters: (() => void)[] = [];
 
   constructor(options: LeaseExpiryOptions, term: number) {
     this.#options = options;
@@ -276,8 +284,24 @@ export class TermExpiry {
 
   /** How long the earliest lease that still exists is overdue. The time before this leader could expire it does not count. */
   get lagMs(): number {
-    const dueAt = Math.max(Math.min(this.deadlines.next, ...this.#batches), this.#time?.countedAt ?? Infinity);
+    const dueAt = Math.max(this.#earliestDeadline, this.#time?.countedAt ?? Infinity);
     return Math.max(0, this.#options.clock.now() - dueAt);
+  }
+
+  /** Includes the leases whose expiry is in flight. */
+  get #earliestDeadline(): number {
+    return Math.min(this.deadlines.next, ...this.#batches);
+  }
+
+  /** Whether any lease may be overdue. A mass expiry holds no reads, because they could wait for all of it. */
+  get holdsReads(): boolean {
+    return !this.#hasBacklog && this.lagMs > READ_GRACE_MS;
+  }
+
+  /** Whether a lease's deadline is so long past that its key must not be read. */
+  isOverdue(lease: Granted): boolean {
+    const deadline = this.deadlines.ending.get(lease.id) ?? this.deadlines.get(lease) ?? Infinity;
+    return this.#options.clock.now() - deadline > READ_GRACE_MS;
   }
 
   #reportLag(expired = 0): void {
@@ -288,17 +312,22 @@ export class TermExpiry {
   #goOn(): void {
     if (this.#catchingUp !== undefined && this.#isScheduled && !this.#isClosed && !this.isCaughtUp) {
       if (!this.#hasStamped && !this.#isCheckpointing) void this.#checkpoint(this.#options.clock.now());
-      this.isCaughtUp = this.#hasStamped && this.#overdueBatches === 0 && !this.#hasOverdue;
+      this.isCaughtUp = this.#hasStamped && !this.#hasOverdue;
       if (this.isCaughtUp) this.#catchingUp.resolve();
     }
     this.#arm();
   }
 
-  get #hasOverdue(): boolean {
-    if (Math.min(this.deadlines.next, ...this.#batches) <= this.#resumedAt) return true;
-    return this.deadlines.next <= (this.#time?.countedAt ?? -Infinity);
+  /** Catching up must expire the leases that were due by this time: the end of the last pause or downtime. */
+  get #catchUpTo(): number {
+    return Math.max(this.#resumedAt, this.#time?.countedAt ?? -Infinity);
   }
 
+  get #hasOverdue(): boolean {
+    return this.#earliestDeadline <= this.#catchUpTo;
+  }
+
+  /** If an entry is half applied, returns true and calls `resume` once the state is readable. */
   #defers(resume: () => void): boolean {
     const { replica } = this.#options;
     if (replica.isReadable) return false;
@@ -317,21 +346,25 @@ export class TermExpiry {
     this.#arm();
   }
 
-  renew(leases: readonly Granted[]): Promise<void> {
-    return new Promise((resolve) => {
-      this.#renewalWaiters.push(resolve);
-      for (const lease of leases) {
-        this.#renewals.add(lease.id);
-        this.restart(lease);
-      }
-    });
+  /**
+   * Logs renewals. Returns null if their keep-alives need not wait for that: the checkpoint in flight takes no time from
+   * these leases, and the next one renews them. Otherwise it resolves when the caller should check again.
+   */
+  renew(leases: readonly Granted[]): Promise<void> | null {
+    for (const lease of leases) {
+      this.#renewals.add(lease.id);
+      this.restart(lease);
+    }
+    const keepFullTtl = leases.every((lease) => this.#options.leases().keepsFullTtl(lease, this.term));
+    if (keepFullTtl && this.#renewals.size <= this.#maxRenewals) return null;
+    return new Promise((resolve) => this.#renewalWaiters.push(resolve));
   }
 
   close(): void {
     this.#isClosed = true;
     this.#closing.abort();
     this.#reportLag();
-    for (const id of this.deadlines.ending) this.deadlines.release(id);
+    for (const id of this.deadlines.ending.keys()) this.deadlines.release(id);
     this.#removeAlarm?.();
     if (this.#timer !== undefined) this.#options.clock.clearTimeout(this.#timer);
     for (const resolve of this.#renewalWaiters.splice(0)) resolve();
@@ -342,6 +375,10 @@ export class TermExpiry {
     return maxIdsIn(this.#options.maxEntryBytes);
   }
 
+  get #maxRenewals(): number {
+    return Math.min(MAX_RENEWALS, this.#maxIds);
+  }
+
   get #batchAt(): number {
     return this.#batches.length < MAX_BATCHES_IN_FLIGHT ? Math.max(this.deadlines.next, this.#nextBatchAt) : Infinity;
   }
@@ -349,7 +386,7 @@ export class TermExpiry {
   #checkpointAt(nowMs: number): number {
     const leases = this.#options.leases();
     if (this.#time === null || this.#isCheckpointing) return Infinity;
-    if (this.#renewalWaiters.length > 0 || this.#renewals.size > 0) return nowMs;
+    if (this.#renewals.size > 0) return nowMs;
     if (leases.size === 0) return Infinity;
     // Cluster version 1 has no lease clock checkpoints. Keep the timer running anyway, to notice an upgrade during this term.
     if (!supports(this.#options.clusterVersion(), "leaseClock"))
@@ -409,30 +446,28 @@ export class TermExpiry {
   async #expire(nowMs: number): Promise<void> {
     const { clusterVersion } = this.#options;
     const isBatched = supports(clusterVersion(), "leaseClock");
-    const isOverdue = this.deadlines.next <= (this.#time?.countedAt ?? -Infinity);
     const dueAt = this.deadlines.next;
     const maxKeys = isBatched ? this.#batchKeys : V1_BATCH_KEYS;
     const ids = this.deadlines.takeDue(nowMs, Math.min(maxKeys, this.#maxIds));
     this.#hasBacklog = this.deadlines.next <= nowMs;
     if (ids.length === 0) return this.#goOn();
     this.#batches.push(dueAt);
-    if (isOverdue) this.#overdueBatches++;
     // Fake time would never reach the end of a pause.
     this.#nextBatchAt = nowMs + (this.#options.clock[Internal.fake]?.isInUse === true ? 0 : BATCH_PAUSE_MS);
     const ops = isBatched
       ? [[OpKind.expire, this.term, ids] as const]
       : ids.map((id) => [OpKind.revoke, id as number] as const);
     const applied = await Promise.all(ops.map((op) => this.#propose(op).then(() => true, ignoreExpected)));
-    this.#endBatch(ids, isBatched && applied[0] === true, isOverdue);
+    this.#endBatch(ids, isBatched && applied[0] === true, dueAt);
   }
 
-  #endBatch(ids: readonly Int64[], wasApplied: boolean, isOverdue: boolean): void {
+  #endBatch(ids: readonly Int64[], wasApplied: boolean, dueAt: number): void {
     const { clock, leases, throttle } = this.#options;
-    if (this.#isClosed || this.#defers(() => this.#endBatch(ids, wasApplied, isOverdue))) return;
-    const isFromBeforePause = (this.#batches.shift() as number) <= this.#resumedAt;
-    if (isOverdue) this.#overdueBatches--;
+    if (this.#isClosed || this.#defers(() => this.#endBatch(ids, wasApplied, dueAt))) return;
+    this.#batches.splice(this.#batches.indexOf(dueAt), 1);
     let expired = ids.length;
     for (const id of ids) {
+      const deadline = this.deadlines.ending.get(id) as number;
       this.deadlines.release(id);
       const left = leases().get(id);
       if (left === undefined) continue;
@@ -441,8 +476,7 @@ export class TermExpiry {
       // example during a leadership transfer, and is retried.
       if (wasApplied) this.restart(left);
       else {
-        // An overdue lease must still count as such, so the pause before the retry cannot come from its deadline.
-        this.deadlines.set(left, isOverdue || isFromBeforePause ? -Infinity : clock.now());
+        this.deadlines.set(left, deadline);
         this.#nextBatchAt = clock.now() + RETRY_MS;
       }
     }
@@ -456,28 +490,21 @@ export class TermExpiry {
     this.#checkpointedAt = nowMs;
     const time = this.#time;
     if (time === null || !supports(clusterVersion(), "leaseClock")) return;
-    const renewed = [...this.#renewals].slice(0, Math.min(MAX_RENEWALS, this.#maxIds));
-    for (const id of renewed) this.#renewals.delete(id);
-    const waiters = this.#renewalWaiters;
-    this.#renewalWaiters = [];
+    const renewed = [...this.#renewals].slice(0, this.#maxRenewals);
     this.#isCheckpointing = true;
     const op: LeaderOp = [OpKind.checkpoint, this.term, time.leaseClockAt(nowMs), renewed];
     const stamp = this.#checkpointStamp(time);
     const { confirmed } = time;
-    await this.#propose(stamp === undefined ? op : withStamp(op, stamp)).then(
-      () => void (this.#hasStamped ||= stamp !== undefined && confirmed === time.confirmed),
-      (error: unknown) => {
-        ignoreExpected(error);
-        // No client asks again for a TTL that has lost its clock, and its deadline is far too late until it is renewed.
-        for (const id of renewed) {
-          const lease = this.#options.leases().ttls.get(id);
-          if (lease !== undefined && time.hasLostClock(lease)) this.#renewals.add(id);
-        }
-        return this.#isClosed ? undefined : clock.sleep(RETRY_MS);
-      },
-    );
+    try {
+      await this.#propose(stamp === undefined ? op : withStamp(op, stamp));
+      this.#hasStamped ||= stamp !== undefined && confirmed === time.confirmed;
+      for (const id of renewed) this.#renewals.delete(id);
+    } catch (error) {
+      ignoreExpected(error);
+      if (!this.#isClosed) await clock.sleep(RETRY_MS);
+    }
     this.#isCheckpointing = false;
-    for (const resolve of waiters) resolve();
+    for (const resolve of this.#renewalWaiters.splice(0)) resolve();
     this.#goOn();
   }
 }

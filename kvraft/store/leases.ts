@@ -8,6 +8,10 @@
 // Keep-alives are not logged. A lease that its owner renews is therefore in an epoch that stays open until the next leader's first
 // checkpoint. Only the first keep-alive under each leader goes through the log, to move the lease into that leader's open epoch.
 //
+// For example, a lock has a TTL of 10 s, and its holder dies with the leader. The next leader's first checkpoint closes
+// the lock's epoch, and its second starts that epoch at 61 s. If this leader's last checkpoint says 65 s, a third
+// leader gives the lock 6 s.
+//
 // From cluster version 3 on, the lease of a key with a TTL counts by another clock, which includes downtime (ttl-clock.ts). Those
 // leases are packed into pages (ttl-leases.ts), and all others are objects.
 
@@ -334,6 +338,12 @@ export class Leases {
   /** Whether a leader of this term may serve a keep-alive without an entry in the log. */
   isRenewing(lease: Granted, term: number): boolean {
     return lease.epoch === this.#renewing && this.term === term;
+  }
+
+  /** @internal Whether the next leader would give a lease its full TTL, even after one more checkpoint of this term. */
+  keepsFullTtl({ epoch }: Granted, term: number): boolean {
+    // Until this term has a checkpoint, Paxos may still choose one of an earlier leader, which starts closing epochs.
+    return epoch === this.#renewing || (epoch.startMs === Pending.closing && this.term === term);
   }
 
   checkpoint(term: number, clockMs: number, renewed: readonly Int64[]): void {

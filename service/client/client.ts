@@ -44,6 +44,8 @@ export interface ClientOptions extends BatcherPoolOptions {
   readonly onClosed?: () => void;
   /** @internal Answers a query from a replica in this process, or returns undefined if it must be sent. */
   readonly [Internal.readLocally]?: (query: never) => unknown;
+  /** @internal Whether a query that the server holds still comes before later commands on its key. */
+  readonly [Internal.keepsOrder]?: boolean;
 }
 
 export const DISPOSE_TIMEOUT_MS = 1000;
@@ -95,6 +97,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   readonly #sizeOf: ClientOptions["sizeOf"];
   readonly #onClosed: ClientOptions["onClosed"];
   readonly #readLocally: ClientOptions[typeof Internal.readLocally];
+  readonly #keepsOrder: boolean;
   readonly #pool: BatcherPool;
   /** The batcher pool, for subclasses. */
   protected readonly lanes: BatcherPool;
@@ -130,6 +133,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     this.#sizeOf = options.sizeOf;
     this.#onClosed = options.onClosed;
     this.#readLocally = options[Internal.readLocally];
+    this.#keepsOrder = options[Internal.keepsOrder] === true;
     this.#pool = this.lanes = pool ?? new BatcherPool(options, 1);
     this.#ownsPool = pool === undefined;
   }
@@ -385,8 +389,10 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
       // A finished call needs no resending, and no longer blocks other calls on its key.
       if (call.isOver) return;
       // A query resent as a long poll may be waiting for this client's later command on its key, so it must not block that command.
-      this.#sendAll(this.#order.leave(call));
-      call.key = undefined;
+      if (!this.#keepsOrder) {
+        this.#sendAll(this.#order.leave(call));
+        call.key = undefined;
+      }
       call.carrier = this.#pool[Internal.router] ?? this.#pool.forLongPoll();
       call.carrier.add(call);
     },

@@ -5,6 +5,9 @@ import type { Denial } from "../messages.js";
 /** A throttled request calls this when it has its reply. */
 export type Permit = () => void;
 
+/** A waiting query may resolve to this in place of a result. The client then sends the query again. */
+export const ASK_AGAIN = Symbol("ask again");
+
 /** The part of a service that runs on the leader and is not replicated. The default host only queries the state machine. */
 export interface Host<C, Q, A> {
   /** Returns the commands or queries of a request that the service takes from no caller, or null if there are none. */

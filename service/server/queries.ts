@@ -2,7 +2,7 @@ import { MICROTASK, SLICE_WORK, workDone, type Runtime } from "../../runtime/ind
 import type { Field } from "../../storage/index.js";
 import { copyResult, firstResults } from "../results.js";
 import { Status, type Reply } from "../messages.js";
-import type { Host } from "./host.js";
+import { ASK_AGAIN, type Host } from "./host.js";
 import type { Read } from "./steps.js";
 import { QUERY_WORK, QuerySlices, REPLY_WORK, workOf } from "./query-slices.js";
 
@@ -122,12 +122,12 @@ export class QueryHandler<Q, A> {
     this.#slices.charge(workDone() - before);
     if (!(result instanceof Promise)) return this.#send(this.#replyOne(result), workOf(result));
     (caller?.onParked ?? caller?.onRest)?.call(caller);
-    // The caller may lose its permissions while a long poll waits.
-    return result.then((late) =>
-      this.#leader.host.isRecall?.(late) === true
-        ? this.#replyAfterWriters(late)
-        : this.#leader.whenReadable(() => this.#leader.authorize(read) ?? this.#replyAfterWriters(late)),
-    );
+    return result.then((late): Reply | Promise<Reply> => {
+      if (late === ASK_AGAIN) return [Status.retry, this.#leader.id];
+      if (this.#leader.host.isRecall?.(late) === true) return this.#replyAfterWriters(late);
+      // The caller may lose its permissions while a long poll waits.
+      return this.#leader.whenReadable(() => this.#leader.authorize(read) ?? this.#replyAfterWriters(late));
+    });
   }
 
   /**

@@ -2,6 +2,7 @@
 // writes are enough to outrun it.
 import { describe, expect, test } from "vitest";
 
+import { NotLeaderError } from "../../consensus/index.js";
 import { isCommandFor, servesLock, ttlsIn } from "../../kvraft/command-table.js";
 import { KvStore, makeClerk, OpKind, startKVServer, type WriteOp } from "../../kvraft/index.js";
 import { LeaseExpiry } from "../../kvraft/server/lease-expiry.js";
@@ -123,6 +124,40 @@ test(
       }
       await clock.sleep(TTL_MS + 2 * TRIP_MS);
       expect([Math.max(...sizes), store.leases.size, expiry.lagMs]).toEqual([3000, 0, 0]);
+    }),
+);
+
+test.each([0, 1, 2, 3])(
+  "a keep-alive on a slow log holds for the next leader, also if checkpoint %i is refused",
+  (refused) =>
+    simulate({ seed: SEED }, async ({ clock }) => {
+      const store = new KvStore();
+      const { leases } = store;
+      const context = { rules: 4, limits: NO_LIMITS };
+      const ttlMs = 60_000;
+      const keptAt = new Map<number, number>();
+      const shortened: number[] = [];
+      let checkpoints = 0;
+      const propose = async (op) => {
+        await clock.sleep(1000);
+        if (checkpoints++ === refused) throw new NotLeaderError(null);
+        store.apply(op, context);
+        for (const id of keptAt.keys())
+          if (leases.remainingMs(leases.get(id)!, leases.clockMs) < ttlMs) shortened.push(id);
+      };
+      const state = { leadingTerm: () => 1, clusterVersion: () => 4, readBarrier: async () => {} };
+      // A checkpoint has room for three renewals.
+      const log = { ...state, propose, maxEntryBytes: 36, replica: { isReadable: true } };
+      const expiry = (leases.listener = new LeaseExpiry({ clock, leases: () => leases, ...log }));
+      const holders = Array.from({ length: 20 }, async (_, i) => {
+        const id = i + 1;
+        store.apply([OpKind.grant, id, ttlMs], context);
+        await clock.sleep(200 * id);
+        for (let wait = expiry.logRenewals([id]); wait !== null; wait = expiry.logRenewals([id])) await wait;
+        keptAt.set(id, clock.now());
+      });
+      await Promise.all(holders);
+      expect([keptAt.get(1), shortened]).toEqual([200, []]);
     }),
 );
 

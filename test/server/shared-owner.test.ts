@@ -7,7 +7,7 @@ import { LocalReads } from "../../server/local-reads.js";
 import { withDirectReads } from "../../server/shared/direct-reads.js";
 import { withExitWindows } from "../../server/shared/exit-window.js";
 import { hasAppliedAll } from "../../server/shared/owner.js";
-import { Status } from "../../service/internal.js";
+import { HANDLERS, Status } from "../../service/internal.js";
 import { simulate } from "../../sim/internal.js";
 import { SEED } from "../harness/runner/depth.js";
 import { withNodes } from "../harness/sim/node-story.js";
@@ -39,6 +39,33 @@ test.each(ENGINE_NAMES)("the disk of a new owner counts as idle before its first
     },
     { nodes: 1, settings: { engine } },
   ),
+);
+
+test.each(ENGINE_NAMES)(
+  "a guest's read of an overdue key waits alone, and misses a put behind the expiry (%s)",
+  (engine) =>
+    withNodes(
+      async (cluster) => {
+        const { clock } = cluster.runtime;
+        const node = await cluster.start(1);
+        await node.clerk.put("k", "v");
+        await node.clerk.put("brief", "v", { ttlMs: 1000 });
+        const group = node.groupOf("kv");
+        const runtime = { ...cluster.runtime, atTurnEnd: (run) => void clock.setTimeout(run, 0) };
+        const services = withDirectReads(usual, new LocalReads(group, runtime, () => true), 1);
+        const ask = services.accept(`kv/${KV_SERVICE}.Ask`) as Handler;
+        void ask([["k"], false]);
+        cluster.machine(1).timing.hungUntil = clock.now() + 5000;
+        await clock.sleep(4000);
+        expect(ask([["k", "brief"], false])).toEqual([Status.ok, 1, [["v", 1]]]);
+        expect(ask([["brief"], true])).toBe("the usual way");
+        // A clerk of release 0.6.0 sends its next write while its read waits.
+        const held = group.kv[HANDLERS].host.answer("brief");
+        await node.clerk.put("brief", "later");
+        expect(await held).toBeNull();
+      },
+      { nodes: 1, settings: { engine } },
+    ),
 );
 
 test("a guest's read is answered at once, if it is well-formed and the owner may read directly", () =>
