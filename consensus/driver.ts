@@ -38,7 +38,7 @@ import { checkLogOptions } from "./options.js";
 import { ReadCalls } from "./read-calls.js";
 import { removalPoll } from "./removal.js";
 import { blobOf, checkSnapshotIndex, collect } from "./snapshot-input.js";
-import { TransferCalls } from "./transfer-calls.js";
+import { TransferCalls, wishOf } from "./transfer-calls.js";
 import type { Storage } from "../storage/index.js";
 import type { ApplyMessages, Lag, ReplicatedLog, ReplicaStatus } from "./types.js";
 
@@ -72,6 +72,8 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   #isKilled = false;
   readonly #lag = new LagTracker();
   readonly #reads: ReadCalls;
+  /** @internal */
+  [Internal.preferredLeaders]: readonly number[] = [];
   readonly #transfers: TransferCalls;
   readonly #members: MemberCalls;
   readonly #removeReporter: (() => void) | undefined;
@@ -259,8 +261,12 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     if (this.#isKilled || !this.#core.state.isLeader()) calls.reject(id, this.#notLeader());
     else if (target === this.id) calls.resolve(id, undefined);
     else {
+      const wish = { ...wishOf(options), preferred: this[Internal.preferredLeaders] };
+      const { keepsWaiting } = wish;
+      // A caller that has aborted or timed out waits no longer.
+      if (keepsWaiting !== undefined) wish.keepsWaiting = () => calls.has(id) && keepsWaiting();
       calls.begin(id, () => {
-        if (!this.#core.transfer(this.#now(), target)) return false;
+        if (!this.#core.transfer(this.#now(), target, wish)) return false;
         this.#loop.run();
         return true;
       });

@@ -9,3 +9,4 @@ export { hasReached, Reconciler } from "./reconciler.js";
 export type { DesiredMember, DesiredMembers, MemberStep } from "./reconciler.js";
 export * from "./core/index.js";
 export { Persister, type Storage, type StorageWrite, type StoredState } from "../storage/index.js";
+export { withWish } from "./transfer-calls.js";

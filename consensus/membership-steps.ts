@@ -17,7 +17,7 @@ export interface DesiredMembers extends MemberList {
 /** A leader's view of its followers. */
 export interface LeaderView {
   readonly leader: number;
-  readonly followers: readonly Pick<FollowerStatus, "id" | "active" | "matchIndex">[];
+  readonly followers: readonly Pick<FollowerStatus, "id" | "active" | "matchIndex" | "slowStoreMs">[];
   /** A committed index at or after the last change of members. */
   readonly lastChangeIndex: number;
   /** The commit index of one election timeout ago. A learner that has stored this much is caught up. */
@@ -89,9 +89,10 @@ export function nextStep(members: MemberList, desired: DesiredMembers, view: Lea
   const removable = unwanted.filter((member) => hasLivingMajority(without(member, present, desired), view));
   const follower = removable.find(({ id }) => id !== view.leader);
   if (follower !== undefined) return change(without(follower, present, desired));
+  const slowMsOf = ({ id }: Member): number => view.followers.find((each) => each.id === id)?.slowStoreMs ?? 0;
   const [successor] = present
     .filter((member) => member.isVoter && !unwanted.includes(member) && isLiving(member, view))
-    .sort((a, b) => storedBy(b.id, view) - storedBy(a.id, view));
+    .sort((a, b) => slowMsOf(a) - slowMsOf(b) || storedBy(b.id, view) - storedBy(a.id, view));
   if (removable.length > 0 && successor !== undefined) return { type: "transfer", to: successor.id };
   return { type: "wait", reason: "majority" };
 }

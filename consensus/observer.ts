@@ -9,6 +9,7 @@ import type {
   ReplicaState,
   RequestMessage,
   ServerStatus,
+  TransferWish,
 } from "./core/index.js";
 
 /** An input to a core: an event, or a call from the service. */
@@ -134,8 +135,8 @@ export class ObservedCore<Q extends RequestMessage, A extends Message, S extends
     this.#core.withholdSnapshots?.(index);
   }
 
-  transfer(now: number, target?: number): boolean {
-    return this.#observe({ type: "transfer", target }, () => this.#core.transfer(now, target));
+  transfer(now: number, target?: number, wish?: TransferWish): boolean {
+    return this.#observe({ type: "transfer", target }, () => this.#core.transfer(now, target, wish));
   }
 
   stepDown(now: number): void {

@@ -112,7 +112,7 @@ export class Reconciler {
         onStep?.(step);
         await (step.type === "change" ? log.changeMembers(step.members) : log.transferLeadership(step.to));
       } catch (error) {
-        // A leader accepts no writes during a transfer, so failed transfers must not follow each other closely.
+        // A transfer may stop the writes for a while, so failed transfers must not follow each other closely.
         if (!(error instanceof NotLeaderError)) delayMs = this.#timeoutMs;
         if (!TRANSIENT_ERRORS.some((kind) => error instanceof kind)) onError?.(error as Error);
       }

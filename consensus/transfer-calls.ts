@@ -1,6 +1,18 @@
-import type { Clock } from "../runtime/index.js";
+import type { CallOptions, Clock } from "../runtime/index.js";
+import type { TransferWish } from "./core/index.js";
 import { TransferError } from "./errors.js";
 import { Pending } from "./pending.js";
+
+const WISH = Symbol("transfer wish");
+
+/** Returns options for `transferLeadership` that carry a wish. A user's own engine ignores the wish. */
+export function withWish(wish: TransferWish, options?: CallOptions): CallOptions {
+  return Object.assign({ [WISH]: wish }, options);
+}
+
+export function wishOf(options: CallOptions & { readonly [WISH]?: TransferWish }): TransferWish {
+  return options[WISH] ?? {};
+}
 
 /** Pending transferLeadership calls. Only one transfer runs at a time, and a new one supersedes the old. */
 export class TransferCalls extends Pending<void> {
@@ -22,6 +34,7 @@ export class TransferCalls extends Pending<void> {
       this.#waiting = replaced;
       return this.reject(id, error as Error);
     }
+    // Keep the word "superseded": without it, a client of release 0.6.0 would retry.
     for (const old of replaced) this.reject(old, new TransferError("the transfer was superseded by a newer one"));
     this.#waiting = [id];
   }

@@ -90,11 +90,13 @@ export interface ReplicatedLog {
    */
   announceCommits?(durationMs: number): void;
   /**
-   * Transfers leadership to `target` (dissertation §3.10), by default the voter with the longest log. Resolves when this
-   * server has stepped down for it.
+   * Transfers leadership to `target` (dissertation §3.10), by default the healthy voter with the longest log. Resolves
+   * when this server has stepped down for it.
    * @throws NotLeaderError; TransferError if the target did not take over within an election timeout.
    */
   transferLeadership(target?: number, options?: CallOptions): Promise<void>;
+  /** @internal The servers that this one prefers as its successor. */
+  [Internal.preferredLeaders]?: readonly number[];
   /** Steps down immediately and does not campaign for an election timeout. Does nothing on a follower. */
   stepDown(): void;
 

@@ -27,6 +27,7 @@ export {
   type MemberList,
   type MembersView,
   type ReplicatedLog,
+  type TransferWish,
   type ReplicaConfig as RaftConfig,
   type ReplicaStatus as RaftStatus,
   type Role,

@@ -82,3 +82,4 @@ export const newCommands = Symbol.for("kvraft.key.newCommands");
 export const hasUnread = Symbol.for("kvraft.key.hasUnread");
 export const refuseSimulated = Symbol.for("kvraft.key.refuseSimulated");
 export const exit = Symbol.for("kvraft.key.exit");
+export const preferredLeaders = Symbol.for("kvraft.key.preferredLeaders");

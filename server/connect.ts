@@ -30,7 +30,6 @@ import { CLIENT_OPTIONS, optionsForGroup, runningJobsIn, withFoundCluster } from
 import type { ClientOptions, ClientSettings, SeedOptions } from "./client/options.js";
 import { Router } from "./client/router.js";
 import { leaderAmong } from "./client/leader-round.js";
-import { transfer, type TransferRoute } from "./client/transfer.js";
 import { verify, type Verification, type VerifyOptions, type VerifyRoute } from "./client/verification.js";
 import { addressText, nodeOf } from "./config/address-text.js";
 import { resolveCluster } from "./config/config.js";
@@ -271,8 +270,8 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
-   * Transfers leadership of the group to node `target`, by default to the node with the longest log. Resolves to the id of the
-   * new leader.
+   * Transfers leadership of the group to node `target`, by default to a healthy node, and a preferred one if possible.
+   * Resolves to the id of the new leader.
    * @throws RequestRefusedError with the leader's code; UnavailableError; TimeoutError
    */
   async transferLeadership(target?: number, options: { timeoutMs?: number } = {}): Promise<number> {
@@ -282,17 +281,20 @@ export class KvClient implements AsyncDisposable {
     const { id: before, preferredLeaders = [] } = await this.#leader(deadline, null);
     // A leader with a preference must hear of the request, or it would hand over all the same.
     if (target === before && preferredLeaders.length === 0) return before;
-    const request: TransferRoute["request"] = async (retry) => {
-      const args = [this.#group, target ?? null, ...(retry === undefined ? [] : [retry.ageMs])];
-      const reply = await this.#call(retry?.leader ?? before, "Transfer", args, deadline - clock.now());
-      // Any user may ask for the leader that the group already has.
-      if (!reply.ok && reply.code === "NOT_PERMITTED" && target === before) return;
-      accepted(reply);
+    const ask = (leader: number, ageMs: number | null): Promise<AdminReply> => {
+      const leftMs = deadline - clock.now();
+      return this.#call(leader, "Transfer", [this.#group, target ?? null, ageMs, leftMs], leftMs);
     };
-    const isTarget = ({ id }: NodeAddress): boolean => (target === undefined ? id !== before : id === target);
-    const targets: TransferRoute["targets"] = (ms) => this.#statusOf(this.#discovery.members.filter(isTarget), ms);
-    await transfer({ clock, group: this.#group, request, targets }, deadline);
-    return target === before ? before : (await this.#leader(deadline, before)).id;
+    const reply = await ask(before, null);
+    // Any user may ask for the leader that the group already has.
+    if (target === before && (reply.ok || reply.code === "NOT_PERMITTED")) return before;
+    accepted(reply);
+    const gaveWayAt = clock.now();
+    const { id: elected } = await this.#leader(deadline, null);
+    if (target === undefined ? elected !== before : elected === target) return elected;
+    // A target that stalls while it syncs its vote misses writes, and loses its election. Ask the winner once more.
+    accepted(await ask(elected, clock.now() - gaveWayAt));
+    return (await this.#leader(deadline, elected)).id;
   }
 
   /** Makes a node take a snapshot of the group immediately. @throws RequestRefusedError, UnavailableError */

@@ -113,30 +113,17 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
   }
 
   /**
-   * Transfers leadership of a group to node `target`, by default to the node with the longest log. It waits up to
-   * 10 s for a target that is stalled, or until `timeoutMs` if that is less.
+   * Transfers leadership of a group to node `target`, by default to a healthy node, and a preferred one if possible. It
+   * waits up to 10 s for a target that is stalled, or until shortly before `timeoutMs` if that is less.
    * @throws NotLeaderError if this node is not the leader; TransferError if the target did not take over in time.
    */
   async transferLeadership(group: string, target?: number, options: CallOptions = {}): Promise<void> {
     checkOptions("transferLeadership", options, CALL_OPTIONS);
-    const deadlineMs = this.#parts.runtime.clock.now() + (options.timeoutMs ?? Infinity);
-    await this.#transfer({ group, target, options, deadlineMs });
+    await transferFrom(this.#parts, { group, target, options, leftMs: options.timeoutMs ?? Infinity });
   }
 
-  /** @internal For `KvClient.transferLeadership`, which waits for a stalled target itself. */
-  transferOnce(group: string, target?: number, ageMs?: number): Promise<void> {
-    return this.#transfer({ group, target, options: {}, deadlineMs: -Infinity, ageMs });
-  }
-
-  async #transfer(request: NodeTransfer): Promise<void> {
-    const { group, target } = request;
-    const { raft } = this.#parts.group(group);
-    const ids = raft.members().latest.members.flatMap(({ id, isVoter }) => (isVoter ? id : []));
-    if (target !== undefined && !ids.includes(target)) {
-      const isLearner = raft.members().latest.members.some(({ id }) => id === target);
-      const what = isLearner ? `node ${target} is a learner; the voters` : `there is no node ${target}; known`;
-      throw new InvalidArgumentError(`${what} are ${ids.join(", ")}`);
-    }
+  /** @internal Serves a client's request for a transfer. */
+  async transferOnce(request: NodeTransfer): Promise<void> {
     await transferFrom(this.#parts, request);
   }
 

@@ -8,6 +8,7 @@ import { ResidentWindow } from "./paged-entries.js";
 import type { Protocol } from "./protocol.js";
 import type { ServerState } from "./server-state.js";
 import { statusOf } from "./status.js";
+import { pickSuccessor, Transfer } from "./transfer.js";
 import {
   EntryType,
   type LeaderCommit,
@@ -17,12 +18,10 @@ import {
   type ReplicaEvent,
   type RequestMessage,
   type ServerStatus,
+  type TransferWish,
 } from "./types.js";
 
 const NO_DATA = new Uint8Array(0);
-const TRANSFER_SYNCS = 3;
-/** A leader takes no writes during a transfer, so it allows a slow target at most this much more time. */
-const MAX_TRANSFER_DELAY_MS = 10_000;
 
 /**
  * The deterministic step function that Raft and Multi-Paxos share.
@@ -31,6 +30,10 @@ const MAX_TRANSFER_DELAY_MS = 10_000;
  * event has made possible: count votes, confirm reads, continue a transfer and persist the hard state. This class also owns
  * the timers and the extensions that do not depend on the protocol: retries, check-quorum, ReadIndex, leases and leadership
  * transfer. Section numbers refer to the Raft paper, unless they name Ongaro's dissertation.
+ *
+ * Example: on a leader, `propose` appends an entry and queues a `persist` effect, and `flush` queues a `send` for each
+ * follower. The driver feeds the results back as `persisted` and `reply` events. The step that completes a majority
+ * queues a `commit` effect.
  */
 export class ServerCore<
   Q extends RequestMessage,
@@ -105,7 +108,7 @@ export class ServerCore<
     if (state.role === "candidate" || state.role === "precandidate") this.#continueElection();
     if (state.isLeader()) {
       // The target of a leadership transfer may have just caught up. Once told to take over, it is reminded only at heartbeats.
-      if (state.transferTarget !== null && !state.leaseForfeited) this.#continueTransfer();
+      if (state.transfer?.hasToldTarget === false) this.#continueTransfer();
       confirmReads(state);
       // With synchronous storage, flushing here would send every proposal separately. The driver flushes once per tick.
       const isOwnWrite = event.type === "persisted" && !state.reads.hasWaiting;
@@ -125,7 +128,7 @@ export class ServerCore<
   #tick(): void {
     const { state } = this;
     if (state.isLeader()) {
-      if (state.now >= state.transferDeadline) state.endTransfer(false);
+      state.transfer?.tick();
       if (state.now >= state.nextBatchAt) this.#sendBatches();
       if (state.now < state.heartbeatAt) return;
       if (state.config.checkQuorum && !this.#hasQuorumContact()) return state.becomeFollower(state.term, null);
@@ -176,7 +179,7 @@ export class ServerCore<
 
   propose(now: number, commands: readonly Uint8Array[]): number {
     const state = this.#at(now);
-    return state.isLeader() && state.transferTarget === null ? this.#append(EntryType.command, commands) : 0;
+    return state.isLeader() && !state.transfer?.isHandingOver ? this.#append(EntryType.command, commands) : 0;
   }
 
   changeMembers(now: number, next: MemberList): boolean {
@@ -223,6 +226,7 @@ export class ServerCore<
       follower.lastRoundTripMs = state.now - oldestSentAt;
       follower.minRoundTripMs = Math.min(follower.minRoundTripMs, follower.lastRoundTripMs);
     }
+    state.transfer?.checkProgress(follower);
     if ((state.config.followerBatchMs ?? 0) === 0) return;
     if (!hasStored && follower.readContext === confirmed) return;
     // After a ReadIndex reply, batch only reads for this follower: the one that replied first may be the slowest to store entries.
@@ -296,7 +300,9 @@ export class ServerCore<
 
   /** Check-quorum (dissertation §6.2). A leader without a majority must not keep clients waiting or block elections. */
   #hasQuorumContact(): boolean {
-    const { config, firstRepliesDueAt, members, now, voters } = this.state;
+    const { config, firstRepliesDueAt, members, now, transfer, voters } = this.state;
+    // The target is silent while it syncs its vote. A leader that stepped down for that would campaign against it.
+    if (transfer?.hasToldTarget) return true;
     if (now < firstRepliesDueAt) return true;
     return now - members.majority(now, voters, lastReplyAt) < config.electionTimeoutMaxMs;
   }
@@ -337,53 +343,32 @@ export class ServerCore<
 
   // ---- leadership transfer (dissertation §3.10) --------------------------------------------------------------------------
 
-  /**
-   * Stops accepting proposals, waits until the target is ready, and tells it to take over. The transfer is aborted after an
-   * election timeout, or later if the target is slow. The default target is the first active voter with the longest
-   * log.
-   */
-  transfer(now: number, target?: number): boolean {
+  /** Begins a leadership transfer, which replaces the one in progress. Without a target, the leader picks one. */
+  transfer(now: number, target?: number, wish: TransferWish = {}): boolean {
     const state = this.#at(now);
     if (!state.isLeader()) return false;
-    const to = target ?? this.#longestLog()?.id;
+    const to = target ?? pickSuccessor(state, wish)?.id;
     if (to === undefined) return false;
-    if (state.progressOf(to) === undefined) {
-      throw new InvalidArgumentError(`server ${to} is not a follower of server ${state.me}`);
-    }
+    const follower = state.progressOf(to);
+    if (follower === undefined) throw new InvalidArgumentError(`server ${to} is not a follower of server ${state.me}`);
     if (!state.members.others.includes(to)) throw new InvalidArgumentError(`server ${to} is a learner and cannot lead`);
     state.endTransfer(false);
-    state.transferTarget = to;
-    const slownessMs = this.#slownessOf(state.progressOf(to) as P);
-    state.transferDeadline = now + state.config.electionTimeoutMaxMs + slownessMs;
-    // The target is silent while it syncs its vote. If this server stepped down for that, it would campaign against it.
-    if (slownessMs > 0) state.firstRepliesDueAt = state.transferDeadline;
+    state.transfer = new Transfer(state, follower, target === undefined, wish);
+    // If the caller can wait, let the target answer first. A paused one would campaign late, with an outdated log.
+    if (wish.keepsWaiting === undefined) state.transfer.checkProgress(follower);
+    else this.#protocol.sendHeartbeat(state, follower);
     this.#sendBatches();
     this.#continueTransfer();
     return true;
   }
 
-  /** Returns the time that a slow target of a transfer needs to sync its last entries, and then its vote. */
-  #slownessOf(target: P): number {
-    const { state } = this;
-    const isSlow = state.isActive(target) && target.lastRoundTripMs > state.config.heartbeatMs;
-    return isSlow ? Math.min(TRANSFER_SYNCS * target.lastRoundTripMs, MAX_TRANSFER_DELAY_MS) : 0;
-  }
-
-  #longestLog(): P | undefined {
-    let best: P | undefined;
-    for (const follower of this.state.voters) {
-      if (!this.state.isActive(follower)) continue;
-      if (best === undefined || follower.matchIndex > best.matchIndex) best = follower;
-    }
-    return best;
-  }
-
   /** Tells the target of a leadership transfer to take over, once it is ready. Each heartbeat repeats this, as it may be lost. */
   #continueTransfer(): void {
     const { state } = this;
-    if (state.transferTarget === null) return;
+    if (state.transferTarget === null || !state.transfer?.isHandingOver) return;
     const message = this.#protocol.transferRequest(state, state.transferTarget);
     if (message === null) return;
+    state.transfer.hasToldTarget = true;
     state.leaseForfeited = true;
     state.send(state.transferTarget, message);
   }

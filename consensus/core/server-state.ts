@@ -10,6 +10,7 @@ import type { VoteResult } from "./quorum.js";
 import { ReadRounds } from "./reads.js";
 import { snapshotOf, storedOf } from "./stored-entries.js";
 import { compactionLimit, IncomingSnapshot, pagedCompactionLimit, snapshotSenders } from "./snapshots.js";
+import type { Transfer } from "./transfer.js";
 import type { CoreOptions, Entry, Message, ReplicaEffect, ReplicaState, RequestMessage } from "./types.js";
 import type { Role, ServerLog, Slice, Snapshot } from "./types.js";
 import { VoteTiming } from "./vote-timing.js";
@@ -80,7 +81,7 @@ export abstract class ServerState<
   votersToRequest = new Set<number>();
 
   // Volatile state on leaders.
-  /** @internal After a slow election, and during a transfer to a slow target, check-quorum waits until this time. */
+  /** @internal After a slow election, check-quorum waits until this time. */
   firstRepliesDueAt = 0;
   heartbeatAt = Infinity;
   /** The time at which the followers that the quorum does not need get their next batch of messages. */
@@ -91,6 +92,8 @@ export abstract class ServerState<
   readonly notices = new CommitNotices();
   /** True if entries were appended or reads requested since the last flush. */
   needsFlush = false;
+  /** @internal */
+  transfer: Transfer | null = null;
   transferTarget: number | null = null;
   transferDeadline = Infinity;
   /**
@@ -320,7 +323,7 @@ export abstract class ServerState<
 
   endTransfer(ok: boolean): void {
     if (this.transferTarget === null) return;
-    this.transferTarget = null;
+    this.transfer = this.transferTarget = null;
     this.transferDeadline = Infinity;
     this.effects.push({ type: "transfer", ok });
   }

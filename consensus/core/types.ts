@@ -286,6 +286,16 @@ export interface ReplicaCore<Q extends RequestMessage, A extends Message, S exte
   /** @internal A suspended server is a follower that starts no election. */
   [Internal.suspend]?(now: number, isSuspended: boolean): void;
   /** Starts a leadership transfer. Returns false if this server is not the leader or there is no target. */
-  transfer(now: number, target?: number): boolean;
+  transfer(now: number, target?: number, wish?: TransferWish): boolean;
   stepDown(now: number): void;
+}
+
+/** How a leader picks its successor if a transfer names none, and how long it waits. */
+export interface TransferWish {
+  /** The leader picks one of these voters, unless none of them is active. */
+  readonly among?: readonly number[];
+  /** Of the healthy voters, the leader picks the first in this list. */
+  readonly preferred?: readonly number[];
+  /** While this returns true, the leader waits up to 10 s longer for a stalled target, and takes writes meanwhile. */
+  readonly keepsWaiting?: (() => boolean) | undefined;
 }

@@ -1,3 +1,9 @@
+// The acceptor of Multi-Paxos. It answers a Prepare with a promise (phase 1b), and an Accept with votes (phase 2b). Both
+// are durable before the reply leaves. A probe is a Prepare that only asks whether it would succeed, like Raft's pre-vote.
+//
+// Example: an acceptor has voted for "x" in instance 7 and ballot 1. It promises ballot 2, and reports that vote, so the
+// new leader proposes "x" again. From then on it refuses every Accept of ballot 1.
+
 import { KvraftError } from "../../runtime/index.js";
 import { RefusedMessageError, type Entry } from "../../consensus/core/index.js";
 import { proposerOf } from "./ballots.js";

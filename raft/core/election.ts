@@ -5,6 +5,9 @@
 // The precandidate stage is pre-vote (dissertation §9.6): the server checks that it could win before it increments its term.
 // A higher term or a lost round leads back to follower. `ServerCore` calls these functions when a timer fires or a message
 // arrives, and the `become...` methods of the state do the bookkeeping of each transition.
+//
+// Example: the leader of term 4 dies, and S1's timer fires first. S2 grants it a pre-vote for term 5, and stores nothing.
+// S1 syncs term 5 and its own vote, and asks again. S2 syncs its vote and replies, so S1 leads with two votes of three.
 import type { RaftState } from "./state.js";
 import type { RequestVote, RequestVoteReply, TimeoutNow } from "./messages.js";
 

@@ -341,7 +341,7 @@ export class Assembly implements NodeParts {
     if (this.etcd !== undefined) await this.etcd.close(Math.min(timeoutMs * DRAIN_FRACTION, CLERK_CLOSE_MS));
     await this.clients.close(Math.min(left(), CLERK_CLOSE_MS));
     await this.goneFiles.repairAtClose({ timeoutMs: left() * (1 - DRAIN_FRACTION) });
-    const transferMs = Math.min(left() * (1 - DRAIN_FRACTION), 2 * this.config.electionTimeout);
+    const transferMs = left() * (1 - DRAIN_FRACTION);
     const connected = (): number[] => this.peers.ids.filter((id) => this.peers.isConnected(id));
     await Promise.all([...this.groups.values()].map((group) => group.resignation.handOver(transferMs, connected)));
     await this.goneFiles.warnAtClose();

@@ -91,7 +91,12 @@ export async function loadEtcdPort(
         isReady: () => notReady(nodeStatus(parts)).length === 0,
         isDiskFull: () => parts.files.space.keeper.state === "full",
         transfer: (target: number, signal: AbortSignal, deadlineMs: number) =>
-          transferFrom(parts, { group: group.name, target, options: { signal }, deadlineMs }),
+          transferFrom(parts, {
+            group: group.name,
+            target,
+            options: { signal },
+            leftMs: deadlineMs - parts.runtime.clock.now(),
+          }),
         isCorrupt: () => {
           const { comparison, isRebuilding } = group.status();
           return identity.isDamaged || isRebuilding === true || comparison?.verdict === "conflict";

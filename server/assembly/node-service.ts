@@ -10,6 +10,7 @@ import type { Admission, AdmitRequest } from "../protocol/shards.js";
 import type { Access } from "../users/access.js";
 import type { Rotation } from "../users/rotation.js";
 import { describeChange, describeFailure, isUserCommand, type UserCommand, type UserTable } from "../users/users.js";
+import type { NodeTransfer } from "./node-transfer.js";
 
 /** The operations that the admin service needs from its node. */
 export interface NodeActions {
@@ -25,7 +26,7 @@ export interface NodeActions {
   /** Returns the id of the group's leader, or null if none is known. */
   leaderOf(group: string): number | null;
   /** @throws NotLeaderError, TransferError */
-  transferOnce(group: string, target?: number, ageMs?: number): Promise<void>;
+  transferOnce(request: NodeTransfer): Promise<void>;
   snapshot(group: string): Promise<void>;
   /** Begins a comparison of the replicas in every group, and returns the index of each one's entry. @throws UnavailableError */
   beginComparisons(): Promise<Record<string, number>>;
@@ -54,12 +55,13 @@ export function makeNodeService(node: NodeActions, access: Access, rotation: Pic
     Transfer: (args: unknown, caller) => {
       const [group, target] = parse(args);
       const what = `transfer leadership of group ${quote(group)} to ${target === null ? "another node" : `node ${target}`}`;
-      const [, , sentAgeMs] = args as unknown[];
+      const [, , sentAgeMs, sentLeftMs] = args as unknown[];
       const act = (queuedMs: number): Promise<void> => {
         const ageMs = typeof sentAgeMs === "number" ? sentAgeMs + queuedMs : undefined;
-        return node.transferOnce(group, target ?? undefined, ageMs);
+        const leftMs = typeof sentLeftMs === "number" ? sentLeftMs - queuedMs : undefined;
+        return node.transferOnce({ group, target: target ?? undefined, ageMs, leftMs });
       };
-      return toReply(group, () => access.operate(caller, what, act));
+      return toReply(group, () => access.operate(caller, what, act, { isReplaceable: true }));
     },
     Snapshot: (args: unknown, caller) => {
       const [group] = parse(args);

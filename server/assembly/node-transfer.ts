@@ -1,65 +1,46 @@
-// An operator's transfer of leadership that begins on the node itself: through `KvNode`, or etcd's MoveLeader.
+// An operator's transfer of leadership, from a client, `KvNode` or etcd's MoveLeader. The engine runs it (see
+// consensus/core/transfer.ts). This file checks the request, and decides how long the engine waits for a stalled target.
 
-import { NotLeaderError, TransferError } from "../../consensus/index.js";
-import { ignoreExpected, withDeadline, type CallOptions } from "../../runtime/index.js";
-import { transfer, type TransferRetry, type TransferRoute } from "../client/transfer.js";
-import { NODE_SERVICE, type AdminReply } from "../protocol/admin.js";
+import { TransferError, withWish } from "../../consensus/index.js";
+import { InvalidArgumentError, type CallOptions } from "../../runtime/index.js";
 import type { NodeParts } from "../parts/node-parts.js";
+import { hasReason } from "../protocol/reasons.js";
+
+/** The leader waits for this share of the caller's time, so that its refusal arrives before the caller's timeout. */
+const WAIT_FRACTION = 0.9;
 
 export interface NodeTransfer {
   readonly group: string;
   readonly target: number | undefined;
-  /** The limits of the first attempt. The signal also ends the wait that follows it. */
-  readonly options: CallOptions;
-  /** The wait for a stalled target ends at this time. With `-Infinity` there is only the first attempt. */
-  readonly deadlineMs: number;
-  /** Set if this is a client's retry; see `TransferRetry`. */
+  readonly options?: CallOptions;
+  /** The time that the caller has left. A client of release 0.6.0 or older does not say, and gets one short attempt. */
+  readonly leftMs: number | undefined;
+  /** If this is a client's retry, the time since its first attempt ended. */
   readonly ageMs?: number | undefined;
 }
 
 /** Resolves once this node has given way. @throws NotLeaderError, TransferError, TimeoutError, AbortError */
 export async function transferFrom(
-  parts: Pick<NodeParts, "id" | "runtime" | "peers" | "group">,
-  { group, target, options, deadlineMs, ageMs }: NodeTransfer,
+  parts: Pick<NodeParts, "runtime" | "peers" | "group">,
+  { group, target, options, leftMs, ageMs }: NodeTransfer,
 ): Promise<void> {
-  const {
-    peers,
-    runtime: { clock },
-  } = parts;
+  const { clock } = parts.runtime;
   const { raft, preference } = parts.group(group);
-  const { signal } = options;
-  const sampleOf = async (id: number, timeoutMs: number) => {
-    const asking = withDeadline(clock, "the status", { ...options, timeoutMs }, peers.statusOf(id));
-    return { status: (await asking.catch(ignoreExpected)) ?? null, error: peers.troubleOf(id) };
-  };
-  // Every operator's transfer pauses the preference on all nodes, so a later pause shows a later transfer.
-  const checkRetry = (retryAgeMs: number): void => {
-    if (preference.hasPausedWithin(retryAgeMs)) throw new TransferError("the transfer was superseded by a newer one");
-  };
-  const retryOn = async (retry: TransferRetry): Promise<void> => {
-    checkRetry(retry.ageMs);
-    if (retry.leader === parts.id) return await raft.transferLeadership(target);
-    if (target === undefined) return;
-    const reply = await peers.call<AdminReply>(retry.leader, `${NODE_SERVICE}.Transfer`, [group, target, retry.ageMs]);
-    if (reply?.ok === true) return;
-    throw reply?.code === "NOT_LEADER" ? new NotLeaderError(null) : new TransferError("the retry failed");
-  };
-  const route: TransferRoute = {
-    clock,
-    group,
-    request: (retry) => {
-      if (retry === undefined) return raft.transferLeadership(target, options);
-      return withDeadline(clock, "the retry", { timeoutMs: Math.max(0, deadlineMs - clock.now()) }, retryOn(retry));
-    },
-    targets: async (timeoutMs) => {
-      if (signal?.aborted === true || raft.status().killed) return [];
-      return await Promise.all((target === undefined ? peers.ids : [target]).map((id) => sampleOf(id, timeoutMs)));
-    },
-  };
-  if (ageMs !== undefined) checkRetry(ageMs);
+  const { members } = raft.members().latest;
+  const voters = members.flatMap(({ id, isVoter }) => (isVoter ? id : []));
+  if (target !== undefined && !voters.includes(target)) {
+    const isLearner = members.some(({ id }) => id === target);
+    const what = isLearner ? `node ${target} is a learner; the voters` : `there is no node ${target}; known`;
+    throw new InvalidArgumentError(`${what} are ${voters.join(", ")}`);
+  }
+  // A retry must not undo a later transfer. Each operator's transfer pauses the preference on all nodes, which dates it.
+  if (ageMs !== undefined && preference.hasPausedWithin(ageMs))
+    throw new TransferError("the transfer was superseded by a newer one");
   preference.pause();
-  const transferring = transfer(route, deadlineMs);
-  // If the signal has aborted already, the first attempt fails, and says that nothing was sent.
-  if (signal?.aborted !== false) return await transferring;
-  await withDeadline(clock, "leadership transfer", { signal }, transferring);
+  if (leftMs === undefined) return await raft.transferLeadership(target, options);
+  const giveUpAt = clock.now() + WAIT_FRACTION * leftMs;
+  // A silent target may only be paused. One that refuses connections is down.
+  const mayBeAlive = (): boolean => target === undefined || hasReason(parts.peers.troubleOf(target), "silent");
+  const keepsWaiting = (): boolean => clock.now() < giveUpAt && mayBeAlive();
+  await raft.transferLeadership(target, withWish({ keepsWaiting }, options));
 }

@@ -1,5 +1,6 @@
 // Builds one group from a node's configuration and parts.
 
+import { Internal } from "../../runtime/index.js";
 import type { Member } from "../../consensus/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { resolveLimits } from "../../transport/index.js";
@@ -80,6 +81,7 @@ export function startGroup(node: GroupParts, group: string, admission: Admission
         ? { kind: "kv", guard: node.users === null ? undefined : guard, audit, settings: config }
         : { kind: "custom", stateMachine, settings: options.groupSettings?.[group] ?? {} },
   });
+  started.raft[Internal.preferredLeaders] = config.preferredLeaders ?? [];
   const given = options.groupSettings?.[group]?.maxRaftState ?? options.maxRaftStates?.[group];
   const isByDefault = (given ?? options.maxRaftState) === undefined;
   return node.files.adopt(started, (given ?? maxRaftState) !== -1, isByDefault);

@@ -4,6 +4,7 @@
 // from a leader that a majority agrees with, as a backup does. A marker file lasts until its own snapshot of that copy is durable,
 // because a restart would otherwise serve the wrong state again.
 
+import { withWish } from "../../consensus/index.js";
 import { Internal, poll, SnapshotBlob, type Clock } from "../../runtime/index.js";
 import type { CopyStore, ReplicatedService, StateCopy } from "../../service/internal.js";
 import type { Directory, DurableStorage } from "../../storage/index.js";
@@ -102,10 +103,8 @@ export class Rebuilder {
     const { raft } = replica;
     await poll(clock, { intervalMs: LEADER_POLL_MS, signal: this.#stopped.signal }, async () => {
       if (!replica.isRebuilding) return true;
-      const isHeir = ({ id, active, isVoter }: { id: number; active: boolean; isVoter?: boolean }): boolean =>
-        active && isVoter !== false && this.#trusted.includes(id);
-      const heir = raft.status().followers.find(isHeir)?.id;
-      if (raft.getState().isLeader) await raft.transferLeadership(heir).catch(() => raft.stepDown());
+      const options = withWish({ among: this.#trusted });
+      if (raft.getState().isLeader) await raft.transferLeadership(undefined, options).catch(() => raft.stepDown());
       return false;
     });
   }

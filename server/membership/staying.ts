@@ -1,7 +1,7 @@
 // Watches that a member is still one. A removed node never gets the entry that removes it, so a member asks the other nodes whenever
 // no leader calls it. An address may lead to another cluster by now, so it believes only the answers of its own.
 
-import type { MemberList } from "../../consensus/index.js";
+import { withWish, type MemberList } from "../../consensus/index.js";
 import { supports } from "../../service/internal.js";
 import { addressText } from "../config/address-text.js";
 import { displace, RemovedError } from "../identity/admission.js";
@@ -89,8 +89,7 @@ export class Staying {
     const voters = desired.members.filter(({ isVoter }) => isVoter).map(({ id }) => id);
     const transfers = cluster.logs.map(async (log) => {
       if (!log.getState().isLeader || log.members().latest.generation > desired.generation) return;
-      const target = log.status().followers.find(({ id, active, isVoter }) => active && isVoter && voters.includes(id));
-      await log.transferLeadership(target?.id, { timeoutMs: CHECK_MS });
+      await log.transferLeadership(undefined, withWish({ among: voters }, { timeoutMs: CHECK_MS }));
     });
     // A transfer that fails is repeated at the next check.
     await Promise.allSettled(transfers);

@@ -3,6 +3,7 @@
 // peers so at every tick, and hands its groups to one that is not. A node of release 0.2.0 ignores that, and counts as having room.
 // Any other node with a disk of a fixed size reports how much room it has, for the shards that may move there. Release 0.3.0 reads that as "ok".
 
+import { withWish } from "../../consensus/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
 import { ignoreExpected } from "../../runtime/index.js";
 import { Status, type Denial, type Reply, type Step, type Write } from "../../service/internal.js";
@@ -236,7 +237,8 @@ export class SpaceGate {
       const roomy = activeFollowersOf(group).filter((id) => this.#stateOf(id) === "ok");
       if (!group.isLeader || 2 * roomy.length <= votersOf(group).length) continue;
       group.preference.pause();
-      group.raft.transferLeadership(roomy[0], { timeoutMs: TICK_MS }).catch(ignoreExpected).catch(report);
+      const options = withWish({ among: roomy }, { timeoutMs: TICK_MS });
+      group.raft.transferLeadership(undefined, options).catch(ignoreExpected).catch(report);
     }
   }
 }

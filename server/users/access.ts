@@ -90,14 +90,15 @@ export class Access {
   /**
    * Runs an operator command. Commands run one at a time with a cooldown after each, so that no number of them can keep the
    * cluster busy. Calls from other nodes skip the queue. A command that `isCheap` spends its time waiting for other nodes, so it
-   * gets the shortest cooldown. `act` gets the time for which the command has waited for its turn.
+   * gets the shortest cooldown. One that `isReplaceable`, as a transfer is by a newer one, lets the next command in sooner.
+   * `act` gets the time for which the command has waited for its turn.
    * @throws NotPermittedError, BusyError
    */
   async operate<T>(
     caller: Caller | undefined,
     what: string,
     act: (queuedMs: number) => Promise<T>,
-    { isCheap = false } = {},
+    { isCheap = false, isReplaceable = false } = {},
   ): Promise<T> {
     if (caller === undefined) return act(0);
     if (caller.role === "node") {
@@ -110,7 +111,7 @@ export class Access {
       throw new BusyError(`${MAX_WAITING} operator commands are already queued; try again later`);
     const end = await this.#acquire();
     const startedAt = this.#clock.now();
-    const timer = this.#clock.setTimeout(end, MAX_HOLD_MS);
+    const timer = this.#clock.setTimeout(end, isReplaceable ? MAX_HOLD_MS / 2 : MAX_HOLD_MS);
     try {
       const result = await act(startedAt - queuedAt);
       this.audit.record(caller, what);

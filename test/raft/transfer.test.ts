@@ -56,6 +56,27 @@ describe("leadership transfer (dissertation §3.10)", () => {
     expect(cluster.leader()).toBe(2);
   });
 
+  test("without a target, a follower that does not reply is never picked", () => {
+    const cluster = serving({ checkQuorum: false });
+    cluster.isolate(1);
+    cluster.isolate(2);
+    cluster.run(1500);
+    expect(cluster.core(0).state.role).toBe("leader");
+    expect(transfer(cluster)).toBe(false);
+  });
+
+  test("a preferred successor that does not catch up is replaced, and writes go on meanwhile", () => {
+    const cluster = serving();
+    cluster.holdDisk(2);
+    cluster.propose(0, "x");
+    cluster.deliverAll();
+    cluster.act(0, (core) => core.transfer(cluster.now, undefined, { preferred: [2] }));
+    expect(cluster.core(0).state.transferTarget).toBe(2);
+    expect(cluster.propose(0, "y")).toBe(3);
+    cluster.run(900);
+    expect(cluster.leader()).toBe(1);
+  });
+
   test("a target that is behind catches up first", () => {
     const cluster = serving();
     cluster.propose(0, "x");

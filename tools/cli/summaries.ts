@@ -45,7 +45,7 @@ const SUMMARIES = {
   status: { usage: "status", description: "show what is wrong and what to do, and the state of each node" },
   transfer: {
     usage: "transfer [node]",
-    description: "transfer leadership to this node (default: the most up-to-date one)",
+    description: "transfer leadership to this node (default: a healthy one)",
   },
   snapshot: { usage: "snapshot [node]", description: "take a snapshot on this node (default: on all nodes)" },
   usage: { usage: "usage [prefix]", description: "show keys and bytes by prefix, and the largest keys" },

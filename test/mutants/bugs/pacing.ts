@@ -117,8 +117,8 @@ export const pacingMutants: readonly Mutant[] = [
   {
     name: "leadership-for-a-dead-node",
     bug: "leadership is transferred to the longest log, even if that server does not reply",
-    edits: [["consensus/core/server-core.ts", "      if (!this.state.isActive(follower)) continue;\n", ""]],
-    scripts: ["test/server/simulated/disk-watch.test.ts"],
+    edits: [["consensus/core/transfer.ts", "(voter) => leader.isActive(voter)", "() => true"]],
+    scripts: ["test/raft/transfer.test.ts"],
   },
   {
     name: "cut-off-server-asks-without-a-pause",

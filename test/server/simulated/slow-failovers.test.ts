@@ -16,7 +16,8 @@ async function failOver({ cluster, client, clock, leader, others, slowDown }, sy
     clock.setTimeout(write, 300);
   };
   write();
-  await clock.sleep(cluster.runtime.random.int(4000, 8000));
+  // A lock's first keep-alive needs a log entry, which a leader refuses while it hands over. So a stop comes after that.
+  await clock.sleep((end === "stop" ? 10_000 : 4000) + cluster.runtime.random.int(0, 4000));
   const campaigns = new Set();
   const watch = () => {
     for (const id of others) {
@@ -34,12 +35,16 @@ async function failOver({ cluster, client, clock, leader, others, slowDown }, sy
 }
 
 describe.each(ENGINE_NAMES)("%s", (engine) => {
-  test.each([["crash", 700]])("a %s with syncs of %i ms costs one campaign", async (end, syncMs) => {
+  test.each([
+    ["crash", 700],
+    ["stop", 1100],
+  ])("a %s with syncs of %i ms costs one campaign and no lock", async (end, syncMs) => {
     const runs = [];
     for (const seed of seedsOf(6))
       runs.push(await withCluster({ settings: { engine } }, (world) => failOver(world, syncMs, end), seed));
     // As in an idle cluster, two election timers may fire within one round trip.
     const uncontested = runs.filter(({ isContested }) => !isContested);
     expect(uncontested.length).toBeGreaterThanOrEqual((2 / 3) * runs.length);
+    expect(uncontested.filter(({ isLockLost }) => isLockLost)).toEqual([]);
   });
 });

@@ -47,6 +47,100 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
       }),
     );
   });
+
+  const onEngine = (tell, settings = {}) => withCluster({ settings: { engine, ...settings } }, tell);
+
+  test.each([
+    ["was slow, and has hung for 10 s", 3000, 10_000, 100],
+    ["has just hung", 0, 0, 1500],
+  ])("writes go on during a transfer to a target that %s", (_, syncMs, hungMs, limitMs) =>
+    onEngine(async ({ cluster, client, clock, others: [target], slowDown, keepWriting }) => {
+      slowDown(syncMs, target);
+      void keepWriting();
+      await clock.sleep(10_100);
+      cluster.machine(target).timing.hungUntil = clock.now() + 600_000;
+      await clock.sleep(hungMs);
+      const outcome = client.transferLeadership(target, LONG).catch((error) => error.code);
+      let stalledMs = 0;
+      for (let i = 0; i < 60; i++) {
+        const begun = clock.now();
+        await Promise.all([client.clerk.put("k", "later"), clock.sleep(200)]);
+        stalledMs += clock.now() - begun - 200;
+      }
+      expect(await outcome).toBe("TRANSFER_FAILED");
+      expect(stalledMs).toBeLessThan(limitMs);
+    }),
+  );
+
+  test.each([700, 3000])("a transfer under load reaches the only node whose syncs take %i ms", (syncMs) =>
+    onEngine(async ({ client, clock, others: [target], slowDown, keepWriting }) => {
+      slowDown(syncMs, target);
+      void keepWriting();
+      await clock.sleep(10_000);
+      expect(await client.transferLeadership(target, LONG)).toBe(target);
+    }),
+  );
+
+  test.each([
+    { slow: [2], preferredLeaders: undefined, successor: 3 },
+    { slow: [], preferredLeaders: [1, 3], successor: 3 },
+    { slow: [3], preferredLeaders: [1, 3], successor: 2 },
+    { slow: [2, 3], preferredLeaders: [1, 3], successor: 3 },
+  ])("with slow nodes $slow and preferred $preferredLeaders, node 1 picks $successor", async (row) => {
+    const pickOn =
+      (reason) =>
+      async ({ cluster, client, clock, slowDown }) => {
+        await client.transferLeadership(1);
+        slowDown(1000, ...row.slow);
+        await client.clerk.put("k", "timed");
+        await clock.sleep(5000);
+        await (reason === "close" ? cluster.node(1).close() : client.transferLeadership(undefined, LONG));
+        return (await cluster.leader("kv", [2, 3])).id;
+      };
+    for (const reason of ["close", "transfer"])
+      expect(await onEngine(pickOn(reason), { preferredLeaders: row.preferredLeaders })).toBe(row.successor);
+  });
+
+  test("a leader that is removed does not hand over to the slow node", () =>
+    onEngine(async ({ cluster, client, clock, leader, others: [slow, healthy], slowDown }) => {
+      slowDown(1000, slow);
+      await client.clerk.put("k", "timed");
+      await clock.sleep(5000);
+      await client.members.remove(leader, LONG);
+      expect((await cluster.leader("kv", [slow, healthy])).id).toBe(healthy);
+    }));
+
+  test("a target that stalls on its vote, and so misses a write, leads in the end", () =>
+    onEngine(async ({ cluster, client, clock, others: [target] }) => {
+      cluster.machine(target).timing.hungUntil = clock.now() + 3000;
+      clock.setTimeout(() => void client.clerk.put("k", "missed"), 1500);
+      expect(await client.transferLeadership(target, LONG)).toBe(target);
+    }));
+
+  test("an aborted transfer does not happen when its target recovers", () =>
+    onEngine(async (world) => {
+      const { cluster, clock, leader, others } = world;
+      await stallTarget(world, 4000);
+      const controller = new AbortController();
+      clock.setTimeout(() => controller.abort(), 2000);
+      const transferring = cluster.node(leader).transferLeadership("kv", others[0], { signal: controller.signal });
+      await expect(transferring).rejects.toMatchObject({ code: "ABORTED" });
+      await clock.sleep(5000);
+      expect((await cluster.leader()).id).toBe(leader);
+    }));
+
+  test("a client of release 0.6.0 gets one short attempt, and its retry does not undo a later transfer", () =>
+    onEngine(async (world) => {
+      const { cluster, client, clock, leader } = world;
+      const [target, chosen] = world.others;
+      await stallTarget(world, 3000);
+      await expect(cluster.node(leader).transferOnce({ group: "kv", target })).rejects.toThrow("in time");
+      const failedAt = clock.now();
+      await clock.sleep(3000);
+      await client.transferLeadership(chosen);
+      const retry = { group: "kv", target, ageMs: clock.now() - failedAt };
+      await expect(cluster.node(chosen).transferOnce(retry)).rejects.toThrow("superseded");
+    }));
 });
 
 test("the default timeout outlasts a target's disk that stalls for 3 s", () =>

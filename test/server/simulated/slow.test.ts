@@ -287,7 +287,8 @@ describe("a short stall", () => {
       cluster.machine(target).pause();
       const begun = clock.now();
       await expect(cluster.node(leader).transferLeadership("kv", target, options)).rejects.toMatchObject({ code });
-      expect(clock.now() - begun).toBeCloseTo(2500, -2);
+      // The leader gives up at its first heartbeat after nine tenths of the timeout.
+      expect(clock.now() - begun).toBeCloseTo(limit === "signal" ? 2500 : 2300, -2);
     }),
   );
 

@@ -1,0 +1,103 @@
+// Leadership transfer (dissertation §3.10). A leader has one transfer at a time, and a newer one replaces it.
+//
+// 1. Catch-up: the leader takes writes until the target has stored what was committed when the transfer began.
+// 2. Handover: the leader refuses writes, lets the target store the rest, and tells it to campaign.
+//
+// A handover lasts an election timeout at most, plus a few syncs if the target is slow. Then the leader takes writes
+// again, and the transfer fails, unless its caller keeps waiting.
+//
+// Example: the commit index is 100, and the target's disk stalls at entry 90. The leader goes on writing, up to 130. The
+// disk recovers, and the target acknowledges 120, so the handover begins. The target acknowledges 130, is told to
+// campaign, and deposes the leader with its higher term. Writes have stopped for two syncs, not for the whole stall.
+
+import type { ReplicaConfig } from "./config.js";
+import type { Progress } from "./progress.js";
+import type { ServerLog, TransferWish } from "./types.js";
+
+/** The part of a leader's state that a transfer uses. */
+interface Leader {
+  readonly commitIndex: number;
+  readonly log: ServerLog;
+  readonly config: ReplicaConfig;
+  readonly now: number;
+  readonly voters: readonly Progress[];
+  transferTarget: number | null;
+  transferDeadline: number;
+  isActive(follower: Progress): boolean;
+  endTransfer(ok: boolean): void;
+}
+
+/** During a handover the target finishes its current sync, syncs the last entries, and syncs its vote. */
+const HANDOVER_SYNCS = 3;
+/** A slow or stalled target gets at most this much time beyond an election timeout. */
+const MAX_DELAY_MS = 10_000;
+
+/** Picks the voter that should lead next: a healthy one, then a preferred one, then the one with the longest log. */
+export function pickSuccessor(leader: Leader, { among, preferred = [] }: TransferWish): Progress | undefined {
+  const { now, config } = leader;
+  const active = leader.voters.filter((voter) => leader.isActive(voter));
+  const allowed = active.filter(({ id }) => among?.includes(id));
+  const candidates = allowed.length > 0 ? allowed : active;
+  const delayOf = (voter: Progress): number =>
+    Math.max(voter.lastRoundTripMs, now - voter.oldestSentAt, now - voter.lastReplyAt - config.heartbeatMs);
+  // Health is relative, because all disks may be slow. On equal disks, an entry waits for one sync or for two.
+  const maxDelayMs = 2 * Math.min(...candidates.map(delayOf)) + config.heartbeatMs;
+  const healthy = candidates.filter((voter) => delayOf(voter) <= maxDelayMs);
+  const rankOf = ({ id }: Progress): number => (preferred.includes(id) ? preferred.indexOf(id) : preferred.length);
+  return healthy.sort((a, b) => rankOf(a) - rankOf(b) || b.matchIndex - a.matchIndex)[0];
+}
+
+/** The transfer in progress. Its target and its next deadline are fields of the leader's state. */
+export class Transfer {
+  /** The leader refuses writes while this is true. */
+  isHandingOver = false;
+  /** Whether the leader has told the target to campaign. */
+  hasToldTarget = false;
+  readonly #leader: Leader;
+  readonly #wish: TransferWish;
+  readonly #mayChangeTarget: boolean;
+  readonly #beganAt: number;
+  /** The handover begins once the target has stored this index. */
+  #catchUpIndex: number;
+
+  constructor(leader: Leader, target: Progress, mayChangeTarget: boolean, wish: TransferWish) {
+    this.#leader = leader;
+    this.#wish = wish;
+    this.#mayChangeTarget = mayChangeTarget;
+    this.#beganAt = leader.now;
+    this.#catchUpIndex = leader.commitIndex;
+    leader.transferTarget = target.id;
+    const waitMs = wish.keepsWaiting === undefined ? this.#handoverMs(target) : leader.config.electionTimeoutMaxMs;
+    leader.transferDeadline = leader.now + waitMs;
+  }
+
+  /** Begins the handover if `follower` is the target and has caught up. */
+  checkProgress(follower: Progress): void {
+    const leader = this.#leader;
+    if (this.isHandingOver || this.hasToldTarget || !leader.isActive(follower)) return;
+    if (follower.id !== leader.transferTarget || follower.matchIndex < this.#catchUpIndex) return;
+    this.isHandingOver = true;
+    leader.transferDeadline = leader.now + this.#handoverMs(follower);
+  }
+
+  /** Replaces a target that the leader picked and that is not catching up. Ends a wait that has run out of time. */
+  tick(): void {
+    const leader = this.#leader;
+    const { electionTimeoutMinMs, electionTimeoutMaxMs, heartbeatMs } = leader.config;
+    const ageMs = leader.now - this.#beganAt;
+    if (this.#mayChangeTarget && !this.isHandingOver && !this.hasToldTarget && ageMs >= electionTimeoutMinMs)
+      leader.transferTarget = pickSuccessor(leader, { ...this.#wish, preferred: [] })?.id ?? leader.transferTarget;
+    if (leader.now < leader.transferDeadline) return;
+    if (ageMs >= electionTimeoutMaxMs + MAX_DELAY_MS || !this.#wish.keepsWaiting?.()) return leader.endTransfer(false);
+    // Do not stop the writes again before the target has stored the entries that this handover waited for.
+    if (this.isHandingOver) this.#catchUpIndex = leader.log.lastIndex;
+    this.isHandingOver = false;
+    leader.transferDeadline = leader.now + heartbeatMs;
+  }
+
+  #handoverMs(target: Progress): number {
+    const { electionTimeoutMaxMs, heartbeatMs } = this.#leader.config;
+    const isSlow = this.#leader.isActive(target) && target.lastRoundTripMs > heartbeatMs;
+    return electionTimeoutMaxMs + (isSlow ? Math.min(HANDOVER_SYNCS * target.lastRoundTripMs, MAX_DELAY_MS) : 0);
+  }
+}
