@@ -38,6 +38,8 @@ export interface LeaseExpiryOptions {
   readonly readBarrier: () => Promise<unknown>;
   /** Resolves once the write is applied. If it rejects within the same term, the write is not in the log. */
   readonly propose: (op: WriteOp | LeaderOp) => Promise<unknown>;
+  /** Asked once a leader has leases: whether its read barrier rules out earlier leaders' expiries. Default: false. */
+  readonly isFenced?: () => boolean;
   /** Within a paused transaction, a lease may be missing that its rollback brings back. */
   readonly replica: ReadableState;
   /** Undefined if the store has no users. */
@@ -121,6 +123,8 @@ export class TermExpiry {
   #isCheckpointing = false;
   #checkpointedAt = -Infinity;
   readonly #createdAt: number;
+  /** If false, an earlier leader's expiry can undo a keep-alive until this term's first checkpoint is applied. */
+  readonly #beganFenced: boolean;
   readonly #removeAlarm: (() => void) | undefined;
   /** The leases whose renewal is not applied yet, oldest first. Each checkpoint carries the first `#maxRenewals`. */
   readonly #renewals = new Set<Int64>();
@@ -131,6 +135,7 @@ export class TermExpiry {
     this.term = term;
     this.#suspendedMs = options.wallClocks?.suspendedMs ?? 0;
     this.#createdAt = options.clock.now();
+    this.#beganFenced = options.isFenced?.() === true;
     // A test's fake timers need not stop for a lease that is being renewed, because it will not expire.
     const willExpire = (lease: Granted): boolean => !options.leases().isRenewing(lease, term);
     this.#removeAlarm = options.clock[Internal.fake]?.addAlarm(() => this.deadlines.nextOf(willExpire));
@@ -356,7 +361,8 @@ export class TermExpiry {
       this.restart(lease);
     }
     const keepFullTtl = leases.every((lease) => this.#options.leases().keepsFullTtl(lease, this.term));
-    if (keepFullTtl && this.#renewals.size <= this.#maxRenewals) return null;
+    const isFenced = this.#beganFenced || this.#options.leases().term === this.term;
+    if (isFenced && keepFullTtl && this.#renewals.size <= this.#maxRenewals) return null;
     return new Promise((resolve) => this.#renewalWaiters.push(resolve));
   }
 

@@ -147,7 +147,7 @@ test.each([0, 1, 2, 3])(
       };
       const state = { leadingTerm: () => 1, clusterVersion: () => 4, readBarrier: async () => {} };
       // A checkpoint has room for three renewals.
-      const log = { ...state, propose, maxEntryBytes: 36, replica: { isReadable: true } };
+      const log = { ...state, propose, maxEntryBytes: 36, isFenced: () => true, replica: { isReadable: true } };
       const expiry = (leases.listener = new LeaseExpiry({ clock, leases: () => leases, ...log }));
       const holders = Array.from({ length: 20 }, async (_, i) => {
         const id = i + 1;
@@ -159,6 +159,26 @@ test.each([0, 1, 2, 3])(
       await Promise.all(holders);
       expect([keptAt.get(1), shortened]).toEqual([200, []]);
     }),
+);
+
+test.each([500, 1500])("an earlier leader's expiry that Paxos chooses after %i ms undoes no keep-alive", (delayMs) =>
+  simulate({ seed: SEED }, async ({ clock }) => {
+    const store = new KvStore();
+    const { leases } = store;
+    const apply = (op) => store.apply(op, { rules: 4, limits: NO_LIMITS });
+    const id = 7;
+    apply([OpKind.checkpoint, 1, 0, []]);
+    apply([OpKind.grant, id, 10_000]);
+    const propose = (op) => clock.sleep(1000).then(() => apply(op));
+    const state = { leadingTerm: () => 2, clusterVersion: () => 4, readBarrier: async () => {} };
+    const log = { ...state, propose, isFenced: () => false, replica: { isReadable: true } };
+    const expiry = (leases.listener = new LeaseExpiry({ clock, leases: () => leases, ...log }));
+    expiry.check();
+    await clock.sleep(delayMs);
+    const isServed = expiry.logRenewals([id]) === null;
+    apply([OpKind.expire, 1, [id]]);
+    expect(isServed).toBe(leases.get(id) !== undefined);
+  }),
 );
 
 describe("the throttle", () => {
