@@ -15,7 +15,7 @@ import { supports, VersionError, versionTooLow } from "../service/internal.js";
 import { Assembly } from "./assembly/assembly.js";
 import type { CloseOptions, NodeEvents, NodeOptions } from "./parts/node-options.js";
 import { nodeStatus } from "./parts/node-status.js";
-import { transferFrom, type NodeTransfer } from "./assembly/node-transfer.js";
+import { transferFrom, transferWithRetry, type NodeTransfer } from "./assembly/node-transfer.js";
 import type { NodeBackups } from "./backup/node-backups.js";
 import type { BackupOptions } from "./backup/options.js";
 import type { ResolvedNode } from "./config/config.js";
@@ -119,7 +119,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
    */
   async transferLeadership(group: string, target?: number, options: CallOptions = {}): Promise<void> {
     checkOptions("transferLeadership", options, CALL_OPTIONS);
-    await transferFrom(this.#parts, { group, target, options, leftMs: options.timeoutMs ?? Infinity });
+    await transferWithRetry(this.#parts, { group, target, options, leftMs: options.timeoutMs ?? Infinity });
   }
 
   /** @internal Serves a client's request for a transfer. */

@@ -14,7 +14,7 @@ import { EtcdMembers } from "./etcd-members.js";
 import type { NodeOptions } from "../parts/node-options.js";
 import type { EtcdPort, NodeParts } from "../parts/node-parts.js";
 import { nodeStatus, type StatusParts } from "../parts/node-status.js";
-import { transferFrom } from "./node-transfer.js";
+import { transferWithRetry } from "./node-transfer.js";
 
 type EtcdParts = StatusParts &
   Pick<
@@ -91,7 +91,7 @@ export async function loadEtcdPort(
         isReady: () => notReady(nodeStatus(parts)).length === 0,
         isDiskFull: () => parts.files.space.keeper.state === "full",
         transfer: (target: number, signal: AbortSignal, deadlineMs: number) =>
-          transferFrom(parts, {
+          transferWithRetry(parts, {
             group: group.name,
             target,
             options: { signal },

@@ -2,12 +2,14 @@
 // consensus/core/transfer.ts). This file checks the request, and decides how long the engine waits for a stalled target.
 
 import { TransferError, withWish } from "../../consensus/index.js";
-import { InvalidArgumentError, type CallOptions } from "../../runtime/index.js";
+import { InvalidArgumentError, poll, withDeadline, type CallOptions } from "../../runtime/index.js";
 import type { NodeParts } from "../parts/node-parts.js";
+import { NODE_SERVICE, type AdminReply } from "../protocol/admin.js";
 import { hasReason } from "../protocol/reasons.js";
 
 /** The leader waits for this share of the caller's time, so that its refusal arrives before the caller's timeout. */
 const WAIT_FRACTION = 0.9;
+const ELECTION_WAIT = { intervalMs: 50, timeoutMs: 10_000 };
 
 export interface NodeTransfer {
   readonly group: string;
@@ -43,4 +45,32 @@ export async function transferFrom(
   const mayBeAlive = (): boolean => target === undefined || hasReason(parts.peers.troubleOf(target), "silent");
   const keepsWaiting = (): boolean => clock.now() < giveUpAt && mayBeAlive();
   await raft.transferLeadership(target, withWish({ keepsWaiting }, options));
+}
+
+/**
+ * Like `transferFrom`, for a caller that does not retry as a `KvClient` does. A target that has stalled may have missed
+ * writes, and then loses its election. So after a long transfer this waits for the winner, and asks it once more.
+ */
+export async function transferWithRetry(
+  parts: Pick<NodeParts, "id" | "config" | "runtime" | "peers" | "group">,
+  request: NodeTransfer,
+): Promise<void> {
+  const { clock } = parts.runtime;
+  const { group, target, options, leftMs = Infinity } = request;
+  const beganAt = clock.now();
+  await transferFrom(parts, request);
+  const gaveWayAt = clock.now();
+  if (target === undefined || gaveWayAt - beganAt < parts.config.electionTimeout) return;
+  const replica = parts.group(group);
+  const retry = async (): Promise<void> => {
+    const elected = await poll(clock, ELECTION_WAIT, () => replica.leader ?? undefined);
+    if (elected === undefined || elected === target || options?.signal?.aborted === true) return;
+    const ageMs = clock.now() - gaveWayAt;
+    if (elected === parts.id) return await transferFrom(parts, { ...request, leftMs: undefined, ageMs });
+    const reply = await parts.peers.call<AdminReply>(elected, `${NODE_SERVICE}.Transfer`, [group, target, ageMs]);
+    if (reply?.ok !== true)
+      throw new TransferError(`node ${target} has lost the election to node ${elected}; try again`);
+  };
+  const timeoutMs = Math.max(0, beganAt + leftMs - gaveWayAt);
+  await withDeadline(clock, "leadership transfer", { ...options, timeoutMs }, retry());
 }

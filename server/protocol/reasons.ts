@@ -18,6 +18,8 @@ const WORDINGS = {
   ],
   /** A node refuses connections, as one does that is down. */
   unconnected: ["cannot connect"],
+  /** A later request has replaced a transfer of leadership. */
+  superseded: ["superseded"],
   /** Files were deleted under a running node. */
   filesGone: [FILES_ARE_GONE],
   /** So many nodes have lost their files that only memory may hold the data. */

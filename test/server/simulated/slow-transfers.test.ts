@@ -150,6 +150,28 @@ test("the default timeout outlasts a target's disk that stalls for 3 s", () =>
     expect(await world.client.transferLeadership(target)).toBe(target);
   }));
 
+test("the client waits for a stalled target if the leader is too old to wait itself", () =>
+  withCluster({}, async (world) => {
+    const [target] = world.others;
+    const node = world.cluster.node(world.leader);
+    const status = node.status.bind(node);
+    const transferOnce = node.transferOnce.bind(node);
+    vi.spyOn(node, "status").mockImplementation(() => ({ ...status(), release: "0.6.0" }));
+    vi.spyOn(node, "transferOnce").mockImplementation((request) => transferOnce({ ...request, leftMs: undefined }));
+    await stallTarget(world, 3000);
+    expect(await world.client.transferLeadership(target, LONG)).toBe(target);
+  }));
+
+test.for(ENGINE_NAMES)("%s: a node's transfer succeeds although its target stalls over its own vote", (engine) =>
+  withCluster({ settings: { engine } }, async ({ cluster, client, clock, leader, others: [target] }) => {
+    cluster.machine(target).timing.hungUntil = clock.now() + 3000;
+    clock.setTimeout(() => void client.clerk.put("k", "missed"), 1500);
+    await cluster.node(leader).transferLeadership("kv", target);
+    await clock.sleep(5000);
+    expect((await cluster.leader()).id).toBe(target);
+  }),
+);
+
 test("a target whose disk hangs for good fails the transfer, and stalls the writes only once", () =>
   withCluster({}, async (world) => {
     const attempts = vi.spyOn(world.cluster.node(world.leader), "transferOnce");

@@ -1,0 +1,86 @@
+// A client's transfer of leadership, if the leader runs release 0.6.0 or older. Such a leader takes no writes during a
+// transfer, so it gives up soon. The client then waits for a target that is paused, catching up or syncing its vote.
+
+import { KvraftError, poll, type Clock } from "../../runtime/index.js";
+import { allGroups, type GroupStatus, type NodeStatus, type Sample } from "../protocol/status.js";
+import { hasReason } from "../protocol/reasons.js";
+
+const STALL_MS = 10_000;
+const STATUS_TIMEOUT_MS = 1000;
+const POLL_MS = 50;
+
+interface TransferRetry {
+  /** The present leader. */
+  readonly leader: number;
+  /** The time since the first attempt failed. The leader refuses the retry if another transfer has begun since. */
+  readonly ageMs: number;
+}
+
+export interface TransferRoute {
+  readonly clock: Clock;
+  readonly group: string;
+  /** Asks the leader for the transfer. */
+  readonly request: (retry?: TransferRetry) => Promise<unknown>;
+  /** Returns the statuses of the nodes that may take over. */
+  readonly targets: (timeoutMs: number) => Promise<readonly Pick<Sample, "status" | "error">[]>;
+}
+
+/** Whether a leader is too old to wait for a stalled target itself. */
+export function isOlderLeader({ release = "0.1.0" }: NodeStatus): boolean {
+  return /^0\.[0-6]\./.test(release);
+}
+
+/**
+ * Resolves once the leader has given way.
+ * @throws the leader's first refusal, by `deadline` at the latest; TimeoutError if an attempt is in flight by then
+ */
+export async function transferFromOlder(route: TransferRoute, deadline: number): Promise<void> {
+  try {
+    await route.request();
+  } catch (error) {
+    const hasGivenUp = error instanceof KvraftError && error.code === "TRANSFER_FAILED";
+    // A retry of a superseded transfer would undo the newer one.
+    if (!hasGivenUp || hasReason(error.message, "superseded") || !(await takesOverLate(route, deadline))) throw error;
+  }
+}
+
+async function takesOverLate({ clock, group, request, targets }: TransferRoute, deadline: number): Promise<boolean> {
+  const failedAtMs = clock.now();
+  const limits = { intervalMs: POLL_MS, timeoutMs: Math.min(deadline - failedAtMs, STALL_MS) };
+  let hasRetried = false;
+  let backlogEnd = Infinity;
+  const outcome = await poll(clock, limits, async (leftMs) => {
+    if (leftMs <= 0) return undefined;
+    const samples = await targets(Math.min(leftMs, STATUS_TIMEOUT_MS));
+    const replicas = samples.flatMap(({ status }) => (status && voterOf(status, group)) ?? []);
+    const roles = replicas.map(({ role }) => role);
+    if (roles.includes("leader")) return "done";
+    if (roles.includes("candidate")) return undefined;
+    if (samples.every(({ status }) => status === null))
+      return samples.some(({ error }) => hasReason(error, "silent")) ? undefined : "failed";
+    if (hasRetried) return "failed";
+    // Another attempt would only stall the writes again until the target has stored the entries that it lacked.
+    const followers = replicas.filter(({ leader, isCaughtUp }) => leader !== null && isCaughtUp !== false);
+    backlogEnd = Math.min(backlogEnd, ...followers.map(({ lastIndex }) => lastIndex));
+    // A target that resumes with an outdated log campaigns and loses, and then any node may be elected.
+    const leader = followers.find(({ durableIndex }) => durableIndex >= backlogEnd)?.leader ?? null;
+    if (leader === null) return undefined;
+    try {
+      await request({ leader, ageMs: clock.now() - failedAtMs });
+      return "done";
+    } catch (error) {
+      // A retry that is still in flight may yet succeed, so the first refusal would mislead the caller.
+      if (!(error instanceof KvraftError) || error.code === "TIMEOUT") throw error;
+      hasRetried = error.code !== "NOT_LEADER";
+      return undefined;
+    }
+  });
+  return outcome === "done";
+}
+
+/** Returns a node's replica of `group`, unless that is a learner, which cannot take over. */
+function voterOf(status: NodeStatus, group: string): GroupStatus | undefined {
+  const replica = allGroups(status)[group];
+  const isLearner = replica?.members?.members.some(({ id, isVoter }) => id === status.id && !isVoter);
+  return isLearner ? undefined : replica;
+}
