@@ -53,3 +53,4 @@ export { withClocks } from "./workload/node-clocks.js";
 export { describeDns, dnsDelayMs, dnsPlan, generateDns, withoutDns, type DnsPlan } from "./plan/dns.js";
 export { startDns } from "./cluster/dns.js";
 export { withSlowness } from "./plan/slow.js";
+export { withShardedScaleLoad } from "./plan/scale-scenarios.js";

@@ -123,6 +123,8 @@ export const INVARIANTS = {
   replicasAgree: "replicas differ only if a step has made them",
   /** Violated when in a fleet, it still serves a shard long after it could reach the map. */
   abandonedIsSilent: "an abandoned group that returns serves nothing",
+  /** Violated when under one leader of a slow plan, a get waits for a sync, or a put for more than a few. */
+  callsBounded: "a call takes a few syncs and round trips",
 
   // For scenarios without faults.
   /** Violated when the leader changes without a fault. */

@@ -13,6 +13,7 @@ import { generatePlan } from "./plan/generate.js";
 import { engineOf } from "./cluster/engine.js";
 import { hideLeader } from "./cluster/hidden-leader.js";
 import { Load } from "./workload/load.js";
+import { runSteadyLoad } from "./workload/steady-load.js";
 import { Nemesis } from "./cluster/nemesis.js";
 import type { ClusterObserver } from "./observer.js";
 import type { Plan } from "./plan/plan.js";
@@ -53,6 +54,8 @@ const STOPPED = new Error("the run was ended by its signal");
 const LOOK_MS = 20;
 /** Messages from the chaos phase can arrive this late, and trigger further work. */
 const LEFT_OVER_MS = 5000;
+/** Each wait of a slow plan has its own bound, so only a defect of the sweep reaches this one. */
+const SLOW_LIMIT_MS = 7_200_000;
 
 /** Generates the plan of `seed` and runs it on Raft. */
 export function runSeed(seed: number, options?: RunOptions): Promise<Outcome> {
@@ -67,6 +70,7 @@ export async function runPlan(plan: Plan, options: RunOptions = {}): Promise<Out
   const run = plan.shards === undefined ? new Run(plan, options) : new ShardedRun(plan, plan.shards, options);
   const { pace, signal } = options;
   const checksMs = (plan.clocks?.checks.length ?? 0) * CLOCK_CHECK_MS;
+  const limitMs = plan.chaosMs + (plan.members === undefined ? 3 : 4) * plan.limits.livenessMs + checksMs;
   let report = { traceHash: "", events: 0, virtualMs: 0 };
   /** An error thrown by an observer, which is not a violation. */
   let watcherError: unknown = null;
@@ -84,7 +88,7 @@ export async function runPlan(plan: Plan, options: RunOptions = {}): Promise<Out
       {
         seed: plan.seed,
         ...(pace && { pace: { everyMs: pace.everyMs, pause } }),
-        limitMs: plan.chaosMs + (plan.members === undefined ? 3 : 4) * plan.limits.livenessMs + checksMs,
+        limitMs: plan.slow === undefined ? limitMs : limitMs + SLOW_LIMIT_MS,
         onEnd: (end) => {
           report = end;
         },
@@ -170,15 +174,19 @@ class Run {
     await sim.gather();
     sim.settle(sim.core);
     if (plan.hidesLeader === true) hideLeader(sim);
-    const bound = clock.setTimeout(() => this.#tooLate(sim, load), plan.limits.livenessMs);
+    const endBound = sim.boundLiveness(
+      (late) => this.#tooLate(sim, load, late),
+      () => load.oldestCallAtMs,
+    );
     await working;
     for (const done of load.byHand) await done;
     hub.emit("phase", { phase: "reading" });
     await load.readAll();
     await this.#coordination?.finish();
+    if (plan.steadyLoad) await runSteadyLoad(sim, plan.steadyLoad, [sim], this.#coordination);
     hub.emit("phase", { phase: "settling" });
     while (!this.#isSettled(sim)) await clock.sleep(LOOK_MS);
-    clock.clearTimeout(bound);
+    endBound();
     await this.#checkLeftOver(sim);
     if (plan.clocks !== undefined) await checkNodeClocks(sim, plan.clocks);
   }
@@ -221,27 +229,26 @@ class Run {
     }
   }
 
-  #tooLate(sim: SimulatedCluster, load: Load): void {
-    const { livenessMs } = this.#plan.limits;
+  #tooLate(sim: SimulatedCluster, load: Load, late: string): void {
     const [waiting] = load.open.values();
     const missing = this.#coordination?.missing ?? null;
     if (waiting === undefined && missing !== null) {
-      return sim.fail("liveness", `${livenessMs} ms after healing, ${missing}`);
+      return sim.fail("liveness", `${late}, ${missing}`);
+    }
+    if (waiting === undefined && sim.plan.slow !== undefined && this.#isSettled(sim)) {
+      return sim.fail("liveness", `${late}, a worker or the steady load has not finished`);
     }
     if (waiting === undefined && this.#upgrades?.isDone === false) {
-      return sim.fail(
-        "convergence",
-        `${livenessMs} ms after healing, not all servers are at the newest cluster version`,
-      );
+      return sim.fail("convergence", `${late}, not all servers are at the newest cluster version`);
     }
     if (waiting === undefined) {
       const core = sim.core.servers.map((i) => sim.cluster.machine(i).kv?.raft.status());
       const figures = core.map((status) => `${status?.id}: ${status?.appliedIndex} of ${status?.commitIndex}`);
-      return sim.fail("convergence", `${livenessMs} ms after healing, applied and committed are ${figures.join(", ")}`);
+      return sim.fail("convergence", `${late}, applied and committed are ${figures.join(", ")}`);
     }
     const { kind, key } = waiting.operation;
     const more = load.open.size > 1 ? `, and ${load.open.size - 1} more` : "";
-    sim.fail("liveness", `${livenessMs} ms after healing, client ${waiting.client} waits for ${kind} ${key}${more}`);
+    sim.fail("liveness", `${late}, client ${waiting.client} waits for ${kind} ${key}${more}`);
   }
 
   #isSettled(sim: SimulatedCluster): boolean {

@@ -75,4 +75,19 @@ export const regressionMutants: readonly Mutant[] = [
     ],
     plan: "fleet-paxos-idle-sole-voter-limits-larger-node",
   },
+  {
+    name: "reverted-slow-disk-pause",
+    bug: "a leader takes an expiry that has waited for the disk for a pause of its process, and holds all calls",
+    edits: [
+      ["kvraft/server/term-expiry.ts", "const at = Math.max(now, Math.min(", "const at = Math.max(0, Math.min("],
+      ["kvraft/server/term-expiry.ts", "this.#onTimer, at - now)", "this.#onTimer, Math.max(0, at - now))"],
+    ],
+    plan: "bare-raft-gets-beside-expiry-on-slow-disks",
+  },
+  {
+    name: "reverted-slow-disk-throttle",
+    bug: "a leader takes the commit time of an expiry for a backlog, and throttles the writes with a TTL",
+    edits: [["kvraft/server/term-expiry.ts", "this.#hasBacklog && this.lagMs > LATE_MS", "this.lagMs > LATE_MS"]],
+    plan: "bare-raft-ttl-puts-beside-expiry-on-slow-disks",
+  },
 ];

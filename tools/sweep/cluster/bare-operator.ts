@@ -199,15 +199,14 @@ export class BareOperator implements Operator, ClusterObserver {
     const { clock, cluster, plan } = this.#sim;
     this.#isOver = true;
     this.#sim.settle({ servers: cluster.machines.map(({ number }) => number), others: [] });
-    const { livenessMs } = plan.limits;
-    const bound = clock.setTimeout(() => this.#tooLate(), livenessMs);
+    const endBound = this.#sim.boundLiveness((late) => this.#tooLate(late));
     for (;;) {
       this.#stopRemoved();
       const { members } = this.#target;
       if (!this.#isReplacing() && this.#isTargetKnown() && members.every(({ id }) => this.#hasTarget(id))) break;
       await clock.sleep(LOOK_MS);
     }
-    clock.clearTimeout(bound);
+    endBound();
     return finalCore(this.#target.members, plan.core);
   }
 
@@ -227,14 +226,14 @@ export class BareOperator implements Operator, ClusterObserver {
     }
   }
 
-  #tooLate(): void {
-    const { cluster, plan } = this.#sim;
+  #tooLate(late: string): void {
+    const { cluster } = this.#sim;
     const views = cluster.machines.flatMap(({ kv, number }) =>
       kv === null ? [] : [`S${number} has ${describeMembers(kv.raft.members().committed)}`],
     );
     this.#sim.fail(
       "membersReached",
-      `${plan.limits.livenessMs} ms after healing, the target is ${describeMembers(this.#target)}, but ${views.join(", ")}`,
+      `${late}, the target is ${describeMembers(this.#target)}, but ${views.join(", ")}`,
     );
   }
 }

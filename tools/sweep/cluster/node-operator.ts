@@ -193,15 +193,13 @@ export class NodeOperator implements Operator {
   }
 
   async finish(): Promise<CorePlan> {
-    const { clock, cluster, plan } = this.#sim;
-    const { livenessMs } = plan.limits;
+    const { cluster, plan } = this.#sim;
     this.#isOver = true;
     this.#sim.settle({ servers: cluster.machines.map(({ number }) => number), others: [] });
-    const tooLate = (): void => this.#sim.fail("membersReached", `${livenessMs} ms after healing, ${this.#state}`);
-    const bound = clock.setTimeout(tooLate, livenessMs);
+    const endBound = this.#sim.boundLiveness((late) => this.#sim.fail("membersReached", `${late}, ${this.#state}`));
     await this.#queue;
     const members = await this.#rest(true);
-    clock.clearTimeout(bound);
+    endBound();
     await this.#commands.close();
     return finalCore(members, plan.core);
   }

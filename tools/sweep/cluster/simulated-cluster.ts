@@ -56,6 +56,7 @@ export class SimulatedCluster implements ClusterState {
   /** Resolves when an invariant is violated, which ends the run. */
   readonly broken: Promise<void>;
   #break: () => void = () => {};
+  #progressAtMs = 0;
   #secondEndsAt = SECOND_MS;
   #secondBeganWith = 0;
 
@@ -76,6 +77,7 @@ export class SimulatedCluster implements ClusterState {
     });
     this.hub = new Hub(runtime.clock);
     for (const observer of observers) this.hub.add(observer);
+    this.hub.add({ returned: this.onProgress, phase: this.onProgress, membersChanged: this.onProgress });
     if (program !== null) this.hub.add(this.fullDisks);
     if (mayOmitHistory(plan)) {
       this.histories = new Histories(
@@ -121,6 +123,28 @@ export class SimulatedCluster implements ClusterState {
     const statuses = servers.map((kv) => kv?.raft.status());
     const commitIndex = statuses[0]?.commitIndex;
     return statuses.every((status) => status?.appliedIndex === commitIndex && status?.commitIndex === commitIndex);
+  }
+
+  /** Notes that a piece of the planned work is done. A run must have only finitely many. */
+  readonly onProgress = (): void => void (this.#progressAtMs = this.clock.now());
+
+  /**
+   * Starts the liveness bound, and returns a function that ends it. In a slow plan it counts from the latest progress, or
+   * from `oldestCallAtMs` if that is earlier. `onLate` gets the beginning of a message.
+   */
+  boundLiveness(onLate: (late: string) => void, oldestCallAtMs = (): number => Infinity): () => void {
+    const { clock, plan } = this;
+    const { livenessMs } = plan.limits;
+    let sinceMs = clock.now();
+    const check = (): void => {
+      if (plan.slow === undefined) return onLate(`${livenessMs} ms after healing`);
+      const latestMs = Math.min(this.#progressAtMs, oldestCallAtMs());
+      if (latestMs <= sinceMs) return onLate(`after ${livenessMs} ms without progress`);
+      timer = clock.setTimeout(check, latestMs - sinceMs);
+      sinceMs = latestMs;
+    };
+    let timer = clock.setTimeout(check, livenessMs);
+    return () => clock.clearTimeout(timer);
   }
 
   /** Records a violation. The first one ends the run. */

@@ -12,6 +12,9 @@ import { Pool } from "./pool.js";
 
 /** Whatever is waited for must happen within this time after the last fault has ended. */
 const LIVENESS_MS = 45_000;
+/** On slow disks it may take this many syncs more. The longest waits are for commands that move several shards. */
+const LIVENESS_SYNCS = 150;
+const AFTERMATH_SYNCS = 20;
 /** A fault or a stopped node explains failed commands for this long: an election, a reconnection, and a status that is stale. */
 const AFTERMATH_MS = 8000;
 const RECONNECT_MS = 3000;
@@ -58,6 +61,8 @@ export class Fleet {
   calmAtMs = 0;
   /** The time at which the last failing DNS lookup ends. Like a stopped node, it explains failed commands. */
   lookupFailsAtMs = -Infinity;
+  /** The time that each sync takes in addition by now. */
+  slowSyncMs = 0;
   #stoppedAtMs = -Infinity;
   /** When a replica last learned that it is wrong. It then recalls its reads, which fails the backups that it sends. */
   #recalledAtMs = -Infinity;
@@ -88,7 +93,7 @@ export class Fleet {
       settings: {
         engine,
         electionTimeout,
-        maxRaftState,
+        ...(plan.earlySnapshots !== true && { maxRaftState }),
         // Nodes with a small log also page it, and stream their snapshots.
         logMemoryBytes: maxRaftState / 4,
         ...(verifyInterval !== undefined && { verifyInterval }),
@@ -113,6 +118,13 @@ export class Fleet {
 
   get sites(): Site[] {
     return this.stores.flatMap(({ sites }) => sites);
+  }
+
+  /** Makes all disks slow for good. */
+  slowDown(syncMs: number): void {
+    this.note(`from now on, each sync takes ${syncMs} ms longer`);
+    this.slowSyncMs = syncMs;
+    for (const { timing } of this.pool.machines) timing.extraSyncMs = syncMs;
   }
 
   note(text: string): void {
@@ -163,10 +175,12 @@ export class Fleet {
   /** Waits for `work`, and reports a violation if it takes too long after the faults. `describe` says what it waits for. */
   async within<T>(rule: Invariant, describe: () => string, work: Promise<T>): Promise<T> {
     const { clock } = this;
+    const beganAtMs = clock.now();
     const check = (): void => {
-      const leftMs = this.calmAtMs + LIVENESS_MS - clock.now();
+      const limitMs = LIVENESS_MS + LIVENESS_SYNCS * this.slowSyncMs;
+      const leftMs = Math.max(this.calmAtMs, beganAtMs) + limitMs - clock.now();
       if (leftMs > 0) timer = clock.setTimeout(check, leftMs);
-      else this.fail(rule, `${LIVENESS_MS} ms after the last fault, ${describe()}`);
+      else this.fail(rule, `${limitMs} ms after the last fault, ${describe()}`);
     };
     let timer = clock.setTimeout(check, LIVENESS_MS);
     return work.finally(() => clock.clearTimeout(timer));
@@ -215,7 +229,10 @@ export class Fleet {
           state = `${codeOf(error)}: ${(error as Error).message}`;
           this.note(`${what} fails with ${state}`);
           const isDisturbed =
-            Math.max(this.calmAtMs, this.#stoppedAtMs, this.lookupFailsAtMs) + AFTERMATH_MS > beganAtMs;
+            Math.max(this.calmAtMs, this.#stoppedAtMs, this.lookupFailsAtMs) +
+              AFTERMATH_MS +
+              AFTERMATH_SYNCS * this.slowSyncMs >
+            beganAtMs;
           if (codeOf(error) === "BACKUP_INTERRUPTED" && this.#recalledAtMs >= beganAtMs) continue;
           if (!isDisturbed || !PASSING_CODES.includes(codeOf(error))) {
             return this.abandon("commandsWork", `${what} has failed with ${state}`);

@@ -23,6 +23,7 @@ export function generateFleetPlan(seed: number, engine: EngineName = "raft"): Fl
   if (chance(random, isSharded ? 0.15 : 0.6)) stores.push(generateStore(random, holdRate));
   const clocks = generateClocks(seed, CLOCK_WINDOW_MS);
   const dns = generateDns(seed, DNS_BOUNDS);
+  const lasting = forkRandom(root, "lasting conditions");
   return {
     seed,
     engine,
@@ -39,6 +40,8 @@ export function generateFleetPlan(seed: number, engine: EngineName = "raft"): Fl
     steps: generateSteps(forkRandom(root, "steps"), stores),
     ...generateHeaps(seed),
     ...(clocks && { clocks }),
+    ...(chance(lasting, 0.15) && { slowSyncMs: pick(lasting, [400, 700, 1100]) }),
+    ...(chance(lasting, 0.15) && { earlySnapshots: true, maxRaftState: 1 << 20 }),
   };
 }
 

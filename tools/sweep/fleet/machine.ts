@@ -4,7 +4,7 @@ import { startNode, type KvNode } from "../../../server/internal.js";
 import { Machine, type Process } from "../../../sim/internal.js";
 import type { Logger } from "../../../transport/index.js";
 import { chance, followLossAdvice, hasLossAdvice, type Invariant } from "../index.js";
-import { memoryOfNode, SECRET, watchLimits, type NodeSettings } from "../nodes/index.js";
+import { hastenEarlySnapshots, memoryOfNode, SECRET, watchLimits, type NodeSettings } from "../nodes/index.js";
 import { etcdPortOf } from "./programs/etcd-port.js";
 import { directoryOf, nameOf, type Service } from "./inventory.js";
 
@@ -102,7 +102,8 @@ export class FleetMachine extends Machine {
       if (!isCurrent()) return;
       if (secrets !== this.secrets) node.reload(this.secrets);
       this.node = node;
-      const { heapsMib, fail } = this.#context;
+      const { heapsMib, fail, settings } = this.#context;
+      if (settings.maxRaftState === undefined) hastenEarlySnapshots(node.groupOf("kv").kv);
       watchLimits(node, heapsMib, process, (message) => fail("invariant", `in ${service.site.name}, ${message}`));
       node.on("error", onError);
       node.on("removed", ({ reason }) => {

@@ -70,6 +70,7 @@ export class Operator {
     if (clocks !== undefined) await clocks.start();
     for (const step of plan.steps) {
       await clock.sleep(step.pauseMs);
+      if (plan.slowSyncMs !== undefined && step === plan.steps.at(-1)) fleet.slowDown(plan.slowSyncMs);
       await this.#begin(step);
       if (!step.overlaps) await Promise.all(this.#running.keys());
     }

@@ -77,7 +77,17 @@ const fleetPlan = allOf(
     stores: listOf(store, "stores"),
     steps: listOf(step, "steps"),
   },
-  { about: nonEmpty, verifyInterval: integer(), clocks: clockPlan, dns: dnsPlan, heapsMib: heapsPlan },
+  {
+    about: nonEmpty,
+    verifyInterval: integer(),
+    clocks: clockPlan,
+    dns: dnsPlan,
+    heapsMib: heapsPlan,
+    /** If true, the nodes ignore `maxRaftState`, and take an early snapshot every few writes. */
+    earlySnapshots: boolean,
+    /** From the last step on, every sync takes this much longer. */
+    slowSyncMs: ms,
+  },
 );
 
 /** Everything that decides a run of a fleet: stores on a pool of machines, and what an operator does with them. It is JSON. */
@@ -107,7 +117,8 @@ export function machinesOf(stores: readonly StorePlan[]): number {
 }
 
 /** Summarizes a plan in one line. */
-export function describeFleet({ clocks, dns, engine, heapsMib, machines, stores, steps }: FleetPlan): string {
+export function describeFleet(plan: FleetPlan): string {
+  const { clocks, dns, earlySnapshots, engine, heapsMib, machines, slowSyncMs, stores, steps } = plan;
   const sizeOf = ({ size, isHeld }: ClusterPlan): string => `${size}${isHeld ? " (version 2)" : ""}`;
   const storeOf = ({ home, groups, shards }: StorePlan): string =>
     `${shards === 0 ? "a store" : `${shards} shards`} on ${[home, ...groups].map(sizeOf).join(" + ")}`;
@@ -119,6 +130,8 @@ export function describeFleet({ clocks, dns, engine, heapsMib, machines, stores,
     ...describeHeaps(heapsMib),
     ...describeClocks(clocks),
     ...describeDns(dns),
+    ...(earlySnapshots === true ? ["early snapshots"] : []),
+    ...(slowSyncMs === undefined ? [] : [`syncs of ${slowSyncMs} ms in the end`]),
     `${faults} faults`,
   ].join("; ");
 }

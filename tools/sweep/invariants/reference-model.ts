@@ -56,6 +56,8 @@ export class ReferenceModel extends FastClocks implements StoreModel {
   readonly #grants = new Map<Int64, { readonly atMs: number; readonly ttlMs: number }>();
   /** The time of the first call for each key and TTL. Undefined unless the servers count downtime. */
   readonly #calls: Map<string, number> | undefined;
+  /** The time at which a log first reached each index. */
+  readonly #appendedAtMs: number[] = [];
   /** The time at which each term's leader was elected. */
   readonly #terms = new Map<number, number>();
 
@@ -74,15 +76,24 @@ export class ReferenceModel extends FastClocks implements StoreModel {
     if (kind === "putFor") this.onTtlCall(key, ttlMs, atMs);
   }
 
-  /** Returns when a client first asked for the TTL of a new lease, if it counts from then. */
-  #calledAt(lease: Int64, ttlMs: number): number | undefined {
+  /** Returns when a new TTL began, if the servers count downtime: at its call, or else when a leader accepted it. */
+  #calledAt(lease: Int64, ttlMs: number, index: number): number | undefined {
     if (this.#calls === undefined) return undefined;
     const item = [...this.store.items.values()].find((each) => each.lease === lease);
-    return item && this.#calls.get(`${ttlMs} ${item.key}`);
+    return item && (this.#calls.get(`${ttlMs} ${item.key}`) ?? this.#appendedAtMs[index]);
   }
 
   stepped({ state, atMs }: ClusterEventOf<"stepped">): void {
     if (state.role === "leader" && !this.#terms.has(state.term)) this.#terms.set(state.term, atMs);
+    this.#onLogEnd(state.log.lastIndex, atMs);
+  }
+
+  paxosStepped({ state, atMs }: ClusterEventOf<"paxosStepped">): void {
+    this.#onLogEnd(state.log.lastIndex, atMs);
+  }
+
+  #onLogEnd(lastIndex: number, atMs: number): void {
+    while (this.#appendedAtMs.length <= lastIndex) this.#appendedAtMs.push(atMs);
   }
 
   applied({ index, term, entry, answers, atMs, begunAtMs = atMs, server }: ClusterEventOf<"applied">): void {
@@ -96,7 +107,8 @@ export class ReferenceModel extends FastClocks implements StoreModel {
       this.#fail("storeTruth", `server ${server} answers entry ${index} with ${show(answers)}, and not ${show(own)}`);
     }
     for (const [lease, { ttlMs }] of this.store.leases) {
-      if (!this.#grants.has(lease)) this.#grants.set(lease, { atMs: this.#calledAt(lease, ttlMs) ?? begunAtMs, ttlMs });
+      if (!this.#grants.has(lease))
+        this.#grants.set(lease, { atMs: this.#calledAt(lease, ttlMs, index) ?? begunAtMs, ttlMs });
     }
     // From cluster version 2 on, a new leader continues each TTL instead of restarting it.
     const ledSince = op?.[0] === OpKind.expire ? 0 : (this.#terms.get(term) ?? 0);

@@ -3,3 +3,4 @@ export { nodeProgram } from "./program.js";
 export type { NodeSettings } from "./machine.js";
 export { SECRET } from "./addresses.js";
 export { memoryOfNode, watchLimits } from "./memory.js";
+export { hastenEarlySnapshots } from "./early-snapshots.js";

@@ -5,6 +5,7 @@ import { socketsOf, type Host } from "../../../sim/internal.js";
 import { effectiveKv, mayOmitHistory, type Plan, type Program } from "../index.js";
 import { commandsOf } from "./commands.js";
 import { addressesOf, SECRET } from "./addresses.js";
+import { hastenEarlySnapshots } from "./early-snapshots.js";
 import { memoryOfNode, watchLimits } from "./memory.js";
 
 const GROUP = "kv";
@@ -28,7 +29,7 @@ export function nodeProgram(plan: Plan): Program {
     engine,
     timeout,
     learningInterval,
-    maxRaftState: kv.maxRaftState,
+    ...(plan.earlySnapshots !== true && { maxRaftState: kv.maxRaftState }),
     logMemoryBytes: kv.logMemoryBytes,
   };
   const running = new Map<number, KvNode>();
@@ -63,6 +64,7 @@ export function nodeProgram(plan: Plan): Program {
       });
       node.on("removed", () => watch.removed());
       watchLimits(node, plan.heapsMib, process, (message) => watch.failed(new InvariantError(message)));
+      if (plan.earlySnapshots === true) hastenEarlySnapshots(node.groupOf(GROUP).kv);
       running.set(myid, node);
     },
     pathsOf: (server) => {

@@ -5,7 +5,8 @@ import { generateClients, MOST_CLIENTS, withRevisedKinds } from "./load.js";
 import { generateMembers, LEAST_POOL } from "./members.js";
 import { withPauses } from "./pauses.js";
 import type { CorePlan, DiskPlan, EngineName, MessageOutcome, Plan } from "./plan.js";
-import { isScaleScenario, withEtcdLoad, withScaleLoad } from "./scale-scenarios.js";
+import { hasCoordination, scaleClientCount } from "./scale.js";
+import { isScaleScenario, keepsClockRates, withRightClocks, withEtcdLoad, withScaleLoad } from "./scale-scenarios.js";
 import type { Range } from "./shape.js";
 import { withUpgrades } from "./upgrades.js";
 import { generateScenario, livenessMs, faultContextOf, type ScenarioName } from "./scenarios.js";
@@ -48,11 +49,11 @@ function generateScenarios(root: Random, seed: number, scenario: ScenarioName | 
   return isChosen || scenario === "etcd" ? withEtcdLoad(etcd, plan) : plan;
 }
 
-/** In a third of the ordinary, long and coordinated plans, the servers become a pool in which the members change. */
+/** In a third of the ordinary and long plans, and of those with a further load, the servers become a pool in which the members change. */
 function withMembers(random: Random, ordinary: Plan, plan: Plan, scenario: ScenarioName | "general" | undefined): Plan {
   const isOpen = scenario === undefined || scenario === "general" || scenario === "etcd";
   const isLong = plan.chaosMs >= 4 * ordinary.chaosMs && plan.core === ordinary.core;
-  const isSuited = plan === ordinary || isLong || plan.workers !== undefined;
+  const isSuited = plan === ordinary || isLong || hasCoordination(plan);
   if (scenario !== "changing" && !(isOpen && isSuited && chance(random, 1 / 3))) return plan;
   const servers = Math.max(plan.servers, LEAST_POOL);
   const { chaosMs, limits, raft } = plan;
@@ -65,10 +66,10 @@ function withMembers(random: Random, ordinary: Plan, plan: Plan, scenario: Scena
     })),
   ).flat();
   return {
-    ...plan,
+    ...withRightClocks(plan),
     servers,
     core,
-    faults,
+    faults: scaleClientCount(plan) > 0 ? faults.filter(keepsClockRates) : faults,
     members: generateMembers(forkRandom(random, "changes"), servers, chaosMs),
     limits: {
       ...limits,

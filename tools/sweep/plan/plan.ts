@@ -118,7 +118,7 @@ export type CorePlan = Of<typeof core>;
 /** Each optional limit is an invariant that holds only in some scenarios, and is checked if it is set. */
 const limits = allOf(
   {
-    /** All operations must finish within this time after the majority is healed. */
+    /** All operations must finish within this time after the majority is healed. In a slow plan, the next one must. */
     livenessMs: ms,
     /** More events in a simulated second than this are a storm. */
     eventsPerSecond: number(1, 1e9),
@@ -192,6 +192,10 @@ const plan = allOf(
     /** If set, the servers have wall clocks, which may be wrong, and their machines may be suspended. */
     clocks: clockPlan,
     slow,
+    /** After the other loads, calls arrive at this interval, and each is bounded in syncs and round trips. */
+    steadyLoad: allOf({ everyMs: positive(), rounds: integer(1, 10_000) }),
+    /** If true, whole nodes ignore `kv.maxRaftState`, and take an early snapshot every few writes. */
+    earlySnapshots: boolean,
     far: listOf(farServer, "servers"),
     /** Lets a handwritten plan choose which server starts an election, without searching for a seed. */
     electionTimeouts: listOf(electionTimeout, "election timeouts"),
@@ -265,11 +269,13 @@ function checkCore({ core: healed, servers }: GroupPlan, field: string): void {
   if (twice !== undefined) throw new InvalidArgumentError(`${field} names server ${twice} twice`);
 }
 
-const NOT_SHARDED = ["nodes", "members", "clocks", "far", "electionTimeouts", ...Object.keys(scaleLoads)];
+const NOT_SHARDED = ["nodes", "members", "clocks", "far", "electionTimeouts", "etcdLoad"];
 
 function checkShards(whole: Plan, { changes, count, first, groups, map }: NonNullable<Plan["shards"]>): void {
   const other = NOT_SHARDED.find((name) => name in whole);
   if (other !== undefined) throw new InvalidArgumentError(`${other} cannot be used with shards; remove one of them`);
+  if ((whole.expiryLoad?.downtime ?? whole.expiryLoad?.leaderMs) !== undefined)
+    throw new InvalidArgumentError("with shards, expiryLoad can have only bursts; remove its other fields");
   if (whole.upgrades?.length !== 0)
     throw new InvalidArgumentError("shards need the newest cluster version from the start; set upgrades to []");
   for (const [i, each] of groups.entries()) {

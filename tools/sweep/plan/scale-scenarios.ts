@@ -1,5 +1,5 @@
-import { forkRandom, type Random } from "../../../runtime/index.js";
-import { FOLLOWER_READ_FAULTS, generateFaults } from "./faults.js";
+import { forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
+import { FOLLOWER_READ_FAULTS, generateFaults, type Fault } from "./faults.js";
 import { chance, pick } from "./random.js";
 import {
   MIN_LEADER_MS,
@@ -43,6 +43,39 @@ export function withScaleLoad(root: Random, plan: Plan, name?: ScaleScenarioName
   return chosen === undefined ? plan : SCALE_SCENARIOS[chosen](forkRandom(random, chosen), withCapacity(plan));
 }
 
+/** Gives some sharded plans a scale load. Their groups keep their settings, except for the size of a moving part. */
+export function withShardedScaleLoad(plan: Plan): Plan {
+  const { kv, seed, shards } = plan;
+  // The reference model knows no limits.
+  if (shards === undefined || [plan, ...shards.groups].some((group) => group.kv.limits !== undefined)) return plan;
+  const loaded = withScaleLoad(new SeededRandom(seed), plan);
+  if (loaded === plan) return plan;
+  const { expiryLoad, jobLoad, queueLoad, watchLoad } = loaded;
+  const roomy = { maxReplyBytes: 8 * KB };
+  return {
+    ...plan,
+    kv: { ...kv, ...roomy },
+    shards: { ...shards, groups: shards.groups.map((group) => ({ ...group, kv: { ...group.kv, ...roomy } })) },
+    ...(expiryLoad && { expiryLoad: { bursts: expiryLoad.bursts } }),
+    ...(jobLoad && { jobLoad }),
+    ...(queueLoad && { queueLoad }),
+    ...(watchLoad && { watchLoad }),
+  };
+}
+
+/** A leader whose clock runs fast may end any lease early, which would excuse the defects that these loads look for. */
+export function keepsClockRates({ kind }: Fault): boolean {
+  return kind !== "clockRate" && kind !== "clockJump";
+}
+
+/** Corrects the wall clocks of the expiry load. If the members change, one wrong clock may become a majority. */
+export function withRightClocks(plan: Plan): Plan {
+  const { expiryLoad } = plan;
+  if (expiryLoad?.downtime === undefined) return plan;
+  const downtime = { ...expiryLoad.downtime, clockErrors: [], outageErrorMs: 0 };
+  return { ...plan, expiryLoad: { ...expiryLoad, downtime } };
+}
+
 /** Lifts the tiny limits of an ordinary plan, under which hundreds of keys would take minutes to replicate. */
 function withCapacity(plan: Plan): Plan {
   const { clients, faults, kv, limits, raft } = plan;
@@ -57,8 +90,7 @@ function withCapacity(plan: Plan): Plan {
     },
     storage: { ...plan.storage, segmentBytes: 8 * KB, recordBytes: 1024 * KB },
     clients: clients.slice(0, 1),
-    // A leader whose clock runs fast may end any lease early, which would excuse the defects that these loads look for.
-    faults: faults.filter(({ kind }) => kind !== "clockRate" && kind !== "clockJump"),
+    faults: faults.filter(keepsClockRates),
     limits: { livenessMs: limits.livenessMs + 30_000, eventsPerSecond: limits.eventsPerSecond },
   };
 }

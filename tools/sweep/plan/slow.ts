@@ -3,44 +3,61 @@
 import { forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
 import type { GroupPlan, Plan } from "./plan.js";
 import { chance, pick } from "./random.js";
-import { scaleLoads } from "./scale.js";
+import { MIN_LEADER_MS } from "./scale.js";
+import { RangeAt } from "./shape.js";
+import type { Task } from "./workers.js";
 
-const SHARE = 0.2;
+const SHARE = 0.15;
 const SYNC_MS = [400, 700, 1100, 3000];
 /** Every operation takes seconds, which cost heartbeats, so the clients have only a few. */
 const MAX_OPERATIONS = 10;
-/**
- * How many syncs and round trips a run may take in addition: for any plan, and for each change of members or shards.
- */
-const STEPS = 150;
-const STEPS_PER_CHANGE = 100;
+// A step is a sync and two round trips.
+/** The next piece of work must finish within this many more steps. It may need a restart, an election and an expiry. */
+const PROGRESS_STEPS = 40;
+/** A lease must outlast its own grant and an election, and a leader must get to write checkpoints. */
+const LEASE_STEPS = 8;
+const STEADY_STEPS = 16;
+const ROUNDS_PER_STEP = 4;
 const CLEAN_UP_STEPS = 20;
 
-/**
- * Makes some plans slow. Those that measure speed stay fast, and so do those whose leases are shorter than a slow sync.
- */
+/** Makes some plans slow. Those that measure speed stay fast. */
 export function withSlowness(plan: Plan): Plan {
   const random = forkRandom(new SeededRandom(plan.seed), "lasting slowness");
   const { livenessMs, eventsPerSecond, firstAnswerMs: _, ...measured } = plan.limits;
-  if (!chance(random, SHARE) || Object.keys(measured).length > 0 || hasLeases(plan)) return plan;
+  if (!chance(random, SHARE) || Object.keys(measured).length > 0) return plan;
 
   const syncMs = pick(random, SYNC_MS);
   const delayMs = pick(random, [0, 0, 40, 150]);
-  const { members, shards } = plan;
+  const { shards } = plan;
   const slowed = <T extends GroupPlan>(group: T): T =>
     slowGroup(random, shards ? withBarrierReads(group) : group, syncMs, delayMs);
-  const changes = (members?.changes.length ?? 0) + (shards ? shards.count * (shards.changes.length + 1) : 0);
-  const slowMs = (STEPS + STEPS_PER_CHANGE * changes) * (syncMs + 4 * delayMs);
+  const stepMs = syncMs + 4 * delayMs;
   return {
-    ...slowed(plan),
+    // Expiry has more to do if the servers have wall clocks.
+    ...(!shards && { clocks: { machine: 0, faults: [], checks: [] } }),
+    ...withLongerLeases(slowed(plan), LEASE_STEPS * stepMs),
+    steadyLoad: { everyMs: stepMs / ROUNDS_PER_STEP, rounds: STEADY_STEPS * ROUNDS_PER_STEP },
     ...(shards && { shards: { ...shards, groups: shards.groups.map(slowed) } }),
     clients: plan.clients.map((client) => ({ ...client, operations: client.operations.slice(0, MAX_OPERATIONS) })),
-    limits: { livenessMs: livenessMs + slowMs, eventsPerSecond },
+    limits: { livenessMs: livenessMs + PROGRESS_STEPS * stepMs, eventsPerSecond },
   };
 }
 
-function hasLeases(plan: Plan): boolean {
-  return ["workers", "clocks", ...Object.keys(scaleLoads)].some((load) => load in plan);
+/** Extends the leases that clients renew. Of the keys' TTLs, only those grow that must outlast several leaders. */
+function withLongerLeases(plan: Plan, byMs: number): Plan {
+  const { chaosMs, expiryLoad, jobLoad, queueLoad, workers } = plan;
+  const longer = <T extends { readonly ttlMs: number }>(part: T): T => ({ ...part, ttlMs: part.ttlMs + byMs });
+  const longerTask = (task: Task): Task => (task.kind === "lock" || task.kind === "attach" ? longer(task) : task);
+  const bursts = expiryLoad?.bursts.map((burst) =>
+    burst.atMs >= chaosMs && burst.ttlMs > MIN_LEADER_MS ? { ...burst, ttlMs: burst.ttlMs + 3 * byMs } : burst,
+  );
+  return {
+    ...plan,
+    ...(workers && { workers: workers.map((worker) => ({ ...worker, errands: worker.errands.map(longerTask) })) }),
+    ...(queueLoad && { queueLoad: { ...longer(queueLoad), waiters: queueLoad.waiters.slice(0, MAX_OPERATIONS) } }),
+    ...(jobLoad && { jobLoad: longer(jobLoad) }),
+    ...(bursts && { expiryLoad: { ...expiryLoad, bursts } }),
+  };
 }
 
 /**
@@ -58,6 +75,7 @@ function slowGroup<T extends GroupPlan>(random: Random, group: T, syncMs: number
     slow: { delayMs, syncMs: Array.from({ length: group.servers }, () => (chance(random, slowShare) ? syncMs : 0)) },
     // With limits of a few bytes, each entry and each chunk of a snapshot would need a sync of its own.
     raft: { ...group.raft, maxInflightMessages: 64, maxInflightBytes: 1 << 20, snapshotChunkBytes: 300 },
+    storage: { ...group.storage, segmentBytes: Math.max(group.storage.segmentBytes, 8192) },
     kv: { ...kv, maxSessions: 10_000 },
   };
 }
@@ -67,4 +85,20 @@ function slowGroup<T extends GroupPlan>(random: Random, group: T, syncMs: number
  */
 export function cleanUpMs({ slow }: GroupPlan): number {
   return slow === undefined ? 0 : CLEAN_UP_STEPS * (Math.max(...slow.syncMs) + slow.delayMs);
+}
+
+/** Returns how much longer a leader of a slow group must serve until it has written checkpoints. */
+export function slowLeaderMs({ slow }: GroupPlan): number {
+  return slow === undefined ? 0 : LEASE_STEPS * (Math.max(...slow.syncMs) + 4 * slow.delayMs);
+}
+
+/** Returns the longest time of a write and its sync after healing. */
+export function syncMsOf({ disk, slow }: GroupPlan): number {
+  return disk.writeMs[RangeAt.max] + disk.syncMs[RangeAt.max] + Math.max(0, ...(slow?.syncMs ?? []));
+}
+
+/** Returns the longest round trip after healing. */
+export function roundTripMsOf({ far = [], network, slow }: Plan): number {
+  const distanceMs = far.reduce((sum, { delayMs }) => sum + delayMs, 0);
+  return 2 * (network.delayMs[RangeAt.max] + distanceMs + (slow?.delayMs ?? 0));
 }

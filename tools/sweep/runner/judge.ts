@@ -8,6 +8,7 @@ import {
   generateShardedPlan,
   runPlan,
   withClocks,
+  withShardedScaleLoad,
   withSlowness,
 } from "../index.js";
 import type { EngineName, MakeProgram, Outcome, Plan } from "../index.js";
@@ -35,7 +36,7 @@ export function planOf(seed: number, drawing: Drawing): Plan {
 }
 
 function fastPlanOf(seed: number, { engine, nodes, shards }: Drawing): Plan {
-  if (shards) return generateShardedPlan(seed, engine);
+  if (shards) return withShardedScaleLoad(generateShardedPlan(seed, engine));
   const drawn = generatePlan(seed, engine);
   if (!nodes) return drawn;
   // A whole node serves etcd's API only on real sockets.
@@ -48,6 +49,7 @@ function fastPlanOf(seed: number, { engine, nodes, shards }: Drawing): Plan {
   const onNodes = withClocks({
     ...plan,
     ...generateHeaps(seed),
+    ...(plan.kv.maxRaftState < 0 && seed % 3 > 0 && { earlySnapshots: true }),
     nodes,
     disk,
     raft: { ...plan.raft, lossyNetwork: false },

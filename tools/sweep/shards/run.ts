@@ -9,10 +9,11 @@ import type { Invariant } from "../invariant-list.js";
 import { violationOf, type Outcome, type Violation } from "../outcome.js";
 import type { Operation } from "../plan/load.js";
 import type { GroupPlan, Plan } from "../plan/plan.js";
-import { hasCoordination } from "../plan/scale.js";
+import { hasCoordination, scaleClientCount } from "../plan/scale.js";
 import { valueOf } from "../values.js";
 import { Coordination, type Models } from "../workload/coordination.js";
 import { Load } from "../workload/load.js";
+import { runSteadyLoad } from "../workload/steady-load.js";
 import { MoverProcess } from "./mover.js";
 import { ShardOperator } from "./operator.js";
 import type { ShardsPlan } from "../plan/shards.js";
@@ -74,9 +75,9 @@ export class ShardedRun {
 
   async #phases(store: ShardedStore, load: Load): Promise<void> {
     const { clock, hub } = store.home;
-    const { chaosMs, clients, limits, watchers = [], workers = [] } = this.#plan;
-    // The hosts of the ordinary clients, the final reader, the workers and the watchers come first.
-    let host = clients.length + 1 + workers.length + watchers.length;
+    const { chaosMs, clients, steadyLoad, watchers = [], workers = [] } = this.#plan;
+    // The hosts of the ordinary clients, the final reader, the workers, the watchers and the scale loads come first.
+    let host = clients.length + 1 + workers.length + watchers.length + scaleClientCount(this.#plan);
     const operator = new ShardOperator(store, host++);
     const movers = this.#shards.movers.map((plan, i) => new MoverProcess(store, i, host++, plan));
     const coordination = hasCoordination(this.#plan)
@@ -92,18 +93,19 @@ export class ShardedRun {
     store.heal();
     load.hurry();
     hub.emit("phase", { phase: "liveness" });
-    const bound = clock.setTimeout(
-      () => this.#tooLate(store, load, operator.missing ?? coordination?.missing),
-      limits.livenessMs,
+    const endBound = store.home.boundLiveness((late) =>
+      this.#tooLate(store, load, late, operator.missing ?? coordination?.missing),
     );
     await working;
     for (const mover of movers) mover.stop();
     hub.emit("phase", { phase: "reading" });
     await load.readAll();
     await coordination?.finish();
+    const sims = store.groups.map(({ sim }) => sim);
+    if (steadyLoad) await runSteadyLoad(store.home, steadyLoad, sims, coordination);
     hub.emit("phase", { phase: "settling" });
     while (!store.groups.every(isSettled)) await clock.sleep(LOOK_MS);
-    clock.clearTimeout(bound);
+    endBound();
   }
 
   #shardOf(key: string): number {
@@ -139,14 +141,13 @@ export class ShardedRun {
     home.fail("shardWrites", `the ${kind} of "${value}" to ${key} by client ${client} has ${outcome}`);
   }
 
-  #tooLate({ groups, home }: ShardedStore, load: Load, missing: string | null | undefined): void {
-    const late = `${this.#plan.limits.livenessMs} ms after healing`;
+  #tooLate({ groups, home }: ShardedStore, load: Load, late: string, missing: string | null | undefined): void {
     const [waiting] = load.open.values();
     const call = waiting && `client ${waiting.client} waits for ${waiting.operation.kind} ${waiting.operation.key}`;
     const behind = groups.find((group) => !isSettled(group));
     if ((missing ?? call) === undefined && behind !== undefined)
       return home.fail("convergence", `${late}, ${behind.name} has not converged`);
-    home.fail("liveness", `${late}, ${missing ?? call ?? "a worker or a scan has not finished"}`);
+    home.fail("liveness", `${late}, ${missing ?? call ?? "a worker, a scan or the steady load has not finished"}`);
   }
 
   #judge({ groups, home }: ShardedStore, load: Load): void {

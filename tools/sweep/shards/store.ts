@@ -79,7 +79,10 @@ export class ShardedStore {
       },
       wasFastSince: (atMs) => this.groups.some(({ clocks }) => clocks.wasFastSince(atMs)),
       hasDamagedParts: () => this.#bitFlipper.hasFlipped,
-      onStep: (step, source, target) => this.strike(step, source, target),
+      onStep: (step, source, target) => {
+        this.home.onProgress();
+        this.strike(step, source, target);
+      },
     });
   }
 

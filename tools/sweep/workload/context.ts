@@ -18,6 +18,8 @@ export interface WorkloadContext {
   readonly hurried: Promise<void>;
   /** Whether the chaos phase is over. */
   isCalm(): boolean;
+  /** Notes that a piece of the planned work is done. */
+  onProgress(): void;
   mark(mark: Mark): void;
   fail(rule: Invariant, message: string): void;
   /** Reports an unexpected error from the product as a violation. */

@@ -76,6 +76,7 @@ export class Coordination implements WorkloadContext {
 
   readonly fail = (rule: Invariant, message: string): void =>
     this.#sim.fail(this.#models.rules?.[rule] ?? rule, message);
+  readonly onProgress = (): void => this.#sim.onProgress();
   readonly isCalm = (): boolean => this.#isCalm;
 
   modelOf(key: string): StoreModel {

@@ -11,6 +11,7 @@ import type { ClusterEventOf, ClusterObserver } from "../observer.js";
 import type { WorkloadContext } from "./context.js";
 import { checkOutage } from "./outage.js";
 import { EXPIRING, MIN_LEADER_MS, type Burst, type ExpiryPlan } from "../plan/scale.js";
+import { slowLeaderMs } from "../plan/slow.js";
 import { sleepInChaos, type ScaleLoad } from "./scale-load.js";
 import type { SimulatedCluster } from "../cluster/simulated-cluster.js";
 import { ignoreTooNew, TTL_WRITES, type TtlWrite } from "./ttl-calls.js";
@@ -46,7 +47,8 @@ export class ExpiryLoad implements ScaleLoad, ClusterObserver {
     this.#sim = sim;
     this.#plan = plan;
     this.#process = process;
-    sim.hub.add(this);
+    // A shard's entries are in the logs of several groups, and its own model follows them.
+    if (sim.sharding === null) sim.hub.add(this);
   }
 
   get missing(): string | null {
@@ -66,7 +68,7 @@ export class ExpiryLoad implements ScaleLoad, ClusterObserver {
     const failed = (error: unknown): void => this.#all.failByWrite("a put with a TTL", error, sinceMs);
     const puts = Array.from({ length: count }, (_, i) => {
       const key = `${EXPIRING}${first + i}`;
-      this.#all.model.onTtlCall?.(key, ttlMs, this.#sim.clock.now());
+      this.#all.modelOf(key).onTtlCall?.(key, ttlMs, this.#sim.clock.now());
       const write = writes[i % writes.length] as TtlWrite;
       return write(clerk, key, ttlMs).catch(ignoreTooNew).catch(failed);
     });
@@ -85,7 +87,7 @@ export class ExpiryLoad implements ScaleLoad, ClusterObserver {
   /** Waits for the keys to expire, and restarts the leaders if the plan says so. Half of the time that they serve must count. */
   async #awaitExpiry(): Promise<void> {
     const { leaderMs } = this.#plan;
-    const spanMs = leaderMs ?? MIN_LEADER_MS;
+    const spanMs = (leaderMs ?? MIN_LEADER_MS) + slowLeaderMs(this.#sim.plan);
     for (let spans = 0; this.#shortestTtlMs() < Infinity;) {
       const leader = await this.#servingLeader(spanMs);
       const ttlMs = this.#shortestTtlMs();
@@ -95,6 +97,7 @@ export class ExpiryLoad implements ScaleLoad, ClusterObserver {
         const served = `leaders have served ${spans} times for ${spanMs} ms`;
         return this.#all.fail("ttlEnds", `a key with a TTL of ${ttlMs} ms is still there after ${served}`);
       }
+      this.#all.onProgress();
       if (leaderMs === undefined) continue;
       this.#all.mark("ttlOutlivedLeader");
       leader.crash(false, "restart");
@@ -104,10 +107,10 @@ export class ExpiryLoad implements ScaleLoad, ClusterObserver {
 
   /** Returns the leader if it serves for all of the next `ms`, at a cluster version that continues TTLs. */
   async #servingLeader(ms: number): Promise<KvMachine | null> {
-    const { clock, cluster, plan } = this.#sim;
+    const { clock, cluster, core } = this.#sim;
     const leader = this.#sim.leader();
     const term = leader?.kv?.raft.getState().term;
-    const isHealed = leader !== null && plan.core.servers.some((server) => cluster.machine(server) === leader);
+    const isHealed = leader !== null && core.servers.some((server) => cluster.machine(server) === leader);
     const isServing = (): boolean => {
       const kv = leader?.kv;
       if (!isHealed || !kv || kv.isRestoring || !supports(kv.versions.cluster, "leaseClock")) return false;

@@ -10,6 +10,7 @@ import { sleepInChaos, type ScaleLoad } from "./scale-load.js";
 
 /** The true time of day at the start of a run. */
 const START_MS = Date.UTC(2030, 0, 1);
+const OUTAGE_KEY = "every/job/.outage";
 const POLL_MS = 20;
 /** A period that is further than this from the job's lifetime can only come from a wrong clock. */
 const TOLERANCE_MS = 60_000;
@@ -69,8 +70,11 @@ export class JobLoad implements ScaleLoad {
     const untilMs = this.#trueMs + 6 * this.#plan.periodMs;
     this.#missing = "the job has not run a new period";
     while (this.#jobs.length > 0 && this.#progressedAtMs < untilMs) await this.#all.clock.sleep(POLL_MS);
+    this.#all.onProgress();
     this.#missing = "the job has not closed";
     await Promise.all(this.#jobs.map((job) => job.close()));
+    // After an outage the job leaves a note, which takes ten minutes to expire.
+    if (this.#all.modelOf(OUTAGE_KEY).store.items.has(OUTAGE_KEY)) await this.#processes[0]?.clerk.delete(OUTAGE_KEY);
     this.#missing = null;
   }
 

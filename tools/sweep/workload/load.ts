@@ -78,6 +78,12 @@ export class Load {
     await new Client(this, this.clients.length, { operations }).run();
   }
 
+  /** When the oldest operation in flight began, or Infinity. */
+  get oldestCallAtMs(): number {
+    const [oldest] = this.open.values();
+    return oldest?.atMs ?? Infinity;
+  }
+
   /** Whether enough sessions were opened to force an eviction. */
   get wasFull(): boolean {
     return this.#opened > this.sim.plan.kv.maxSessions;
@@ -359,7 +365,7 @@ function inputOf({ kind, value, ttlMs = 0, before }: Operation, version: number)
 const ADDS_DATA: ReadonlySet<Operation["kind"]> = new Set(["put", "append", "putIf", "putFor", "transaction"]);
 
 /** Whether the store rejected a write because of a size limit. */
-function isRefusal(error: unknown): error is StoreFullError | ValueTooLargeError {
+export function isRefusal(error: unknown): error is StoreFullError | ValueTooLargeError {
   return error instanceof StoreFullError || error instanceof ValueTooLargeError;
 }
 

@@ -46,8 +46,9 @@ export async function checkNodeClocks(sim: SimulatedCluster, { checks, machine }
     fail: (message) => sim.fail("ttlDeadline", message),
   };
   // Names are looked up when the client starts, and after each of two restarts.
-  const { dns, servers } = sim.plan;
-  const limitMs = CLOCK_CHECK_MS + (dns === undefined ? 0 : 3 * dnsDelayMs(dns, servers));
+  const { dns, limits, servers, slow } = sim.plan;
+  const slowMs = slow === undefined ? 0 : 2 * limits.livenessMs;
+  const limitMs = CLOCK_CHECK_MS + slowMs + (dns === undefined ? 0 : 3 * dnsDelayMs(dns, servers));
   for (const check of checks) {
     const tooLate = (): void => sim.fail("liveness", `a check of the clocks has taken ${limitMs} ms`);
     const bound = clock.setTimeout(tooLate, limitMs);

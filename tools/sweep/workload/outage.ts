@@ -29,6 +29,7 @@ export async function checkOutage(
       const calledAtMs = clock.now();
       all.model.onTtlCall?.(key, ttlMs, calledAtMs);
       await write(clerk, key, ttlMs);
+      all.onProgress();
       written.push({ key, ttlMs, calledAtMs, doneAtMs: clock.now() });
     }
   }

@@ -34,6 +34,7 @@ export class QueueLoad implements ScaleLoad {
           this.#all.failByWrite(`lock waiter ${i}`, error, waiter.atMs),
         );
         this.#unserved.delete(i);
+        this.#all.onProgress();
       }),
     );
   }

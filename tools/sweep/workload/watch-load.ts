@@ -75,7 +75,7 @@ export class WatchLoad implements ScaleLoad {
   async #begin(plan: LateWatchPlan, name: string): Promise<void> {
     const { behind, cancel, hearsProgress, listsFirst, paceMs } = plan;
     const prefix = WATCHED + plan.prefix;
-    const after = Math.max(0, this.#all.model.store.revision - behind);
+    const after = Math.max(0, this.#all.modelOf(prefix).store.revision - behind);
     if (listsFirst && after > 0) await this.#list(prefix, after, name);
     const watcher = { prefix, hearsProgress, paceMs, isFromStart: false, breaks: [] };
     const watching = new Watching(this.#all, name, watcher, this.#reader, after);

@@ -43,6 +43,7 @@ export class Worker {
       });
       // The operations in flight of a dead process never complete.
       await Promise.race([done, ended]);
+      this.#all.onProgress();
     }
   }
 

@@ -8,6 +8,7 @@ import { APP_PREFIX, Program, THINK_MS } from "./program.js";
 
 const LOCK = `${APP_PREFIX}locks/one`;
 const LOCK_TTL_MS = 3000;
+const LOCK_TTL_SYNCS = 8;
 const READ_EVERY = 3;
 
 /** A program with one client for its whole life. It never gets another address, and its calls have no timeout. */
@@ -124,7 +125,8 @@ export class ClerkProgram extends Program {
     const restores = this.#restores;
     const sinceMs = this.fleet.clock.now();
     const excuse = (error: unknown): false => this.#excuse(error, sinceMs, restores, this.store.wasLost(LOCK, sinceMs));
-    const lock = await this.#client.clerk.lock(LOCK, { ttlMs: LOCK_TTL_MS }).catch(excuse);
+    const ttlMs = LOCK_TTL_MS + LOCK_TTL_SYNCS * (this.fleet.plan.slowSyncMs ?? 0);
+    const lock = await this.#client.clerk.lock(LOCK, { ttlMs }).catch(excuse);
     if (lock === false) return;
     const { token } = lock;
     if (token <= highestToken || ledger.tokens.has(token)) {

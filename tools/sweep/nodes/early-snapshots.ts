@@ -1,0 +1,12 @@
+import type { KVServer } from "../../../kvraft/internal.js";
+import { Internal } from "../../../runtime/index.js";
+
+/** A node takes an early snapshot after about 50,000 writes, which this makes five. */
+const WRITE_WEIGHT = 10_000;
+
+/** Makes a node overestimate the time to replay this server's log, so that a short run has early snapshots. */
+export function hastenEarlySnapshots(kv: KVServer | null): void {
+  if (kv === null) return;
+  const counted = (): number => Reflect.get(Object.getPrototypeOf(kv), Internal.newCommands, kv);
+  Object.defineProperty(kv, Internal.newCommands, { get: () => WRITE_WEIGHT * counted(), configurable: true });
+}
