@@ -10,7 +10,10 @@ export const Method = {
    * release 0.5.0 rejects: the sequence number of the oldest command whose reply the client awaits.
    */
   request: "Request",
-  /** Takes `[queries, isLongPoll]`, and returns one result per query. */
+  /**
+   * Takes `[queries, isLongPoll]`, and returns one result per query. In place of false, clients after release 0.6.0
+   * send null, which lets the server turn a plain read into a long poll.
+   */
   ask: "Ask",
   /** Takes `[session, token]`, and returns no results. The status is `expired` if the session does not exist. */
   endSession: "EndSession",

@@ -130,10 +130,11 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     this.#slicer.clear();
   }
 
-  answer(query: Query | StreamQuery, caller: Caller | undefined): QueryResult | Promise<QueryResult> {
-    if (typeof query === "string") return this.#awaitExpiry(query, () => null) ?? this.store.query(query);
+  answer(query: Query | StreamQuery, caller: Caller | undefined, mayHold = true): QueryResult | Promise<QueryResult> {
+    if (typeof query === "string")
+      return (mayHold ? this.#awaitExpiry(query, () => null) : null) ?? this.store.query(query);
     if (isForStream(query)) return this.streams.query(query, caller) as QueryResult | Promise<QueryResult>;
-    if (query[0] === QueryKind.entry && !this.store.isHistorical(query))
+    if (mayHold && query[0] === QueryKind.entry && !this.store.isHistorical(query))
       return this.#awaitExpiry(query[EntryQueryAt.key], (revision) => [revision, null]) ?? this.store.query(query);
     if (query[0] === QueryKind.readIndex && this.log.readIndex) return this.log.readIndex();
     if (query[0] === QueryKind.leaseTtl) return this.#timeToLive(query[LeaseTtlQueryAt.lease]);

@@ -19,7 +19,7 @@ export class QueryBatcher extends Batcher {
     const queries = request.calls.map(({ what }) => what);
     let reply: Reply | null;
     try {
-      reply = await this.send(this.options.methods.ask, [queries, false], request.calls);
+      reply = await this.send(this.options.methods.ask, [queries, null], request.calls);
     } catch (error) {
       const { calls } = request;
       const half = calls.length >> 1;

@@ -22,7 +22,8 @@ export interface Host<C, Q, A> {
   hasSmallResult?(command: C): boolean;
   /** Runs after the read barrier. If it returns a promise, the queries are retried after that. */
   prepare?(queries: readonly Q[]): Promise<unknown> | null;
-  answer(query: Q, caller: Caller | undefined): A | Promise<A>;
+  /** For `mayHold`, see `Read`. Default: true. */
+  answer(query: Q, caller: Caller | undefined, mayHold?: boolean): A | Promise<A>;
   /** Returns whether a long poll's result only ends its watches. It shows no data, so it need not wait for a readable state. */
   isRecall?(result: A): boolean;
   /** See `StateMachine.isHistorical`. */

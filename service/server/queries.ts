@@ -149,7 +149,7 @@ export class QueryHandler<Q, A> {
   readonly #replyOne = (result: A): Reply => [Status.ok, this.#leader.id, [copyResult(result)]];
 
   /** Answers a batch of queries, but stops after one time slice of work. The client resends the unanswered ones. */
-  #answerAll({ calls: queries, caller }: Read<Q>): Reply {
+  #answerAll({ calls: queries, caller, mayHold }: Read<Q>): Reply {
     const open: number[] = [];
     const before = workDone();
     let work = 0;
@@ -158,7 +158,7 @@ export class QueryHandler<Q, A> {
     const resultOf = (query: Q, i: number): Field => {
       work += QUERY_WORK;
       try {
-        const result = this.#leader.host.answer(query, caller);
+        const result = this.#leader.host.answer(query, caller, mayHold);
         if (result instanceof Promise) result.catch(() => {});
         else {
           const copy = copyResult(result ?? null);

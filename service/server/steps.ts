@@ -29,6 +29,8 @@ export interface Read<Q> {
   readonly calls: readonly Q[];
   readonly caller: Caller | undefined;
   readonly isLongPoll: boolean;
+  /** False for a client of release 0.6.0 or older, whose later writes would overtake a read that waits. */
+  readonly mayHold: boolean;
 }
 
 export function parseWrite<C>(args: unknown, caller: Caller | undefined, isCommand: Check): Write<C> {
@@ -42,7 +44,8 @@ export function parseWrite<C>(args: unknown, caller: Caller | undefined, isComma
 
 export function parseRead<Q>(args: unknown, caller: Caller | undefined, isQuery: Check): Read<Q> {
   const [queries, flag] = Array.isArray(args) ? (args as unknown[]) : [];
-  return { kind: "read", calls: parseList(queries, isQuery) as Q[], caller, isLongPoll: flag === true };
+  const calls = parseList(queries, isQuery) as Q[];
+  return { kind: "read", calls, caller, isLongPoll: flag === true, mayHold: flag !== false };
 }
 
 type Next<T> = (request: T) => Reply | Promise<Reply>;

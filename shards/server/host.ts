@@ -263,8 +263,8 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
       : undefined;
   }
 
-  answer(query: AnyQuery, caller: Caller | undefined): unknown {
-    if (!isShardCall(query)) return this.#plain.answer(query, caller);
+  answer(query: AnyQuery, caller: Caller | undefined, mayHold?: boolean): unknown {
+    if (!isShardCall(query)) return this.#plain.answer(query, caller, mayHold);
     if (query[0] === ShardKind.claim) {
       const [, shard, epoch, bytes] = query;
       return this.diskClaims.claim(shard, epoch, bytes, this.diskRoom());
@@ -279,7 +279,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     const [, , , inner] = query;
     if (typeof inner !== "string" && inner[0] === QueryKind.list && !isWithinFolder(inner[ListQueryAt.prefix]))
       return hosted.host.listPage(inner, SCAN_BYTES / (this.#group.enrollment?.count ?? 1));
-    return hosted.host.answer(query[RoutedAt.inner], caller);
+    return hosted.host.answer(query[RoutedAt.inner], caller, mayHold);
   }
 
   // ---- exports ------------------------------------------------------------------------------------------------------------
