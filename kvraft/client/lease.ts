@@ -59,6 +59,11 @@ export interface LeaseStore extends KeepAliveStore {
 export const DEFAULT_TTL_MS = 10_000;
 /** The clerk renews a lease this many times per TTL. */
 const RENEWALS_PER_TTL = 3;
+/**
+ * The first keep-alive is sent sooner, because it may wait for a log entry. On slow disks, that wait and a change of
+ * leader could otherwise use up the TTL together.
+ */
+const FIRST_RENEWAL_FRACTION = 0.1;
 /** A lease is reported as lost this fraction of its TTL early, to give its owner time to stop and to allow for clock drift. */
 const SAFETY_MARGIN_FRACTION = 0.1;
 
@@ -187,7 +192,8 @@ export class LeaseKeepAlive implements Lease {
     const { ttlMs } = this.#options;
     this.#expiresAt = sentAt + ttlMs * (1 - SAFETY_MARGIN_FRACTION);
     if (this.#isConfirmed) this.#armExpiryTimer();
-    this.#scheduleRenewal(sentAt + ttlMs / RENEWALS_PER_TTL);
+    const isFirst = this.#renewTimer === undefined;
+    this.#scheduleRenewal(sentAt + (isFirst ? ttlMs * FIRST_RENEWAL_FRACTION : ttlMs / RENEWALS_PER_TTL));
   }
 
   #scheduleRenewal(at: number): void {

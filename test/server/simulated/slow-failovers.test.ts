@@ -16,8 +16,7 @@ async function failOver({ cluster, client, clock, leader, others, slowDown }, sy
     clock.setTimeout(write, 300);
   };
   write();
-  // A lock's first keep-alive needs a log entry, which a leader refuses while it hands over. So a stop comes after that.
-  await clock.sleep((end === "stop" ? 10_000 : 4000) + cluster.runtime.random.int(0, 4000));
+  await clock.sleep(cluster.runtime.random.int(0, 8000));
   const campaigns = new Set();
   const watch = () => {
     for (const id of others) {
