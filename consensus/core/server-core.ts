@@ -302,7 +302,7 @@ export class ServerCore<
   #hasQuorumContact(): boolean {
     const { config, firstRepliesDueAt, members, now, transfer, voters } = this.state;
     // The target is silent while it syncs its vote. A leader that stepped down for that would campaign against it.
-    if (transfer?.hasToldTarget) return true;
+    if (transfer?.hasToldTarget && transfer.isHandingOver) return true;
     if (now < firstRepliesDueAt) return true;
     return now - members.majority(now, voters, lastReplyAt) < config.electionTimeoutMaxMs;
   }
