@@ -254,7 +254,7 @@ export class KVClerk implements Clerk {
       newLease: this.#newLease,
       contention: new Contention({
         runtime: this.#runtime,
-        lock: (lockName, passed) => this.#internal.lock(lockName, passed),
+        lock: (lockName, passed) => this.#queue(LOCKS, lockName).acquire("", passed, true, false),
         count: async (prefix, limit, callOptions) =>
           (await this.#internal.list(prefix, { ...callOptions, limit, keysOnly: true })).entries.length,
       }),

@@ -36,7 +36,8 @@ const INITIAL_HOLD_MS = 1000;
 
 export interface ContentionStore {
   readonly runtime: Runtime;
-  lock(name: string, options: LockOptions): Promise<Lock>;
+  /** Returns null if the lease is lost during the wait. On a very slow disk, each further one would be lost too. */
+  lock(name: string, options: LockOptions): Promise<Lock | null>;
   /** Returns the number of keys with this prefix, up to `limit`. */
   count(prefix: string, limit: number, options: CallOptions): Promise<number>;
 }
@@ -98,7 +99,7 @@ export class Contention {
     );
   }
 
-  /** Waits for the lock of a key. Returns null if the lock is refused, or if the wait times out or is aborted. */
+  /** Waits for the lock of a key. Returns null if the lock is refused or lost, or if the wait times out or is aborted. */
   async lock(key: string, options: CallOptions): Promise<Lock | null> {
     if (this.#recent.get(key)?.isDenied === true) return null;
     try {

@@ -93,8 +93,11 @@ export class LockQueue {
     this.#permits = permits;
   }
 
-  /** Joins the queue and waits for a permit. If `shouldWait` is false and no permit is free, returns null instead. */
-  async acquire(value: string, options: LockOptions, shouldWait: boolean): Promise<Waiter | null> {
+  /**
+   * Joins the queue and waits for a permit. Returns null instead if `shouldWait` is false and no permit is free, or if
+   * `shouldRejoin` is false and the lease is lost first.
+   */
+  async acquire(value: string, options: LockOptions, shouldWait: boolean, shouldRejoin = true): Promise<Waiter | null> {
     const { ttlMs = DEFAULT_TTL_MS } = options;
     checkTtl(ttlMs, MIN_KEEP_ALIVE_TTL_MS);
     const store = this.#store;
@@ -123,6 +126,7 @@ export class LockQueue {
         }
         // The lease expired or may have expired during the wait, because this process was paused or partitioned. Join again.
         void waiter.release();
+        if (!shouldRejoin) return null;
       }
     });
   }

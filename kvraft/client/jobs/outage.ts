@@ -42,12 +42,15 @@ export class OutageWait {
       this.#clock.isEstablished = true;
       return false;
     }
+    const beganAt = runtime.clock.now();
     // The poll counts from its start, because this process may not live to its end.
     const count = JSON.stringify({ polls: ++this.#polls, timeMs: Math.round(this.#clock.now()) });
     await clerk.put(this.#key, count, { ttlMs: COUNT_TTL_MS, signal }).catch(ignoreStoreFull);
     await runtime.clock.sleep(POLL_INTERVAL_MS, signal);
     this.#poll.reset();
     await this.#poll.update(nextMs - periodMs, signal);
+    // On a slow disk a poll takes many intervals, and the other processes have had all of them to appear.
+    this.#polls += Math.max(0, Math.floor((runtime.clock.now() - beganAt) / POLL_INTERVAL_MS) - 1);
     return true;
   }
 
