@@ -39,8 +39,8 @@ export async function findRegisters({ firstSeed, runs }: RegistersJob, tell: Tel
 
 async function findFleet({ engine, firstSeed, runs, steps = [] }: SweepJob, tell: Tell): Promise<Told> {
   for (let run = 1, seed = firstSeed; run <= runs; seed++) {
-    // Slow disks would only make the search longer.
-    const { slowSyncMs: _, ...plan } = generateFleetPlan(seed, engine);
+    // No mutant needs these conditions, which would only make the search longer.
+    const { slowSyncMs: _slow, earlySnapshots: _early, ...plan } = generateFleetPlan(seed, engine);
     const matched = plan.steps.reduce((count, { kind }) => (kind === steps[count] ? count + 1 : count), 0);
     if (matched < steps.length) continue;
     tell({ run: run++, seed });

@@ -10,6 +10,7 @@ const CLOCK_WINDOW_MS = 8000;
 /** A step's faults begin within this time, which is about as long as a member change takes. */
 const FAULT_WINDOW_MS = 1000;
 const FIRST_FAULT_MS = 100;
+const LARGE_LOG_BYTES = 1 << 20;
 /** The operator's commands have their default timeouts, which a resolver that stays slow would exceed. */
 const DNS_BOUNDS = { withinMs: 15_000, deadNameMs: 5000, mayStaySlow: false };
 
@@ -24,14 +25,14 @@ export function generateFleetPlan(seed: number, engine: EngineName = "raft"): Fl
   const clocks = generateClocks(seed, CLOCK_WINDOW_MS);
   const dns = generateDns(seed, DNS_BOUNDS);
   const lasting = forkRandom(root, "lasting conditions");
-  return {
+  const plan: FleetPlan = {
     seed,
     engine,
     ...(dns && { dns }),
     // A small pool makes the operator reuse machines soon.
     machines: machinesOf(stores) + random.int(2, 3),
     electionTimeout: pick(random, [500, 1000, 1000]),
-    maxRaftState: pick(random, [2000, 2000, 1 << 20]),
+    maxRaftState: pick(random, [2000, 2000, LARGE_LOG_BYTES]),
     verifyInterval: pick(forkRandom(root, "verify"), [1000, 3000, 8000]),
     // Loss comes as a fault only, because TCP turns it into delays that are close to an election timeout.
     network: { ...generateNetwork(forkRandom(root, "network")), loss: 0, slow: 0 },
@@ -41,8 +42,9 @@ export function generateFleetPlan(seed: number, engine: EngineName = "raft"): Fl
     ...generateHeaps(seed),
     ...(clocks && { clocks }),
     ...(chance(lasting, 0.15) && { slowSyncMs: pick(lasting, [400, 700, 1100]) }),
-    ...(chance(lasting, 0.15) && { earlySnapshots: true, maxRaftState: 1 << 20 }),
   };
+  // A node that pages a tiny log takes no early snapshots.
+  return plan.maxRaftState === LARGE_LOG_BYTES && chance(lasting, 0.5) ? { ...plan, earlySnapshots: true } : plan;
 }
 
 function generateCluster(random: Random, holdRate: number, sizes: readonly number[]): ClusterPlan {
