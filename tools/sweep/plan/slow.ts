@@ -74,7 +74,13 @@ function slowGroup<T extends GroupPlan>(random: Random, group: T, syncMs: number
     ...group,
     slow: { delayMs, syncMs: Array.from({ length: group.servers }, () => (chance(random, slowShare) ? syncMs : 0)) },
     // With limits of a few bytes, each entry and each chunk of a snapshot would need a sync of its own.
-    raft: { ...group.raft, maxInflightMessages: 64, maxInflightBytes: 1 << 20, snapshotChunkBytes: 300 },
+    raft: {
+      ...group.raft,
+      maxAppendBytes: 64 << 10,
+      maxInflightMessages: 64,
+      maxInflightBytes: 1 << 20,
+      snapshotChunkBytes: 300,
+    },
     storage: { ...group.storage, segmentBytes: Math.max(group.storage.segmentBytes, 8192) },
     kv: { ...kv, maxSessions: 10_000 },
   };
