@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { expect, test } from "vitest";
 
 import { generateFleetPlan, type FleetPlan } from "../../../tools/sweep/fleet/index.js";
@@ -29,7 +31,7 @@ function pairsInFleet(plan: FleetPlan): string[] {
   return plan.slowSyncMs === undefined ? pairs : [...pairs, "fleet with slow"];
 }
 
-test("every load meets every condition that the product offers for it", { tags: "slow" }, () => {
+test("every load meets every condition that the product offers for it", () => {
   const missing = new Set([...pairsOf(LOADS, CONDITIONS), "fleet with slow"]);
   for (const seed of seedsOf(1000, FIXED_SEED)) {
     const plans = [{}, { nodes: true }, { shards: true }].map((mode) => planOf(seed, { engine: "raft", ...mode }));
@@ -41,7 +43,7 @@ test("every load meets every condition that the product offers for it", { tags: 
 
 test.each([true, false])(
   "nodes take early snapshots if the plan says so: %s",
-  { tags: "slow" },
+
   async (earlySnapshots) => {
     const drawn = generatePlan(FIXED_SEED, "raft", "watched");
     const plan = { ...drawn, nodes: true, earlySnapshots, faults: [], kv: { ...drawn.kv, maxRaftState: -1 } };
