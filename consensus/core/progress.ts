@@ -40,6 +40,8 @@ export abstract class Progress extends Window {
   minRoundTripMs = Infinity;
   /** @internal The time that the follower has last taken to acknowledge entries. */
   lastRoundTripMs = 0;
+  /** @internal When the entries that this follower has yet to acknowledge were first sent, or Infinity. */
+  firstSentAt = Infinity;
 
   constructor(id: number, nextIndex: number, now: number) {
     super();

@@ -220,11 +220,14 @@ export class ServerCore<
     const follower = state.progressOf(from);
     if (follower === undefined) return handle(state, from, message);
     const { matchIndex: stored, readContext: confirmed, oldestSentAt } = follower;
+    // Entries may be resent during a slow sync. Measured from the last copy, that disk would look fast.
+    const firstSentAt = state.isActive(follower) ? Math.min(follower.firstSentAt, oldestSentAt) : oldestSentAt;
     handle(state, from, message);
     const hasStored = follower.matchIndex > stored;
+    follower.firstSentAt = hasStored || stored >= state.log.lastIndex ? Infinity : firstSentAt;
+    if (hasStored && firstSentAt < Infinity) follower.lastRoundTripMs = state.now - firstSentAt;
     if (hasStored && oldestSentAt < Infinity) {
-      follower.lastRoundTripMs = state.now - oldestSentAt;
-      follower.minRoundTripMs = Math.min(follower.minRoundTripMs, follower.lastRoundTripMs);
+      follower.minRoundTripMs = Math.min(follower.minRoundTripMs, state.now - oldestSentAt);
     }
     state.transfer?.checkProgress(follower);
     if ((state.config.followerBatchMs ?? 0) === 0) return;
