@@ -145,6 +145,17 @@ const PROGRAMS: Record<string, string | Record<string, string>> = {
   "the functions of Module that load nothing": {
     "main.cjs": `const { Module } = require("node:module"); console.log(Module._nodeModulePaths("/a"), Module.wrap("1"));`,
   },
+  "TypeScript's aliases in a generated client that imports itself": {
+    "main.ts": `import { Orders } from "./orders"; console.log(Object.keys(Orders), new Orders.Page());`,
+    "orders.ts": `import * as API from "./orders"; export class Orders {} export class Page {} export interface Order {}
+      export namespace Orders { export import Order = API.Order; export import Page = API.Page; }`,
+    "tsconfig.json": tsconfig({ module: "commonjs", target: "es2020" }),
+  },
+  "Module.prototype.require": {
+    "main.cjs": `const { prototype } = require("node:module").Module; const { require: load } = prototype;
+      console.log(load.call(module, "./a.cjs") === require("./a.cjs"), prototype.require("os") === require("os"), typeof prototype.load);`,
+    "a.cjs": `console.log("once");`,
+  },
   "TypeScript that stays an ES module": {
     "main.ts": `import { unused } from "./a.js"; import * as all from "./b.cjs"; class Row { id!: number } console.log(new Row(), all.port);`,
     "a.ts": `console.log("loaded"); export const unused = 1;`,

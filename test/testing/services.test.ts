@@ -288,7 +288,6 @@ describe("what is not simulated", () => {
     ["a decorator", "export class Service { constructor(@Inject() db: object) {} }"],
     ["another block of a namespace", "namespace A { export const max = 3 } namespace A { console.log(max) }"],
     ["a decorator", "namespace A { export const max = 3 } @marked class Service {}"],
-    ["a parameter property", "class Pool { #free = this.size; constructor(private size: number) {} }"],
     ['the alias "@/word"', 'import "@/word";'],
     ['the alias "word"', 'import "word";'],
     ["JSX", 'import "./page";'],

@@ -137,7 +137,11 @@ function moduleView({ endpoint, createRequire, onHook }: BuiltinContext): View {
   const refusePatch = (_: object, name: string | symbol): never => {
     throw refusalOf(`prototype.${String(name)}`);
   };
-  const prototype = new Proxy({}, { defineProperty: refusePatch });
+  function require(this: { filename?: string } | undefined, specifier: string): unknown {
+    return (createRequire(this?.filename ?? `${process.cwd()}/`) as Callable)(specifier);
+  }
+  const methods = refusingView(endpoint, "node:module", real("module")["prototype"] as object, { require });
+  const prototype = new Proxy(methods, { defineProperty: refusePatch });
   const own: View = { createRequire, prototype, enableCompileCache: () => ({}), syncBuiltinESMExports: nothing };
   for (const name of ["register", "registerHooks"].filter((each) => each in real("module"))) {
     own[name] = () => endpoint.refuse(`${name} of node:module`, "node:module", HOOK_ADVICE);

@@ -7,7 +7,8 @@ import { compileFunction, runInThisContext } from "node:vm";
 import { getOrMake, KvraftError } from "../../runtime/index.js";
 import { notSimulated, packageOf, programFiles, replaceAdvice } from "../network/index.js";
 import { IMPORTER, rewriteModule, rewriteScript, type ModuleSyntax } from "./module-syntax.js";
-import { compilerOptionsOf } from "./tsconfig.js";
+import { resolveId } from "./resolve.js";
+import { compilerOptionsOf, TYPESCRIPT } from "./tsconfig.js";
 import { needsBuild, transpile } from "./typescript.js";
 
 /** Gets the arguments that Node gives to a CommonJS module, and the importer. */
@@ -24,7 +25,6 @@ export type Compiled =
   | { readonly syntax?: undefined; readonly bodyIn: (scope: object) => ScriptBody }
   | { readonly syntax: ModuleSyntax; readonly bodyIn: (scope: object) => ModuleBody };
 
-export const TYPESCRIPT = /\.[cm]?ts$/;
 /** Each import also has a variable outside the module's scope. `bodyIn` leaves their setters in this property of it. */
 export const SETTERS = "$kvraftSetters";
 const SCOPE = "$kvraftScope";
@@ -68,7 +68,8 @@ function compileSource(file: string, text: string): Compiled {
     return { bodyIn: () => (_exports, _require, module) => Reflect.set(module as object, "exports", JSON.parse(text)) };
   }
   if (!TYPESCRIPT.test(file)) return compileJavaScript(file, text);
-  const source = transpile(file, text, compilerOptionsOf(file), isDeclaredModule(file));
+  const resolve = (specifier: string): string => resolveId(specifier, file, "import");
+  const source = transpile(file, text, compilerOptionsOf(file), isDeclaredModule(file), resolve);
   try {
     return compileJavaScript(file, source);
   } catch (error) {

@@ -7,10 +7,10 @@ import { initSync, parse } from "cjs-module-lexer";
 
 import { getOrMake } from "../../runtime/index.js";
 import { packageOf } from "../network/index.js";
-import { compile, isDeclaredModule, TYPESCRIPT } from "./compile.js";
+import { compile, isDeclaredModule } from "./compile.js";
 import type { Binding, ModuleSyntax } from "./module-syntax.js";
 import { isFile, realProcess, resolveId } from "./resolve.js";
-import { compilerOptionsOf } from "./tsconfig.js";
+import { compilerOptionsOf, TYPESCRIPT } from "./tsconfig.js";
 
 /** The names that Node finds in a CommonJS file without running it, or null if it hands on those of another kind of module. */
 type Names = readonly string[] | null;

@@ -5,10 +5,11 @@ import { dirname } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 
 import { getOrMake } from "../../runtime/index.js";
-import { compile, isDeclaredModule, isDeclaredScript, SETTERS, TYPESCRIPT, type ModuleBody } from "./compile.js";
+import { compile, isDeclaredModule, isDeclaredScript, SETTERS, type ModuleBody } from "./compile.js";
 import { checkImports, followsNodeRules, importableNames, neededBindings } from "./import-checks.js";
 import type { Binding, ModuleSyntax } from "./module-syntax.js";
 import { builtinId, isFile, resolveId, resolverOf, type Loading } from "./resolve.js";
+import { TYPESCRIPT } from "./tsconfig.js";
 
 type Getter = () => unknown;
 

@@ -7,8 +7,7 @@ import { runInThisContext } from "node:vm";
 import { moduleResolve } from "import-meta-resolve";
 
 import { getOrMake } from "../../runtime/index.js";
-import { TYPESCRIPT } from "./compile.js";
-import { compilerOptionsOf, isAlias } from "./tsconfig.js";
+import { compilerOptionsOf, isAlias, TYPESCRIPT } from "./tsconfig.js";
 import { needsBuild } from "./typescript.js";
 
 /** Jest gives a test its own `process` and `node:module`, which follow its configuration instead of Node's rules. */

@@ -21,6 +21,7 @@ interface Config {
   readonly compilerOptions?: CompilerOptions;
 }
 
+export const TYPESCRIPT = /\.[cm]?ts$/;
 const STRING_OR_COMMENT = /("(?:\\.|[^"\\])*")|\/\/.*|\/\*[^]*?\*\//g;
 const STRING_OR_TRAILING_COMMA = /("(?:\\.|[^"\\])*")|,(?=\s*[}\]])/g;
 
@@ -41,8 +42,16 @@ function optionsIn(file: string, extenders: readonly string[]): CompilerOptions 
   return Object.assign({}, ...inherited, own, located) as CompilerOptions;
 }
 
+/** Like the compiler, this takes UTF-16 after a byte order mark. Windows PowerShell writes such files. */
+function readText(file: string): string {
+  const bytes = readFileSync(file);
+  const mark = bytes.toString("hex", 0, 2);
+  if (mark === "feff") return bytes.swap16().toString("utf16le");
+  return bytes.toString(mark === "fffe" ? "utf16le" : "utf8");
+}
+
 function readConfig(file: string): Config {
-  const text = readFileSync(file, "utf8").replace(STRING_OR_COMMENT, "$1").replace(STRING_OR_TRAILING_COMMA, "$1");
+  const text = readText(file).replace(STRING_OR_COMMENT, "$1").replace(STRING_OR_TRAILING_COMMA, "$1");
   try {
     return JSON.parse(text.trim() || "{}") as Config;
   } catch (error) {

@@ -1,0 +1,68 @@
+// Turns TypeScript's `export import A = B.C` into a constant or a type. The compiler asks its type checker which it
+// is. Here it is a type if its target's name is gone once the types are stripped. A type must not load its module.
+
+import { readFileSync } from "node:fs";
+
+import type { AnyNode, Program } from "acorn";
+
+import { applied, nodesOf } from "./module-syntax.js";
+import { TYPESCRIPT } from "./tsconfig.js";
+
+const ALIAS = /\bexport\s+import\s+([\w$]+)\s*=\s*(?!require\b)([\w$]+(?:\s*\.\s*[\w$]+)*)/g;
+const MARK = "$kvraftAlias";
+
+/** Returns the id of a module that the file imports, or throws. */
+export type Resolve = (specifier: string) => string;
+type Strip = (text: string) => Program;
+
+/** Returns TypeScript that has no exported aliases. */
+export function withoutAliases(file: string, text: string, resolve: Resolve, strip: Strip): string {
+  const aliases = [...text.matchAll(ALIAS)];
+  if (aliases.length === 0) return text;
+  const program = strip(text.replaceAll(ALIAS, (_, _name, target, at) => `const ${MARK}${at} = ${target}`));
+  const isMarked = (node: AnyNode): boolean => node.type === "VariableDeclarator" && nameOf(node.id).startsWith(MARK);
+  const allNames = new Set(nodesOf(program).map(nameOf));
+  const values = new Set(nodesOf(program, (node) => !isMarked(node)).map(nameOf));
+  const imports = program.body.filter((node) => node.type === "ImportDeclaration");
+
+  const mayBeValue = (alias: string, root: string, members: readonly string[]): boolean => {
+    for (const { source, specifiers } of imports) {
+      const specifier = specifiers.find(({ local }) => local.name === root);
+      if (specifier === undefined) continue;
+      try {
+        const id = resolve(String(source.value));
+        if (id === file) break;
+        if (specifier.type === "ImportDefaultSpecifier") return true;
+        return mayExport(id, specifier.type === "ImportSpecifier" ? nameOf(specifier.imported) : members[0], strip);
+      } catch {
+        // The module cannot run, as with a .d.ts file. That matters only if this file uses the alias as a value.
+        return values.has(alias);
+      }
+    }
+    return root in globalThis || [root, ...members].every((name) => values.has(name));
+  };
+
+  const edits = aliases.flatMap(({ 0: whole, 1: name = "", 2: target = "", index: start }) => {
+    // It is in a string, a comment or an ambient declaration.
+    if (!allNames.has(MARK + start)) return [];
+    const range = { start, end: start + whole.length };
+    const [root = "", ...members] = target.split(/\s*\.\s*/);
+    if (!mayBeValue(name, root, members)) return { ...range, text: `export type ${name} = never` };
+    values.add(name);
+    const value = `typeof ${root} === "undefined" ? void 0 : ${[root, ...members].join("?.")}`;
+    return { ...range, text: `export const ${name} = ${value}` };
+  });
+  return applied(text, edits);
+}
+
+function mayExport(id: string, name: string | undefined, strip: Strip): boolean {
+  if (name === undefined || !TYPESCRIPT.test(id)) return true;
+  const program = strip(readFileSync(id, "utf8").replaceAll(ALIAS, "export const $1 = $2"));
+  return nodesOf(program).some((node) => node.type === "ExportAllDeclaration" || nameOf(node) === name);
+}
+
+/** The members of an enum are strings in its code. */
+function nameOf(node: AnyNode): string {
+  if (node.type === "Literal") return String(node.value);
+  return node.type === "Identifier" ? node.name : "";
+}
