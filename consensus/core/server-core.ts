@@ -135,7 +135,8 @@ export class ServerCore<
       this.#heartbeat();
       this.#continueTransfer();
     } else if (state.now >= state.electionDeadline) {
-      if (this.#isSuspended || state.isSyncingVote) return state.resetElectionTimer();
+      if (this.#isSuspended) return state.resetElectionTimer();
+      if (state.isSyncingVote) return state.postponeElection();
       if (state.isVoter) return this.#protocol.handleElectionTimeout(state);
       state.becomeFollower(state.term, null);
       state.resetElectionTimer();

@@ -191,6 +191,15 @@ export abstract class ServerState<
   }
 
   /**
+   * @internal Call it if the timer fires while `isSyncingVote`. After a refusal the server waits only for that sync. If
+   * it drew a whole timeout, the terms of a candidate that cannot win could keep it from ever campaigning.
+   */
+  postponeElection(): void {
+    if (this.votedFor === null) this.electionDeadline = this.now + this.config.heartbeatMs;
+    else this.resetElectionTimer();
+  }
+
+  /**
    * @internal Whether a slow disk is still syncing the term or the vote. The election that they belong to is then not
    * over.
    */
@@ -491,7 +500,7 @@ export abstract class ServerState<
     if (this.role === "candidate") this.#voteTiming.onRequested(this.term, this.now);
     if (!wasSlow) return;
     const { electionDeadline } = this;
-    this.#voteTiming.onSlowSync(this.now - this.#hardStateWrittenAt);
+    this.#voteTiming.onSlowSync(this.now - this.#hardStateWrittenAt, this.votedFor !== null);
     // A refusal must not reset the timer, or candidates that cannot win would keep this server from campaigning.
     if (this.votedFor === null) return;
     this.resetElectionTimer();

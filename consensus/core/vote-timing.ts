@@ -21,7 +21,7 @@ export class VoteTiming {
   /** The number of leaders that this server has refused since it last knew one, and the term of the latest. */
   #staleLeaders = 0;
   #staleTerm = 0;
-  /** The number of slow syncs of this server's term or vote since it last knew a leader. */
+  /** The number of slow syncs of this server's vote since it last knew a leader. */
   #slowSyncs = 0;
 
   /**
@@ -40,9 +40,9 @@ export class VoteTiming {
     }
   }
 
-  /** The voters' disks may well be as slow as this server's own. */
-  onSlowSync(ms: number): void {
-    this.#slowSyncs++;
+  /** The voters' disks may well be as slow as this server's own. A refusal is no sign of a split vote. */
+  onSlowSync(ms: number, hasVoted: boolean): void {
+    if (hasVoted) this.#slowSyncs++;
     this.#allow(ms);
   }
 
