@@ -9,7 +9,7 @@ import type { ReplicatedLog } from "../../consensus/index.js";
 import { makeService, type Service } from "../../labrpc/internal.js";
 import type { Clock } from "../../runtime/index.js";
 import type { Logger } from "../../transport/index.js";
-import { allGroups, notReady, type NodeStatus } from "../protocol/status.js";
+import { allGroups, notHealthy, notReady, type NodeStatus } from "../protocol/status.js";
 
 export const PREFERENCE_CHECK_MS = 1000;
 export const PREFERENCE_SERVICE = "Preference";
@@ -101,7 +101,10 @@ export class LeaderPreference {
   #couldLead(status: NodeStatus, voters: readonly { readonly id: number }[]): boolean {
     const replica = allGroups(status)[this.#options.group];
     if (replica === undefined || replica.isChangingMembers === true) return false;
-    if (replica.durableIndex < this.#lastCommitIndex || notReady(status).length > 0) return false;
+    if (replica.durableIndex < this.#lastCommitIndex || notHealthy(status).length > 0) return false;
+    // Only this group must be ready. The others move at about the same time, and briefly know no leader.
+    const { system: _, ...node } = status;
+    if (notReady({ ...node, groups: { [this.#options.group]: replica } }).length > 0) return false;
     if (prefersOthers(status.id, status.preferredLeaders)) return false;
     if ((status.diskSpace ?? "ok") !== "ok" || status.slow?.some(({ peer }) => peer === null)) return false;
     return status.peers.every(

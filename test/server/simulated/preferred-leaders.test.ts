@@ -8,15 +8,15 @@ import { findingsOf } from "../../../server/monitoring/findings.js";
 import { healthOf } from "../../../server/monitoring/health.js";
 import { simulate } from "../../../sim/index.js";
 import { NodeCluster } from "../../../tools/sweep/nodes/index.js";
-import { SEED } from "../../harness/runner/depth.js";
+import { SEED, storedSeed } from "../../harness/runner/depth.js";
 import { kvOf } from "../../harness/sim/node-story.js";
 
 const MINUTE_MS = 60_000;
 
 describe.each(ENGINE_NAMES)("%s", (engine) => {
   /** Node 3 starts last, so that another one leads first. */
-  const withPreferences = (lists, tell) =>
-    simulate({ seed: SEED, limitMs: 30 * MINUTE_MS }, async (runtime) => {
+  const withPreferences = (lists, tell, seed = SEED) =>
+    simulate({ seed, limitMs: 30 * MINUTE_MS }, async (runtime) => {
       const cluster = new NodeCluster(runtime, { settings: { engine, electionTimeout: 2000 } });
       const start = (id) => cluster.start(id, { preferredLeaders: lists[id - 1] });
       await Promise.all([1, 2].map(start));
@@ -57,13 +57,21 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
       expect(await leaderAfter(3 * MINUTE_MS)).toBe(1);
     }));
 
-  test("an ordinary user may still ask for the present leader, which pauses nothing", () =>
-    withPreferences([[3], [3], [3]], async ({ cluster, client, leaderAfter }) => {
-      const user = cluster.connect({ secret: await client.users.set("app", { read: [""] }) });
-      const leader = await leaderAfter(1000);
-      expect([leader === 3, await user.transferLeadership(leader)]).toEqual([false, leader]);
-      expect(await leaderAfter(20_000)).toBe(3);
-    }));
+  // In the stored run on Paxos, a check of the preference meets the transfer of the system group.
+  test.each([SEED, storedSeed(681_043_164_335)])(
+    "an ordinary user's request for the leader pauses nothing (%#)",
+    (seed) =>
+      withPreferences(
+        [[3], [3], [3]],
+        async ({ cluster, client, leaderAfter }) => {
+          const user = cluster.connect({ secret: await client.users.set("app", { read: [""] }) });
+          const leader = await leaderAfter(1000);
+          expect([leader === 3, await user.transferLeadership(leader)]).toEqual([false, leader]);
+          expect(await leaderAfter(20_000)).toBe(3);
+        },
+        seed,
+      ),
+  );
 
   test("a leader that has resigned over its disk does not get the leadership back soon", () =>
     withPreferences([[3], [3], [3]], async ({ cluster, client, clock, leaderAfter }) => {
