@@ -30,7 +30,7 @@ export { makePaxos, makePaxosKV, startAcceptor } from "./paxos/index.js";
 export type { PaxosKV } from "./paxos/index.js";
 export { makeClerk, startKVServer } from "./kvraft/index.js";
 export type { Change, Changes, Clerk, Entry, Holder, KVServer, Lease, Lock, Job, JobRun } from "./kvraft/index.js";
-export type { Transaction } from "./kvraft/index.js";
+export type { RaftKV, Transaction } from "./kvraft/index.js";
 export { Client, startService } from "./service/index.js";
 export type { StateMachine } from "./service/index.js";
 export { checkLinearizable, HistoryRecorder, simulate, SimulationDeadlock } from "./sim/index.js";

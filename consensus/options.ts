@@ -24,6 +24,6 @@ const OPTIONS = [
 /** Checks the names in the options of `makeRaft` or `makePaxos`. @throws InvalidArgumentError */
 export function checkLogOptions(call: string, options: LogOptions): void {
   // A service passes all of its own options to its engine, and has already checked their names.
-  const isFromService = Boolean(options?.peers) && "servers" in options && "maxRaftState" in options;
+  const isFromService = ["peers", "servers", "maxRaftState"].every((name) => name in Object(options));
   if (!isFromService) checkOptions(call, options, OPTIONS);
 }

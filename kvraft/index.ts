@@ -45,7 +45,13 @@ export type { HeldLock, Lock, LockOptions } from "./client/lock.js";
 export type { Followed, FollowOptions } from "./client/follow.js";
 export type { Holder } from "./client/observe.js";
 export { oldFormat } from "./store/old-format.js";
-export { startKVServer, type KVServer, type KVServerOptions, type KVServerStatus } from "./server/server.js";
+export {
+  startKVServer,
+  type KVServer,
+  type KVServerOptions,
+  type KVServerStatus,
+  type RaftKV,
+} from "./server/server.js";
 export type { Comparison, TxnResult, TxnOp } from "./client/compare.js";
 export type { Transaction } from "./client/transaction.js";
 export type { LeaseId, Lifetime } from "./client/values.js";

@@ -1,5 +1,6 @@
 import { decode, type Clock, type Random } from "../runtime/index.js";
 import { RemoteError } from "./errors.js";
+import { Refusals } from "./refusals.js";
 import { checkHint, encodeRequest, serve } from "./serve.js";
 import type { Server } from "./server.js";
 import type { CallHint, ClientEnd } from "./types.js";
@@ -51,6 +52,7 @@ export class NetworkState {
   readonly random: Random;
   /** Calls whose handler has not finished. */
   readonly running = new Set<LabCall>();
+  readonly refusals: Refusals;
   observer: CallObserver | null = null;
   closed = false;
   reliable = true;
@@ -62,6 +64,7 @@ export class NetworkState {
   constructor(clock: Clock, random: Random) {
     this.clock = clock;
     this.random = random;
+    this.refusals = new Refusals(clock);
   }
 }
 
@@ -96,6 +99,7 @@ export class End implements ClientEnd {
         // The server is unreachable. Fail after a delay, so that the caller cannot tell this from a slow server.
         const delayMs = state.random.int(0, state.longDelays ? LONG_DELAY_MAX_MS : NOWHERE_DELAY_MAX_MS);
         state.clock.setTimeout(() => resolve(null), delayMs);
+        state.refusals.add(this.name, method, this.#whyUnreachable());
         if (state.observer !== null) {
           const call = { end: this, method, request };
           state.observer.sent(call);
@@ -103,6 +107,12 @@ export class End implements ClientEnd {
         }
       }
     }) as Promise<Reply | null>;
+  }
+
+  #whyUnreachable(): string {
+    if (this.slot === null) return "the end is not connected; see network.connect";
+    if (!this.enabled) return "the end is disabled; see network.enable";
+    return `there is no server "${this.slot.name}"; see network.addServer`;
   }
 }
 
@@ -194,6 +204,8 @@ export class LabCall {
 
   private finish(reply: Uint8Array | RemoteError): void {
     this.state.observer?.replied(this, reply);
+    if (reply instanceof RemoteError) this.state.refusals.addError(this.end.name, this.method, this.slot.name, reply);
+    else this.state.refusals.onAnswer();
     if (this.isReplyLost()) this.lose("reply lost");
     else if (reply instanceof RemoteError) this.deliver(() => this.reject(reply));
     else if (this.longReordering) this.deliver(() => this.arrive(reply));
@@ -227,9 +239,12 @@ export class LabCall {
     this.resolve(decode(bytes));
   }
 
+  get waitedMs(): number {
+    return this.state.clock.now() - this.dispatchedMs;
+  }
+
   /** Describes this call for the deadlock report of a simulation. */
   describe(): string {
-    const ms = this.state.clock.now() - this.dispatchedMs;
-    return `a call of "${this.method}" through end "${this.end.name}": the handler on server "${this.slot.name}" has not returned for ${ms} ms`;
+    return `a call of "${this.method}" through end "${this.end.name}": the handler on server "${this.slot.name}" has not returned for ${this.waitedMs} ms`;
   }
 }

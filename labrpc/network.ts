@@ -1,4 +1,15 @@
-import { forkRandom, getOrMake, InvalidArgumentError, type Runtime } from "../runtime/index.js";
+import {
+  argument,
+  forkRandom,
+  getOrMake,
+  hasMethod,
+  Internal,
+  InvalidArgumentError,
+  runtimeArgument,
+  withArguments,
+  type Runtime,
+  type WaitReporter,
+} from "../runtime/index.js";
 import { End, NetworkState, type CallObserver, type LabCall, type Slot } from "./call.js";
 import type { Server } from "./server.js";
 import type { ClientEnd } from "./types.js";
@@ -25,8 +36,13 @@ export class Network {
 
   /** Creates a reliable network. It uses the clock of `runtime` and its own fork of the runtime's random stream. */
   constructor(runtime: Runtime) {
-    this.#state = new NetworkState(runtime.clock, forkRandom(runtime.random, "network"));
-    runtime.describeWaiting?.(() => [...this.#state.running].map((call) => call.describe()));
+    const makeState = (): NetworkState => new NetworkState(runtime.clock, forkRandom(runtime.random, "network"));
+    this.#state = withArguments("new Network(runtime)", { runtime: runtimeArgument(runtime) }, makeState);
+    const { running, refusals } = this.#state;
+    const describe: WaitReporter = () => [...running].map((call) => call.describe());
+    describe[Internal.waitedMs] = () => Math.max(refusals.outageMs, running.values().next().value?.waitedMs ?? 0);
+    describe[Internal.refusals] = () => refusals.describe();
+    runtime.describeWaiting?.(describe);
   }
 
   /**
@@ -53,13 +69,14 @@ export class Network {
 
   /** Points an end at the server of a name, which may be added later. @throws InvalidArgumentError for an unknown end. */
   connect(endName: string, serverName: string): void {
-    this.#end(endName).slot = this.#slot(serverName);
+    const args = { serverName: argument(serverName, "the name that addServer gets") };
+    this.#end(endName).slot = withArguments("network.connect(endName, serverName)", args, () => this.#slot(serverName));
   }
 
   /** Enables or disables an end. @throws InvalidArgumentError for an unknown end. */
   enable(endName: string, on: boolean): void {
     const end = this.#end(endName);
-    if (on) end.enabled = true;
+    if (switchOf("network.enable(endName, on)", on)) end.enabled = true;
     else this.#disable(end);
   }
 
@@ -67,7 +84,8 @@ export class Network {
   addServer(name: string, server: Server): void {
     const slot = this.#slot(name);
     slot.lastServer = server;
-    this.#put(slot, server);
+    const args = { server: argument(server, "a Server", hasMethod(server, "accept")) };
+    withArguments("network.addServer(name, new Server(...services))", args, () => this.#put(slot, server));
   }
 
   /** Removes the server `name`, if it exists. Calls to it get null until another server of that name is added. */
@@ -77,15 +95,15 @@ export class Network {
   }
 
   reliable(on: boolean): void {
-    this.#state.reliable = on;
+    this.#state.reliable = switchOf("network.reliable(on)", on);
   }
 
   longDelays(on: boolean): void {
-    this.#state.longDelays = on;
+    this.#state.longDelays = switchOf("network.longDelays(on)", on);
   }
 
   longReordering(on: boolean): void {
-    this.#state.longReordering = on;
+    this.#state.longReordering = switchOf("network.longReordering(on)", on);
   }
 
   isReliable(): boolean {
@@ -159,4 +177,8 @@ export class Network {
         .join(", ") || "none"
     );
   }
+}
+
+function switchOf(usage: string, on: boolean): boolean {
+  return withArguments(usage, { on: argument(on, "true or false") }, () => on);
 }

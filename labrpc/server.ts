@@ -1,4 +1,4 @@
-import { InvalidArgumentError } from "../runtime/index.js";
+import { argument, hasMethod, InvalidArgumentError, withArguments } from "../runtime/index.js";
 import { RemoteError } from "./errors.js";
 import type { Handler, Service } from "./types.js";
 
@@ -8,6 +8,19 @@ import type { Handler, Service } from "./types.js";
  * @throws InvalidArgumentError for an empty name, a name with a dot, and a handler that is not a function.
  */
 export function makeService(name: string, handlers: Record<string, Handler>): Service {
+  const args = {
+    name: argument(name, "a string", typeof name === "string"),
+    handlers: argument(handlers, "an object whose own properties are functions", hasOwnHandlers(handlers)),
+  };
+  return withArguments("makeService(name, { Method: (args) => reply })", args, () => serviceOf(name, handlers));
+}
+
+/** An empty object is a service without methods. An instance of a class looks the same, but that is a mistake. */
+function hasOwnHandlers(handlers: object): boolean {
+  return Boolean(handlers) && (Object.keys(handlers).length > 0 || (handlers.constructor ?? Object).name === "Object");
+}
+
+function serviceOf(name: string, handlers: Record<string, Handler>): Service {
   checkName("a service", name);
   for (const [method, handler] of Object.entries(handlers)) {
     checkName(`a method of service "${name}"`, method);
@@ -38,6 +51,12 @@ export class Server {
 
   /** @throws InvalidArgumentError when it has a service of that name. */
   addService(service: Service): void {
+    const expected = "a service, such as raft.service, kv.service or the result of makeService";
+    const args = { service: argument(service, expected, hasMethod(service?.handlers, Symbol.iterator)) };
+    withArguments("new Server(...services) or server.addService(service)", args, () => this.#add(service));
+  }
+
+  #add(service: Service): void {
     if (this.#services.has(service.name)) {
       throw new InvalidArgumentError(`this server has a service "${service.name}" already`);
     }

@@ -2,15 +2,13 @@
  * Raft: a replicated log, its storage contract and the quorum functions.
  * @module kvraft/raft
  */
+export { committedIndex, jointCommittedIndex, jointVoteResult, voteResult } from "./quorum.js";
 export { makeRaft, type RaftInput, type RaftObserver, type RaftOptions } from "./raft.js";
 export type { Effect as RaftEffect, RaftState, Reply as RaftReply, Request as RaftRequest } from "./core/index.js";
 export {
   BadMessageError,
-  committedIndex,
   defaultReplicaConfig as defaultRaftConfig,
   EntryType,
-  jointCommittedIndex,
-  jointVoteResult,
   KilledError,
   MembersBusyError,
   NotLeaderError,
@@ -18,7 +16,6 @@ export {
   RefusedMessageError,
   StorageFailedError,
   TransferError,
-  voteResult,
   type ApplyMsg,
   type BasicLog as Raft,
   type Entry,

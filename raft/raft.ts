@@ -6,6 +6,7 @@ import {
   type ReplicaObserver,
   type ReplicaOptions,
 } from "../consensus/index.js";
+import { replicaArguments, withArguments } from "../runtime/index.js";
 import { RaftCore, WIRE, type RaftState, type Reply, type Request } from "./core/index.js";
 
 /** The options of `makeRaft`: the server's peers, storage and settings. */
@@ -33,5 +34,6 @@ const RAFT: Engine<Request, Reply, RaftState> = {
  * @throws InvalidArgumentError if a setting is invalid; InvariantError if the stored state is inconsistent.
  */
 export function makeRaft(options: RaftOptions): ReplicatedLog {
-  return makeReplicatedLog(RAFT, options);
+  const usage = "makeRaft({ peers, me, persister, runtime })";
+  return withArguments(usage, replicaArguments(options, "peers"), () => makeReplicatedLog(RAFT, options));
 }

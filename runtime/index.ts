@@ -17,7 +17,17 @@ export { KeyMap, KeySet, MAX_HASHED_LENGTH } from "./key-map.js";
 export type { Disk, DiskFile, DiskLock, FileInspector, FileProbe, FileStamp } from "./disk.js";
 export type { Listener, Resolver, Socket, Sockets } from "./sockets.js";
 export { followingRuntime } from "./following-clock.js";
-export type { CallOptions, CallTracer, Clock, FakeTime, Random, Runtime, TimerHandle, TracedCall } from "./types.js";
+export type {
+  CallOptions,
+  CallTracer,
+  Clock,
+  FakeTime,
+  Random,
+  Runtime,
+  TimerHandle,
+  TracedCall,
+  WaitReporter,
+} from "./types.js";
 export {
   AbortError,
   assert,
@@ -42,6 +52,8 @@ export {
   watchDeadline,
   within,
 } from "./deadlines.js";
+export { argument, endsArgument, hasMethod, replicaArguments, runtimeArgument, withArguments } from "./arguments.js";
+export type { Argument } from "./arguments.js";
 export { CALL_OPTIONS, checkIsOptions, checkOptions, checkSettingNames } from "./options.js";
 export { bisect, lowerBound } from "./bisect.js";
 export { getOrMake } from "./maps.js";
@@ -59,6 +71,7 @@ export { MICROTASK } from "./microtask.js";
 export {
   backgroundRuntime,
   emitWarning,
+  heldWarnings,
   formatTimeOfDay,
   monotonicMs,
   processWide,
@@ -69,6 +82,7 @@ export {
   simulatorFence,
   sleepOn,
   timeOfDay,
+  warnOutsideRun,
 } from "./real.js";
 export { encode, encodeBriefly, EncodeError, isWellFormed } from "./codec.js";
 export { decode, DecodeError, decodePooled, valuesDecoded } from "./decode.js";

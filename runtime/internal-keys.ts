@@ -22,6 +22,10 @@ export const guardHeap = Symbol.for("kvraft.key.guardHeap");
 export const collectGarbage = Symbol.for("kvraft.key.collectGarbage");
 export const applySlice = Symbol.for("kvraft.key.applySlice");
 
+// The reporters of waiting operations
+export const waitedMs = Symbol.for("kvraft.key.waitedMs");
+export const refusals = Symbol.for("kvraft.key.refusals");
+
 // Disks
 export const probe = Symbol.for("kvraft.key.probe");
 

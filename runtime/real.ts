@@ -197,6 +197,15 @@ export function emitWarning(message: string): void {
   else console.warn(message);
 }
 
+/** The simulator sets `queue` while simulated code runs, and emits its messages after each batch of events. */
+export const heldWarnings = processWide<{ queue: string[] | null }>("heldWarnings", () => ({ queue: null }));
+
+/** Emits a warning whose listeners run outside any simulation, so that one which reads the clock cannot change a run. */
+export function warnOutsideRun(message: string): void {
+  if (heldWarnings.queue === null) emitWarning(message);
+  else heldWarnings.queue.push(message);
+}
+
 /** The simulator fills this in. See `Runtime`. */
 export const simulatorFence = processWide<{ refusal?: () => Error | undefined }>("simulatorFence", () => ({}));
 

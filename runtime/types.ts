@@ -60,6 +60,15 @@ export interface CallTracer {
   tracePromise(run: () => Promise<unknown>, call: TracedCall): Promise<unknown>;
 }
 
+/** A function for `describeWaiting`. */
+export interface WaitReporter {
+  (): string[];
+  /** @internal How long its oldest call has waited. It is absent if waiting is normal, as on applyCh. */
+  [Internal.waitedMs]?: () => number;
+  /** @internal Describes the last calls that a network has refused. */
+  [Internal.refusals]?: () => string[];
+}
+
 /** All sources of nondeterminism that the protocol modules may use. A simulation injects its own. */
 export interface Runtime {
   readonly clock: Clock;

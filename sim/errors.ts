@@ -19,7 +19,7 @@ export class SimulationDeadlock extends KvraftError {
     super(
       "SIMULATION_DEADLOCK",
       `at ${virtualMs} ms main still waits, but no timer is left that could ever wake it (a simulation cannot wait ` +
-        `for real timers or real input and output)${listWaiting(waiting)}`,
+        `for real timers or real input and output)${listUnder("; waiting:", waiting)}`,
     );
   }
 }
@@ -29,17 +29,21 @@ export class SimulationTimeout extends KvraftError {
   static override kvraftName = "SimulationTimeout";
 
   constructor(limitMs: number, waiting: readonly string[]) {
-    super("SIMULATION_TIMEOUT", `main had not settled after ${limitMs} ms of virtual time${listWaiting(waiting)}`);
+    super(
+      "SIMULATION_TIMEOUT",
+      `main had not settled after ${limitMs} ms of virtual time${listUnder("; waiting:", waiting)}`,
+    );
   }
 }
 
 const MAX_LISTED = 20;
 
-function listWaiting(waiting: readonly string[]): string {
-  if (waiting.length === 0) return "";
-  const listed = waiting.slice(0, MAX_LISTED).map((line) => `\n  - ${line}`);
-  const rest = waiting.length > MAX_LISTED ? `\n  - and ${waiting.length - MAX_LISTED} more` : "";
-  return `; waiting:${listed.join("")}${rest}`;
+/** Returns a heading with a list, or nothing if the list is empty. */
+export function listUnder(heading: string, lines: readonly string[]): string {
+  if (lines.length === 0) return "";
+  const listed = lines.slice(0, MAX_LISTED).map((line) => `\n  - ${line}`);
+  const rest = lines.length > MAX_LISTED ? `\n  - and ${lines.length - MAX_LISTED} more` : "";
+  return `${heading}${listed.join("")}${rest}`;
 }
 
 /** The simulator's own errors name the seed in their message. */

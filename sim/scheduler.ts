@@ -7,7 +7,7 @@
 
 import type { AsyncHook } from "node:async_hooks";
 
-import { AbortError, emitWarning, KvraftError, realFunction } from "../runtime/index.js";
+import { AbortError, emitWarning, heldWarnings, KvraftError, realFunction } from "../runtime/index.js";
 import type { VirtualClock } from "./clock.js";
 import { SimulationDeadlock, SimulationTimeout, type SimulationGuardError } from "./errors.js";
 import { realWorkHook } from "./globals/real-io.js";
@@ -41,6 +41,7 @@ export interface SchedulerOptions {
   readonly main: () => Promise<unknown>;
   /** Describes the operations that wait. */
   readonly waiting: () => string[];
+  readonly checkStall: ((nowMs: number) => void) | undefined;
   readonly onEnd: (outcome: Outcome) => void;
 }
 
@@ -123,6 +124,7 @@ export class Scheduler implements GuardedRun {
     else if (this.clock.timerCount !== this.#timersBeforeBatch) this.#onWokenFromOutside();
     this.#isInBatch = true;
     this.#stepsTaken = 0;
+    heldWarnings.queue = [];
     installGuard(this);
     this.#realWork?.enable();
     if (!this.#hasStarted && this.#outcome === undefined) this.#startMain();
@@ -132,6 +134,9 @@ export class Scheduler implements GuardedRun {
     this.#isInBatch = false;
     this.#realWork?.disable();
     uninstallGuard();
+    const warnings = heldWarnings.queue ?? [];
+    heldWarnings.queue = null;
+    for (const warning of warnings) emitWarning(warning);
   }
 
   #startMain(): void {
@@ -167,6 +172,7 @@ export class Scheduler implements GuardedRun {
       this.#leaveBatch();
       return this.#queueBatch(8 * this.#batchSize);
     }
+    this.#options.checkStall?.(this.clock.now());
     if (this.clock.heap.nextTime() >= this.#nextPauseMs) return this.#pause(pace as Pace);
     const event = this.clock.heap.pop();
     if (event === undefined) return this.#standStill();

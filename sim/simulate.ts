@@ -1,16 +1,21 @@
 import {
+  argument,
   checkOptions,
   emitWarning,
   InvalidArgumentError,
+  mustBe,
   SeededRandom,
+  withArguments,
   type Random,
   type Runtime,
+  type WaitReporter,
 } from "../runtime/index.js";
 import { VIRTUAL_GLOBALS_RAMP, VirtualClock } from "./clock.js";
 import { nameSeed } from "./errors.js";
 import { Scopes, VIRTUAL_EPOCH_MS } from "./globals/scope.js";
 import { fenceOffRealWorld } from "./guard.js";
 import { Scheduler, type Outcome, type Pace } from "./scheduler.js";
+import { stallCheck } from "./stall.js";
 import { Trace } from "./trace.js";
 
 /** The runtime of a simulation: a virtual clock and a seeded random source. */
@@ -43,7 +48,10 @@ export interface SimulateOptions {
   globals?: "strict" | "virtual" | undefined;
   /** Ends the run with an AbortError. Pass your test's signal, so that a run does not go on after its test has timed out. */
   signal?: AbortSignal | undefined;
-  /** Rejects with SimulationTimeout if `main` has not settled by this virtual time, in ms. Default: no limit. */
+  /**
+   * Rejects with SimulationTimeout if `main` has not settled by this virtual time, in ms. By default there is no limit,
+   * but one warning if a call has waited for ten virtual minutes. `Infinity` turns that off.
+   */
   limitMs?: number;
   /** Pauses the run at regular intervals so that it can be observed. Pausing does not change the run. */
   pace?: Pace;
@@ -75,12 +83,19 @@ export interface SimulateOptions {
  */
 export function simulate<T>(options: SimulateOptions, main: (runtime: SimRuntime) => Promise<T>): Promise<T> {
   return new Promise<T>((resolve, reject) => {
-    checkSimulateOptions(options);
+    const args = {
+      seed: argument(options?.seed, "a safe integer", Number.isSafeInteger(options?.seed)),
+      main: argument(main, "a function", typeof main === "function"),
+    };
+    const random = withArguments("simulate({ seed }, async (runtime) => { ... })", args, () => {
+      checkSimulateOptions(options);
+      if (!args.main.isValid) throw mustBe("main", args.main.expected, main);
+      return new SeededRandom(options.seed);
+    });
     const { seed, limitMs = Infinity, pace, signal } = options;
     const clock = new VirtualClock(options.globals === "virtual" ? VIRTUAL_GLOBALS_RAMP : 1);
-    const random = new SeededRandom(seed);
     const trace = new Trace();
-    const reporters = new Set<Reporter>();
+    const reporters = new Set<WaitReporter>();
     const runtime: SimRuntime = new Simulation(clock, random, trace, reporters);
     let scopes: Scopes | null = null;
     if (options.globals === "virtual") {
@@ -114,6 +129,7 @@ export function simulate<T>(options: SimulateOptions, main: (runtime: SimRuntime
       signal,
       main: () => main(runtime),
       waiting,
+      checkStall: options.limitMs === undefined ? stallCheck(seed, reporters) : undefined,
       onEnd,
     }).start();
   });
@@ -132,22 +148,20 @@ function checkSimulateOptions(options: SimulateOptions): void {
   }
 }
 
-type Reporter = () => string[];
-
 class Simulation implements SimRuntime {
   readonly clock: VirtualClock;
   readonly random: Random;
   readonly trace: Trace;
-  readonly #reporters: Set<Reporter>;
+  readonly #reporters: Set<WaitReporter>;
 
-  constructor(clock: VirtualClock, random: Random, trace: Trace, reporters: Set<Reporter>) {
+  constructor(clock: VirtualClock, random: Random, trace: Trace, reporters: Set<WaitReporter>) {
     this.clock = clock;
     this.random = random;
     this.trace = trace;
     this.#reporters = reporters;
   }
 
-  describeWaiting(reporter: Reporter): () => void {
+  describeWaiting(reporter: WaitReporter): () => void {
     this.#reporters.add(reporter);
     return () => void this.#reporters.delete(reporter);
   }

@@ -7,13 +7,16 @@
 import type { ClientEnd } from "../../labrpc/internal.js";
 import {
   checkOptions,
+  endsArgument,
   forkRandom,
-  Internal,
   ignoreExpected,
+  Internal,
   InvalidArgumentError,
   isCount,
   mustBe,
   rejectAtCaller,
+  runtimeArgument,
+  withArguments,
 } from "../../runtime/index.js";
 import type { CallOptions, Runtime } from "../../runtime/index.js";
 import { Client, DISPOSE_TIMEOUT_MS, VersionError } from "../../service/internal.js";
@@ -435,7 +438,10 @@ function leaseCall(options: CallOptions, route: string | undefined): InternalCal
 /** Creates a client of the cluster. `servers` may be in any order. The clerk sends nothing before its first call. */
 export function makeClerk(servers: readonly ClientEnd[], options: ClerkOptions): Clerk;
 export function makeClerk(servers: readonly ClientEnd[], options: ClerkOptions, ...surplus: unknown[]): Clerk {
-  checkSurplus("makeClerk", surplus);
-  checkOptions("makeClerk", options, Known.clerk);
-  return new KVClerk({ ...options, name: KV_SERVICE, servers });
+  const args = { servers: endsArgument(servers), runtime: runtimeArgument(options?.runtime) };
+  return withArguments("makeClerk(servers, { runtime })", args, () => {
+    checkSurplus("makeClerk", surplus);
+    checkOptions("makeClerk", options, Known.clerk);
+    return new KVClerk({ ...options, name: KV_SERVICE, servers });
+  });
 }

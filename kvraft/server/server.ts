@@ -3,7 +3,7 @@
 //   Put, Append  RPC "Request" → the steps in handlers.ts → Raft → applyCh (rsm.ts) → dedup (sessions.ts) → `KvStore.apply`
 //   Get          RPC "Ask" → the steps in handlers.ts → read barrier (queries.ts) → `StoreHost.answer` → `KvStore.query`
 
-import { checkOptions, Internal } from "../../runtime/index.js";
+import { argument, checkOptions, Internal, replicaArguments, withArguments } from "../../runtime/index.js";
 import type { MemberOptions } from "../../consensus/index.js";
 import {
   HANDLERS,
@@ -268,7 +268,15 @@ export function maxReplyBytesOf({ config }: KVServerOptions): number {
 export function startKVServer(options: KVServerOptions): KVServer;
 export function startKVServer(options: KVServerOptions, ...surplus: unknown[]): KVServer {
   const [index, array] = surplus;
-  if (!isArrayCallback(options, index, array)) checkSurplus("startKVServer", surplus);
-  checkOptions("startKVServer", options, OPTION_NAMES);
-  return new KVServer(options);
+  const usage = "startKVServer({ servers, me, persister, maxRaftState, runtime })";
+  const bytes = options?.maxRaftState;
+  const maxRaftState = argument(bytes, "a number of bytes, or -1 for no snapshots", bytes === -1 || bytes > 0);
+  return withArguments(usage, { ...replicaArguments(options, "servers"), maxRaftState }, () => {
+    if (!isArrayCallback(options, index, array)) checkSurplus("startKVServer", surplus);
+    checkOptions("startKVServer", options, OPTION_NAMES);
+    return new KVServer(options);
+  });
 }
+
+/** Another name for `KVServer`, which `startKVServer` returns. Earlier years of the lab use it. */
+export type RaftKV = KVServer;

@@ -1,21 +1,22 @@
 import {
   allowShadowing,
+  CALL_OPTIONS,
+  checkOptions,
   closeWithin,
   decode,
   encode,
   EncodeError,
   Internal,
   InvalidArgumentError,
+  realClockOf,
   refusal,
   rejectAtCaller,
-  CALL_OPTIONS,
-  checkOptions,
-  realClockOf,
-  withDeadline,
   watchDeadline,
+  withDeadline,
   type CallOptions,
   type Clock,
   type Runtime,
+  type WaitReporter,
 } from "../../runtime/index.js";
 import {
   endEarly,
@@ -332,10 +333,12 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   #listAsWaiting(call: Call, name: string): void {
     const { key, release } = call;
     const sinceMs = this.#clock.now();
-    const unlist = this.#runtime.describeWaiting?.(() => {
+    const describe: WaitReporter = () => {
       const subject = key === undefined ? name : `${name} of ${JSON.stringify(key)}`;
       return [`${subject}, since ${Math.round(sinceMs)} ms`];
-    });
+    };
+    describe[Internal.waitedMs] = () => (this.#longPolls.has(call) ? 0 : this.#clock.now() - sinceMs);
+    const unlist = this.#runtime.describeWaiting?.(describe);
     call.release = () => {
       unlist?.();
       release?.();

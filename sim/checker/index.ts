@@ -1,4 +1,11 @@
-import { checkOptions, getOrMake, InvalidArgumentError, SeededRandom } from "../../runtime/index.js";
+import {
+  argument,
+  checkOptions,
+  getOrMake,
+  InvalidArgumentError,
+  SeededRandom,
+  withArguments,
+} from "../../runtime/index.js";
 import type { HistoryEvent, HistoryFunction, HistoryValue } from "../history.js";
 import { compile, isDelete, stepOf, type Beginning, type Step } from "./model.js";
 import { pairOperations, type Operation } from "./operations.js";
@@ -152,9 +159,12 @@ function checkInitialValue(value: unknown, operations: readonly Operation[]): vo
  */
 export function checkLinearizable(history: readonly HistoryEvent[], options: CheckOptions = {}): CheckResult {
   checkOptions("checkLinearizable", options, CHECK_OPTIONS);
-  const result = checkHistory(history, options);
-  if (result.verdict !== "linearizable" || history.some(({ type }) => type === "ok")) return result;
-  return { ...result, explanation: `${result.explanation} ${NO_SUCCESS}`, warning: NO_SUCCESS };
+  const args = { history: argument(history, "an array of events", Array.isArray(history)) };
+  return withArguments("checkLinearizable(history)", args, () => {
+    const result = checkHistory(history, options);
+    if (result.verdict !== "linearizable" || history.some(({ type }) => type === "ok")) return result;
+    return { ...result, explanation: `${result.explanation} ${NO_SUCCESS}`, warning: NO_SUCCESS };
+  });
 }
 
 function checkHistory(history: readonly HistoryEvent[], options: CheckOptions): CheckResult {

@@ -8,11 +8,13 @@ import {
   type Random,
   type Runtime,
   type Sockets,
+  type WaitReporter,
 } from "../../runtime/index.js";
 import { DiskTiming, instantDisk, SimDisk, type DiskTimes, type SimDiskOptions } from "../disk/index.js";
 import { exitError, VIRTUAL_EPOCH_MS, type Scope } from "../globals/scope.js";
 import { runningScopes } from "../guard.js";
 import { socketsOf, type Host, type LinkNetwork } from "../net/index.js";
+import { longestWaitMs } from "../stall.js";
 import { MachineClock } from "./clock.js";
 import { Processor, type ProcessorSpeed } from "./processor.js";
 
@@ -133,9 +135,10 @@ export abstract class Machine {
         gate: (complete) => (this.isPaused ? this.#hold(complete) : admit(complete)),
       },
     );
-    runtime.describeWaiting?.(() =>
-      [...this.#reporters].flatMap((reporter) => reporter()).map((line) => `${this.host.name}: ${line}`),
-    );
+    const describe: WaitReporter = () =>
+      [...this.#reporters].flatMap((reporter) => reporter()).map((line) => `${this.host.name}: ${line}`);
+    describe[Internal.waitedMs] = () => longestWaitMs(this.#reporters);
+    runtime.describeWaiting?.(describe);
   }
 
   #makeGate(): ((act: () => void) => void) | null {

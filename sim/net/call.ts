@@ -1,4 +1,4 @@
-import { decode } from "../../runtime/index.js";
+import { decode, Internal } from "../../runtime/index.js";
 import { RemoteError, serve, type Server } from "../../labrpc/internal.js";
 import type { NetLoss, NetMessage } from "./message.js";
 import type { Delivery } from "./conditions.js";
@@ -177,6 +177,10 @@ export class LinkCall implements Handled {
       if (to.boot !== boot) return;
       to.handling.delete(this);
       if (reply instanceof RemoteError && reply.code === "HANDLER_FAILED") observer.failed?.(message, reply);
+      // A host without any service has stopped serving on purpose.
+      if (reply instanceof RemoteError && reply.candidates.length > 0) {
+        this.network[Internal.refusals]?.addError(`${this.from.name} to ${to.name}`, this.method, to.name, reply);
+      }
       this.answer(reply);
     });
   }

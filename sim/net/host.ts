@@ -6,6 +6,8 @@ import { Pipe } from "./pipe.js";
 
 /** The network, as seen by its hosts and calls. */
 export interface Fabric {
+  /** @internal */
+  readonly [Internal.refusals]?: Refusals;
   readonly clock: Clock;
   readonly random: Random;
   readonly observer: NetObserver;

@@ -1,12 +1,15 @@
+import { Refusals } from "../../labrpc/internal.js";
 import {
   checkOptions,
   emitWarning,
   forkRandom,
   getOrMake,
+  Internal,
   InvalidArgumentError,
   type Clock,
   type Random,
   type Runtime,
+  type WaitReporter,
 } from "../../runtime/index.js";
 import { checkHint, encodeRequest } from "../../labrpc/internal.js";
 import { checkConditions, deliveryOf, quietConditions, type Delivery, type LinkConditions } from "./conditions.js";
@@ -32,6 +35,8 @@ export class LinkNetwork implements Fabric {
   readonly random: Random;
   readonly observer: NetObserver;
   readonly #hosts = new Map<string, Host>();
+  /** @internal */
+  readonly [Internal.refusals]: Refusals;
   readonly #runtime: Runtime;
   #count = 0;
 
@@ -44,7 +49,10 @@ export class LinkNetwork implements Fabric {
     this.random = forkRandom(runtime.random, "network");
     this.observer = options.observer ?? {};
     this.#runtime = runtime;
-    runtime.describeWaiting?.(() => this.#describeWaiting());
+    this[Internal.refusals] = new Refusals(runtime.clock);
+    const describe: WaitReporter = () => this.#describeWaiting();
+    describe[Internal.refusals] = () => this[Internal.refusals].describe();
+    runtime.describeWaiting?.(describe);
   }
 
   /** Returns the host with this name, creating it if necessary. */

@@ -98,6 +98,7 @@ describe("demo: a script", () => {
     ["S0, c0 are cut off from the others", "S0 c0 are cut off from S1 S2"],
     ["S0,S1, S0 crash", "S0 S1 crash"],
     ["c0 puts x 1// a comment", "c0 puts x 1"],
+    ["c0 gets /S9//x", "c0 reads /S9//x"],
     ["S1 no longer hears", "S1 no longer hears S0 S2"],
   ])("%j means %j", (short, long) => {
     expect(parse(`c0 reads x\n${short}`)).toEqual(parse(`c0 reads x\n${long}`));

@@ -99,7 +99,7 @@ export class Script {
 }
 
 const ACTORS = `([Sc]\\d+(?:${AND}[Sc]\\d+)*)`;
-const OPERATION_KINDS = { puts: "put", appends: "append", reads: "read", deletes: "delete" } as const;
+const OPERATION_KINDS = { puts: "put", appends: "append", reads: "read", gets: "read", deletes: "delete" } as const;
 
 /** The events that a lesson can script. */
 export const SCRIPT_EVENTS: readonly Sentence<ScriptEvent>[] = [
@@ -176,6 +176,7 @@ export const SCRIPT_EVENTS: readonly Sentence<ScriptEvent>[] = [
       ["c0 puts x 1", "puts", ` ${WORD}`],
       ["c0 appends x b", "appends", ` ${WORD}`],
       ["c0 reads x", "reads", "()"],
+      ["c0 gets x", "gets", "()"],
       ["c0 deletes x", "deletes", "()"],
     ] as const
   ).map(([form, verb, value]) =>

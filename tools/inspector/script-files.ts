@@ -30,7 +30,7 @@ const DEFAULT_GAP_MS = 1000;
 
 const LINE_BREAK = /\r\n?|\n/;
 /** Two slashes inside a key begin no comment. */
-const COMMENT = /#.*|(?<! (?:puts|appends|reads|deletes)\s+\S+)\/\/.*/;
+const COMMENT = /#.*|(?<! (?:puts|appends|reads|gets|deletes)\s+\S+)\/\/.*/;
 const SETTING = /^(servers|members|engine):? (.*)$/;
 const TIMED_EVENT = /^(\d+(?:\.\d+)?) ?(ms|s)?:? (.+)$/;
 

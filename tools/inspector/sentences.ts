@@ -30,7 +30,7 @@ export const CLIENT = "(c\\d+)";
 export const WORD = "([A-Za-z0-9]+)";
 export const KEY = "([\\w/.:-]+)";
 /** Matches a client's call. Its key and value name no server or client, whatever they look like. */
-export const CALL = /^(c\d+) (?:puts|appends|reads|deletes) .*/;
+export const CALL = /^(c\d+) (?:puts|appends|reads|gets|deletes) .*/;
 
 /** Returns the servers and clients that a sentence names. */
 export function namesIn(text: string): string[] {

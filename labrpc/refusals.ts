@@ -1,0 +1,45 @@
+import { warnOutsideRun, type Clock } from "../runtime/index.js";
+import type { RemoteError } from "./errors.js";
+
+const MAX_KEPT = 5;
+
+/** The calls that a network could not serve. Raft and the Clerk retry them in silence, which hides a wiring mistake. */
+export class Refusals {
+  readonly #clock: Clock;
+  readonly #last: { end: string; method: string; why: string }[] = [];
+  readonly #missingServices = new Set<string>();
+  #outageStartMs: number | null = null;
+  /** For how long the network has been refusing calls without answering any. */
+  outageMs = 0;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  add(end: string, method: string, why: string): void {
+    if (this.#last.push({ end, method, why }) > MAX_KEPT) this.#last.shift();
+    // A network that only delays calls can run on a clock that has nothing but timers.
+    const nowMs = this.#clock.now?.() ?? 0;
+    this.#outageStartMs ??= nowMs;
+    this.outageMs = nowMs - this.#outageStartMs;
+  }
+
+  /** Records a server's error, and warns once of each missing service. */
+  addError(end: string, method: string, server: string, error: RemoteError): void {
+    this.add(end, method, error.message);
+    const service = method.slice(0, method.lastIndexOf("."));
+    if (error.code !== "UNKNOWN_SERVICE" || this.#missingServices.has(service)) return;
+    this.#missingServices.add(service);
+    const advice = "Register every service, as in new Server(kv.service, kv.raft.service)";
+    warnOutsideRun(`server "${server}" has ${error.message}. ${advice}`);
+  }
+
+  onAnswer(): void {
+    this.#outageStartMs = null;
+    this.outageMs = 0;
+  }
+
+  describe(): string[] {
+    return [...new Set(this.#last.map(({ end, method, why }) => `"${method}" through end "${end}": ${why}`))];
+  }
+}
