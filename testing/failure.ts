@@ -13,6 +13,7 @@ import type { Shrunk } from "./shrink.js";
 
 const MAX_ERROR_LINES = 10;
 const MAX_FAULT_LINES = 8;
+const MAX_WARNING_LINES = 3;
 const MAX_OUTPUT_MACHINES = 3;
 const MAX_LINE_LENGTH = 400;
 
@@ -64,7 +65,9 @@ export function failureError(original: Run, shrunk: Shrunk, recorded: Run, pageD
   // Only a recorded run knows the calls that wait. But if the first run did real work, the recorded one may not even have failed.
   const thrown = errorLines({ ...run, waiting: recorded.waiting });
   const lines = [`seed ${seed} failed${source} at ${seconds(run.report.virtualMs)}: ${thrown.join("\n  ")}`];
-  if (codeOf(run) === "SIMULATION_TIMEOUT") lines.push("If the test needs more virtual time, raise limitMs.");
+  const warnings = [...run.warnings].map((warning) => shortened(`Possible cause: ${warning}`));
+  if (warnings.length > 0) lines.push(...truncated(warnings, MAX_WARNING_LINES));
+  else if (codeOf(run) === "SIMULATION_TIMEOUT") lines.push("If the test needs more virtual time, raise limitMs.");
   lines.push(
     ...outputLines(recorded),
     "",

@@ -13,22 +13,48 @@ const CANCEL_REQUEST = 80877102;
 const HEADER_BYTES = 5;
 const READY_AND_IDLE = Buffer.from("Z\0\0\0\x05I");
 const LISTEN_COMPLETE = Buffer.from("C\0\0\0\x0bLISTEN\0");
+const ADVISORY_LOCK = /\bpg_(try_)?advisory_(xact_)?lock(_shared)?"?\s*\(/i;
+
+const NO_OVERLAP =
+  "the fake Postgres made a connection wait for another's transaction, because it runs one at a time. So a missing " +
+  "FOR UPDATE passes, and a transaction that awaits a second connection, as with pool.query, hangs. " +
+  "Test those on a real server";
+const SHARED_LOCKS =
+  "the fake Postgres grants every advisory lock, because all connections share one session. So correct code that " +
+  "relies on one, such as a migration, may fail. Run it in one program only, or test it on a real server";
+
+const warned = new Set();
+
+/** The simulator passes a warning of this type on to the test, and shows it in a failure's report. */
+function warnOnce(message) {
+  if (!warned.has(message)) process.emitWarning(message, "SimulationWarning");
+  warned.add(message);
+}
 
 const { serialize } = protocol;
 const database = await PGlite.create(options);
 const execute = (message) => Buffer.from(database.execProtocolRawSync(message));
 const greeting = execute(serialize.startup({ user: "postgres", database: "postgres" }));
 await database.exec(sql);
+// A function or a trigger of the schema may take the lock later.
+if (ADVISORY_LOCK.test(sql)) warnOnce(SHARED_LOCKS);
 
 let lastTurn = Promise.resolve();
 let connections = 0;
+let waiters = 0;
+let isInTransaction = false;
 
 /** Waits for the session, and resolves to the function that releases it. */
 function acquireSession() {
   const previous = lastTurn;
   let release;
   lastTurn = new Promise((resolve) => (release = resolve));
-  return previous.then(() => release);
+  if (isInTransaction) warnOnce(NO_OVERLAP);
+  waiters++;
+  return previous.then(() => {
+    waiters--;
+    return release;
+  });
 }
 
 /** Answers the handshake, and then yields whole messages until the connection ends or breaks. */
@@ -82,6 +108,7 @@ async function serve(socket) {
   for await (const message of messagesOf(socket)) {
     const type = letterAt(message, 0);
     if (type === "X") break;
+    if ("QP".includes(type) && ADVISORY_LOCK.test(message.toString())) warnOnce(SHARED_LOCKS);
     release ??= await acquireSession();
     replies.push(execute(prefixStatement(message, prefix)));
     // Only Query, Sync and Flush ask for the replies.
@@ -89,7 +116,10 @@ async function serve(socket) {
     const reply = Buffer.concat(replies.splice(0));
     if (reply.includes(LISTEN_COMPLETE)) throw new Error("the fake Postgres lacks LISTEN; test that on a real server");
     if (socket.writable) socket.write(reply);
-    if (reply.subarray(-READY_AND_IDLE.length).equals(READY_AND_IDLE)) {
+    // After Flush, as with a cursor, an implicit transaction stays open.
+    isInTransaction = !reply.subarray(-READY_AND_IDLE.length).equals(READY_AND_IDLE);
+    if (isInTransaction && waiters > 0) warnOnce(NO_OVERLAP);
+    if (!isInTransaction) {
       release();
       release = undefined;
     }
@@ -97,6 +127,7 @@ async function serve(socket) {
   if (release === undefined) return;
   // Sync alone would commit a statement outside a transaction. After an error, Postgres ignores all that precedes Sync.
   for (const message of [serialize.query("ROLLBACK"), serialize.sync(), serialize.query("ROLLBACK")]) execute(message);
+  isInTransaction = false;
   release();
 }
 

@@ -10,10 +10,19 @@ export function unsupported(what) {
   return new Error(`the fake Redis lacks ${what.toUpperCase()}; add it to your copy of redis-commands.mjs`);
 }
 
-/** Each entry has a `value`, which is a String, Map, Set or Array, and the time `expiresAt`. */
-const entries = new Map();
-/** The number of changes of each key, for WATCH. */
-const versions = new Map();
+const databases = Array.from({ length: 16 }, () => ({
+  /** Each entry has a `value`, which is a String, Map, Set or Array, and the time `expiresAt`. */
+  entries: new Map(),
+  /** The number of changes of each key, for WATCH. */
+  versions: new Map(),
+}));
+let { entries, versions } = databases[0];
+
+/** Makes the following commands act on the database with this index. */
+export function useDatabase(index) {
+  if (databases[index] === undefined) throw new ReplyError("ERR DB index is out of range");
+  ({ entries, versions } = databases[index]);
+}
 
 function store(key, entry) {
   versions.set(key, (versions.get(key) ?? 0) + 1);
@@ -26,7 +35,8 @@ function find(key) {
   return entries.get(key);
 }
 
-export function versionOf(key) {
+export function versionOf(database, key) {
+  useDatabase(database);
   find(key);
   return versions.get(key);
 }
@@ -116,6 +126,10 @@ export const COMMANDS = {
   // After this reply, a client falls back to RESP2.
   hello: () => new ReplyError("NOPROTO unsupported protocol version"),
   auth: () => OK,
+  select(index) {
+    useDatabase(integer(index));
+    return OK;
+  },
   info: () => "loading:0\r\n",
   ping: (...words) => words[0] ?? { status: "PONG" },
   client(subcommand) {

@@ -2,7 +2,7 @@
 // All strings are Latin-1, so that a character is a byte and binary values survive.
 import { createServer } from "node:net";
 
-import { COMMANDS, OK, ReplyError, unsupported, versionOf } from "./redis-commands.mjs";
+import { COMMANDS, OK, ReplyError, unsupported, useDatabase, versionOf } from "./redis-commands.mjs";
 
 const connections = new Set();
 
@@ -52,6 +52,7 @@ function execute(name, args) {
 class Connection {
   channels = new Set();
   #socket;
+  #database = 0;
   #unread = "";
   #watched = [];
   /** The commands since MULTI, or undefined outside a transaction. */
@@ -75,9 +76,10 @@ class Connection {
   }
 
   #handle(name, args) {
+    const database = this.#database;
     switch (name) {
       case "watch":
-        this.#watched.push(...args.map((key) => ({ key, version: versionOf(key) })));
+        this.#watched.push(...args.map((key) => ({ database, key, version: versionOf(database, key) })));
         return this.send(OK);
       case "unwatch":
         this.#watched = [];
@@ -98,17 +100,26 @@ class Connection {
         this.send(OK);
         return this.#socket.end();
       default:
-        if (!this.#queued) return this.send(execute(name, args));
-        this.#queued.push(() => execute(name, args));
+        if (!this.#queued) return this.send(this.#execute(name, args));
+        this.#queued.push(() => this.#execute(name, args));
         return this.send({ status: "QUEUED" });
     }
+  }
+
+  #execute(name, args) {
+    useDatabase(this.#database);
+    const reply = execute(name, args);
+    if (name === "select" && reply === OK) this.#database = Number(args[0]);
+    return reply;
   }
 
   #endTransaction(name) {
     const queued = this.#queued;
     if (!queued) return new ReplyError(`ERR ${name.toUpperCase()} without MULTI`);
     this.#queued = undefined;
-    const hasConflict = this.#watched.splice(0).some(({ key, version }) => versionOf(key) !== version);
+    const hasConflict = this.#watched
+      .splice(0)
+      .some(({ database, key, version }) => versionOf(database, key) !== version);
     if (name === "discard") return OK;
     return hasConflict ? null : queued.map((run) => run());
   }

@@ -70,6 +70,7 @@ export class Boot implements ScopeProgram {
       endpoint,
       kill,
       print: (data) => this.#print(data),
+      warn: (message) => this.#warn(message),
       guarded: (callback) => this.#guarded(callback),
       exit: (code) => this.#exit(code),
       getBuiltinModule: (id) => process.getBuiltinModule(id) && provide(builtinId(id)),

@@ -18,6 +18,8 @@ export interface ProcessContext {
   readonly pid: number;
   readonly endpoint: Endpoint;
   print(data: string | Uint8Array): void;
+  /** Passes a warning on to the test. */
+  warn(message: string): void;
   /** Returns a callback that does nothing once the boot has ended, and hands its errors to the program. */
   guarded(callback: Callable): Callable;
   exit(code: unknown): never;
@@ -95,6 +97,7 @@ export function makeProcess(context: ProcessContext): ProgramProcess {
       const name = (typeof type === "string" ? type : type?.type) ?? "Warning";
       const error = typeof warning === "string" ? Object.assign(new Error(warning), { name }) : warning;
       print(`(node:${pid}) ${error.name}: ${error.message}\n`);
+      if (error.name === "SimulationWarning") context.warn(error.message);
       process.nextTick(() => own.emit("warning", error));
     },
     loadEnvFile: (path = ".env") => Object.assign(env, { ...parseEnv(readFileSync(path, "utf8")), ...env }),

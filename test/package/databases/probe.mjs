@@ -56,6 +56,13 @@ for (const changed of ["watched", "unwatched"]) {
   await other.incr(changed);
   await show(changed, redis.multi().incr("watched").get("watched").exec());
 }
+const numbered = new Redis(`${process.env.REDIS_URL}/1`);
+await redis.watch("long");
+await show("database 1", numbered.multi().get("long").set("long", "other").exec());
+await show("database 0", redis.multi().get("long").exec());
+await show("database 16", numbered.select(16));
+await show("still database 1", numbered.get("long"));
+await numbered.quit();
 await show("subscribe", other.subscribe("news"));
 await show("publish", Promise.all([once(other, "message"), redis.publish("news", "hello")]));
 await show("unsubscribe", other.unsubscribe());
