@@ -1,5 +1,5 @@
 import { forkRandom, Internal, type Clock, type Random } from "../../runtime/index.js";
-import type { ClientEnd, Server } from "../../labrpc/internal.js";
+import type { ClientEnd, Refusals, Server } from "../../labrpc/internal.js";
 import type { Delivery, LinkConditions } from "./conditions.js";
 import type { NetObserver } from "./message.js";
 import { Pipe } from "./pipe.js";
