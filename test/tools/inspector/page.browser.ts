@@ -7,6 +7,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import { inspectorHtml, recordPlan, type RecordedRun } from "../../../tools/inspector/index.js";
 import { generatePlan } from "../../../tools/sweep/index.js";
 import { byDepth } from "../../harness/runner/depth.js";
+import { runSavedTest } from "../sweep/saved-test.js";
 import { Chromium, drawn, press } from "./browser.js";
 import { buildPage, buildRecording } from "./bundles.js";
 import { longRecord, smallRecord, STALE_READS } from "./records.js";
@@ -133,8 +134,7 @@ describe("a known-bad run", () => {
       page.getByRole("button", { name: "Save test" }).click(),
     ]);
     const text = readFileSync(await download.path(), "utf8");
-    expect(text).toContain('import { runPlan, type Plan } from "');
-    const plan = JSON.parse(/const plan: Plan = (\{.*?\n\});/s.exec(text)?.[1] ?? "") as { interventions: unknown[] };
+    const plan = JSON.parse(/const plan = (\{.*?\n\});/s.exec(text)?.[1] ?? "") as { interventions: unknown[] };
     expect(plan.interventions).toHaveLength(1);
     expect(plan).toEqual({ ...generatePlan(bad.outcome.seed), interventions: plan.interventions });
     expect(errors).toEqual([]);
@@ -169,7 +169,12 @@ describe("any run", () => {
       page.waitForEvent("download"),
       page.getByRole("button", { name: "Save test" }).click(),
     ]);
-    expect(readFileSync(await download.path(), "utf8")).toContain(`Hash of that run: ${expected.hash}`);
+    const text = readFileSync(await download.path(), "utf8");
+    expect(text).toContain(`Hash of that run: ${expected.hash}`);
+    expect(runSavedTest(text, "project", "node")).toMatchObject({
+      status: 0,
+      output: expect.stringContaining("pass 1"),
+    });
   });
 
   test("a Paxos run is described in Paxos terms, and forks as well", async () => {

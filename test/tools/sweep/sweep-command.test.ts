@@ -7,9 +7,12 @@ import { join } from "node:path";
 import { afterAll, beforeEach, describe, expect, test } from "vitest";
 
 import { keepAsPage, keepResults, readPlan } from "../../../tools/cli/sweep/files.js";
-import { generatePlan, runPlan, type Plan } from "../../../tools/sweep/index.js";
+import { readLesson } from "../../../tools/inspector/lesson-files.js";
+import { planOfLesson } from "../../../tools/inspector/lesson.js";
+import { generatePlan, runPlan, testOfPlan, type Plan } from "../../../tools/sweep/index.js";
 import { isWindows, UNCREATABLE } from "../../harness/platform.js";
 import { kvraft, type Outcome } from "../../harness/process/command-line.js";
+import { runSavedTest } from "./saved-test.js";
 
 const root = mkdtempSync(join(tmpdir(), "kvraft-sweep-command-"));
 afterAll(() => rmSync(root, { recursive: true, force: true }));
@@ -84,6 +87,8 @@ describe("unwritable output paths are detected before the first run", () => {
     );
     expect([unwritten, pages]).toEqual([null, [[5, inFolder("seed-5.html"), inFolder("seed-5.json")]]]);
     expect(readFileSync(inFolder("seed-5.html"), "utf8")).toContain("--replay 5");
+    const replayed = await command("--replay", inFolder("seed-5.json"), "--json");
+    expect(JSON.parse(replayed.out).hash).toBe((await runPlan(readPlan("5"))).hash);
   });
 
   test("--replay: the page", async () => {
@@ -124,7 +129,17 @@ describe("--shrink", () => {
     expect(out).toMatch(/\n\d+ runs; what is left: .*faults: none/);
     expect(out).not.toContain("stopped after");
     expect(readPlan(inFolder("small.json")).faults).toEqual([]);
-    expect(readFileSync(to, "utf8")).toContain("runPlan(plan)");
+    const { status, output } = runSavedTest(readFileSync(to, "utf8"), "project", "vitest");
+    expect(output).toContain(out.split("\n")[0]);
+    expect(status).toBe(1);
+  });
+
+  test("a saved test of whole nodes passes in a clone, whatever its finding says", () => {
+    const plan: Plan = { ...planOfLesson(readLesson("figure-8")), nodes: true, faults: [], interventions: [] };
+    const violation = { rule: "a rule", message: "one\rtwo words\u2028`${three}`", atMs: 0, seq: 0 };
+    const { status, output } = runSavedTest(testOfPlan(plan, 'a "name"', { violation, hash: "0" }), "clone", "vitest");
+    expect(output).toContain("1 passed");
+    expect(status).toBe(0);
   });
 
   test("keeps the plan if there is nothing to shrink", async () => {

@@ -195,7 +195,7 @@ describe("shrinking", () => {
     const plan = generatePlan(5);
     const text = testOfPlan(plan, "seed 5", broken(plan));
     expect(text).toContain('// It broke "a rule": so it was');
-    const json = /const plan: Plan = (\{.*^\});/ms.exec(text)?.[1] as string;
+    const json = /const plan = (\{.*?^\});/ms.exec(text)?.[1] as string;
     expect(JSON.parse(json)).toEqual(JSON.parse(JSON.stringify(plan)));
   });
 });

@@ -229,10 +229,7 @@ async function shrinkOne(before: Plan, flags: SweepFlags, { out, err }: Outside)
   if (testFile !== null) writeText(testFile, testOfPlan(plan, name, outcome));
   writePlan(planFile, { ...plan, ...(flags.about !== undefined && { about: flags.about }) });
   if (flags.inspect !== undefined) await writePage(flags.inspect, plan, shell`npx kvraft sweep --replay ${planFile}`);
-  const files =
-    testFile === null
-      ? `the plan is in ${planFile}`
-      : `a test for test/tools/sweep/ is in ${testFile}, the plan in ${planFile}`;
+  const files = testFile === null ? `the plan is in ${planFile}` : `a test is in ${testFile}, the plan in ${planFile}`;
   out(
     `${verdictLine(outcome)}\n${shrunk.runs} runs; what is left: ${describePlan(plan)}\n` +
       `${files}\n${describeStop(shrunk, before, planFile)}`,
