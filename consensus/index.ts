@@ -10,3 +10,4 @@ export type { DesiredMember, DesiredMembers, MemberStep } from "./reconciler.js"
 export * from "./core/index.js";
 export { Persister, type Storage, type StorageWrite, type StoredState } from "../storage/index.js";
 export { withWish } from "./transfer-calls.js";
+export { ApplyChannel } from "./apply-channel.js";

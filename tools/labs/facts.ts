@@ -14,6 +14,8 @@ export type Seen =
   | { readonly type: "state"; readonly server: number; readonly term: number; readonly isLeader: boolean }
   | { readonly type: "accepted"; readonly server: number; readonly index: number }
   | { readonly type: "applied"; readonly server: number; readonly msg: ApplyMsg }
+  /** A shipped service has applied its log up to `index`. The entries themselves cannot be seen. */
+  | { readonly type: "advanced"; readonly server: number; readonly index: number }
   | {
       readonly type: "invoked";
       readonly client: number;

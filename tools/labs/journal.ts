@@ -1,6 +1,7 @@
-import type { ApplyMsg } from "../../consensus/index.js";
+import { ApplyChannel, type ApplyMsg } from "../../consensus/index.js";
 import type { CallObserver, ObservedCall, RemoteError } from "../../labrpc/internal.js";
 import type { Clock } from "../../runtime/index.js";
+import { Channel } from "./channel.js";
 import type { Raft } from "./contract.js";
 import type { Fact, Seen } from "./facts.js";
 
@@ -35,6 +36,8 @@ export class Journal implements CallObserver {
   hasCommands = false;
   /** Whether the test has paused a server's timers, after which silence says nothing about the student's code. */
   hasPauses = false;
+  /** Whether the test itself consumes each `applyCh`, and so reports every message. Otherwise a service does. */
+  consumesApplyCh = false;
   /** Called with each fact as soon as it is recorded. */
   onFact: (fact: Fact) => void = () => {};
   readonly #clock: Clock;
@@ -60,6 +63,11 @@ export class Journal implements CallObserver {
   /** How long this cluster has run. A test may start several, one after another. */
   get ageMs(): number {
     return this.now - (this.facts[0]?.at ?? this.now);
+  }
+
+  /** Whether a server's `applied` is known. A student's own kind of `applyCh` under a service cannot be observed. */
+  knowsApplied({ raft }: Sight): boolean {
+    return this.consumesApplyCh || raft?.applyCh instanceof Channel || raft?.applyCh instanceof ApplyChannel;
   }
 
   #note(seen: Seen): Fact {
@@ -92,6 +100,10 @@ export class Journal implements CallObserver {
       if (sight.raft !== null) this.#note({ type: "crashed", server });
       if (raft !== null) this.#note({ type: "started", server });
       Object.assign(sight, { raft, term: 0, isLeader: false, applied: 0 });
+    }
+    if (!this.consumesApplyCh && raft?.applyCh instanceof ApplyChannel && raft.applyCh.appliedIndex > sight.applied) {
+      sight.applied = raft.applyCh.appliedIndex;
+      this.#note({ type: "advanced", server, index: sight.applied });
     }
     const state = raft === null ? sight : stateOf(raft, sight);
     if (state.term === sight.term && state.isLeader === sight.isLeader) return;

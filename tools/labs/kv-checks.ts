@@ -1,3 +1,4 @@
+import type { Persister } from "../../storage/index.js";
 import { LabError } from "./lab.js";
 
 /** The labs' marker of a client's j-th write; it occurs in no other. */
@@ -41,21 +42,37 @@ export function checkAppends(client: number, value: string, count: number): void
   }
 }
 
+/** The bytes that a server has persisted, and its name in a report. */
+export interface Stored {
+  readonly server: string;
+  readonly size: number;
+}
+
+/** Finds the server with the largest Raft state, or the largest snapshot. */
+export function largest(persisters: readonly Persister[], measure: "raftStateSize" | "snapshotSize"): Stored {
+  const sizes = persisters.map((persister) => persister[measure]());
+  const size = Math.max(...sizes);
+  return { server: `S${sizes.indexOf(size)}`, size };
+}
+
 interface Sizes {
   readonly sizes: { readonly logMargin: number };
-  logSize(): number;
-  snapshotSize(): number;
+  readonly persisters: readonly Persister[];
 }
 
 /** With snapshots the log must stay near their limit; without, there must be none. */
-export function checkSizes(cluster: Sizes, maxRaftState: number): void {
+export function checkSizes({ sizes, persisters }: Sizes, maxRaftState: number, group?: string): void {
+  const { server, size } = largest(persisters, maxRaftState > 0 ? "raftStateSize" : "snapshotSize");
+  const name = group === undefined ? server : `${server} of group ${group}`;
   if (maxRaftState > 0) {
-    const size = cluster.logSize();
-    const limit = cluster.sizes.logMargin * maxRaftState;
-    if (size > limit)
-      throw new LabError(`the log was not trimmed: it takes ${size} bytes, expected at most ${limit}`, "trims");
-  } else {
-    const size = cluster.snapshotSize();
-    if (size > 0) throw new LabError(`a snapshot of ${size} bytes, although maxRaftState is ${maxRaftState}`, "trims");
+    const limit = sizes.logMargin * maxRaftState;
+    if (size <= limit) return;
+    throw new LabError(
+      `the log was not trimmed on ${name}: it takes ${size} bytes, expected at most ${limit}`,
+      "trims",
+    );
+  }
+  if (size > 0) {
+    throw new LabError(`${name} has a snapshot of ${size} bytes, although maxRaftState is ${maxRaftState}`, "trims");
   }
 }

@@ -2,6 +2,7 @@ import type { ApplyMsg } from "../../consensus/index.js";
 import type { ClientEnd, Network } from "../../labrpc/internal.js";
 import { forkRandom, type Random } from "../../runtime/index.js";
 import { HistoryRecorder } from "../../sim/internal.js";
+import type { Persister } from "../../storage/index.js";
 import { shuffled } from "../sweep/index.js";
 import { Channel } from "./channel.js";
 import { ClerkLink } from "./clerk-link.js";
@@ -197,14 +198,8 @@ export abstract class StoreCluster<C> implements Meter {
     return this.lab.subject.sizes;
   }
 
-  /** The largest persisted Raft state, in bytes, without the snapshot. */
-  logSize(): number {
-    return this.#cluster.logSize();
-  }
-
-  /** The largest snapshot, in bytes. */
-  snapshotSize(): number {
-    return Math.max(...this.#cluster.persisters.map((persister) => persister.snapshotSize()));
+  get persisters(): readonly Persister[] {
+    return this.#cluster.persisters;
   }
 
   shutdown(): Promise<void> {

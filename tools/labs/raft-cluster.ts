@@ -4,6 +4,7 @@ import { CommitRecord, snapshotHint, encodeSnapshot, type Value } from "./commit
 import type { Raft } from "./contract.js";
 import type { Interceptor } from "./interceptor.js";
 import type { Journal } from "./journal.js";
+import { largest, type Stored } from "./kv-checks.js";
 import { type Lab, LabError, type Meter } from "./lab.js";
 import { ServiceCluster, type Node, type NodeContext } from "./service-cluster.js";
 
@@ -48,6 +49,7 @@ export class RaftCluster implements Meter {
     this.net.longDelays(true);
     lab.addMeter(this);
     this.#journal = lab.watch(this.#cluster, this.servers);
+    if (this.#journal !== null) this.#journal.consumesApplyCh = true;
     if (this.#journal) this.#interceptor?.report(this.net, this.#journal);
   }
 
@@ -259,9 +261,8 @@ export class RaftCluster implements Meter {
     return this.#cluster.persisters[i]!.raftStateSize();
   }
 
-  /** The largest persisted Raft state, in bytes, without the snapshot. */
-  logSize(): number {
-    return this.#cluster.logSize();
+  largestLog(): Stored {
+    return largest(this.#cluster.persisters, "raftStateSize");
   }
 
   /** Crashes all servers, so that a test can go on with another cluster. */

@@ -8,6 +8,8 @@ import { Roles } from "./roles.js";
 const LONGEST = 200;
 /** Stands for a snapshot among the commands that a server has applied. */
 const SNAPSHOT = "(snapshot)";
+/** Stands for a command of which only the index is known. Its term is recorded as 0. */
+const UNSEEN = "(not visible)";
 
 /** Who reaches whom, in words: "S0 S1 | S2" is cut between the two. */
 function describeSides(sides: readonly number[]): string {
@@ -43,7 +45,7 @@ export function recordOf(journal: Journal, { title, seed, replay, text, error }:
     replay,
     servers: journal.servers.length,
     clients: clients.reduce((most, client) => Math.max(most, client), -1) + 1,
-    describe: (command) => (command === SNAPSHOT ? SNAPSHOT : describeData(command, LONGEST)),
+    describe: (command) => (command === SNAPSHOT || command === UNSEEN ? command : describeData(command, LONGEST)),
   });
   for (const fact of journal.facts) recording.add(fact);
   recording.recorder.at(journal.now);
@@ -63,6 +65,7 @@ class Recording {
   readonly #applied: number[];
   #partitions = 0;
   #isPartitioned = false;
+  #lastSides = "";
 
   constructor(roles: Roles, options: ConstructorParameters<typeof RunRecorder>[0]) {
     this.recorder = new RunRecorder(options);
@@ -111,8 +114,13 @@ class Recording {
       case "sides":
         this.#partition(fact.sides);
         break;
-      case "applied":
-        this.#apply(fact);
+      case "applied": {
+        const { server, msg } = fact;
+        this.#apply(server, msg.index, msg.term, msg.type === "snapshot" ? SNAPSHOT : msg.command);
+        break;
+      }
+      case "advanced":
+        this.#apply(fact.server, fact.index, 0, UNSEEN);
         break;
       case "invoked": {
         const { client, f, key, value } = fact;
@@ -133,6 +141,9 @@ class Recording {
   /** Records each partition as a fault of the servers that do not reach a majority. */
   #partition(sides: readonly number[]): void {
     const text = describeSides(sides);
+    // Other numbers can stand for the same partition.
+    if (text === this.#lastSides) return;
+    this.#lastSides = text;
     if (this.#isPartitioned) this.recorder.faultEnds(this.#partitions, text);
     this.#isPartitioned = new Set(sides).size > 1;
     if (!this.#isPartitioned) return;
@@ -141,10 +152,10 @@ class Recording {
     this.recorder.faultBegins(++this.#partitions, "partition", text, [...sides.keys()].filter(isInMinority));
   }
 
-  #apply({ server, msg }: Extract<Fact, { type: "applied" }>): void {
-    this.#applied[server] = msg.index;
+  #apply(server: number, index: number, term: number, command: unknown): void {
+    this.#applied[server] = index;
     this.#step(server);
-    this.recorder.apply(server, msg.index, msg.term, msg.type === "snapshot" ? SNAPSHOT : msg.command);
+    this.recorder.apply(server, index, term, command);
   }
 
   /** What a server has applied is committed. The page shows no more than that of a run that was recorded from outside. */

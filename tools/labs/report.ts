@@ -2,6 +2,7 @@ import { readFileSync } from "node:fs";
 
 import { type ObservedCall } from "../../labrpc/internal.js";
 import { describeData } from "../../sim/internal.js";
+import { ofType } from "./facts.js";
 import { hintsOf } from "./hints.js";
 import { nameOf, pathOf, type Fact, type Journal, type Sight } from "./journal.js";
 import { LabError } from "./lab.js";
@@ -81,10 +82,19 @@ function describePlaces(places: readonly Place[]): string[] {
   ];
 }
 
-function describeServer(sight: Sight, { servers }: Journal): string {
+function describeApplied(sight: Sight, journal: Journal): string {
+  if (!journal.knowsApplied(sight)) return "what it has applied is unknown, because its applyCh is not a Channel";
+  if (sight.applied > 0) return `has applied everything up to index ${sight.applied}`;
+  // A service may have restored a snapshot from its persister, which applyCh does not show.
+  const hasRestarted = ofType(journal, "crashed").some(({ server }) => journal.servers[server] === sight);
+  return hasRestarted ? "has applied no entry since its restart" : "has applied nothing";
+}
+
+function describeServer(sight: Sight, journal: Journal): string {
+  const { servers } = journal;
   if (sight.raft === null) return "is down";
   const role = sight.isLeader ? `leads term ${sight.term}` : `is in term ${sight.term} and does not lead`;
-  const applied = sight.applied === 0 ? "has applied nothing" : `has applied everything up to index ${sight.applied}`;
+  const applied = describeApplied(sight, journal);
   const near = servers.flatMap((other, i) => (other !== sight && other.side === sight.side ? [`S${i}`] : []));
   if (near.length === servers.length - 1) return `${role}; ${applied}`;
   return `${role}; ${applied}; ${near.length === 0 ? "cut off from all others" : `reaches only ${near.join(" ")}`}`;

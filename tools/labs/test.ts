@@ -10,6 +10,8 @@ export interface LabTest {
   readonly isRaftOnly: boolean;
   /** A rule test checks one server against scripted peers. It has no figures worth printing, and it may be skipped. */
   readonly isRule?: boolean;
+  /** A warm-up helps a student to begin. Grading leaves it out, unless a points file names it. */
+  readonly isWarmUp?: boolean;
 }
 
 /** The label of a suite. 2A to 4B are the course's labels of 2023; the others stand for the labs of 2025. */

@@ -24,7 +24,6 @@ test("a project runs in another folder, from the copy of the package that it hol
   expect(origin).toMatch(/^file:vendor\/kvraft-[\w.-]+\.tgz$/);
   expect(read("handouts/2A.md")).toContain("## Limits");
   expect(read(".npmrc")).toBe("omit-lockfile-registry-resolved=true\n");
-  expect(read(".gitignore")).not.toMatch(/vendor|tgz/);
 
   const tarball = origin.slice("file:".length);
   const installed = join(project, "node_modules/kvraft");
@@ -40,6 +39,9 @@ test("a project runs in another folder, from the copy of the package that it hol
   expect(stdout).toContain("expected one leader, got none");
   expect(stdout).toContain("See the whole run in a browser");
   expect(status).toBe(1);
+  execFileSync("git", ["init", "--quiet"], { cwd: project });
+  const ignored = ["ls-files", "--others", "--ignored", "--directory", "--exclude-per-directory=.gitignore"];
+  expect(execFileSync("git", ignored, { cwd: project, encoding: "utf8" })).toBe("kvraft-lab/\nnode_modules/\n");
   expect(existsSync(join(installed, "dist/tools/labs/index.d.ts"))).toBe(true);
   expect(["examples/minimal", "dist/examples"].filter((path) => existsSync(join(installed, path)))).toEqual([]);
   const links = execFileSync(process.execPath, [join(ROOT, "test/package/smoke/links.mjs")], { cwd: project });

@@ -11,13 +11,17 @@ const MAX_POINTS = 1_000_000;
 /** A rule test checks one rule, and a part has many of them. Any other test needs the whole solution to work. */
 const defaultOf = ({ isRule }: LabTest): number => (isRule ? 1 : 5);
 
+const graded = (tests: readonly LabTest[]): LabTest[] => tests.filter(({ isWarmUp }) => !isWarmUp);
+
 export const sum = (numbers: Iterable<number>): number => [...numbers].reduce((total, each) => total + each, 0);
 
 /** Returns the default points of the parts with these labels. @throws InvalidArgumentError */
 export function defaultPoints(labels: readonly string[] = DEFAULT_PARTS): Points {
   const wanted = suitesOf(labels);
   const suites = OWN_SUITES.filter((suite) => wanted.includes(suite));
-  return new Map(suites.map(({ part, tests }) => [part, new Map(tests.map((test) => [test.title, defaultOf(test)]))]));
+  return new Map(
+    suites.map(({ part, tests }) => [part, new Map(graded(tests).map((test) => [test.title, defaultOf(test)]))]),
+  );
 }
 
 /**
@@ -53,8 +57,8 @@ function suiteOf(label: string, source: string): Suite {
 
 function partPoints({ part, tests }: Suite, value: unknown, field: string): ReadonlyMap<string, number> {
   if (typeof value === "number") {
-    const share = checked(value, field) / sum(tests.map(defaultOf));
-    return new Map(tests.map((test) => [test.title, defaultOf(test) * share]));
+    const share = checked(value, field) / sum(graded(tests).map(defaultOf));
+    return new Map(graded(tests).map((test) => [test.title, defaultOf(test) * share]));
   }
   if (typeof value !== "object" || value === null || Array.isArray(value) || Object.keys(value).length === 0) {
     throw mustBe(field, "a number, or an object with the points of each test", value);

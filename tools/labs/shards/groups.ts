@@ -149,8 +149,9 @@ export class Groups {
   /** Checks the course's limits on what the servers of `groups` have persisted, and prints the measured size. */
   checkSizes(groups: readonly string[], maxRaftState: number): void {
     const logSize = Math.max(...groups.map((group) => this.cluster(group).logSize()));
-    const snapshotSize = Math.max(...groups.map((group) => this.snapshotSize(group)));
-    checkSizes({ sizes: LAB_SIZES, logSize: () => logSize, snapshotSize: () => snapshotSize }, maxRaftState);
+    for (const group of groups) {
+      checkSizes({ sizes: LAB_SIZES, persisters: this.cluster(group).persisters }, maxRaftState, group);
+    }
     if (maxRaftState < 0) return;
     this.#lab.remark(`largest Raft state: ${logSize} bytes (limit: ${LAB_SIZES.logMargin * maxRaftState})`);
   }

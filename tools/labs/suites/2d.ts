@@ -40,8 +40,9 @@ async function snapshotRounds(
     if (disconnect || crash) await cluster.one(command(), SERVERS - 1, true);
     for (let left = batchSize(lab); left > 0; left--) cluster.start(sender, command());
     await cluster.one(command(), present, true);
-    const size = cluster.logSize();
-    if (size >= logBytes) throw new LabError(`the log takes ${size} bytes, expected less than ${logBytes}`, "trims");
+    const { server, size } = cluster.largestLog();
+    if (size >= logBytes)
+      throw new LabError(`the log of ${server} takes ${size} bytes, expected less than ${logBytes}`, "trims");
     if (crash) cluster.start1(victim);
     if (!disconnect && !crash) continue;
     cluster.connect(victim);

@@ -1,12 +1,19 @@
 import { checkAppends, marker } from "../kv-checks.js";
 import { KVCluster } from "../kv-cluster.js";
 import { Suite } from "../test.js";
-import { sessionRules } from "./clerk-rules.js";
+import { plainCalls, sessionRules } from "./clerk-rules.js";
 import { onePartitionTest } from "./kv-directed.js";
 import { faultTests, genericTest, speedTest } from "./kv-generic.js";
 import { APPENDS } from "./kv-workloads.js";
 
 export const suite3A = new Suite("3A");
+
+suite3A.tests.push({
+  title: "get, put and append on a missing key (3A)",
+  body: plainCalls,
+  isRaftOnly: false,
+  isWarmUp: true,
+});
 
 sessionRules(suite3A);
 

@@ -155,6 +155,25 @@ async function fillLog({ lab, cluster }: Store, maxRaftState: number): Promise<v
     await returned(lab, "put(filler)", writer.put("filler", value));
 }
 
+/** One clerk tries each call, on a missing key and on one that exists, without any fault. */
+export async function plainCalls(lab: Lab): Promise<void> {
+  const clerk = new KVCluster(lab, { servers: 3 }).makeClerk();
+  const expect = async (key: string, expected: string, rule: string): Promise<void> => {
+    const value = await returned(lab, `get(${key})`, clerk.get(key));
+    if (value !== expected)
+      throw new LabError(`get(${key}) returned ${JSON.stringify(value)}, expected "${expected}": ${rule}`);
+  };
+  await expect("a", "", 'a missing key reads as ""');
+  await returned(lab, "put(a)", clerk.put("a", "1"));
+  await expect("a", "1", "put creates a missing key");
+  await returned(lab, "append(b)", clerk.append("b", "2"));
+  await expect("b", "2", 'append takes a missing key for ""');
+  await returned(lab, "append(a)", clerk.append("a", "3"));
+  await expect("a", "13", "append adds to the end of the value");
+  await returned(lab, "put(a)", clerk.put("a", "4"));
+  await expect("a", "4", "put replaces the value");
+}
+
 /** Adds the rules of 3A. */
 export function sessionRules(suite: Suite): void {
   storeRule(suite, "two clerks are not taken for each other", -1, async ({ lab, cluster, expect }) => {

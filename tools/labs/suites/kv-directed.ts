@@ -1,4 +1,4 @@
-import { checkSizes } from "../kv-checks.js";
+import { checkSizes, largest } from "../kv-checks.js";
 import { ELECTION_MS, type Lab, LabError } from "../lab.js";
 import type { Suite } from "../test.js";
 import type { Reader, Workload } from "./kv-workloads.js";
@@ -128,8 +128,8 @@ export function snapshotSizeTest<C extends Reader>(suite: Suite, workload: Workl
       }
     }
     checkSizes(cluster, maxRaftState);
-    const size = cluster.snapshotSize();
+    const { server, size } = largest(cluster.persisters, "snapshotSize");
     if (size > maxSnapshotSize)
-      throw new LabError(`a snapshot takes ${size} bytes, expected at most ${maxSnapshotSize}`, "trims");
+      throw new LabError(`a snapshot takes ${size} bytes on ${server}, expected at most ${maxSnapshotSize}`, "trims");
   });
 }

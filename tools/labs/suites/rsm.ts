@@ -1,3 +1,4 @@
+import { checkSizes } from "../kv-checks.js";
 import { type Lab, LabError } from "../lab.js";
 import { type PendingSubmit, RsmCluster } from "../rsm-cluster.js";
 import { Suite } from "../test.js";
@@ -135,13 +136,7 @@ suiteRsm.test("creating and restoring a snapshot (rsm)", async (lab) => {
   group.shutdown(lagging);
   for (let i = 2; i <= count; i++) {
     await cluster.increment(i);
-    const size = group.logSize();
-    if (size > 2 * maxRaftState) {
-      throw new LabError(
-        `the log was not trimmed: it takes ${size} bytes, expected at most ${2 * maxRaftState}`,
-        "trims",
-      );
-    }
+    checkSizes({ sizes: { logMargin: 2 }, persisters: group.persisters }, maxRaftState);
   }
   group.start(lagging);
   await cluster.checkCounter(count);
