@@ -12,10 +12,12 @@ import { chaosFaultsOf, codeOf, type Run } from "./run.js";
 import type { Shrunk } from "./shrink.js";
 
 const MAX_ERROR_LINES = 10;
+const MAX_PAGE_LINES = 100;
 const MAX_FAULT_LINES = 8;
 const MAX_WARNING_LINES = 3;
 const MAX_OUTPUT_MACHINES = 3;
 const MAX_LINE_LENGTH = 400;
+const NO_FAULT = "It fails without any fault.";
 
 /**
  * A seed of `simulateStore` has failed, and `cause` is what was thrown. The code is `SEED_FAILED`, or `NOT_DETERMINISTIC` if the
@@ -63,7 +65,8 @@ export function failureError(original: Run, shrunk: Shrunk, recorded: Run, pageD
   const { seed, onlyFaults } = run.plan;
   const source = run.failure?.program === undefined ? "" : ` in ${run.failure.program}`;
   // Only a recorded run knows the calls that wait. But if the first run did real work, the recorded one may not even have failed.
-  const thrown = errorLines({ ...run, waiting: recorded.waiting });
+  const failed = { ...run, waiting: recorded.waiting };
+  const thrown = errorLines(failed);
   const lines = [`seed ${seed} failed${source} at ${seconds(run.report.virtualMs)}: ${thrown.join("\n  ")}`];
   const warnings = [...run.warnings].map((warning) => shortened(`Possible cause: ${warning}`));
   if (warnings.length > 0) lines.push(...truncated(warnings, MAX_WARNING_LINES));
@@ -78,7 +81,7 @@ export function failureError(original: Run, shrunk: Shrunk, recorded: Run, pageD
   );
   let page: string | undefined;
   try {
-    page = writePage(recorded, thrown.join("\n"), pageDir);
+    page = writePage(recorded, errorLines(failed, MAX_PAGE_LINES).join("\n"), shrunk.isMinimal, pageDir);
     lines.push(`Page:   ${page}`);
   } catch (error) {
     lines.push(`Page:   none, because ${(error as Error).message}`);
@@ -111,7 +114,7 @@ function shortened(line: string): string {
 function faultsHeading(original: Run, { run, isMinimal }: Shrunk): string {
   const before = chaosFaultsOf(original).length;
   const after = chaosFaultsOf(run).length;
-  if (run.faults.length === 0) return "It fails without any fault.";
+  if (run.faults.length === 0) return NO_FAULT;
   if (before === 0 || (run === original && !isMinimal)) return "Faults:";
   const search = isMinimal ? "" : "; the search for fewer reached its limit";
   return `The fewest faults that still cause it (${after} of ${before} random ones${search}):`;
@@ -123,7 +126,7 @@ function describeFault({ number, text, fromMs, toMs }: LoggedFault): string {
 }
 
 /** An error from another realm, as under Jest, is no instance of this realm's Error. */
-function errorLines(run: Run): string[] {
+function errorLines(run: Run, max: number = MAX_ERROR_LINES): string[] {
   const { failure } = run;
   const { name = "Error", message } = (failure?.error ?? {}) as Partial<Error>;
   const text = typeof message === "string" ? `${name}: ${message}` : inspect(failure?.error);
@@ -131,7 +134,7 @@ function errorLines(run: Run): string[] {
     .split("\n")
     .filter((line) => line.trim() !== "")
     .map(shortened);
-  return truncated(lines, MAX_ERROR_LINES);
+  return truncated(lines, max);
 }
 
 /** The simulator's own list names hosts and not programs, and the servers' messages would fill the screen. */
@@ -149,13 +152,15 @@ function seconds(ms: number): string {
 }
 
 /** The file's name holds the run's hash, so that two tests which fail with one seed keep their own pages. */
-function writePage(run: Run, text: string, pageDir: string): string {
+function writePage(run: Run, text: string, isMinimal: boolean, pageDir: string): string {
   const { clientNames, report } = run;
   const recorder = run.recorder as RunRecorder;
   recorder.violation(run.failure?.program ?? "the test", text);
   const hints = [
     `Replay: run this test with ${replayVariables(run.plan.seed, run.plan.onlyFaults)} ${shellVariables({ TZ: timeZone() })}`,
   ];
+  if (run.faults.length === 0) hints.unshift(NO_FAULT);
+  else if (isMinimal) hints.unshift("Of the random faults, this run has only the fewest that still cause it.");
   const record = recorder.finish({ outcome: { ok: false, text, hints }, illegal: null, hash: report.traceHash });
   // A logger may colour its output for a terminal.
   const texts = record.texts.map((each) => stripVTControlCharacters(each));

@@ -3,7 +3,7 @@ import type { Page } from "playwright-core";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 
 import { Internal } from "../../../runtime/index.js";
-import { clientActor, inspectorHtml, RunRecorder, type RunRecord } from "../../../sim/internal.js";
+import { checkLinearizable, clientActor, inspectorHtml, RunRecorder, type RunRecord } from "../../../sim/internal.js";
 import type { SimulatedCluster } from "../../../testing/index.js";
 import { settingsOf } from "../../../testing/options.js";
 import { runOnce } from "../../../testing/run.js";
@@ -181,4 +181,48 @@ test("a run without programs opens on its servers", async () => {
   const { page } = await chromium.open(inspectorHtml(smallRecord(), template));
   expect(await page.locator("#logs").isVisible()).toBe(true);
   expect(await page.locator("#fold").isVisible()).toBe(false);
+});
+
+/** Fails with the diagram of a stale read, long after eight faults. */
+async function staleRead(cluster: SimulatedCluster): Promise<void> {
+  const worker = cluster.spawn(() => sleep(60_000), { name: "worker" });
+  for (let round = 0; round < 8; round++) {
+    worker.pause();
+    await sleep(100);
+    worker.resume();
+    await sleep(100);
+  }
+  for (let i = 0; i < 30; i++) await cluster.clerk().put("k", "v");
+  const { explanation } = checkLinearizable([
+    { process: 0, type: "invoke", f: "put", key: "k", value: "a rather long value", time: 1 },
+    { process: 0, type: "ok", f: "put", key: "k", time: 2 },
+    { process: 1, type: "invoke", f: "get", key: "k", time: 3 },
+    { process: 1, type: "ok", f: "get", key: "k", value: null, time: 4 },
+  ]);
+  throw new Error(explanation);
+}
+
+test.each([1280, 360])("at %i px, the first screen links to the faults, and a diagram does not wrap", async (width) => {
+  const record = recordOf(await failureOf({ seed: 1 }, staleRead));
+  const { page, errors } = await chromium.open(inspectorHtml(record, template), "", {
+    viewport: { width, height: 700 },
+  });
+  const links = page.locator("#faults a");
+  const last = (await links.last().boundingBox())!;
+  expect(last.y + last.height).toBeLessThan(700);
+  const lines = await page
+    .locator(".diagram")
+    .evaluate((pre) => pre.clientHeight / parseFloat(getComputedStyle(pre).lineHeight));
+  expect(Math.round(lines)).toBe(2);
+
+  await page.getByText("2 earlier").click();
+  await expect.poll(() => links.count()).toBe(9);
+  expect(await links.first().innerText()).toMatch(/^[\d.]+ s: .*worker.*, for 0.100 s$/);
+  await links.first().click();
+  const run = new Run(record);
+  await expect.poll(() => page.evaluate("location.hash")).toBe(`#seq=${run.seq[run.faults[0]!.began]}`);
+  expect(await page.locator("#status").textContent()).toMatch(/^fault: .*worker/);
+  await links.last().click();
+  expect(await page.locator("#status").textContent()).toMatch(/^FAILURE/);
+  expect(errors).toEqual([]);
 });

@@ -4,6 +4,7 @@ import { showDetails } from "./details.js";
 import { byId, el, fill } from "./dom.js";
 import { Surface } from "./draw.js";
 import { EventList } from "./event-list.js";
+import { showFailure } from "./failure.js";
 import { hitTest, ticksAt, type Hit } from "./hit.js";
 import { GUTTER, SwimLanes } from "./lanes.js";
 import { showApplied } from "./applied.js";
@@ -309,7 +310,7 @@ export class App {
 }
 
 /** Shows the run's title and verdict at the top of the page. */
-export function showHeader(loaded: Loaded): void {
+export function showHeader(loaded: Loaded, app: App): void {
   const { record } = loaded.run;
   document.title = `${record.title} · kvraft run inspector`;
   byId("title").textContent = record.title;
@@ -322,11 +323,9 @@ export function showHeader(loaded: Loaded): void {
   byId("facts").textContent = facts.join(" · ");
   const verdict = byId("verdict");
   verdict.className = record.outcome.ok ? "ok" : "bad";
-  fill(verdict, el("b", {}, record.outcome.ok ? "passed" : "failed"), ` ${record.outcome.text}`);
+  fill(verdict, el("b", {}, record.outcome.ok ? "passed" : "failed"), ` ${record.outcome.text.split("\n", 1)[0]}`);
   verdict.title = record.outcome.text;
-  const { hints, text } = record.outcome;
-  byId("hints").hidden = hints === undefined;
-  fill(byId("hints"), el("p", { class: "bad" }, text), ...(hints ?? []).map((hint) => el("p", {}, hint)));
+  showFailure(loaded.run, (event) => app.go(event));
   byId("inspector").classList.toggle("from-outside", record.isFromOutside === true);
   byId("inspector").classList.toggle("programs", loaded.run.hasPrograms);
   byId("inspector").classList.toggle("without-store", !showsStore);

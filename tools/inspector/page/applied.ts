@@ -27,7 +27,10 @@ export function showApplied(table: HTMLElement, run: Run, cursor: number, theme:
   const cellOf = (event: number): HTMLElement => {
     const [term] = run.data[event] as [number];
     const command = run.subjectOf(event);
-    const attributes = { style: `color:${termColor(theme, term)}`, title: `term ${term}: ${command}` };
+    const attributes = {
+      style: `color:${termColor(theme, term)}`,
+      title: term === 0 ? command : `term ${term}: ${command}`,
+    };
     const shown = command.length > MOST_CHARACTERS ? `${command.slice(0, MOST_CHARACTERS)}…` : command;
     return el("td", attributes, `${run.b[event]}: ${shown}`);
   };

@@ -74,7 +74,7 @@ export class Comparison {
     if (this.#app.other !== null) this.#app.other = other;
     this.#app.captions = loaded === this.#original ? ["original", "fork"] : ["fork", "original"];
     this.#app.show(loaded, fork.divergence);
-    showHeader(loaded);
+    showHeader(loaded, this.#app);
     this.#draw();
   }
 
@@ -94,7 +94,7 @@ export class Comparison {
         button(this.#isForkShown ? "Show original (t)" : "Show fork (t)", () => this.toggle()),
         button(this.#app.other === null ? "Side by side" : "One at a time", () => this.toggleBoth()),
         fork.divergence === null ? null : button("To the divergence", () => this.#app.go(fork.divergence as number)),
-        // Such a test calls the sweep's `runPlan`, which cannot run a sharded lesson.
+        // Such a test runs `kvraft sweep --replay`, which cannot run a sharded lesson.
         ...(fork.plan.sharding === undefined
           ? [button("Copy test", () => void this.#copy(fork)), button("Save test", () => save(testText(fork)))]
           : []),
@@ -141,7 +141,7 @@ export class Comparison {
   #close(): void {
     this.#app.other = null;
     this.#app.show(this.#original, null);
-    showHeader(this.#original);
+    showHeader(this.#original, this.#app);
     byId("compare").hidden = true;
     this.#fork = null;
   }

@@ -1,4 +1,5 @@
 import { button, el, fill, heading, paragraph } from "./dom.js";
+import { withDiagram } from "./failure.js";
 import type { Hit } from "./hit.js";
 import type { Message, Operation, Run } from "./run.js";
 import type { Selection } from "./scene.js";
@@ -20,8 +21,8 @@ export function showDetails(
   if (selection?.type === "message") showMessage(box, run, selection.message, actions);
   else if (selection?.type === "operation") showOperation(box, run, selection, actions);
   else if (run.length === 0) fill(box, paragraph("hint", "Nothing happened in this run."));
-  // The panel above has the text of a program's failure.
-  else if (run.record.outcome.hints && run.hasPrograms && run.marks.violation.includes(cursor)) fill(box);
+  // The panel above has the text of the failure.
+  else if (run.record.outcome.hints && run.marks.violation.includes(cursor)) fill(box);
   else showEvent(box, run, cursor);
 }
 
@@ -29,7 +30,7 @@ function showEvent(box: HTMLElement, run: Run, cursor: number): void {
   fill(
     box,
     el("h3", {}, `Event ${run.seq[cursor]} `, el("small", {}, `${seconds(run.timeAt(cursor), 4)} s`)),
-    paragraph("gist", eventText(run, cursor)),
+    withDiagram("gist", eventText(run, cursor)),
     explanationOf(run, run.operationOf(cursor)),
     paragraph("hint", "Enter picks the message or operation of this event; a click picks any other."),
   );
@@ -38,7 +39,7 @@ function showEvent(box: HTMLElement, run: Run, cursor: number): void {
 /** Returns the checker's explanation if this is the operation that violates linearizability. */
 function explanationOf({ record: { illegal } }: Run, operation: Operation | null): HTMLElement | null {
   if (illegal === null || illegal.operation !== operation?.invoked) return null;
-  return el("pre", { class: "explanation" }, illegal.text);
+  return withDiagram("explanation", illegal.text);
 }
 
 function showMessage(box: HTMLElement, run: Run, message: Message, { go, pick }: Actions): void {

@@ -32,7 +32,7 @@ export class Inspector {
     const moves = movesOf(app);
     const fold = action("s", "show or hide the servers", () => app.foldServers(!app.areServersFolded));
     if (loaded.run.hasPrograms) this.#focusOnPrograms();
-    showHeader(loaded);
+    showHeader(loaded, app);
     listenToTimeline(app);
     listenToOverview(app);
     listenToMatrix(app);
@@ -70,7 +70,7 @@ export class Inspector {
   show(loaded: Loaded, event: number): void {
     this.#app.show(loaded, null);
     this.#comparison.begin();
-    showHeader(loaded);
+    showHeader(loaded, this.#app);
     const ms = loaded.run.timeAt(event);
     this.#app.viewport.show(Math.max(0, ms - AROUND_MS), ms + AROUND_MS);
     this.#app.go(event);
