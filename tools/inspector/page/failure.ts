@@ -20,9 +20,7 @@ interface Fault {
 export function withDiagram(kind: string, text: string): HTMLElement {
   const parts = text
     .split(DIAGRAM)
-    .map((part, i) =>
-      i % 2 === 0 ? paragraph("", part.trim()) : el("pre", { class: "diagram", tabindex: "0" }, part),
-    );
+    .map((part, i) => (i % 2 === 0 ? paragraph("lines", part) : el("pre", { class: "diagram", tabindex: "0" }, part)));
   return el("div", { class: kind }, ...parts);
 }
 
