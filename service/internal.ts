@@ -9,7 +9,7 @@ export { endEarly, fail, settle } from "./client/call.js";
 export type { InternalCallOptions } from "./client/call-options.js";
 export { DISPOSE_TIMEOUT_MS, invalidOptions } from "./client/client.js";
 export { batchesIn, clusterTag, randomToken } from "./entries.js";
-export { NEVER_OPENED } from "./entries.js";
+export { NEVER_OPENED, NO_SESSION } from "./entries.js";
 export { Method, type Denial } from "./messages.js";
 export { copyResult, decodeResult, firstResults } from "./results.js";
 export type { CopyStore, StateCopy } from "./server/rebuild.js";

@@ -4,7 +4,7 @@ import { isWriteOp, OpKind, type WriteOp } from "../../kvraft/internal.js";
 import type { ObservedCall, RemoteError } from "../../labrpc/internal.js";
 import { WIRE, type Reply, type Request } from "../../raft/internal.js";
 import { decode } from "../../runtime/index.js";
-import { decodeResult, Method, NEVER_OPENED, Status } from "../../service/internal.js";
+import { decodeResult, Method, NO_SESSION, Status } from "../../service/internal.js";
 import { nameOf } from "./facts.js";
 import { replyOf } from "./recording.js";
 
@@ -42,7 +42,7 @@ function clerkRequest(call: ObservedCall, args: unknown): object | null {
   const [first, token, requestId, commands] = args as unknown[];
   if (method === Method.register && typeof first === "string") return { op: "get a client id" };
   if (method === Method.endSession && typeof token === "string") {
-    return first === NEVER_OPENED[0] ? { op: "probe for the leader" } : { clientId: first };
+    return first === NO_SESSION[0] ? { op: "probe for the leader" } : { clientId: first };
   }
   if (method === Method.ask && Array.isArray(first)) {
     return inline(first.map((query: unknown) => (typeof query === "string" ? { op: "get", key: query } : { query })));

@@ -62,7 +62,7 @@ test.each([
   ["rsm", "within 10 s", "rsm-cluster", "SUBMIT_TIMEOUT_MS = 10_000"],
   ["rsm", "within 1 s", "suites/rsm", "submits, 1000,"],
   ["rsm", "within 11 s", "suites/rsm", "submits, 11_000,"],
-  ["rsm", "2,000 bytes", "suites/rsm", "size > 2 * maxRaftState"],
+  ["rsm", "2,000 bytes", "suites/rsm", "logMargin: 2"],
   ["kv", "33.3 ms", "suites/kv-generic", "limitMs = 100 / 3"],
   ["kv", "within 11 s", "suites/kv-directed", "unreliable ? 10_000 : 3000"],
   ["kv", "500 bytes", "suites/kv-directed", "maxSnapshotSize = 500;"],
