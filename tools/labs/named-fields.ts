@@ -48,7 +48,7 @@ function clerkRequest(call: ObservedCall, args: unknown): object | null {
     return inline(first.map((query: unknown) => (typeof query === "string" ? { op: "get", key: query } : { query })));
   }
   if (method !== Method.request || typeof token !== "string" || !Array.isArray(commands)) return null;
-  const ops = commands.map((command: unknown) => (isWriteOp(command) ? namedWrite(command) : { command }));
+  const ops = commands.map((command: unknown) => (isWriteOp(command) ? namedWrite(command as WriteOp) : { command }));
   return { clientId: first, requestId, ...inline(ops) };
 }
 

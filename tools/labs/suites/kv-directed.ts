@@ -93,7 +93,7 @@ export function installSnapshotTest<C extends Reader>(suite: Suite, workload: Wo
     await lab.sleep(ELECTION_MS);
     await write(first, "b", "B");
     checkSizes(cluster, maxRaftState);
-    if (cluster.snapshotSize() === 0)
+    if (largest(cluster.persisters, "snapshotSize").size === 0)
       throw new LabError("no snapshot was taken, so server 2 would not need one", "trims");
 
     // Now it is needed for a majority, so it must take their snapshot.
