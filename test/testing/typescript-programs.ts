@@ -16,6 +16,11 @@ export const LIBRARY = {
     export class Singleton { static one: any; constructor() { return (Singleton.one ??= this) } }`,
   "types.ts": `console.log("types are loaded"); export interface Order {} export namespace Deep { export type Id = 1 }`,
   "ambient.d.ts": `export interface Row {}`,
+  "barrel.ts": `export * from "./types.js"; export * from "./barrel.js";`,
+  "node_modules/sdk/package.json": `{ "main": "index.js" }`,
+  "node_modules/sdk/index.js": `console.log("the package is loaded"); module.exports = require("./lib");`,
+  "node_modules/sdk/lib.js": `require("node:path"); exports.version = 4; // A Reply is only a type.`,
+  "node_modules/sdk/index.d.ts": `export const version: 4; export interface Reply {} export namespace Wire { type Frame = 1 }`,
   "values.ts": `export const limit = 9; export interface Shape {}`,
 };
 
@@ -59,6 +64,9 @@ export const classes = code`const outer = "outer", key = "computed";
   log([C.length, Object.keys(C), Reflect.ownKeys(C.prototype)]);
   ${someOf(
     "class Shared extends Singleton { n = 1 } log([new Shared(), new Shared()]);",
+    "const Nameless = class extends Singleton { n = 2 }; log([new Nameless(), new Nameless(), Nameless.name]);",
+    "class Hides extends Singleton { n = super.toString(); constructor(Hides = 0) { super() } } log([new Hides(), new Hides()]);",
+    `let id = "early"; const ById = class { [id] = 1 }; id = "late"; log(Reflect.construct(ById, [], Object));`,
     "const mix = (B: any, n: number) => class extends B { n = log(n) }; new (mix(mix(Base, 1), 2))();",
     `let name = "early"; export class Keyed { static one = new Keyed(); [name] = 1 } name = "late"; log([Keyed.one, new Keyed()]);`,
     "class Pool { #free = this.size; constructor(private size: number) { log(this.#free) } } new Pool(2);",
@@ -69,12 +77,16 @@ export const classes = code`const outer = "outer", key = "computed";
 
 export const namespaces = code`import * as Types from "./types.js"; import { Deep } from "./types.js";
   import * as Ambient from "./ambient.js"; import * as Values from "./values.js";
+  import * as Sdk from "sdk"; import { Wire } from "sdk"; import * as Barrel from "./barrel.js";
   namespace Local { export const one = 1; export type Two = 2; export enum Size { Small = 3 } }
   namespace OnlyTypes { export type Three = 3 }
   ${oneOf("export class N { static id = 1 }", "export function N() {}", "export enum N { A }", "export namespace N { export const id = 2 }")}
   export namespace N { ${someOf(
     "export import Order = Types.Order;",
     "export import Id = Deep.Id",
+    "export import Reply = Sdk.Reply; export import Frame = Wire.Frame;",
+    "export import version = Sdk.version;",
+    "export import Passed = Barrel.Order;",
     "export import Row = Ambient.Row;",
     "export import Shape = Values.Shape;",
     "export import max = Values.limit;",

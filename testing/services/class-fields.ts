@@ -1,9 +1,9 @@
 // Initializes the fields of classes when and how the compiler's output does. Each initializer keeps its text, its line
-// and its scope: it becomes a static block, or the body of a private method that the constructor calls.
+// and its scope: it becomes a static block, or the body of a hidden method that the constructor calls.
 
 import type { AnyNode, Class, FunctionExpression, Program, PropertyDefinition } from "acorn";
 
-import { applied, declaredBy, nodesOf, type Edit } from "./module-syntax.js";
+import { applied, nodesOf, type Edit } from "./module-syntax.js";
 import type { CompilerOptions } from "./tsconfig.js";
 
 const TARGET_WITHOUT_FIELDS = /^es([356]|201\d|202[01])$/i;
@@ -15,6 +15,8 @@ const MARKED = ";\v\f\vthis.";
 const DEFINER =
   "new globalThis.Proxy({}, { set: (_, key, value) => globalThis.Reflect.defineProperty(this, key, " +
   "{ value, writable: true, enumerable: true, configurable: true }) })";
+/** This variable lists the classes that each class of the source has evaluated to. A mixin makes several. */
+const CLASSES = "$kvraftClasses";
 
 /** Returns the code of `strip(text)`, with its fields as the options demand. */
 export function withFields(
@@ -27,6 +29,7 @@ export function withFields(
     (node) => node.type === "ClassDeclaration" || node.type === "ClassExpression",
   );
   const edits = classes.flatMap((node) => classEdits(code, node, config));
+  if (edits.length > 0) edits.push(insert(code.length, `\nvar ${CLASSES};`));
   return applied(code, edits).replaceAll(MARKED, ";this.");
 }
 
@@ -57,9 +60,14 @@ function classEdits(code: string, node: Class, config: CompilerOptions): Edit[] 
 function intoConstructor(code: string, node: Class, fields: readonly PropertyDefinition[], target: string): Edit[] {
   if (fields.length === 0) return [];
   const top = node.body.start + 1;
-  // Static methods are preferred, because a base class may return one object twice, and that takes private names once.
-  const name = usableName(node, fields);
-  const calls = fields.map(({ start }) => `${name ?? "this"}.#$field${start}.call(this)`).join();
+  // The class may have no name in scope, and a base class may return one object twice, which takes a private name only
+  // once. So the constructor finds its class by a static private name.
+  const self = `${CLASSES}[${top}].findLast((each) => #$fields in each)`;
+  const calls = `${self}.#$fields.forEach((method) => method.call(this))`;
+  // The methods start on the prototype, so that `super` means what it does in a field.
+  const names = fields.map(({ start }) => `this.prototype.$field${start}`);
+  const deletions = names.map((name) => `delete ${name};`).join("");
+  const setup = `static #$fields = [${names.join()}];static {${deletions}((${CLASSES} ??= {})[${top}] ??= []).push(this)}`;
   const callers = constructorOf(node)
     ? startsOf(code, node).map(({ at }) => insert(at, code[at - 1] === ")" ? `,${calls}` : `;${calls};`))
     : [insert(top, `constructor() {${node.superClass ? "super(...arguments);" : ""}${calls}}`)];
@@ -68,20 +76,13 @@ function intoConstructor(code: string, node: Class, fields: readonly PropertyDef
     const { start, end } = field.key;
     const key = code.slice(start, end);
     // A computed key is evaluated once, with the class.
-    if (field.computed && name && !key.includes("\n")) {
-      keys.push(insert(top, `static #$key${start} = (${key});`), { start, end, text: `${name}.#$key${start}` });
+    if (field.computed && !key.includes("\n")) {
+      keys.push(insert(top, `static #$key${start} = (${key});`), { start, end, text: `${self}.#$key${start}` });
     }
-    const method = `;${name ? "static " : ""}#$field${field.start}() {`;
+    const method = `;$field${field.start}() {`;
     return asAssignment(code, field, isPublic(field) ? method + target : `${key}${method}this`);
   });
-  return [...callers, ...keys, ...methods];
-}
-
-/** Returns the name of a class, unless its constructor hides the name, or the fields need the instance's `super`. */
-function usableName(node: Class, fields: readonly PropertyDefinition[]): string | undefined {
-  if (!node.id || fields.flatMap((field) => nodesOf(field)).some(({ type }) => type === "Super")) return undefined;
-  const { params = [], body } = constructorOf(node) ?? {};
-  return [...params, ...(body?.body ?? [])].flatMap(declaredBy).includes(node.id.name) ? undefined : node.id.name;
+  return [insert(top, setup), ...callers, ...keys, ...methods];
 }
 
 /** Turns a field into a block that assigns it. `head` opens the block, and ends with the object. */

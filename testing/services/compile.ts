@@ -68,8 +68,7 @@ function compileSource(file: string, text: string): Compiled {
     return { bodyIn: () => (_exports, _require, module) => Reflect.set(module as object, "exports", JSON.parse(text)) };
   }
   if (!TYPESCRIPT.test(file)) return compileJavaScript(file, text);
-  const resolve = (specifier: string): string => resolveId(specifier, file, "import");
-  const source = transpile(file, text, compilerOptionsOf(file), isDeclaredModule(file), resolve);
+  const source = transpile(file, text, compilerOptionsOf(file), isDeclaredModule(file), resolveId);
   try {
     return compileJavaScript(file, source);
   } catch (error) {

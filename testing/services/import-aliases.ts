@@ -2,6 +2,7 @@
 // is. Here it is a type if its target's name is gone once the types are stripped. A type must not load its module.
 
 import { readFileSync } from "node:fs";
+import { isAbsolute } from "node:path";
 
 import type { AnyNode, Program } from "acorn";
 
@@ -11,8 +12,8 @@ import { TYPESCRIPT } from "./tsconfig.js";
 const ALIAS = /\bexport\s+import\s+([\w$]+)\s*=\s*(?!require\b)([\w$]+(?:\s*\.\s*[\w$]+)*)/g;
 const MARK = "$kvraftAlias";
 
-/** Returns the id of a module that the file imports, or throws. */
-export type Resolve = (specifier: string) => string;
+/** Returns the id of a module that the file `from` loads, or throws. */
+export type Resolve = (specifier: string, from: string, loading: "import" | "require") => string;
 type Strip = (text: string) => Program;
 
 /** Returns TypeScript that has no exported aliases. */
@@ -30,10 +31,13 @@ export function withoutAliases(file: string, text: string, resolve: Resolve, str
       const specifier = specifiers.find(({ local }) => local.name === root);
       if (specifier === undefined) continue;
       try {
-        const id = resolve(String(source.value));
+        const id = resolve(String(source.value), file, "import");
         if (id === file) break;
         if (specifier.type === "ImportDefaultSpecifier") return true;
-        return mayExport(id, specifier.type === "ImportSpecifier" ? nameOf(specifier.imported) : members[0], strip);
+        const name = specifier.type === "ImportSpecifier" ? nameOf(specifier.imported) : members[0];
+        if (name === undefined || name === "default" || !isAbsolute(id)) return true;
+        // JavaScript can compute the names of its exports.
+        return (!TYPESCRIPT.test(id) && values.has(alias)) || mayExport(id, name, resolve, strip);
       } catch {
         // The module cannot run, as with a .d.ts file. That matters only if this file uses the alias as a value.
         return values.has(alias);
@@ -55,10 +59,27 @@ export function withoutAliases(file: string, text: string, resolve: Resolve, str
   return applied(text, edits);
 }
 
-function mayExport(id: string, name: string | undefined, strip: Strip): boolean {
-  if (name === undefined || !TYPESCRIPT.test(id)) return true;
-  const program = strip(readFileSync(id, "utf8").replaceAll(ALIAS, "export const $1 = $2"));
-  return nodesOf(program).some((node) => node.type === "ExportAllDeclaration" || nameOf(node) === name);
+/** Whether the name occurs in the code of a module, or of those whose exports it may hand on. */
+function mayExport(entry: string, name: string, resolve: Resolve, strip: Strip): boolean {
+  const ids = new Set([entry]);
+  try {
+    for (const id of ids) {
+      if (!isAbsolute(id)) continue;
+      const text = readFileSync(id, "utf8").replaceAll(ALIAS, "export const $1 = $2");
+      for (const node of nodesOf(strip(id.endsWith(".json") ? `(${text})` : text))) {
+        if (nameOf(node) === name) return true;
+        if (node.type === "ExportAllDeclaration") ids.add(resolve(nameOf(node.source), id, "import"));
+        if (node.type !== "CallExpression" || nameOf(node.callee) !== "require") continue;
+        if (node.arguments[0]?.type !== "Literal") return true;
+        ids.add(resolve(nameOf(node.arguments[0]), id, "require"));
+      }
+    }
+    return false;
+  } catch (error) {
+    if (TYPESCRIPT.test(entry) && ids.size === 1) throw error;
+    // A package may run although some of it is missing or native.
+    return true;
+  }
 }
 
 /** The members of an enum are strings in its code. */
