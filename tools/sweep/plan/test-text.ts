@@ -10,6 +10,7 @@ export function testOfPlan(plan: Plan, name: string, outcome: Pick<Outcome, "vio
   const finding = violation === null ? "It broke no rule." : `It broke "${violation.rule}": ${violation.message}`;
   const comment = `${finding}\nHash of that run: ${hash}.`.split(/[\n\r\u2028\u2029]/);
   return `// Run this with vitest or "node --test", in a project that has installed kvraft or under test/ in a clone.
+// For "node --test" on Node 20 or in a CommonJS project, change its extension to .mjs.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
