@@ -2,13 +2,15 @@ import { warnOutsideRun, type Clock } from "../runtime/index.js";
 import type { RemoteError } from "./errors.js";
 
 const MAX_KEPT = 5;
+/** A call that follows a longer pause than this is not taken for a retry. */
+const MAX_RETRY_PAUSE_MS = 120_000;
 
 /** The calls that a network could not serve. Raft and the Clerk retry them in silence, which hides a wiring mistake. */
 export class Refusals {
   readonly #clock: Clock;
   readonly #last: { end: string; method: string; why: string }[] = [];
   readonly #missingServices = new Set<string>();
-  #outageStartMs: number | null = null;
+  #lastRefusalMs = -Infinity;
   /** For how long the network has been refusing calls without answering any. */
   outageMs = 0;
 
@@ -20,13 +22,15 @@ export class Refusals {
     if (this.#last.push({ end, method, why }) > MAX_KEPT) this.#last.shift();
     // A network that only delays calls can run on a clock that has nothing but timers.
     const nowMs = this.#clock.now?.() ?? 0;
-    this.#outageStartMs ??= nowMs;
-    this.outageMs = nowMs - this.#outageStartMs;
+    const pauseMs = nowMs - this.#lastRefusalMs;
+    this.outageMs = pauseMs > MAX_RETRY_PAUSE_MS ? 0 : this.outageMs + pauseMs;
+    this.#lastRefusalMs = nowMs;
   }
 
   /** Records a server's error, and warns once of each missing service. */
   addError(end: string, method: string, server: string, error: RemoteError): void {
     this.add(end, method, error.message);
+    if (error.code === "HANDLER_FAILED") this.onAnswer();
     const service = method.slice(0, method.lastIndexOf("."));
     if (error.code !== "UNKNOWN_SERVICE" || this.#missingServices.has(service)) return;
     this.#missingServices.add(service);
@@ -35,7 +39,7 @@ export class Refusals {
   }
 
   onAnswer(): void {
-    this.#outageStartMs = null;
+    this.#lastRefusalMs = -Infinity;
     this.outageMs = 0;
   }
 

@@ -177,6 +177,22 @@ describe("a stuck harness", () => {
     expect(warnings).toEqual([expect.stringContaining(reason)]);
   });
 
+  test.each([
+    ["failed calls that are an hour apart", "absent", 60],
+    ["calls that a handler answers with an error", "server", 1],
+  ])("%s are not stuck", async (_, serverName, minutes) => {
+    await simulate({ seed: SEED }, async (runtime) => {
+      const network = new Network(runtime);
+      network.addServer("server", new Server(makeService("Test", { Fail: () => Promise.reject(new Error("no")) })));
+      const end = network.makeEnd("end", serverName);
+      for (let i = 0; i < 30; i++) {
+        await end.call("Test.Fail", {}).catch(() => {});
+        await runtime.clock.sleep(minutes * MINUTE_MS);
+      }
+    });
+    expect(warnings).toEqual([]);
+  });
+
   test("a cluster of machines warns of a missing service too", async () => {
     await simulate({ seed: SEED }, async (runtime) => {
       startCluster(runtime, {
