@@ -49,6 +49,17 @@ test.each([
   for (const [index, source] of sources.entries()) expect(actual[index], source).toBe(wanted[index]);
 });
 
+test("an alias keeps a value whose name its module does not spell", async () => {
+  const entry = writeProgram({
+    "main.ts": `import { getAll, extname } from "./aliases"; console.log(getAll, extname("a.b"));`,
+    "aliases.ts": `import * as Made from "./made.cjs"; import * as Paths from "./paths";
+      export import getAll = Made.getAll; export import extname = Paths.extname;`,
+    "made.cjs": `exports["get" + "All"] = 1;`,
+    "paths.ts": `export * from "node:path";`,
+  });
+  expect(await simulated(entry)).toBe("1 .b\n");
+});
+
 test.each(["LE", "BE"])("a tsconfig.json in UTF-16%s is followed, and fields keep their lines", async (order) => {
   const entry = writeProgram({
     "main.ts": `class Row { id?: number;

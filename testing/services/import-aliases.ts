@@ -2,11 +2,12 @@
 // is. Here it is a type if its target's name is gone once the types are stripped. A type must not load its module.
 
 import { readFileSync } from "node:fs";
+import { isBuiltin } from "node:module";
 import { isAbsolute } from "node:path";
 
 import type { AnyNode, Program } from "acorn";
 
-import { applied, nodesOf } from "./module-syntax.js";
+import { applied, declaredBy, nodesOf } from "./module-syntax.js";
 import { TYPESCRIPT } from "./tsconfig.js";
 
 const ALIAS = /\bexport\s+import\s+([\w$]+)\s*=\s*(?!require\b)([\w$]+(?:\s*\.\s*[\w$]+)*)/g;
@@ -24,9 +25,10 @@ export function withoutAliases(file: string, text: string, resolve: Resolve, str
   const isMarked = (node: AnyNode): boolean => node.type === "VariableDeclarator" && nameOf(node.id).startsWith(MARK);
   const allNames = new Set(nodesOf(program).map(nameOf));
   const values = new Set(nodesOf(program, (node) => !isMarked(node)).map(nameOf));
+  const topLevel = new Set(program.body.flatMap(declaredBy));
   const imports = program.body.filter((node) => node.type === "ImportDeclaration");
 
-  const mayBeValue = (alias: string, root: string, members: readonly string[]): boolean => {
+  const mayBeValue = (alias: string, root: string, members: readonly string[], start: number): boolean => {
     for (const { source, specifiers } of imports) {
       const specifier = specifiers.find(({ local }) => local.name === root);
       if (specifier === undefined) continue;
@@ -36,8 +38,9 @@ export function withoutAliases(file: string, text: string, resolve: Resolve, str
         if (specifier.type === "ImportDefaultSpecifier") return true;
         const name = specifier.type === "ImportSpecifier" ? nameOf(specifier.imported) : members[0];
         if (name === undefined || name === "default" || !isAbsolute(id)) return true;
-        // JavaScript can compute the names of its exports.
-        return (!TYPESCRIPT.test(id) && values.has(alias)) || mayExport(id, name, resolve, strip);
+        // JavaScript can compute the names of its exports, so only an unused alias in a namespace is dropped.
+        const mayBeNeeded = values.has(alias) || topLevel.has(MARK + start);
+        return (!TYPESCRIPT.test(id) && mayBeNeeded) || mayExport(id, name, resolve, strip);
       } catch {
         // The module cannot run, as with a .d.ts file. That matters only if this file uses the alias as a value.
         return values.has(alias);
@@ -51,7 +54,7 @@ export function withoutAliases(file: string, text: string, resolve: Resolve, str
     if (!allNames.has(MARK + start)) return [];
     const range = { start, end: start + whole.length };
     const [root = "", ...members] = target.split(/\s*\.\s*/);
-    if (!mayBeValue(name, root, members)) return { ...range, text: `export type ${name} = never` };
+    if (!mayBeValue(name, root, members, start)) return { ...range, text: `export type ${name} = never` };
     values.add(name);
     const value = `typeof ${root} === "undefined" ? void 0 : ${[root, ...members].join("?.")}`;
     return { ...range, text: `export const ${name} = ${value}` };
@@ -68,6 +71,7 @@ function mayExport(entry: string, name: string, resolve: Resolve, strip: Strip):
       const text = readFileSync(id, "utf8").replaceAll(ALIAS, "export const $1 = $2");
       for (const node of nodesOf(strip(id.endsWith(".json") ? `(${text})` : text))) {
         if (nameOf(node) === name) return true;
+        if (node.type === "ExportAllDeclaration" && isBuiltin(nameOf(node.source))) return true;
         if (node.type === "ExportAllDeclaration") ids.add(resolve(nameOf(node.source), id, "import"));
         if (node.type !== "CallExpression" || nameOf(node.callee) !== "require") continue;
         if (node.arguments[0]?.type !== "Literal") return true;
