@@ -305,6 +305,7 @@ export const EXEMPT: readonly string[] = [
   "SimulatedService.exited",
   "SimulatedService.listening",
   // Only a node calls these.
+  "KvNode.transferOnce",
   "ShardController.readdress",
   "ShardController.identify",
   "ReplicatedService.whenReadable",

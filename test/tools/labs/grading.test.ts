@@ -4,6 +4,7 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, 
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 
+import { parse as parseCsv } from "csv-parse/sync";
 import { afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
 
 import * as formats from "../../../tools/cli/grade-formats.js";
@@ -229,7 +230,8 @@ test("each hand-in of a class gets its own verdict, whatever the others do", { t
   for (const error of Object.values(REFUSED)) expect(handIns.forged.message).toContain(error);
   expect(status).toBe(3);
   const read = (path: string) => readFileSync(join(folder, "results", path), "utf8");
-  expect(read("grades.csv")).toContain(`"Zoë O'Neil, 2nd try",graded,2,2,`);
+  const rows = parseCsv(read("grades.csv"), { bom: true }).map((row) => row.slice(0, 4));
+  expect(rows).toContainEqual(["Zoë O'Neil, 2nd try", "graded", "2", "2"]);
   expect(JSON.parse(read("gradescope/Zoë O'Neil, 2nd try/results.json")).score).toBe(2);
   expect(read("junit.xml")).toContain('<testsuite name="forged.kvsrv" tests="1" failures="1"');
 });
