@@ -125,7 +125,8 @@ const zshText = (text: string): string => text.replace(/[[\]:\\]/g, "\\$&").repl
 
 function zsh(commands: readonly CommandInfo[]): string {
   const offer = (values: Values): string => {
-    if (values === "text") return " ";
+    // With a blank action in place of this empty list, zsh would show a matching flag but not insert it.
+    if (values === "text") return "( )";
     return values === "file" ? "_files" : `(${values.join(" ")})`;
   };
   const names = commands.flatMap((each) => each.names.map((name) => `    '${name}:${zshText(each.help)}'`));
