@@ -22,6 +22,10 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     about: "the same loads on kvraft and on etcd, or on a release: --rival 0.3.0",
     programs: [new URL("./etcd.js", import.meta.url)],
   },
+  chart: {
+    about: "draws the ratios of docs/reference/performance.md; --check only compares",
+    programs: [new URL("./chart.js", import.meta.url)],
+  },
   scale: {
     about: "cost per operation at a usual size and at ten times that",
     programs: [new URL("./scale.js", import.meta.url)],

@@ -1,5 +1,12 @@
 // Measures the sharded store: simulated throughput over many shard groups and, on real processes, the cost of routing and the
 // pause of a move.
+//
+// Each simulated machine has one CPU, which takes 30 µs per request and 50 ns per byte sent or received. Its disk syncs
+// in 0.5 to 1 ms, and its links carry 1 Gbit/s with a delay of 0.25 ms.
+//
+// Eight client processes, which take no CPU time, run 512 callers per shard group for 0.4 s. They put values of 256
+// bytes under 100,000 keys, spread evenly over 256 shards. With more client processes the batches would be smaller, and
+// each put would cost more.
 
 import { writeFileSync } from "node:fs";
 import { parseArgs } from "node:util";

@@ -1,4 +1,9 @@
-/** Measures the memory and the restart of an `openStore` with 100 keys, after about a million writes. See --help. */
+// Measures the memory and the restart of an `openStore` with 100 keys, after about a million writes. See --help.
+//
+// An increment takes 7 bytes of the log, while a snapshot with the history takes 1.6 MB. A snapshot waits until the log
+// is as large as itself, so up to 240,000 increments are replayed. Larger writes, or a lower `maxHistoryBytes`, shorten
+// the replay.
+
 import { execFileSync } from "node:child_process";
 import { cpSync, mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { join } from "node:path";

@@ -1,0 +1,96 @@
+// Draws the ratios to etcd and SQLite on a logarithmic axis. It reads them from the tables of the performance page,
+// because a range spans several runs and machines, and so that each figure has one home.
+
+import { readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+
+import { ROOT } from "./lib/package.js";
+
+const PAGE = join(ROOT, "docs/reference/performance.md");
+const CHART = join(ROOT, "docs/reference/ratios.svg");
+/** For each section of the page, its title in the chart and the number of columns that name a row. */
+const SECTIONS = [
+  { heading: "Puts and gets", title: "The Clerk against etcd's Go client", nameColumns: 2 },
+  { heading: "Locks, transactions and watches", title: "Coordination against etcd", nameColumns: 2 },
+  { heading: "Mass expiry", title: "Mass expiry against etcd", nameColumns: 2 },
+  { heading: "The etcd port", title: "The etcd port against etcd", nameColumns: 2 },
+  { heading: "The embedded store", title: "openStore against SQLite", nameColumns: 1 },
+];
+const TICKS = [1 / 30, 1 / 10, 1 / 3, 1, 3, 10, 30];
+const WIDTH = 820;
+const ROW_HEIGHT = 18;
+const TOP = 44;
+const X_OF_ONE = 550;
+const PIXELS_PER_DECADE = 140;
+
+interface Ratio {
+  readonly name: string;
+  readonly value: number;
+  readonly from: number;
+  readonly to: number;
+}
+
+/** Returns the ratios of a section's table. Those of times and sizes are inverted, so that higher is always better. */
+function ratiosIn(section: string, nameColumns: number): Ratio[] {
+  const lines = section.split("\n").filter((line) => line.startsWith("|"));
+  const [header = [], , ...rows] = lines.map((line) =>
+    line
+      .slice(1)
+      .split("|")
+      .map((cell) => cell.trim()),
+  );
+  const column = header.indexOf("ratio (range)");
+  if (column < 0) throw new Error(`a section of ${PAGE} lacks its column "ratio (range)"`);
+  return rows.map((cells) => {
+    const name = cells.slice(0, nameColumns).join(": ");
+    const isCost = /^(ms|MB) /.test(name);
+    const figures = (cells[column]?.match(/[\d.]+/g) ?? []).map(Number);
+    const [value = NaN, from = value, to = value] = figures.map((figure) => (isCost ? 1 / figure : figure));
+    return { name, value, from, to };
+  });
+}
+
+const xOf = (ratio: number): number => Math.round(X_OF_ONE + PIXELS_PER_DECADE * Math.log10(ratio));
+
+function drawRatio({ name, value, from, to }: Ratio, y: number): string[] {
+  const colour = value < 1 ? "#c2410c" : "#1d4ed8";
+  return [
+    `<text x="24" y="${y + 4}">${name}</text>`,
+    `<path d="M${xOf(1 / 40)} ${y}H${WIDTH - 12}" stroke="#eee"/>`,
+    `<path d="M${xOf(from)} ${y}H${xOf(to)}" stroke="${colour}" stroke-width="3"/>`,
+    `<circle cx="${xOf(value)}" cy="${y}" r="4" fill="${colour}"/>`,
+  ];
+}
+
+function draw(page: string): string {
+  const rows: string[] = [];
+  let y = TOP;
+  for (const { heading, title, nameColumns } of SECTIONS) {
+    const section = page.split(/^#+ /m).find((text) => text.startsWith(`${heading}\n`)) ?? "";
+    y += ROW_HEIGHT + 4;
+    rows.push(`<text x="12" y="${y + 4}" font-weight="bold">${title}</text>`);
+    for (const ratio of ratiosIn(section, nameColumns)) {
+      y += ROW_HEIGHT;
+      rows.push(...drawRatio(ratio, y));
+    }
+  }
+  const height = y + ROW_HEIGHT;
+  const axis = TICKS.flatMap((tick) => [
+    `<path d="M${xOf(tick)} ${TOP + 6}V${height - 6}" stroke="${tick === 1 ? "#333" : "#ddd"}"/>`,
+    `<text x="${xOf(tick)}" y="${TOP}" text-anchor="middle">${tick < 1 ? `1/${Math.round(1 / tick)}` : tick}</text>`,
+  ]);
+  return [
+    `<svg xmlns="http://www.w3.org/2000/svg" width="${WIDTH}" height="${height}" viewBox="0 0 ${WIDTH} ${height}"`,
+    '  font-family="sans-serif" font-size="12">',
+    '<rect width="100%" height="100%" fill="white"/>',
+    `<text x="${X_OF_ONE - 12}" y="20" text-anchor="end">← kvraft is worse</text>`,
+    `<text x="${X_OF_ONE + 12}" y="20">kvraft is better →</text>`,
+    ...axis,
+    ...rows,
+    "</svg>\n",
+  ].join("\n");
+}
+
+const chart = draw(readFileSync(PAGE, "utf8"));
+if (!process.argv.includes("--check")) writeFileSync(CHART, chart);
+else if (readFileSync(CHART, "utf8") !== chart) throw new Error(`${CHART} is outdated; run "npm run bench -- chart"`);
