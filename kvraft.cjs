@@ -25,7 +25,7 @@ const program = join(__dirname, "dist/bundle/esm/main.js");
 if (!fs.existsSync(program)) {
   console.error(
     `kvraft: ${__dirname} was installed without its build, because the package manager ran no scripts; ` +
-      'run "npm ci && npm pack" in a clone of kvraft, and install that tarball (see kvraft/docs/use/node.md#install)',
+      'run "npm ci && npm pack" in a clone of kvraft, and install that tarball (see kvraft/docs/use/install.md)',
   );
   process.exit(1);
 }

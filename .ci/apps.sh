@@ -31,7 +31,7 @@ clone_for_installs() {
 install_lines() { # KIND
   local heading="From a tarball"
   if [ "$1" = git ]; then heading="From a git URL"; fi
-  node "$top/.ci/readme-block.mjs" "$heading" bash docs/use/node.md
+  node "$top/.ci/readme-block.mjs" "$heading" bash docs/use/install.md
 }
 
 # Runs a line in a new project. Only the path changes, and git takes the clone for the example's URL.
@@ -80,7 +80,7 @@ readme_has_the_manuals_line() {
 # Bun installs a git URL without building it.
 explains_missing_build() {
   local quoted
-  quoted=$(node .ci/readme-block.mjs "If the build is missing" text docs/use/node.md) || return
+  quoted=$(node .ci/readme-block.mjs "If the build is missing" text docs/use/install.md) || return
   installs_by unbuilt "bun add git+file:///path/to/kvraft" &&
     in_project unbuilt exits_with 1 "npm ci && npm pack" node_modules/.bin/kvraft status &&
     in_project unbuilt exits_with 1 "${quoted//\/my-project/$scratch/projects/unbuilt}" node runtimes.mjs

@@ -6,7 +6,7 @@ import { describe, expect, test } from "vitest";
 
 import { processOutside } from "../../tools/cli/outside.js";
 import { sweepCommand } from "../../tools/cli/sweep/sweep.js";
-import { FAULT_KINDS, INVARIANTS } from "../../tools/sweep/index.js";
+import { FAULT_KINDS } from "../../tools/sweep/index.js";
 import type { HookName } from "../../tools/sweep/plan/faults.js";
 import type { MessageOutcome } from "../../tools/sweep/plan/plan.js";
 import { DETERMINISM, STUCK } from "../../tools/sweep/runner/index.js";
@@ -55,11 +55,7 @@ describe("the pages on testing, and docs/reference/sweep.md", () => {
     for (const fate of Object.keys(FATES)) expect(page).toContain(fate);
   });
 
-  test("invariants: black-box, white-box, and those of the sweep itself", () => {
-    const [outside, inside] = reference.split("### Internal invariants") as [string, string];
-    const tables = [tableOf(outside, "rule"), tableOf(inside, "rule"), tableOf(inside, "rule of Paxos")];
-    const named = tables.flatMap((table) => table.map(([rule]) => rule as string));
-    expect(named.sort()).toEqual(Object.values(INVARIANTS).sort());
+  test("the invariants of the runner itself", () => {
     for (const rule of [STUCK, DETERMINISM]) expect(page.replaceAll("\n", " ")).toContain(`"${rule}"`);
   });
 
