@@ -56,7 +56,7 @@ async function commandsOf(build: Build, words: readonly string[]): Promise<strin
   const lines = aliases.map((alias) => `command: kvraft ${alias}`);
   for (const [, names, value] of help.matchAll(/^ {2}((?:-\w, )?--[\w-]+)( [<[])?/gm))
     lines.push(...names!.split(", ").map((flag) => `flag: ${command} ${flag}${value === undefined ? "" : " <value>"}`));
-  const listed = help.split(/^Commands:$/m)[1]?.split("\n\n")[0] ?? "";
+  const listed = words.length === 0 ? help : "";
   for (const name of captures(listed, /^ {2}([a-z][\w-]*)/gm))
     if (name !== "help") lines.push(...(await commandsOf(build, [...words, name])));
   return lines;

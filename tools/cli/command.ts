@@ -3,6 +3,7 @@ import { Option, type Command } from "commander";
 import { InvalidArgumentError, isFlag, sourcesOf, readText, setting, boolean } from "../../runtime/index.js";
 import type { SettingSource, Setting, Settings, Resolved } from "../../runtime/index.js";
 import { expandHome } from "../../server/config/typed-files.js";
+import { wrapFooter } from "./help.js";
 import { EXIT_CODES_HELP, run, type Outside } from "./outside.js";
 import { addSummary, namesOf, type CommandName } from "./summaries.js";
 import { visible } from "./visible.js";
@@ -84,7 +85,7 @@ export function addCommand(
   if (completions) completionsByCommand.set(command, completions);
   const sources = sourcesOf({ ...flags, ...common }).filter((source) => source.setting.help !== "");
   const units = new Set(sources.flatMap((source) => UNITS[source.setting.argument]?.help ?? []));
-  command.addHelpText("after", ["", ...units, footer].join("\n").replace(/^\n(?=\n)/, ""));
+  command.addHelpText("after", () => wrapFooter(["", ...units, footer].join("\n").replace(/^\n(?=\n)/, "")));
   const options = sources.map((source) => [source.path, optionOf(source.flag, source.setting)] as const);
   for (const [, option] of options) command.addOption(option);
   const secrets = sources.filter((source) => !isFlag(source.setting));

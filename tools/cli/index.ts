@@ -52,8 +52,7 @@ export async function addCommandsFor(program: Command, outside: Outside, argv: r
   const isCommand = (word: string): boolean => FILES.some(([commands]) => commands.split(" ").includes(word));
   const [first, second] = argv;
   if (argv.some(isCommand)) return addCommands(program, outside, first === "help" ? second : first);
-  // Every command has this flag. With it, the overview shows "[options]".
-  for (const name of COMMAND_NAMES) addSummary(program, name).option("--json");
+  for (const name of COMMAND_NAMES) addSummary(program, name);
 }
 
 /** Moves the command to the front, so that its flags may also stand before it: `kvraft --json get k`. */

@@ -6,6 +6,7 @@ import { Command, CommanderError } from "commander";
 
 import { GcPacer, setGcPacer } from "../../runtime/gc-pacing.js";
 import { nearest } from "../../runtime/index.js";
+import { HELP_HEADING, HELP_LAYOUT } from "./help.js";
 import { addCommandsFor, commandFirst } from "./index.js";
 import { handleStreamErrors, outliveTerminal } from "./output.js";
 import { Exit, nodeOutside, processOutside, type Outside } from "./outside.js";
@@ -33,6 +34,9 @@ export async function main(given: readonly string[], outside: Outside = processO
     .description("a key/value service replicated by Raft")
     .version(version())
     .showHelpAfterError("(run with --help for usage)")
+    .configureHelp(HELP_LAYOUT)
+    .commandsGroup(HELP_HEADING)
+    .helpCommand("help [command]", "show the arguments and flags of a command")
     .exitOverride()
     .configureOutput({ writeOut: outside.out, writeErr: outside.err });
   await addCommandsFor(program, outside, argv);

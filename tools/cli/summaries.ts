@@ -2,6 +2,8 @@
 
 import type { Command } from "commander";
 
+import { HELP_HEADING } from "./help.js";
+
 /** `usage` has the command's name, its aliases and its arguments. */
 const SUMMARIES = {
   play: {
@@ -67,7 +69,7 @@ const SUMMARIES = {
   },
   user: {
     usage: "user <add|list|remove> [name]",
-    description: "manage the cluster's users; add prints the secret of a new user",
+    description: "manage the cluster's users; add also changes a user",
   },
   backup: {
     usage: "backup <file>",
@@ -95,7 +97,19 @@ const SUMMARIES = {
 
 export type CommandName = keyof typeof SUMMARIES;
 
-export const COMMAND_NAMES = Object.keys(SUMMARIES) as readonly CommandName[];
+/** The headings of the overview, each with its commands. */
+const TASKS: Readonly<Record<string, readonly CommandName[]>> = {
+  "Run a cluster:": ["cluster", "serve"],
+  "Read and write keys:": ["get", "put", "del", "list", "watch", "append", "increment", "cas", "txn", "touch", "ttl"],
+  "Coordinate processes:": ["lock", "elect", "locks", "leases"],
+  "Monitor and diagnose:": ["status", "usage", "verify", "inspect", "bench"],
+  "Manage a cluster:": ["member", "user", "shards", "transfer", "snapshot"],
+  "Back up and move data:": ["backup", "restore", "export", "import"],
+  "Learn and test:": ["play", "lab", "check", "sweep"],
+  [HELP_HEADING]: ["completion"],
+};
+
+export const COMMAND_NAMES: readonly CommandName[] = Object.values(TASKS).flat();
 
 /** Returns a command's name, and then its aliases. */
 export function namesOf(name: CommandName): string[] {
@@ -105,5 +119,10 @@ export function namesOf(name: CommandName): string[] {
 /** Adds a command that has no flags and no action yet. */
 export function addSummary(program: Command, name: CommandName): Command {
   const { usage, description } = SUMMARIES[name];
-  return program.command(usage.replace(/^\S+/, name)).aliases(namesOf(name).slice(1)).description(description);
+  const heading = Object.keys(TASKS).find((task) => TASKS[task]?.includes(name)) as string;
+  return program
+    .command(usage.replace(/^\S+/, name))
+    .aliases(namesOf(name).slice(1))
+    .description(description)
+    .helpGroup(heading);
 }

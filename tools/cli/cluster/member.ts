@@ -27,7 +27,8 @@ const USAGE: Readonly<Record<string, readonly [form: string, pattern: RegExp]>> 
 const EXAMPLES = `
 Examples:
   kvraft member list
-  kvraft member add 4=host4:7001        start it first: kvraft serve --join --myid 4 --nodes 4=host4:7001,1=host1:7001
+  kvraft member add 4=host4:7001        start it first, with:
+    kvraft serve --join --myid 4 --nodes 4=host4:7001,1=host1:7001
   kvraft member remove 2
   kvraft member replace 2               node 2 runs with --join on an empty disk
   kvraft member replace 2 4=host4:7001

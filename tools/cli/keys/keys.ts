@@ -34,7 +34,7 @@ Each line is a comparison or an operation. Put strings with spaces in double quo
   else    the same operations as "then"; they run if any comparison fails
 A VALUE is TEXT, or bytes: hex ff0001, base64 /wAB. A line that begins with # is a comment.
 
-  kvraft txn 'if value stock = 1' 'then put stock 0' 'put sold yes' 'else get stock'
+  kvraft txn 'if value stock = 1' 'then put stock 0' 'put sold 1' 'else get sold'
 
 Without arguments the lines are read from standard input. The exit code is 1 if a comparison failed.
 `;
