@@ -23,7 +23,7 @@ import { onlineBackup, type BackupRoute } from "./backup/online.js";
 import type { BackupOptions } from "./backup/options.js";
 import { callAdmin, CONNECT_MS, wasReached } from "./client/admin-call.js";
 import { ClusterUsers, timeoutOf } from "./client/cluster-users.js";
-import { connectDeadline, DEFAULT_CONNECT_MS, reachAny } from "./client/connect-deadline.js";
+import { connectDeadline, DEFAULT_CONNECT_MS, reachAny, WAIT_ADVICE } from "./client/connect-deadline.js";
 import { defaultTimeoutOf } from "./client/default-timeout.js";
 import { Discovery } from "./client/discovery.js";
 import { CLIENT_OPTIONS, optionsForGroup, runningJobsIn, withFoundCluster } from "./client/options.js";
@@ -185,9 +185,13 @@ export class KvClient implements AsyncDisposable {
     return this.#discovery.until(() => this.#discovery.isSettled, Math.min(timeoutMs, CONNECT_MS));
   }
 
-  #unreachable(): UnavailableError {
+  #unreachable(advice = ""): UnavailableError {
     const silent = this.#discovery.seeds.filter(({ wasTried }) => !wasTried);
-    const reasons = [this.whyNot(), ...silent.map(({ address }) => `${addressText(address)} has not answered yet`)];
+    const reasons = [
+      this.whyNot(),
+      ...silent.map(({ address }) => `${addressText(address)} has not answered yet`),
+      advice,
+    ];
     return new UnavailableError(`no node can be reached. ${reasons.filter((reason) => reason !== "").join("; ")}`);
   }
 
@@ -198,7 +202,7 @@ export class KvClient implements AsyncDisposable {
     return (
       this.#discovery.home.refusal() ??
       this.#discovery.refusal() ??
-      (!this.#wasReached && this.#connectLeftMs() <= 0 ? this.#unreachable() : null)
+      (!this.#wasReached && this.#connectLeftMs() <= 0 ? this.#unreachable(WAIT_ADVICE) : null)
     );
   };
 

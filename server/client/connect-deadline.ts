@@ -6,6 +6,8 @@ export const DEFAULT_CONNECT_MS = 5000;
 /** A resolver that never answers must not make a client wait forever. */
 const MAX_CONNECT_MS = 30_000;
 
+export const WAIT_ADVICE = "a program that may start before its cluster can pass connectTimeoutMs: Infinity to connect";
+
 /**
  * Starts the timeout for reaching a first node, and returns a function that gives the milliseconds left. A given timeout is exact.
  * The default one starts again when a slow first DNS lookup of a seed succeeds.

@@ -1,12 +1,10 @@
-// Runs the guide's examples of sessions, rate limits, caches and live settings as they are printed, in one program.
+// Runs the guide's examples of sessions, rate limits and caches as they are printed, in one program.
 import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 
 import { expect, test } from "vitest";
 
-const guide = ["adapters", "node"]
-  .map((page) => readFileSync(`node_modules/kvraft/docs/use/${page}.md`, "utf8"))
-  .join("\n");
+const guide = readFileSync("node_modules/kvraft/docs/use/adapters.md", "utf8");
 
 /** The default of one second would count waits for a core. */
 const PATIENTLY = { timeout: 60_000 };
@@ -22,8 +20,8 @@ test("the guide's web application works", async () => {
     'import { openStore } from "kvraft/server";',
     "export const app = express();",
     "export const clerk = await openStore();",
-    ...["Sessions", "Rate limits", "Caches", "Live settings"].map(blockUnder),
-    "export { cache, storage, settings };",
+    ...["Sessions", "Rate limits", "Caches"].map(blockUnder),
+    "export { cache, storage };",
   ];
   writeFileSync("guide.mjs", program.join("\n"));
   process.env.COOKIE_SECRET = "for cookies";
@@ -38,8 +36,6 @@ test("the guide's web application works", async () => {
   expect(statuses).toEqual([200, 200, 200, 200, 200, 429]);
   await expect.poll(async () => (await clerk.list("sessions/")).entries, PATIENTLY).toHaveLength(5);
   expect([await cache.get("rates"), await storage.getItem("users:1")]).toEqual([{ eur: 1.08 }, { name: "Ada" }]);
-  await clerk.put("settings/checkout", "on");
-  await expect.poll(() => guided.settings.get("settings/checkout"), PATIENTLY).toBe("on");
   server.close();
   await clerk.close();
 });

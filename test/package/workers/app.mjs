@@ -1,13 +1,11 @@
-// A web application that runs as several workers on one shared store.
-import { Server } from "node:net";
-
+// A web application that runs as several workers on one shared store. The test appends the manual's recipes.
 import express from "express";
 import { rateLimit } from "express-rate-limit";
 import { RateLimitStore } from "kvraft/express-rate-limit";
 import { openStore } from "kvraft/server";
 
 const kv = await openStore({ dataDir: process.env.DATA_DIR, shared: true });
-const job = kv.every("report", 200, ({ dueMs }) => kv.increment(`runs/${dueMs}`));
+export const job = kv.every("report", 200, ({ dueMs }) => kv.increment(`runs/${dueMs}`));
 
 const app = express();
 app.use((_, response, next) => {
@@ -17,12 +15,8 @@ app.use((_, response, next) => {
 app.use("/login", rateLimit({ store: new RateLimitStore(kv), windowMs: 3_600_000, limit: 10 }));
 app.get("/login", (_, response) => response.end());
 app.get("/ticket", async (_, response) => response.json(await kv.increment("ticket")));
-const server = app.listen(Number(process.env.PORT), "127.0.0.1");
-
-process.once("SIGINT", async () => {
-  // The HTTP server's own `close` would reset a new connection whose request it has not read yet.
-  await new Promise((resolve) => Server.prototype.close.call(server, resolve));
-  await job.close();
-  await kv.close();
-  process.exit();
+app.post("/upload", (request, response) => {
+  response.flushHeaders();
+  request.resume().on("end", async () => response.end(String(await kv.increment("uploads"))));
 });
+export const server = app.listen(Number(process.env.PORT), "127.0.0.1");

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
-import { execFile } from "node:child_process";
+import { execFile, fork } from "node:child_process";
 import cluster from "node:cluster";
 import { once } from "node:events";
-import { mkdirSync, mkdtempSync, writeFileSync } from "node:fs";
-import { get } from "node:http";
+import { mkdirSync, mkdtempSync, readFileSync, writeFileSync } from "node:fs";
+import { Agent, get, request as send } from "node:http";
 import { createServer } from "node:net";
 import { join, resolve } from "node:path";
 import { text } from "node:stream/consumers";
@@ -11,9 +11,18 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 
-import { openStore } from "kvraft/server";
+import { connect, openStore, startNode } from "kvraft/server";
 
 const WORKERS = 4;
+const PAGE = readFileSync("node_modules/kvraft/docs/use/services.md", "utf8");
+
+function blockUnder(heading, language = "js") {
+  const section = PAGE.split(/^## /m).find((each) => each.startsWith(`${heading}\n`));
+  return section.split(`\`\`\`${language}\n`)[1].split("```")[0];
+}
+
+const recipes = blockUnder("Shut down gracefully") + blockUnder("Reload without downtime");
+writeFileSync("server.mjs", readFileSync("app.mjs", "utf8") + recipes);
 
 async function newSettings() {
   const server = createServer().listen(0, "127.0.0.1");
@@ -23,9 +32,9 @@ async function newSettings() {
   return { PORT: String(port), DATA_DIR: resolve(mkdtempSync("data-")) };
 }
 
-/** Each request has its own connection, so that the requests spread over the workers. */
-async function request({ PORT }, path) {
-  const [response] = await once(get(`http://127.0.0.1:${PORT}${path}`, { agent: false }), "response");
+/** Without an agent, each request has its own connection, so that the requests spread over the workers. */
+async function request({ PORT }, path, agent = false) {
+  const [response] = await once(get(`http://127.0.0.1:${PORT}${path}`, { agent }), "response");
   return { status: response.statusCode, worker: response.headers.worker, body: await text(response) };
 }
 
@@ -33,7 +42,7 @@ const workersIn = (replies) => new Set(replies.map(({ worker }) => worker)).size
 
 await test("four workers of node:cluster have one rate limit and one job", async (t) => {
   const settings = await newSettings();
-  cluster.setupPrimary({ exec: "app.mjs" });
+  cluster.setupPrimary({ exec: "server.mjs" });
   const workers = Array.from({ length: WORKERS }, () => cluster.fork(settings));
   t.after(() => workers.forEach((worker) => worker.process.kill("SIGKILL")));
   await Promise.all(workers.map((worker) => once(worker, "listening")));
@@ -73,7 +82,10 @@ await test("pm2 reload under load fails no request", async (t) => {
   };
   const pm2 = (...args) => promisify(execFile)(process.execPath, ["node_modules/pm2/bin/pm2", ...args], { env });
   t.after(() => pm2("kill"));
-  await pm2("start", "app.mjs", "-i", String(WORKERS), "--listen-timeout", "60000", "--kill-timeout", "60000");
+  const [start, reload] = blockUnder("Reload without downtime", "bash")
+    .split("\n")
+    .map((line) => line.split(" ").slice(1));
+  await pm2(...start);
   for (const started = []; workersIn(started) < WORKERS; await sleep(50))
     await request(settings, "/login").then(
       (reply) => started.push(reply),
@@ -82,11 +94,12 @@ await test("pm2 reload under load fails no request", async (t) => {
 
   const replies = [];
   const reloaded = new AbortController();
-  const load = async () => {
+  const load = async (agent) => {
     while (!reloaded.signal.aborted || workersIn(replies) < 2 * WORKERS)
-      replies.push(await request(settings, "/ticket"));
+      replies.push(await request(settings, "/ticket", agent));
   };
-  await Promise.all([...Array.from({ length: 8 }, load), pm2("reload", "app").finally(() => reloaded.abort())]);
+  const agents = Array.from({ length: 8 }, (_, i) => new Agent({ keepAlive: i < 6 }));
+  await Promise.all([...agents.map(load), pm2(...reload).finally(() => reloaded.abort())]);
   assert.deepEqual(
     replies.filter(({ status }) => status !== 200),
     [],
@@ -96,4 +109,48 @@ await test("pm2 reload under load fails no request", async (t) => {
     replies.map((_, i) => i + 1),
   );
   t.diagnostic(`${replies.length} requests`);
+});
+
+await test("a shutdown finishes a running request, and keep-alive clients do not prevent it", async (t) => {
+  const settings = await newSettings();
+  const worker = fork("server.mjs", { env: { ...process.env, ...settings } });
+  t.after(() => worker.kill("SIGKILL"));
+  const exited = once(worker, "exit");
+  const isServed = (agent) => request(settings, "/ticket", agent).then(Boolean, () => false);
+  const [idle, busy] = [1, 2].map(() => new Agent({ keepAlive: true }));
+  while (!(await isServed(idle))) await sleep(50);
+  const upload = send(`http://127.0.0.1:${settings.PORT}/upload`, { method: "POST" });
+  upload.write("the first part");
+  const [response] = await once(upload, "response");
+  assert.ok(await isServed(busy));
+
+  worker.kill("SIGTERM");
+  while (await isServed(busy)) await sleep(10);
+  upload.end();
+  assert.equal(await text(response), "1");
+  assert.deepEqual(await exited, [0, null]);
+});
+
+await test("live settings arrive from a cluster that starts late", async (t) => {
+  const { PORT, DATA_DIR } = await newSettings();
+  const address = `127.0.0.1:${PORT}`;
+  process.env.KVRAFT_NODES = address;
+  writeFileSync("settings.mjs", `${blockUnder("Live settings")}export { client, kv, settings };`);
+  const service = await import("./settings.mjs");
+  t.after(() => service.client.close());
+
+  // The cluster stays away for longer than the default connectTimeoutMs, and than the recipe's timeoutMs.
+  const impatient = connect(address);
+  t.after(() => impatient.close());
+  await Promise.all([
+    assert.rejects(impatient.clerk.get("k"), { code: "UNAVAILABLE", message: /connectTimeoutMs: Infinity/ }),
+    assert.rejects(service.kv.get("k"), { code: "TIMEOUT" }),
+  ]);
+  const nodes = [{ id: 1, host: "127.0.0.1", port: Number(PORT) }];
+  const node = await startNode({ nodes, myid: 1, dataDir: DATA_DIR });
+  t.after(() => node.close());
+  for (const value of ["on", "off"]) {
+    await service.kv.put("settings/checkout", value, { timeoutMs: 60_000 });
+    while (service.settings.get("settings/checkout") !== value) await sleep(10);
+  }
 });
