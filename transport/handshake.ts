@@ -232,8 +232,10 @@ export function decodeWelcome(body: Uint8Array): Welcome {
 /** Returns the error message for when only one side has a secret. */
 export function secretMismatch(calledHasOne: boolean): string {
   return calledHasOne
-    ? "the called node wants a shared secret, and the caller has none; give it the cluster's secret"
-    : "the caller has a shared secret, and the called node has none; give it the cluster's secret";
+    ? "the called node wants a shared secret, and the caller has none; give a program its user's secret as " +
+        "secretFile (--secret-file), even if it has a certificate. Only a node needs the nodes' secret"
+    : "the caller has a shared secret, and the called node has none; check the address, then give that node " +
+        "the nodes' secret, or connect without one if the cluster has none";
 }
 
 const REASONS: readonly string[] = [

@@ -1,18 +1,11 @@
-import {
-  JOBS,
-  LOCKS,
-  OpKind,
-  touchedByQuery,
-  touchedByWrite,
-  type KvGuard,
-  type Touched,
-} from "../../kvraft/internal.js";
+import { OpKind, touchedByQuery, touchedByWrite, type KvGuard, type Touched } from "../../kvraft/internal.js";
 import type { Caller } from "../../labrpc/internal.js";
 import { errorOf, Internal, KvraftError, poll, type Clock } from "../../runtime/index.js";
 import { NotPermittedError } from "../../service/internal.js";
 import { quote, type Logger } from "../../transport/index.js";
 import { AuditLog } from "../audit/audit-log.js";
 import type { UserRecord } from "../protocol/admin.js";
+import { adviceFor, adviceForLease } from "./grant-advice.js";
 import type { UserStore } from "./users.js";
 
 /** Too many operator commands are queued on this node, or its replica of the users has not caught up. Code `BUSY`. */
@@ -197,7 +190,7 @@ export class Access {
   #grantDenial(caller: Caller): string | null {
     if (!isUser(caller) || mayWrite(this.users.find(caller.name))) return null;
     this.logDenial(caller, "open a lease");
-    return `${nameOf(caller)} may not open a lease, because it may write no key; an operator can allow it: kvraft user add NAME --read PREFIXES --write PREFIXES`;
+    return `${nameOf(caller)} may not open a lease, because it may write no key; ${adviceForLease(caller.name)}`;
   }
 
   #denial<T>(caller: Caller, what: T, touchedBy: (what: T) => Touched): string | null {
@@ -209,7 +202,7 @@ export class Access {
       if (key === undefined) continue;
       const shown = quote(key);
       this.logDenial(caller, `${right} ${shown}`);
-      return `${nameOf(caller)} may not ${right} ${shown}${hintFor(key, user)}; an operator can allow it: kvraft user add NAME --read PREFIXES --write PREFIXES`;
+      return `${nameOf(caller)} may not ${right} ${shown}${user ? adviceFor(user, key, touched) : ""}`;
     }
     return null;
   }
@@ -218,15 +211,6 @@ export class Access {
 /** Whether per-user permissions apply. Nodes, and operators that hold the nodes' secret, have all permissions. */
 export function isUser({ role, name }: Caller): boolean {
   return role !== "node" && name !== "";
-}
-
-/** Explains the denial of a lock or job, whose caller has named no such key. It suggests a prefix that matches the user's own. */
-function hintFor(key: string, user: UserRecord | undefined): string {
-  const root = [LOCKS, JOBS].find((each) => key.startsWith(each));
-  if (root === undefined || key.lastIndexOf("/") < root.length) return "";
-  const name = key.slice(root.length, key.lastIndexOf("/"));
-  const needed = root + (user?.write.find((prefix) => name.startsWith(prefix)) ?? `${name}/`);
-  return `: the ${root === LOCKS ? "lock" : "job"} ${quote(name)} needs read and write access to ${quote(needed)}`;
 }
 
 function mayWrite(user: UserRecord | undefined): boolean {

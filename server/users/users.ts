@@ -95,7 +95,7 @@ export function isDefaultOpen(count: number, user: Pick<UserRecord, "read"> | un
 
 export const OPEN_DEFAULT_NOTICE =
   "user default may read every key, and so may each caller with the clients' secret or a certificate that names no user; " +
-  'run "kvraft user remove default", or "kvraft user add default --read PREFIXES --write PREFIXES"';
+  'once each program has a user of its own, run "kvraft user remove default", or "kvraft user add default --read PREFIXES --write PREFIXES"';
 
 /** The initial default user, which lets every authenticated client read and write all keys until an operator changes it. */
 const INITIAL_USER: UserRecord = { name: DEFAULT_USER, role: "client", verifier: null, read: [""], write: [""] };

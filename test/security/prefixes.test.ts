@@ -38,7 +38,7 @@ describe("permissions hold for lists, watches, transactions, locks and leases", 
   test("the denial of a lock names the prefix that it needs, and the calls for TTLs need the key's rights", async () => {
     const { clerk } = (await scene()).user;
     await expect(clerk.lock("a/job", LIMIT)).rejects.toThrow(
-      'the lock "a/job" needs read and write access to "locks/a/"',
+      'the lock "a/job" needs read and write access to "locks/a/job/"',
     );
     const callsOn = (key: string) => [
       clerk.increment(key, 1, { ...LIMIT, ttlMs: 9000 }),

@@ -66,7 +66,7 @@ async function startScene() {
   await cluster.startAll();
   for (const id of cluster.ids) writeFileSync(join(machines, `kv${id}`, "pid"), String(cluster.running(id).pid));
   await type(
-    "npx kvraft user add web --read app/,locks/ --write app/,locks/ >web.secret; scp web.secret app:/etc/kvraft/",
+    "npx kvraft user add web --read app/,locks/ --write app/,locks/ --save-secret web.secret; scp web.secret app:/etc/kvraft/",
   );
 
   const pathOf = (file: string): string => join(machines, file);

@@ -122,6 +122,8 @@ export interface CommandResult {
   readonly json: object;
   readonly text: string;
   readonly isNo?: boolean;
+  /** The exit code of a command that has output although it has failed in part. */
+  readonly code?: number;
   /** Marks the text as a stored value. Unless the output is a terminal, it is printed byte for byte, without a newline. */
   readonly isExact?: boolean;
   /** A stored value that is not text. Unless the output is a terminal, it is printed instead of `text`. */
@@ -167,12 +169,12 @@ export function addActionsOn<C>(
       readFlags(own, texts);
       const args = prepare === undefined ? (given as never) : await prepare(given, texts);
       const use = async (context: C): Promise<number> => {
-        const { json, text, bytes, isNo = false, isExact = false } = await action(context, args, texts);
+        const { json, text, bytes, code, isNo = false, isExact = false } = await action(context, args, texts);
         if (texts["json"]) outside.out(visible(`${JSON.stringify(json)}\n`));
         else if (bytes !== undefined && !outside.isTerminal) outside.outBytes(bytes);
         else if (isExact && !outside.isTerminal) outside.out(text);
         else (isNo ? no : outside.out)(visible(`${text}\n`));
-        return isNo ? Exit.no : Exit.ok;
+        return code ?? (isNo ? Exit.no : Exit.ok);
       };
       return target.reach(texts, use, { unreachableAdvice: ifUnreachable?.(texts) }, args);
     });

@@ -18,7 +18,8 @@ export function keepSecret(file: string): void {
   else chmodSync(file, PRIVATE_FILE);
 }
 
-function textIn(file: string): string {
+/** Returns the text of a file, or "" if it is missing. */
+export function textIn(file: string): string {
   try {
     return readFileSync(file, "utf8");
   } catch (error) {

@@ -1,3 +1,6 @@
+import { accessSync, constants, existsSync } from "node:fs";
+import { dirname } from "node:path";
+
 import type { Command } from "commander";
 
 import {
@@ -14,10 +17,11 @@ import {
 } from "../../../runtime/index.js";
 import type { ListedUser, UserSettings } from "../../../server/client/cluster-users.js";
 import { isDefaultOpen, OPEN_DEFAULT_NOTICE } from "../../../server/users/users.js";
-import { DEFAULT_USER } from "../../../transport/index.js";
+import { DEFAULT_USER, parseUserSecret } from "../../../transport/index.js";
 import { readFlags, warn, type Texts } from "../command.js";
 import { addActions, type CommandResult, type ClientContext } from "../options.js";
-import type { Outside } from "../outside.js";
+import { Exit, type Outside } from "../outside.js";
+import { textIn, writePrivately } from "../private-files.js";
 import { table } from "../table.js";
 
 const prefixes = listOf(nonEmpty, "prefixes of keys");
@@ -28,13 +32,16 @@ const prefixFlag = (help: string): Setting<readonly string[], undefined> =>
   });
 const overlap = integer(0, Number.MAX_SAFE_INTEGER, "milliseconds");
 const role = oneOf(["client", "operator"]);
+const RIGHTS = ["read", "write"] as const;
 
 const userFlags = {
   all: setting(boolean, false, "", "let the user read and write every key"),
   read: prefixFlag("key prefixes the user may read, such as app/,config/"),
   write: prefixFlag("key prefixes the user may write"),
+  grant: setting(boolean, false, "", "add --read and --write to the user's prefixes, instead of replacing them"),
   role: setting(role, undefined, "<role>", "operators may also manage users, transfer leadership and take snapshots"),
   newSecret: setting(boolean, false, "", "generate a new secret for an existing user, and revoke the old one"),
+  saveSecret: setting(nonEmpty, undefined, "<file>", "if there is a new secret, save it in this private file"),
   overlap: setting(
     overlap,
     undefined,
@@ -48,7 +55,7 @@ const SECRET_NOTICE =
 
 const REISSUE_NOTICE =
   "(reissue): a holder of the nodes' earlier secret can pose as a node to this user; " +
-  'run "kvraft user add NAME --new-secret --overlap 1h"';
+  'run "kvraft user add NAME --new-secret --overlap 1h --save-secret FILE"';
 
 type Action = (context: ClientContext, name: string, texts: Texts, outside: Outside) => Promise<CommandResult>;
 
@@ -89,23 +96,70 @@ async function add(
   texts: Texts,
   outside: Outside,
 ): Promise<CommandResult> {
-  const { all, read, write, overlap: overlapMs, ...flags } = readFlags(userFlags, texts);
-  const rights = { read: all ? [""] : read, write: all ? [""] : write };
-  const given = Object.entries({ ...flags, ...rights, overlapMs }).filter(([, value]) => value !== undefined);
+  const { all, read, write, grant, saveSecret: file, overlap: overlapMs, ...flags } = readFlags(userFlags, texts);
+  if (file !== undefined) checkSecretFile(file, name);
   const known = (await client.users.list(limits)).find((user) => user.name === name);
-  const isKnown = known !== undefined;
-  if (!isKnown && !all && read === undefined && write === undefined) {
+  if (!known && grant) throw new InvalidArgumentError(`there is no user ${name}; to add it, leave out --grant`);
+  if (!known && !all && read === undefined && write === undefined) {
     throw new InvalidArgumentError(`user ${name} needs permissions; pass --all, or --read and --write with prefixes`);
   }
-  const secret = await client.users.set(name, Object.fromEntries(given) as UserSettings, limits);
-  if (secret === null)
-    return { json: { name, secret }, text: isKnown ? `user ${name} is changed` : `user ${name} is added` };
+  const rights = { read: all ? [""] : read, write: all ? [""] : write };
+  if (known && grant) {
+    for (const right of RIGHTS) rights[right] &&= [...known[right], ...uncovered(rights[right], known[right])];
+  }
+  const given = Object.entries({ ...flags, ...rights, overlapMs }).filter(([, value]) => value !== undefined);
+  const settings = Object.fromEntries(given) as UserSettings;
+  const secret = await client.users.set(name, settings, limits);
+  if (known) warnOfLostRights(known, settings, outside);
+  const done = `user ${name} is ${known ? "changed" : "added"}`;
+  if (secret === null) {
+    const text = file === undefined ? done : `${done}; it has no new secret, so ${file} was not written`;
+    return { json: { name, secret }, text };
+  }
   if (known?.overlapUntilMs !== undefined) {
     const what = `the oldest secret of ${name} has ended now, although its overlap ran until ${formatTimeOfDay(known.overlapUntilMs)}`;
     warn(outside, `${what}; give the new secret to each program that still has that one`);
   }
+  if (file !== undefined) {
+    try {
+      writePrivately(file, secret);
+      return { json: { name, secretFile: file }, text: `${done}; its secret is in ${file}` };
+    } catch (error) {
+      // The cluster already has the new secret, and this is its only copy.
+      warn(outside, `${file} cannot be written (${(error as Error).message}), so the secret is printed instead`);
+    }
+  }
   if (texts["json"] === undefined) outside.err(SECRET_NOTICE);
-  return { json: { name, secret }, text: secret, isExact: true };
+  return { json: { name, secret }, text: secret, isExact: true, ...(file !== undefined && { code: Exit.output }) };
+}
+
+/** Rejects a file that cannot be written, or that may hold the only copy of another secret. */
+function checkSecretFile(file: string, name: string): void {
+  let text: string;
+  try {
+    text = textIn(file).trim();
+    accessSync(existsSync(file) ? file : dirname(file), constants.W_OK);
+  } catch (error) {
+    throw new InvalidArgumentError(`--save-secret cannot use ${file} (${(error as Error).message}); name another file`);
+  }
+  if (text !== "" && parseUserSecret(text)?.name !== name)
+    throw new InvalidArgumentError(`${file} holds something other than a secret of user ${name}; name another file`);
+}
+
+/** Returns those of the `wanted` prefixes that reach beyond the `allowed` ones. */
+function uncovered(wanted: readonly string[], allowed: readonly string[]): string[] {
+  return wanted.filter((each) => !allowed.some((prefix) => each.startsWith(prefix)));
+}
+
+function warnOfLostRights(before: ListedUser, change: UserSettings, outside: Outside): void {
+  for (const right of RIGHTS) {
+    const now = change[right] ?? before[right];
+    const lost = uncovered(before[right], now);
+    if (lost.length > 0)
+      warn(outside, `user ${before.name} has lost the right to ${right} ${keys(lost)}; it now ${right}s ${keys(now)}`);
+  }
+  if (before.role === "operator" && change.role === "client")
+    warn(outside, `user ${before.name} has lost the operator role`);
 }
 
 async function remove(

@@ -1,0 +1,159 @@
+// @module-tag slow
+
+// Follows what the errors and docs/operate/security.md say about users, rights and TLS.
+
+import { execFileSync } from "node:child_process";
+import { readFileSync, statSync, symlinkSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { runInThisContext } from "node:vm";
+
+import { beforeEach, expect, test } from "vitest";
+
+import { connect } from "../../server/index.js";
+import { readText } from "../harness/documents.js";
+import { needs } from "../harness/platform.js";
+import { kvraft } from "../harness/process/command-line.js";
+import { scratch, TestNodes } from "../harness/process/nodes.js";
+import { stallFreeRuntime } from "../harness/process/stalls.js";
+import { client, SECRET } from "./secured-cluster.js";
+
+const PAGE = readText("docs/operate/security.md");
+const blocksIn = (language: string): string[] =>
+  Array.from(PAGE.matchAll(new RegExp(`^\`\`\`${language}\n([^]*?)^\`\`\`$`, "gm")), ([, code]) => code);
+const [addUser, grantFlags, makeCertificates] = blocksIn("bash");
+
+beforeEach(() => needs("shell"));
+
+/** Starts a cluster, and adds the manual's user. */
+async function startScene(count = 1) {
+  const folder = scratch();
+  const nodes = await TestNodes.start(count, { secret: SECRET });
+  const inFolder = (text: string): string =>
+    text.replace(/[\w/]+\.(secret|json|pem|key)\b/g, (file) => join(folder, file));
+  writeFileSync(inFolder("nodes.secret"), SECRET, { mode: 0o600 });
+  writeFileSync(inFolder("node1.json"), JSON.stringify({ nodes: nodes.addresses, secretFile: "nodes.secret" }));
+  /** Runs a command as an operator. A real shell splits it into words. */
+  const type = (line: string) => {
+    const script = inFolder(line).replace(/^(npx )?kvraft/, "printf '%s\\0'");
+    const words = execFileSync("sh", ["-c", script], { cwd: folder, encoding: "utf8" }).split("\0").slice(0, -1);
+    return kvraft([...words, "--timeout", "60s"], { KVRAFT_CONFIG: inFolder("node1.json") });
+  };
+  const added = await type(addUser);
+  expect(added).toMatchObject({ code: 0 });
+  const saved = (): string => readFileSync(inFolder("web.secret"), "utf8");
+  const web = async () => (await client(nodes, SECRET).users.list()).find(({ name }) => name === "web");
+  return { folder, nodes, inFolder, type, added, saved, web, kv: client(nodes, saved()).clerk };
+}
+
+const messageOf = (call: Promise<unknown>): Promise<string> =>
+  call.then(
+    () => "",
+    (error: Error) => error.message,
+  );
+
+test("a user's secret is saved privately, and only a new secret replaces it", async () => {
+  const { nodes, inFolder, type, added, saved } = await startScene();
+  const first = saved();
+  expect(added.out + added.err).not.toContain(first);
+  expect(statSync(inFolder("web.secret")).mode & 0o777).toBe(0o600);
+  expect(await type(addUser.replace("--read ", "--read flags/,"))).toMatchObject({ code: 0, err: "" });
+  expect(saved()).toBe(first);
+  await type("kvraft user add web --new-secret --save-secret web.secret");
+  expect(saved()).not.toBe(first);
+  await client(nodes, saved()).clerk.put("app/a", "1");
+});
+
+test("a wrong file loses no secret", async () => {
+  const { nodes, inFolder, type, web } = await startScene();
+  const renew = (file: string) => type(`kvraft user add web --new-secret --save-secret ${file}`);
+  const before = await web();
+  for (const file of ["nodes.secret", "missing/web.secret"])
+    expect(await renew(file)).toMatchObject({ code: 2, err: expect.stringContaining("name another file") });
+  expect(await web()).toEqual(before);
+
+  // A dangling link fails only when it is written, as a full disk does.
+  symlinkSync(inFolder("missing/web.secret"), inFolder("link.secret"));
+  const { code, out } = await renew("link.secret");
+  expect(code).toBe(6);
+  await client(nodes, out.trim()).clerk.put("app/a", "1");
+});
+
+test("a change shows the rights that it removes, and --grant removes none", async () => {
+  const { type, web } = await startScene();
+  expect(await type(grantFlags)).toMatchObject({ code: 0, err: "" });
+  expect(await web()).toMatchObject({ read: ["app/", "config/", "flags/"], write: ["app/"] });
+  expect((await type("kvraft user add web --read app --role operator")).err).toBe(
+    "kvraft: warning: user web has lost the right to read config/, flags/; it now reads app\n",
+  );
+  expect((await type("kvraft user add web --role client")).err).toContain("has lost the operator role");
+  expect((await type("kvraft user add wbe --grant --read a")).err).toContain("there is no user wbe");
+});
+
+test("the command in a denial adds what the call needs, and nothing else", async () => {
+  const { type, web, kv } = await startScene();
+  const odd = `it's $(echo a) "key"; *`;
+  const calls = [
+    () => kv.put(odd, "1"),
+    () => kv.list("flags/"),
+    () => kv.increment("-n"),
+    async () => (await kv.lock("app/x")).release(),
+  ];
+  for (const call of calls) {
+    const [, command] = (await messageOf(call())).split("an operator can allow it: ");
+    expect(await type(command)).toMatchObject({ code: 0, err: "" });
+    await call();
+  }
+  expect(await web()).toMatchObject({
+    role: "client",
+    read: ["app/", "config/", "flags/", "-n", "locks/app/x/"],
+    write: ["app/", odd, "-n", "locks/app/x/"],
+  });
+  for (const key of ["a,b", "a\nb", "a".repeat(2000)])
+    expect(await messageOf(kv.put(key, ""))).toMatch(/--grant --write PREFIX$/);
+  expect(await messageOf(kv.list(""))).toMatch(/stay within the user's prefixes$/);
+});
+
+test("the commands in a job's denials let it run", async () => {
+  const { type, web, kv } = await startScene();
+  const denial = async (): Promise<string | null> => {
+    let outcome: string | null | undefined;
+    const onError = (error: unknown) => (outcome = (error as Error).message);
+    await using _job = kv.every("report", 50, () => void (outcome = null), { onError });
+    await expect.poll(() => outcome, { timeout: 60_000 }).toBeDefined();
+    return outcome ?? null;
+  };
+  for (let message = await denial(); message !== null; message = await denial())
+    expect(await type(message.split("an operator can allow it: ")[1])).toMatchObject({ code: 0 });
+  expect(await web()).toMatchObject({ read: ["app/", "config/", "every/report/"], write: ["app/", "every/report/"] });
+});
+
+test("a running cluster gets TLS, and the manual's program connects to it", async () => {
+  const { folder, nodes, inFolder, saved, kv } = await startScene(3);
+  const issue = makeCertificates.slice(makeCertificates.indexOf("\n"));
+  const others = [
+    ...[2, 3].map((id) => issue.replace(/(?<=node|CN=|DNS:)1/g, String(id))),
+    issue.replace(/node1|(?<=CN=)1|(?<=DNS:)1,[^\\]*/g, "web"),
+  ];
+  execFileSync("sh", ["-ec", makeCertificates + others.join("")], { cwd: folder, stdio: "pipe" });
+  const settingsOf = (name: string) => JSON.parse(inFolder(blocksIn("json")[0].replaceAll("node1", name)));
+  const restart = async (id: number): Promise<void> => {
+    await nodes.stop(id);
+    await nodes.start(id, settingsOf(`node${id}`));
+  };
+  const address = nodes.addresses.map(({ host, port }) => `${host}:${port}`).join();
+  const connectHere = (_: string, options: object) => connect(address, { ...options, runtime: stallFreeRuntime() });
+
+  await restart(1);
+  await kv.put("app/before", "kept");
+  await restart(2);
+  await expect(kv.get("app/before", { timeoutMs: 300 })).rejects.toMatchObject({ code: "TIMEOUT" });
+  const program = inFolder(blocksIn("js")[0]).replace(/^import .*/, "");
+  await runInThisContext(`async (connect) => {${program}}`)(connectHere);
+  await restart(3);
+  await nodes.caughtUp(3);
+
+  await using refused = connectHere("", settingsOf("web"));
+  await expect(refused.clerk.get("app/before")).rejects.toThrow("give a program its user's secret");
+  await using served = connectHere("", { ...settingsOf("web"), secret: saved() });
+  expect((await served.clerk.list("app/")).entries.map(({ value }) => value)).toEqual(["kept", "hello"]);
+});
