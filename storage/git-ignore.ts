@@ -1,8 +1,13 @@
-// A data directory often lies inside a project. Git must not stage its data or its secret by accident. Tools that read
-// every file that git does not ignore, such as Tailwind, also fail on the lock's socket.
+// Writes the `.gitignore` files of a data directory, which often lies inside a project. Git must not stage the data or
+// the secret by accident. Tools that read every file that git does not ignore, such as Tailwind, also fail on the
+// lock's socket.
 //
-// So a new directory gets an ignore file that lists kvraft's names. A store without one may be tracked already, and
-// hiding its next snapshot would break the next commit. It gets the short file, which hides no data.
+// A new directory gets the full ignore file, which lists all of kvraft's names. An existing store without an ignore
+// file gets the minimal one, which hides only the lock and the secret. A user's own ignore file is never changed.
+//
+// For example, a project has committed a store as a test fixture. A later run replaces its log with a snapshot. With
+// the full ignore file, the next commit would delete the log but lack the snapshot, and the fixture would not open.
+//
 // Nothing here throws, because a node must also start on a full disk.
 
 import { existsSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
@@ -25,7 +30,10 @@ const STORE_NAMES = [...SHORT_NAMES, `/${IGNORE_FILE}`, ...IN_NODE.map((name) =>
 const CLUSTER_NAMES = [...STORE_NAMES, "/cluster.json", "/members.json", "/node-[0-9]*.json", "/node-[0-9]*.log"];
 
 const HEADING = "# kvraft wrote this file. To commit the store, delete this file, and open the store once.";
-const SHORT = textOf("# kvraft wrote this file. It hides no data, so commit it with the store.", SHORT_NAMES);
+const MINIMAL_IGNORE_TEXT = textOf(
+  "# kvraft wrote this file. It hides no data, so commit it with the store.",
+  SHORT_NAMES,
+);
 const OF_STORE = textOf(HEADING, STORE_NAMES);
 const OF_CLUSTER = textOf(HEADING, CLUSTER_NAMES);
 const OF_RELEASE_0_5 = textOf("# kvraft wrote this file, because its data does not belong in git.", ["*"]);
@@ -55,11 +63,11 @@ export function hideNodeFromGit(nodeDirectory: string, { warn = emitWarning, cre
   const text = update(dataDir, isOfCluster ? OF_CLUSTER : OF_STORE, mayBeTracked, warn);
   if (text === undefined || text === OF_RELEASE_0_5) return;
 
-  // Release 0.5.0 hides a node's whole directory unless that has an ignore file, so the short one is repeated there.
+  // Release 0.5.0 hides a node's whole directory unless it has an ignore file, so write the minimal one there too.
   const inner = read(nodeDirectory);
-  if (inner === undefined && !hidesData(text)) create(nodeDirectory, SHORT);
-  if (inner === OF_RELEASE_0_5 && replace(nodeDirectory, SHORT)) {
-    const visible = visibleIn(dataDir, hidesData(text) ? text : SHORT, `/${basename(nodeDirectory)}`);
+  if (inner === undefined && !hidesData(text)) create(nodeDirectory, MINIMAL_IGNORE_TEXT);
+  if (inner === OF_RELEASE_0_5 && replace(nodeDirectory, MINIMAL_IGNORE_TEXT)) {
+    const visible = visibleIn(dataDir, hidesData(text) ? text : MINIMAL_IGNORE_TEXT, `/${basename(nodeDirectory)}`);
     warnOfVisible(nodeDirectory, visible, warn);
   }
 }
@@ -70,7 +78,7 @@ export function hideClusterFromGit(dataDir: string, groupDirectories: readonly s
   const text = update(dataDir, OF_CLUSTER, [dataDir, ...groupDirectories].some(holdsStore), emitWarning);
   if (text === undefined || text === OF_RELEASE_0_5) return;
   for (const directory of groupDirectories)
-    update(directory, hidesData(text) ? OF_CLUSTER : SHORT, holdsStore(directory), emitWarning);
+    update(directory, hidesData(text) ? OF_CLUSTER : MINIMAL_IGNORE_TEXT, holdsStore(directory), emitWarning);
 }
 
 /** Creates a directory's ignore file, or replaces an outdated one of kvraft's. Returns its text afterwards. */
@@ -81,7 +89,7 @@ function update(
   warn: (message: string) => void,
 ): string | undefined {
   const found = read(directory);
-  if (found === undefined) create(directory, mayBeTracked ? SHORT : wanted);
+  if (found === undefined) create(directory, mayBeTracked ? MINIMAL_IGNORE_TEXT : wanted);
   else if (found === OF_RELEASE_0_5) {
     if (replace(directory, wanted)) warnOfVisible(directory, visibleIn(directory, wanted), warn);
   } else if (hidesData(found) && wanted !== found && wanted !== OF_STORE) replace(directory, wanted);

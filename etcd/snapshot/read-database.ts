@@ -182,11 +182,11 @@ export class EtcdDatabase {
         : [FORMAT, rebase.floor, rebase.floor, 0, clockMs, 0, rebase.floor];
     const total = state.bytes + (rebase === null ? history.bytes : 0);
     let done = 0;
-    let batch = { items: [] as Item[], pasts: [] as Past[], bytes: 0 };
+    let batch = { items: [] as Item[], undoRecords: [] as Past[], bytes: 0 };
     const flush = (): Uint8Array[] => {
-      const [, ...withoutHeader] = copied(encodeChunks(header, [], batch.items, batch.pasts));
+      const [, ...withoutHeader] = copied(encodeChunks(header, [], batch.items, batch.undoRecords));
       onProgress((done += batch.bytes) / Math.max(1, total));
-      batch = { items: [], pasts: [], bytes: 0 };
+      batch = { items: [], undoRecords: [], bytes: 0 };
       return withoutHeader;
     };
     try {
@@ -198,7 +198,7 @@ export class EtcdDatabase {
       }
       for (const { revision: at, key, before } of rebase === null ? this.#index.changes : []) {
         const past = pastOf(at, key, before && itemOf(before, await this.#valueOf(before)));
-        batch.pasts.push(past);
+        batch.undoRecords.push(past);
         if ((batch.bytes += past.bytes) >= BATCH_BYTES) yield* flush();
       }
       yield* flush();

@@ -119,12 +119,12 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
   // ---- inside apply -------------------------------------------------------------------------------------------------------------
 
   *onChanges(changeset: Changeset): Steps {
-    const { pasts, removals, revision } = changeset;
+    const { undoRecords, removals, revision } = changeset;
     this.#seen = revision;
     const { items } = this.#store.view;
     const changes: Change[] = [];
     let bytes = OBJECT_BYTES;
-    for (const past of pasts.values()) {
+    for (const past of undoRecords.values()) {
       chargeBytes(past.key.length);
       if (mustPause()) yield;
       if (this.groups.firstCovered(past.key) !== past.key) continue;
@@ -241,11 +241,14 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
   }
 
   /** Yields the watched changes of a revision in the history's order, and undefined for each run of keys that it skips. */
-  *#withBulk({ pasts, removals, revision }: Changeset, changes: readonly Change[]): Generator<Change | undefined> {
+  *#withBulk(
+    { undoRecords, removals, revision }: Changeset,
+    changes: readonly Change[],
+  ): Generator<Change | undefined> {
     for (const removal of removals) {
       for (const before of this.#watchedIn(removal)) {
         this.#freeHeapBytes -= heapBytesOf(before, SINCE.surcharges);
-        if (before === undefined || pasts.has(before.key)) yield undefined;
+        if (before === undefined || undoRecords.has(before.key)) yield undefined;
         else yield new Change({ revision, key: before.key, before, appendedAt: -1 }, null);
       }
     }

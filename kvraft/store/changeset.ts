@@ -40,7 +40,7 @@ export function isRemoval(step: Step): step is Removal {
 export class Changeset {
   readonly revision: number;
   /** The state before this revision of each key that was changed individually, ordered by the key's last change. */
-  readonly pasts = new KeyMap<Past>();
+  readonly undoRecords = new KeyMap<Past>();
   readonly removals: Removal[] = [];
 
   constructor(revision: number) {
@@ -51,14 +51,14 @@ export class Changeset {
   add(step: Step): void {
     if (isRemoval(step)) return void this.removals.push(step);
     chargeBytes(step.key.length);
-    const first = this.pasts.get(step.key);
-    if (first !== undefined) this.pasts.delete(step.key);
-    this.pasts.set(step.key, first ?? this.#firstPast(step));
+    const first = this.undoRecords.get(step.key);
+    if (first !== undefined) this.undoRecords.delete(step.key);
+    this.undoRecords.set(step.key, first ?? this.#firstPast(step));
   }
 
   /** An upper bound on the number of changed keys. */
   get size(): number {
-    return this.removals.reduce((count, { size }) => count + size, this.pasts.size);
+    return this.removals.reduce((count, { size }) => count + size, this.undoRecords.size);
   }
 
   /** The cost of iterating over this revision's bulk deletes: the number of items visited, tombstones included. */
@@ -68,14 +68,14 @@ export class Changeset {
 
   /** Yields the items that bulk deletes have removed, except for keys that the revision also changed individually. */
   *removed(removals: readonly Removal[] = this.removals): Generator<Item> {
-    for (const removal of removals) for (const item of removal.from()) if (!this.pasts.has(item.key)) yield item;
+    for (const removal of removals) for (const item of removal.from()) if (!this.undoRecords.has(item.key)) yield item;
   }
 
   /** Returns the number of items that `removed` yields, with one search per bulk delete and individual change. */
   *countRemoved(): Steps<number> {
-    let count = this.size - this.pasts.size;
+    let count = this.size - this.undoRecords.size;
     for (const removal of this.removals) {
-      for (const key of this.pasts.keys()) {
+      for (const key of this.undoRecords.keys()) {
         const [item] = removal.from(key);
         if (item?.key === key) count--;
         if (mustPause()) yield;

@@ -127,9 +127,13 @@ export class History {
     this.#reserve({ revision, takeNext, estimatedBytes: 0 }, count, maxBytes);
   }
 
-  /** Like `reserve`, for exactly `count` changes of a snapshot, which `pasts` decodes. */
-  reserveSaved(pasts: Iterator<Past>, count: number, estimatedBytes: number, maxBytes: number): void {
-    this.#reserve({ revision: undefined, takeNext: () => pasts.next().value as Past, estimatedBytes }, count, maxBytes);
+  /** Like `reserve`, for exactly `count` changes of a snapshot, which `undoRecords` decodes. */
+  reserveSaved(undoRecords: Iterator<Past>, count: number, estimatedBytes: number, maxBytes: number): void {
+    this.#reserve(
+      { revision: undefined, takeNext: () => undoRecords.next().value as Past, estimatedBytes },
+      count,
+      maxBytes,
+    );
   }
 
   #reserve(changes: Omit<Reserved, "next" | "last">, count: number, maxBytes: number): void {

@@ -1,4 +1,11 @@
-// Records a committed revision in the history, and publishes it to the watches.
+// Records a committed revision in the history, and builds the rows that its watches receive.
+//
+// The history is an undo log: it gets one record for each changed key, with the key's state before the revision. A bulk
+// delete can change very many keys, so its records may be deferred. The history then only reserves their positions, and
+// `History.fill` builds them later.
+//
+// For example, deleting a prefix with 1,000 keys adds 1,000 records as part of the command. With 10,000 keys, the
+// records are deferred. With 100,000 keys, the revision exceeds `MAX_REVISION_CHANGES`, and the history is cleared.
 
 import { mustPause, type Steps } from "../../runtime/index.js";
 import type { Changeset } from "./changeset.js";
@@ -21,13 +28,15 @@ const FILLED_AT_ONCE = 128;
  * `mayDefer` is true, the caller must later call `History.fill`.
  */
 export function* record(changes: Changeset, { history, items }: StoreView, maxBytes: number, mayDefer: boolean): Steps {
-  const { pasts, revision, size, span } = changes;
+  const { undoRecords, revision, size, span } = changes;
   if (Math.max(size, span) > MAX_REVISION_CHANGES || size * MIN_CHANGE_BYTES > maxBytes) return history.clear(revision);
-  const removed = size - pasts.size;
-  // The last condition makes counting cheaper than recording, and keeps the count above 0.
-  const isDeferred = mayDefer && removed > MAX_EAGER_RECORDS && pasts.size * changes.removals.length < removed;
+  const removed = size - undoRecords.size;
+  // Deferring needs the exact number of records, which costs a lookup for each single change in each bulk delete. The
+  // last condition defers only if that is cheaper than recording. It also ensures that the number is above 0.
+  const isDeferred = mayDefer && removed > MAX_EAGER_RECORDS && undoRecords.size * changes.removals.length < removed;
   if (isDeferred) {
-    // A read or a snapshot builds all deferred records at once, so only one revision's may wait.
+    // Finish the records of the previous deferred revision first. A read or a snapshot builds all deferred records
+    // without a pause, so they must not pile up.
     while (history.fill(FILLED_AT_ONCE)) if (mustPause()) yield;
     history.reserve(revision, changes.removed(), yield* changes.countRemoved(), maxBytes);
   } else if (removed > 0) {
@@ -36,14 +45,14 @@ export function* record(changes: Changeset, { history, items }: StoreView, maxBy
       if (mustPause()) yield;
     }
   }
-  for (const past of pasts.values()) {
+  for (const past of undoRecords.values()) {
     // A key that was created and deleted again has not changed.
     if (past.before !== null || items.get(past.key)) history.add(past, maxBytes);
     if (mustPause()) yield;
   }
 }
 
-/** Returns the result of a simple write, which names the store's revision after it. */
+/** Returns the result of a simple write, with the store's revision after it. A delete of a missing key negates it. */
 export function resultOf(kind: SimpleOp[0], effect: Effect, revision: number): ResultOf<SimpleOp> {
   if (kind === OpKind.putIf || kind === OpKind.deleteRange) return [revision, effect];
   return kind === OpKind.delete && effect === 0 ? 0 - revision : revision;
@@ -52,7 +61,7 @@ export function resultOf(kind: SimpleOp[0], effect: Effect, revision: number): R
 /** Returns the rows of a revision for `Fanout.publish`. */
 export function* rowsOf(changes: Changeset, fanout: Fanout, { items, unknown }: StoreView): Steps<Iterable<StoredRow>> {
   const rows: StoredRow[] = [];
-  for (const { before, key } of changes.pasts.values()) {
+  for (const { before, key } of changes.undoRecords.values()) {
     if (mustPause()) yield;
     const after = items.get(key);
     if (after !== undefined) rows.push(storedRowOf(after, unknown));

@@ -8,7 +8,7 @@ import { exposedBy, textOf } from "./setting-files.js";
 import { clusterSettings, nodeSettings } from "./settings.js";
 import type { ClusterConfig, DeprecatedNodeSettings, NodeAddress } from "./settings.js";
 import { withoutSchema } from "./sources.js";
-import { etcdTlsOf, tlsOf, type ResolvedEtcdTls, type ResolvedTls } from "./tls-config.js";
+import { etcdTlsOf, loadTls, type ResolvedEtcdTls, type ResolvedTls } from "./tls-config.js";
 import { decodeText, expandHome } from "./typed-files.js";
 
 export const LOOPBACK = /^(localhost|::1|127(\.\d{1,3}){3})$/;
@@ -59,7 +59,7 @@ function completed({ nodes, clusterId, secret, secretFile, tls }: GivenCluster):
     nodes: nodes ?? clusterSettings.nodes(nodes, "nodes"),
     clusterId,
     secret: secretOf("secret", secret, secretFile),
-    tls: tls && tlsOf("tls", tls),
+    tls: tls && loadTls("tls", tls),
     exposed: [...exposedBy("secretFile", secretFile), ...exposedBy("tls.keyFile", tls?.keyFile)],
   };
 }
@@ -70,7 +70,7 @@ export function resolveKeys(values: object): Keys & Pick<ResolvedNode, "tls" | "
   return configured(() => {
     const given = resolveSettings({ secret, secretFile, previousSecret, previousSecretFile, tls, etcdTls }, values);
     const current = secretOf("secret", given.secret, given.secretFile);
-    const native = given.tls && tlsOf("tls", given.tls);
+    const native = given.tls && loadTls("tls", given.tls);
     return {
       secret: current,
       previousSecret: previousOf(given, current),

@@ -22,7 +22,7 @@ export interface ResolvedEtcdTls extends ResolvedTls {
 }
 
 /** Reads the files of a setting. `defaultCa` is used if it names no authority. @throws naming the field. */
-export function tlsOf(name: TlsSetting, given: TlsConfig, defaultCa?: string): ResolvedTls {
+export function loadTls(name: TlsSetting, given: TlsConfig, defaultCa?: string): ResolvedTls {
   const read = (part: Part, fallback?: string): string => {
     const content = textOf(`${name}.${part}`, given[part], given[`${part}File`]) ?? fallback;
     if (content === undefined) throw mustBe(`${name}.${part}File`, "the path of a PEM file", undefined);
@@ -42,7 +42,7 @@ export function tlsOf(name: TlsSetting, given: TlsConfig, defaultCa?: string): R
 /** Reads `etcdTls`. `native` is the node's `tls`. @throws naming the field. */
 export function etcdTlsOf(given: TlsConfig, native: ResolvedTls | undefined): ResolvedEtcdTls {
   const hasOwnAuthority = namesAuthority(given);
-  const tls = { ...tlsOf("etcdTls", given, native?.ca ?? ""), hasOwnAuthority, trustsIntermediates: hasOwnAuthority };
+  const tls = { ...loadTls("etcdTls", given, native?.ca ?? ""), hasOwnAuthority, trustsIntermediates: hasOwnAuthority };
   if (hasOwnAuthority) checkSeparate(tls, native);
   return tls;
 }

@@ -11,7 +11,7 @@ import { certificatesIn, Keyring, oneLine, type Logger, type TransportTls } from
 import { resolveKeys, type ResolvedNode } from "../config/config.js";
 import { credentialsIn, filesOf, FileWatch, type CredentialSettings } from "../config/credential-files.js";
 import { ConfigError, configured } from "../config/error.js";
-import { checkRenewal, checkSeparate, checkStaysNode, etcdTlsOf, tlsOf } from "../config/tls-config.js";
+import { checkRenewal, checkSeparate, checkStaysNode, etcdTlsOf, loadTls } from "../config/tls-config.js";
 import type { ResolvedEtcdTls, ResolvedTls, TlsSetting } from "../config/tls-config.js";
 
 const DAY_MS = 86_400_000;
@@ -119,7 +119,7 @@ export class NodeCredentials {
     const watch = (paths: string[], renew: () => void): void => {
       if (paths.length > 0) watches.push(new FileWatch(paths, renew, this.#logger));
     };
-    if (tls !== undefined) watch(filesOf(tls), () => this.#renewNative(tlsOf("tls", tls)));
+    if (tls !== undefined) watch(filesOf(tls), () => this.#renewNative(loadTls("tls", tls)));
     if (etcdTls !== undefined) {
       watch(filesOf(etcdTls), () => this.#renewEtcd(etcdTlsOf(etcdTls, this.keyring.tls as ResolvedTls | undefined)));
     }

@@ -82,8 +82,8 @@ test(
     const store = fill(new KvStore(), 12_000, String);
     const sizes: number[] = [];
     store[Internal.hooks].listener = {
-      *onChanges({ pasts, size }) {
-        yield void sizes.push(pasts.size, size);
+      *onChanges({ undoRecords, size }) {
+        yield void sizes.push(undoRecords.size, size);
       },
       onReplaced: () => {},
     };

@@ -8,7 +8,7 @@ import { storyOf, type StoryEvent } from "./story.js";
 import { Watch } from "./watch.js";
 
 /** The simulation yields to the page for rendering at this interval of virtual time. */
-const BREATH_MS = 1500;
+const YIELD_INTERVAL_MS = 1500;
 /** The checker's search budget. The histories that the visualizer produces stay below it. */
 const MOST_NODES = 200_000;
 
@@ -69,7 +69,7 @@ export class Recording {
       title,
       observers: [watch],
       onHistory: (events) => (history = events),
-      pace: { everyMs: BREATH_MS, pause: () => new Promise((resolve) => setTimeout(resolve, 0)) },
+      pace: { everyMs: YIELD_INTERVAL_MS, pause: () => new Promise((resolve) => setTimeout(resolve, 0)) },
     });
     return new Recording(plan, load(record), watch, outcome, history);
   }
