@@ -11,7 +11,10 @@ import { OpKind, type LeaderOp, type WriteOp } from "./commands.js";
  */
 export type Stamp = readonly [term: number, clockMs: number, wallMs: number, confirmed?: ConfirmedTime | null];
 
-/** A majority's wall clocks are at least `offsetMs` ahead of the TTL clock. That counts for the TTLs that started up to `upToMs`. */
+/**
+ * The result of counting downtime: a majority's wall clocks are at least `offsetMs` ahead of the TTL clock. It applies
+ * only to TTLs that started at or before `upToMs` on the TTL clock.
+ */
 export type ConfirmedTime = readonly [offsetMs: number, upToMs: number];
 
 /** Returns the stamp of a command, if it has one. */
@@ -20,7 +23,10 @@ export function stampOf(op: WriteOp | LeaderOp): Stamp | undefined {
   return at === null ? undefined : ((op as readonly unknown[])[at] as Stamp | undefined);
 }
 
-/** Adds a stamp to a checkpoint, or to a write that `setsTtl`. A putFor has its queue in that place, so it becomes the equal put. */
+/**
+ * Adds a stamp to a checkpoint, or to a write that `setsTtl`. A putFor has its queue in the stamp's position, so it is
+ * converted to the equivalent put.
+ */
 export function withStamp<T extends WriteOp | LeaderOp>(op: T, stamp: Stamp): T {
   const [kind, ...fields] = op;
   return [kind === OpKind.putFor ? OpKind.put : kind, ...fields, stamp] as unknown as T;

@@ -1,3 +1,11 @@
+// Opens a storage, and recovers it after a crash. Recovery first checks all files without changing them (survey.ts), so
+// a damaged directory stays as it was found. Only then does it remove obsolete files, cut off a torn tail, and sync the
+// end of the log.
+//
+// A log that has lost its newest segment looks whole. So the caller keeps that segment's number outside the log, in the
+// witness. For example, the directory has segments 4 and 5. If the witness says 6, acknowledged writes may be gone, and
+// the open fails with MissingLogError. If it says 4, a crash came before it was updated, and recovery sets it to 5.
+
 import { checkOptions, forkRandom, InvalidArgumentError, KvraftError } from "../runtime/index.js";
 import { realRuntime, resolveSettings } from "../runtime/index.js";
 import type { Disk, DiskFile, Runtime } from "../runtime/index.js";
@@ -192,7 +200,9 @@ function foreignSegmentIn({ segments }: Survey, witness: LogWitness): CorruptLog
   return new CorruptLogError(segment.file, 0, "its header is that of another log");
 }
 
-/** The segment that the server created last is no leftover. If it looks like one, two directories have been mixed. */
+/**
+ * Reports a directory that mixes two logs: the witness's newest segment is followed by some that do not continue it.
+ */
 function foreignLogIn(directory: Directory, { leftovers }: Survey, { newest }: LogWitness): CorruptLogError | null {
   if (!leftovers.includes(newest)) return null;
   const reason = "it is recorded as the newest segment, but there are later ones that do not continue it";

@@ -1,3 +1,15 @@
+// Reads WAL segments, and replays their records on top of the newest snapshot.
+//
+// A bad record is either torn or damaged. If a crash tore it, it was never acknowledged, and can be truncated. If the
+// disk damaged it later, data are lost. To tell them apart, each record notes how much of its file was already durable
+// (`syncedEnd`). The last write has no successor to do that, so an idle log gets an empty record, the seal.
+//
+// For example, the record at byte 4096 is bad, and a good one follows. If the good one has a `syncedEnd` of 4096, both
+// awaited the same sync, and the log is cut at 4096. If it has 8192, the bad one was durable, and the log is corrupt.
+//
+// Installing a snapshot changes two files, and a crash can come between them. So the log first gets a record that
+// `needs` the snapshot. If the log ends with that record and the snapshot is missing, recovery revokes the record.
+
 import { Contents, sizeOf } from "./contents.js";
 import { CorruptLogError } from "./errors.js";
 import { decodeFrame, decodeHeader, findProofOfDamage, frameBytes, HEADER_BYTES } from "./format.js";

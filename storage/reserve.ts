@@ -1,6 +1,10 @@
 // The reserve is a ballast file that holds disk space for the files beside it, also against other programs. Every write goes through
 // `Reserve.disk`. When one finds no space, the file is shortened by just that much and the write is repeated, so that no other program
 // gets much of the space. The logs may not take the part that the next snapshots need, because only a snapshot can free a log.
+//
+// For example, the disk is full, the reserve has 100 MB, and `logFloor` is 80 MB. An append of 1 MB fails, draws 1 MB
+// from the reserve, and succeeds. After 20 MB of those, appends get the disk's error. A snapshot may draw the rest.
+// So may the few bytes of log that commit a snapshot, for which the node sets no floor.
 
 import type { Disk, DiskFile } from "../runtime/index.js";
 import { DiskFullError, isDiskFull } from "./errors.js";
@@ -8,7 +12,7 @@ import { DiskFullError, isDiskFull } from "./errors.js";
 /** The groups have their directories beside the file, and no group's name begins with an underscore. */
 const NAME = "_reserve";
 const SEGMENT = /^wal-/;
-/** A snapshot from another node has no counter in its temporary name. */
+/** Matches the snapshots that this node takes itself. One from another node has no counter in its temporary name. */
 const OWN_SNAPSHOT = /^snapshot-.*-\d+\.tmp$/;
 const CHUNK_BYTES = 256 << 10;
 /** File systems free whole blocks, and a write may need some more for metadata. */
@@ -147,7 +151,7 @@ export class Reserve {
 
   #guarded(file: DiskFile, path: string, isExisting: boolean): DiskFile {
     const name = path.slice(path.lastIndexOf("/") + 1);
-    // A log is freed by beginning a new segment, so the first records of one count as any other file.
+    // Until its first sync, a new segment may draw below `logFloor`, because freeing a log needs a new segment.
     let isLog = isExisting && SEGMENT.test(name);
     const isOwnSnapshot = OWN_SNAPSHOT.test(name);
     let counted = 0;
@@ -189,7 +193,8 @@ export class Reserve {
     const append = (): Promise<number> => this.#withRoom(step, floor, bytes);
     this.onLogWrite(bytes);
     if (this.bytes >= floor()) return append();
-    // Space that is free now may have been drawn for a snapshot, whose write must get it first.
+    // Refill the reserve, and append after the other writes in flight: the free space may have been drawn for a
+    // snapshot.
     const appendLast = (): Promise<number> => Promise.allSettled(this.#otherWrites).then(append);
     // A fault of the reserve is not one of the log, so the write goes ahead either way.
     return this.fill(floor()).then(appendLast, appendLast);

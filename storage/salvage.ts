@@ -1,6 +1,10 @@
-// Reads what is intact of a damaged directory: the newest good snapshot, and the log behind it up to the first bad record. The
-// records behind a bad one are left out, because each may depend on the one that is lost. Damage does no harm if the snapshot covers
-// it, so the log is cut into runs of good records, and the replay begins with the last run that continues the snapshot.
+// Reads what is intact of a damaged directory: the newest good snapshot, and the log after it up to the first bad
+// record. Later records are left out, because each may depend on the lost one. Damage does no harm if the snapshot
+// covers it. So the log is cut into runs of good records, and the replay begins with the last run that continues the
+// snapshot.
+//
+// For example, the snapshot reaches index 100, and the records of entries 50 and 150 are bad. The runs are 1 to 49, 51
+// to 149, and 151 onward. The result is the snapshot and entries 101 to 149.
 
 import { CorruptLogError } from "./errors.js";
 import { ALIGNMENT, checksum, decodeFrame, decodeHeader, FORMAT_VERSION, HEADER_BYTES } from "./format.js";
@@ -54,7 +58,10 @@ function runsOf({ name: file, number: sequence, bytes }: Found<ScannedSegment>):
   return runs.map(({ frames, end }) => ({ ...common, frames: withBase(frames), end }));
 }
 
-/** Gives a run behind a bad record a base record that says where its entries begin, and that continues no earlier run. */
+/**
+ * Adds the base record that `Replay` needs to a run that follows a bad record. It says where the run's entries begin.
+ * Its `previousEnd` is 0, so the run never passes for the continuation of an earlier one.
+ */
 function withBase(frames: Frames): Frames {
   if (frames[0]?.offset === HEADER_BYTES) return frames;
   const changes = frames.flatMap(({ payload }) => decodeRecord(payload)?.changes ?? []);

@@ -4,8 +4,12 @@
 // Only evidence of slowness extends the timer: a slow sync of this server's own vote, a vote that arrives after its
 // candidate has given up, or leaders whose terms this server keeps overtaking. Silence does not, so the election after
 // a long partition is as quick as any.
+//
+// For example, a candidate asks for votes at 0 s, and gives up at 1 s. The voters' disks are slow, so a vote arrives at
+// 3 s. The allowance becomes 3 s, and the candidate's later elections get at least that much more time. Once it knows a
+// leader, the allowance is 0 again.
 
-/** A vote that is later than this has met a pause or a hung disk, which says nothing about the next one. */
+/** Longer delays are ignored. They come from a pause or a hung disk, and do not predict the next election. */
 const MAX_VOTE_MS = 20_000;
 /** Up to this many leaders in a row may have a stale term by chance, as after a partition. */
 const MAX_STALE_LEADERS = 2;
@@ -40,7 +44,10 @@ export class VoteTiming {
     }
   }
 
-  /** The voters' disks may well be as slow as this server's own. A refusal is no sign of a split vote. */
+  /**
+   * Extends the timer to cover this server's slow sync, because the voters' disks may be as slow. The sync widens the
+   * spread only if it stored a vote: refusing a candidate is no sign of a split vote.
+   */
   onSlowSync(ms: number, hasVoted: boolean): void {
     if (hasVoted) this.#slowSyncs++;
     this.#allow(ms);

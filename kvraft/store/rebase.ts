@@ -1,5 +1,9 @@
 // Rebases a store that comes from a backup. The cluster that the backup was taken from went on, and gave out revisions, versions
 // and fencing tokens that the backup does not know. So the new cluster begins at a floor above all of them.
+//
+// For example, a backup has a key at version 7, and the old cluster later wrote version 8, which a client has read.
+// Without a floor, the new cluster's next write would also be version 8, and that client's compare-and-swap would
+// overwrite a value that it has never seen. With a floor of 5000, the key has version 5000, and the comparison fails.
 
 import { decode } from "../../runtime/index.js";
 import { fromByteString } from "../keys.js";
@@ -24,7 +28,8 @@ export function highestNumberOf(store: KvStore): number {
 export function rebasedSnapshot(store: KvStore, floor: number, dropped: ReadonlySet<string>): Iterable<Uint8Array> {
   const [, , , , leaseClockMs] = headerOf(store);
   const common = [FORMAT, floor, floor, 0] as const;
-  // The new cluster counts its terms anew. With the old lease term, it would ignore its own expiries and checkpoints.
+  // Reset the lease term to 0, because the new cluster's terms start again. With the old term, the store would ignore
+  // the new leaders' expiries and checkpoints.
   const timed = [...common, leaseClockMs ?? 0, 0, floor] as const;
   // The TTL clock keeps its wall-clock times, so the first leader counts the time since the backup as downtime.
   const { ttlClock } = store.leases;

@@ -2,6 +2,9 @@
 //
 // No write depends on the history, so this is a local choice. The history borrows the memory that the keys may take but do not
 // use yet, and returns it as they grow. It therefore never makes a write fail, and never raises the node's peak memory.
+//
+// For example, if `Retention.bytes` is 1,000 MB and the keys take 300 MB, the history may borrow 700 MB. Once the keys
+// take 900 MB, it may borrow only 100 MB. The same sum is done for V8's heap, and the lower result applies.
 
 import type { History } from "./history.js";
 import type { Keyspace } from "./keyspace.js";
@@ -11,7 +14,7 @@ export interface Retention {
   readonly bytes: number;
   /** The part of `bytes` that may lie on V8's heap. */
   readonly heapBytes: number;
-  /** This node's own limit for the history. It counts during a restore, which does not know the leader's. */
+  /** This node's own limit for the history. It applies during a restore, when the leader's limit is not known yet. */
   readonly historyBytes: number;
   /** Whether the history lasts until etcd's Compact. If not, the memory only bounds what is restored from a snapshot. */
   readonly lastsUntilCompacted: boolean;

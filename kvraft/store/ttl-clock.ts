@@ -4,6 +4,9 @@
 // also holds the wall-clock time, so the next leader can add what has passed since the last one. A TTL starts at the stamp of its
 // own write, and so runs even if the cluster stops right after that write.
 //
+// For example, a put with a TTL of 60 s has the stamp (100 s, 12:00:00), so its key ends at 160 s. The cluster stops at
+// once. The next leader begins at 12:00:45 and sets the clock to 145 s, which leaves the key 15 s.
+//
 // The last stamp may come from a wall clock that was behind, whose correction then looks like downtime. So from cluster version 4
 // on, each TTL goes by the stamp of its own write (wall-deadlines.ts), and this clock adds only the downtime that counts for all.
 
@@ -13,8 +16,9 @@ import type { Epoch } from "./granted.js";
 import { WallDeadlines, type CohortRow } from "./wall-deadlines.js";
 
 /**
- * An epoch on this clock has the `startMs` `ORIGIN - start`, which lies below the values of `Pending`. Release 0.2.0, to which a
- * shard may move, takes that for a TTL that has not begun.
+ * An epoch's `startMs` also says which clock it counts by. A start on the TTL clock is stored as `ORIGIN - start`, so
+ * 100 becomes -104, below all values of `Pending`. Release 0.2.0, to which a shard may move, reads such a value as a
+ * TTL that has not begun.
  */
 const ORIGIN = -4;
 
@@ -39,7 +43,7 @@ export class TtlClock {
   leases = 0;
   /** The epoch of the TTLs that the current command sets, or undefined if they count by the lease clock. */
   epoch: Epoch | undefined;
-  /** The offset of the current command's stamp. */
+  /** The wall-clock time minus the TTL clock in the current command's stamp, or Infinity if that is unknown. */
   #offsetMs = Infinity;
   /** Undefined until the first stamp of cluster version 4. */
   #deadlines: WallDeadlines | undefined;
@@ -92,7 +96,10 @@ export class TtlClock {
     return this.#deadlinesFor(confirmed)?.hasExtra(confirmed) === true;
   }
 
-  /** Derived deadlines gain downtime only from a count since the last stamp, so most calls need not derive them. */
+  /**
+   * Returns the deadlines from which `extraMs` is computed. Before the first stamp of cluster version 4 they have to be
+   * derived. That is skipped unless the leader has counted downtime since the last stamp, because the extra is then 0.
+   */
   #deadlinesFor(confirmed: ConfirmedTime | undefined): WallDeadlines | undefined {
     if (this.#deadlines !== undefined || confirmed === undefined) return this.#deadlines;
     const [, upToMs] = confirmed;

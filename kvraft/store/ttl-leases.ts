@@ -1,7 +1,11 @@
 // The leases of keys with a TTL, as records in a tree by id. There may be one for every key, so none has an object.
 //
-// A lease weighs more the sooner it ends on the TTL clock, so the same tree is the queue from which the leader takes those that are
-// due. Every replica maintains that queue, and a new leader need not build one.
+// The same tree is the priority queue from which the leader takes the leases that are due. A lease's weight is its
+// negated end on the TTL clock, so the heaviest one ends first. Every replica maintains that queue, and a new leader
+// need not build one.
+//
+// For example, a TTL of 60 s that starts at 100 s weighs -160,000. One of 5 s that starts at 120 s weighs -125,000. The
+// second is heavier, so `nextEndMs` is 125,000.
 
 import type { Int64 } from "../etcd-commands.js";
 import type { ConfirmedTime } from "../stamps.js";
@@ -14,7 +18,10 @@ import { MAX_PACKED_KEY, type RecordFormat, type RecordReader, type RecordWriter
 import { checkedRecord, readPage } from "./tree/saved-pages.js";
 import { ttlEpochAt, ttlStartOf, type TtlClock } from "./ttl-clock.js";
 
-/** A lease under the names that the tree gives the first three fields. Snapshots of cluster version 4 hold these records. */
+/**
+ * A lease as the tree stores it. The tree requires the field names `key`, `version` and `modified`, which have other
+ * meanings here. Snapshots of cluster version 4 hold these records.
+ */
 export interface TtlRecord {
   /** The id, as `ID_BYTES` big-endian bytes. */
   readonly key: string;
@@ -94,7 +101,7 @@ export class TtlLeases {
     return this.#records.size;
   }
 
-  /** The number of leases that need an object after all. */
+  /** The number of leases that have several keys, and so need an object beside their record. */
   get objectCount(): number {
     return this.#withSeveralKeys.size;
   }

@@ -4,6 +4,11 @@
 // offset rarely changes, so it is run-length encoded: consecutive writes with about the same offset form a cohort. A key therefore
 // needs no memory for its deadline, and counting downtime costs the same for any number of keys. The cohorts travel at the end of a
 // snapshot's header, which release 0.3.0 ignores, so a shard can still move to a group of that release.
+//
+// For example, key A is put at 100 s on the TTL clock, at 12:00:00. The wall clocks are then set back an hour, and key
+// B is put at 110 s, at 11:00:10. Its offset differs, so it begins a new cohort. The cluster stops, and starts at
+// 12:00:40 with corrected clocks. The downtime is 30 s by A's offset, and an hour more by B's. The TTL clock gains the
+// 30 s that both have in common. The hour becomes the `extraMs` of B's cohort, so it does not shorten A's TTL.
 
 import { bisect } from "../../runtime/index.js";
 import type { ConfirmedTime } from "../stamps.js";

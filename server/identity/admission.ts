@@ -4,6 +4,10 @@
 // whether they know it under another incarnation (`seekAdmission`). Until it is admitted, `AdmissionFilter` drops its consensus
 // messages. At cluster version 1, `replaceLostData` admits it once nothing depends on what it has lost (`mayReplace`). Later
 // versions replace it as a member instead (joining.ts), and from then on the member lists say which incarnation may vote.
+//
+// For example, nodes 1 and 2 commit a write that node 3 lacks. Node 2 is then wiped, and starts with a new incarnation.
+// If it voted for node 3, the write could be lost. But its peers remember the old incarnation, so the first of them
+// that replies makes node 2 stop with DATA_LOST.
 
 import { Members, type Member } from "../../consensus/index.js";
 import { makeService, type Caller, type ClientEnd, type Service } from "../../labrpc/internal.js";
@@ -68,7 +72,10 @@ export class RemovedError extends KvraftError {
 
 const LEADER_METHODS = ["AppendEntries", "InstallSnapshot", "Accept", "Heartbeat"];
 
-/** Why a recipient may accept a sender that it has not met. The sender's list names the recipient, or the sender was added. */
+/**
+ * Why a recipient may accept a sender that it has not met. `listed`: the sender's member list names the recipient's
+ * incarnation. `joined`: the sender was added after the cluster was founded.
+ */
 const Proof = { listed: 1, joined: 2 } as const;
 
 /**
@@ -79,12 +86,13 @@ type Envelope = readonly [from: string | null, to: string | null, args: unknown,
 const EnvelopeAt = { from: 0, to: 1, args: 2, proof: 3 } as const;
 
 /**
- * Passes consensus messages only between admitted nodes, and only to the incarnation that they are meant for. In a bootstrapped
- * list the recipient must know the sender's incarnation too. Later it need not: a node that lags does not know its leader.
+ * Passes consensus messages only between admitted nodes, and only to the incarnation that they are meant for. Under the
+ * first member list, the recipient must know the sender's incarnation too. After a change of members it need not,
+ * because a node that lags may never have heard of its leader.
  *
- * Every message carries both incarnations.
- * Checking once per connection would not do, because a connection says little about when the process at its other
- * end started. A rejected message counts as lost, and with pre-vote an isolated node cannot disrupt the cluster.
+ * Every message carries both incarnations. Checking once per connection would not do, because a connection says little
+ * about when the process at its other end started. A rejected message counts as lost, and with pre-vote an isolated
+ * node cannot disrupt the cluster.
  */
 export class AdmissionFilter {
   /** The number of messages from leaders that were passed on. */
@@ -124,7 +132,10 @@ export class AdmissionFilter {
     };
   }
 
-  /** While `isFenced`, only messages from a list that names this node's incarnation pass, and so none among the founders. */
+  /**
+   * Wraps a service, so that incoming messages are checked. While `isFenced`, the sender's member list must name this
+   * node's incarnation. The founders' list names none, so they cannot begin the group (../membership/group-starts.ts).
+   */
   service(inner: Service, isFenced = (): boolean => false): Service {
     const handlers = Object.fromEntries(
       [...inner.handlers].map(([method, handler]) => {

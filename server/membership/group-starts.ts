@@ -1,9 +1,14 @@
 // Decides with which members a group begins, so that a group that is added to the configuration has exactly one history.
 //
-// Until the members first change, every group begins with the founders. Before that change, the leader seals a majority of the
-// founders: each persists and reports the groups that it has had. The system group records those that a majority may have had
-// as the founders'. In any other group a sealed founder neither campaigns nor votes until the system group has recorded its first
-// members, which are the desired ones at that time. So founders that were removed while they were down cannot begin it too.
+// Until the members first change, every group begins with the founders, which are the cluster's first members. Before
+// that change, the leader seals a majority of the founders: each persists and reports the groups that it has run. If a
+// majority may have run a group, the system group records that it begins with the founders. In any other group, a
+// sealed founder neither campaigns nor votes until the system group has recorded the group's first members. Those are
+// the desired members at that time.
+//
+// For example, nodes 1, 2 and 3 found a cluster. Nodes 4 and 5 later replace 2 and 3, which are down and never learn of
+// it. A group that is added now begins with 1, 4 and 5. If 2 and 3 return with that group in their configuration, they
+// are a majority of the founders, and could begin a second history. But at least one of them is sealed.
 
 import { firstMemberList, Members, type Member, type MemberList } from "../../consensus/index.js";
 import { ignoreExpected } from "../../runtime/index.js";
@@ -35,7 +40,7 @@ export class GroupStarts {
     this.#state = state;
   }
 
-  /** Whether this node is a sealed founder that must not take the founders for the members of the group. */
+  /** Whether this node's seal forbids it to begin the group with the founders as its members. */
   isFenced(group: string): boolean {
     const isAdded = group !== USERS_GROUP && isSealedAgainst(this.#parts.identity.state, group);
     return isAdded && this.#state.firstMembersOf(group) !== "founders";
@@ -66,7 +71,7 @@ export class GroupStarts {
     const replies = await Promise.all(members.map((member) => this.#sealOne(member, false)));
     const hasMajority = (): boolean => founders.isMajority(replies.filter((reply) => reply !== null).length);
     if (!hasMajority()) {
-      // The second round ends with the majority, because one of the slow disks may hang.
+      // Ask again, and wait for slow disks. Stop as soon as a majority has answered, because one disk may hang.
       await new Promise((resolve, reject) => {
         const sealings = members.map(async (member, i) => {
           replies[i] ??= await this.#sealOne(member, true);
@@ -91,7 +96,7 @@ export class GroupStarts {
    */
   async #sealOne(member: Member, waitsForDisk: boolean): Promise<readonly string[] | null> {
     const { groups, id, identity, peers } = this.#parts;
-    // A node without persistence cannot keep a promise.
+    // A node without persistence cannot store a seal, so assume that the founder has run all of this node's groups.
     if (!identity.isPersistent) return [...groups.keys()];
     if (member.id === id) return await identity.seal([...groups.keys()]);
     const node = member.incarnation === "" ? undefined : peers.addressOf(member);

@@ -1,7 +1,12 @@
-// Derives a store's default limits from the memory of its voters: it is full at what both the leader and a majority can hold.
+// Derives a store's default limits from the memory of its voters. The store is full when it reaches what the leader can
+// hold, or what a majority can hold, whichever is less.
 //
-// The leader logs the members' reports with the limits. So a later leader knows the memory of a voter that it has never heard,
-// also after a restart of all nodes. Learners report too, so that they count from their promotion on.
+// For example, three voters have room for 8, 4 and 1 GB of state. The majority with the most memory is the first two,
+// so the limit is 4 GB while either of them leads. It is 1 GB while the third leads.
+//
+// Each member reports its memory to the leader. The leader logs those reports with the limits, as their basis. So a
+// later leader knows the memory of a voter that it has never heard from, even after a restart of all nodes. Learners
+// report too, so that they count from their promotion on.
 
 import type { MemberList } from "../../consensus/index.js";
 import { Internal } from "../../runtime/index.js";
@@ -75,8 +80,9 @@ function lastReports({ leader, heard, logged, lists }: LimitFacts): MemoryReport
 }
 
 /**
- * Returns the leader, and of each electorate the majority that lowers its limits least. The same nodes must hold every limit,
- * because a node with a large heap may have little memory. A voter that has never reported is not relied on.
+ * Returns the nodes that must be able to hold the store: the leader and, for each member list, the majority of voters
+ * with the most memory. One majority is chosen for all limits, because a node with a large heap may have little memory.
+ * A voter that has never reported is left out.
  */
 function holdersUnder(leader: Holder, electorates: readonly Electorate[]): Holder[] {
   // An unknown limit is Infinity, and two of them must not give NaN.
@@ -96,8 +102,9 @@ function lowestOf(rooms: readonly Room[]): Room {
 }
 
 /**
- * Whether the leader's memory alone still sets the limits, because the upgrade would otherwise stop writes that some leader has
- * accepted so far. That ends for good once the store would not even be nearly full under the new limits.
+ * Whether the leader's memory alone still sets the limits, as it did before cluster version 4. It does if the store
+ * already exceeds the shared limits at the upgrade, which would otherwise stop its writes. This exception ends for good
+ * once the store has shrunk to `NEARLY_FULL` of the shared limits.
  */
 function needsOldLimit({ logged, store }: LimitFacts, electorates: readonly Electorate[]): boolean {
   if (logged?.keepsOldLimit === false) return false;

@@ -1,5 +1,10 @@
-// Watches that a member is still one. A removed node never gets the entry that removes it, so a member asks the other nodes whenever
-// no leader calls it. An address may lead to another cluster by now, so it believes only the answers of its own.
+// Detects that this node is no longer a member. A removed node never gets the entry that removes it, so a member asks
+// the other nodes whenever no leader calls it. An address may lead to another cluster by now, so the node trusts only
+// reports from its own cluster, except in `#checkLoss`.
+//
+// For example, node 3 is removed while it is down. It restarts with a log that still lists it. After a second without a
+// leader's message it asks its peers, finds a newer member list that lacks it, and stops with REMOVED. If that list has
+// another incarnation of node 3 at the same address, it stops with DATA_LOST instead.
 
 import { withWish, type MemberList } from "../../consensus/index.js";
 import { supports } from "../../service/internal.js";
@@ -129,7 +134,10 @@ export class Staying {
     throw new RemovedError(identity.directory, self.id, report.node.id, this.#flagsToReach(report));
   }
 
-  /** An empty node knows only its `nodes`. Returns the flag that leads it to the reporter, unless they do already. */
+  /**
+   * Returns the `--nodes` flag with which this node can find the reporter after a start on an empty directory. It
+   * returns no flag if the configured `nodes` already include the reporter.
+   */
   #flagsToReach({ node }: Report): string[] {
     const { nodes, address } = this.#options.config;
     const textOf = (each: Report["node"]): string => `${each.id}=${addressText(each)}`;
@@ -141,15 +149,18 @@ export class Staying {
     return successor?.address === addressText(this.#options.config.address);
   }
 
-  /** Whether this node began a cluster on an empty disk, which nobody has changed since. It may have had another before. */
+  /**
+   * Whether this node founded its cluster on an empty disk, and the members have never changed. Such a node may be a
+   * wiped member of an older cluster.
+   */
   get #mayBeWiped(): boolean {
     const { identity } = this.#options;
     return addedAt(identity.state) === null && identity.instanceId === null && newestOf(this.#lists).generation === 0;
   }
 
   /**
-   * A node that has bootstrapped after losing its data knows none of the members that call it, and would serve forever. This is
-   * the one thing that it believes of another cluster.
+   * Stops a node that lost its data and then founded a new cluster, while its old cluster still calls it as a member.
+   * It knows none of those callers, and would otherwise serve forever. Only this check trusts another cluster's report.
    * @throws DataLostError
    */
   #checkLoss(report: Report): void {
@@ -165,8 +176,9 @@ export class Staying {
   }
 
   /**
-   * Whether the reporter is one of this node's own founders, and remembers another disk of it. Then most of a cluster has begun anew
-   * on empty disks. The survivor is called as a member too, but it is the one that remembers another disk.
+   * Whether the reporter is one of this node's founders, and remembers another incarnation of this node. Then most
+   * nodes have lost their disks and founded a new cluster, and the reporter is a survivor of the old one. Both sides
+   * call each other as members, so only the remembered incarnation shows which side must stop.
    */
   #isFellowFounder({ node, known, incarnation }: Report): boolean {
     const { config, identity } = this.#options;

@@ -1,7 +1,15 @@
-// Opens a node's files, guards their space (../space/), and repairs them with `replaceLostData`. A node that finds damage takes a new incarnation, and
-// starts the affected groups empty, on a storage that leaves their files alone. It then asks its cluster to replace it (joining.ts).
-// Once the cluster has done so, `Identity` moves the files aside, and the groups get new logs and catch up. An outdated directory
-// (../peers/outdated.ts) takes the same path, with all its groups.
+// Opens a node's files, guards their space (../space/), and repairs them with `replaceLostData`.
+//
+// A node that finds damage replaces itself in three steps:
+//
+// 1. It takes a new incarnation in memory, and starts the affected groups empty, on a storage that leaves their files
+//    alone. It does not answer founders, so it cannot help to begin a cluster.
+// 2. Once a majority with data has answered, it stores the incarnation and asks to be replaced (joining.ts). Until
+//    then, a passing fault of most disks does no harm.
+// 3. When a member list names that incarnation, `Identity` moves the files aside, and the groups get new logs and catch
+//    up. The node records its admission last, so a crash repeats this step.
+//
+// An outdated directory (../peers/outdated.ts) takes the same path, with all its groups.
 
 import { pagingOf } from "../../consensus/index.js";
 import { poll, withDeadline, type CallOptions, type Disk, type Runtime } from "../../runtime/index.js";

@@ -1,5 +1,11 @@
-// An instance is one life of a cluster: each restore begins a new one. Its id starts with the revision at which it began, so a
-// client can tell which of two instances is the later one. A cluster that was never restored has the id null.
+// Creates and reads instance ids. Each restore from a backup begins a new instance of a cluster, whose nodes must not
+// mix with those of the old one. A cluster that was never restored has the id null.
+//
+// An id is the floor, which is the revision at which the instance began, followed by random digits. A client moves only
+// to an instance with a higher floor (../client/home.ts).
+//
+// For example, a restore at floor 5000 gets an id like "5000-9f3c…". Clients of the original cluster follow it, because
+// null counts as floor 0. A trial restore gets "-5000-9f3c…", which reads as floor -5000, so no client follows it.
 
 import { randomBytes, type Runtime } from "../../runtime/index.js";
 import { NAMED_RESTORE, type InstanceId } from "../../transport/index.js";

@@ -1,4 +1,13 @@
-// `shards.leave` with `abandon`: checks that a group is lost, chooses the new first revision, and has its shards given to the others.
+// Runs `shards.leave` with `abandon`, which gives the shards of a lost group to the other groups.
+//
+// It checks that the group is down, reads the backup, and chooses the floor: a revision above any that the lost group
+// can have given out. It then stores its flags in the shard map, as the intent record. Finally
+// shards/abandon/abandoner.ts fences the shards, by raising their epochs to the floor, and installs them elsewhere. The
+// fence cannot be undone, so an interrupted command must be repeated.
+//
+// For example, a lost group owns shards 3 and 7. The command fences both, refills shard 3 from the backup, and dies.
+// Shard 7 now has no owner. A repeat that forgets the backup is refused, because the intent record shows that the
+// backup has shard 7. A repeat with the backup refills shard 7, and leaves shard 3 alone.
 
 import { createReadStream } from "node:fs";
 import { tmpdir } from "node:os";
@@ -54,7 +63,8 @@ export class Abandoning {
     const { name, from } = this.#request;
     const { runtime } = this.#access;
     const group = groupsOf(state).get(name) as ShardGroup;
-    // A group that returns after the fence cannot take its shards back, so it must not keep them from getting an owner.
+    // A group that returns after the fence cannot take its shards back. So in that case, skip the check that the group
+    // is down, and finish reassigning its shards.
     const check = async (): Promise<string[]> =>
       isHalfAbandoned(state, name) ? [] : checkLost(this.#access, state, group, this.#call);
     let running = await check();
@@ -81,7 +91,7 @@ export class Abandoning {
     // Neither an ordinary leave nor release 0.3.0 writes a record, so nothing says that a flag was missed.
     if (this.#intent === undefined) return;
     const isRefilled = Object.values(this.#intent.refills).every(({ backupAtMs }) => backupAtMs !== undefined);
-    // A backup that has done its work may have been deleted since.
+    // Accept an unreadable backup if all shards were already refilled from one: the operator may have deleted it.
     const ignoreIfSpent = (error: unknown): undefined => {
       if (isRefilled && (error instanceof BackupFileError || error instanceof InvalidArgumentError)) return undefined;
       throw error;
@@ -200,7 +210,10 @@ export class Abandoning {
     return [...silent, ...(await this.#access.routes.controller().reports(asked, limits))];
   }
 
-  /** Nobody knows how far the lost group had counted, so the floor follows the clock, on the scale that the store's numbers have. */
+  /**
+   * Returns the first revision of the refilled shards. The lost group's last revision is unknown, so the result is
+   * derived from the time of day, as in a restore. It exceeds every known revision and epoch.
+   */
   #floorOf(state: ShardMapState, reports: Reports, saved: SavedCopies | undefined): number {
     const above = this.#above;
     const { runtime } = this.#access;
@@ -254,7 +267,7 @@ async function* fileBytes(file: string, signal: AbortSignal | undefined): AsyncG
   }
 }
 
-/** Adds the way on to an error that has ended the call after the point of no return. */
+/** Adds the advice to repeat the command to an error that has ended the call after the fence. */
 export function withRepeatAdvice(error: unknown, name: string): unknown {
   if (!(error instanceof KvraftError) || error.code === "BUSY") return error;
   error.message += `. Group ${name} is given up, and some of its shards may have no owner until you repeat the command`;

@@ -1,6 +1,10 @@
 // The snapshot that an `openStore` takes when it closes, so that its next start need not replay a long log, and deleted
 // data leaves the disk. A node of a cluster takes none, because a follower that lags would then need that snapshot in
 // place of a few entries.
+//
+// For example, a log would take 400 ms to replay, by the estimates of snapshot-costs.ts. If a snapshot would load in
+// 50 ms, the store takes one. If it would load in 2 s, the store takes none however long the log is, because writing it
+// would take 4 s, and a close waits for at most 3 s.
 
 import { Internal, poll, withDeadline, type CallOptions, type Clock } from "../../runtime/index.js";
 import type { GroupSpace } from "./group-space.js";
@@ -54,7 +58,7 @@ async function snapshotIfWorth(store: ClosingStore, timeoutMs: number, signal: A
   const { files, keeper, shrinker, clock } = store;
   const { failure, kv, raft } = files.group;
   if (kv === null || failure !== null || kv.isRestoring || !files.takesSnapshots) return;
-  // An early snapshot in progress lacks the latest writes and deletes.
+  // Wait for an early snapshot in progress, and then decide again, because it lacks the latest writes and deletes.
   if (files.isCompacting) await files.compactEarly(signal);
   // A state that is still being replayed looks smaller than it is.
   const { appliedIndex, lastIndex } = raft.status();
@@ -66,7 +70,7 @@ async function snapshotIfWorth(store: ClosingStore, timeoutMs: number, signal: A
   const log = { bytes: raft.stateSize(), commands: kv[Internal.newCommands] };
   const freesSpace = shrinker?.isOversized() === true && canWriteWithin(timeoutMs, sizes);
   if (!freesSpace && !isWorthSnapshot(log, sizes, timeoutMs)) return;
-  // This snapshot is optional, so it must not cost the history, which the present files hold.
+  // Skip the snapshot if the disk has no room for the history in it. The present files still hold that history.
   if (!keeper.fitsHistory(sizes.historyBytes)) return;
   kv[Internal.hurrySnapshots]();
   await (freesSpace ? shrinker.shrink(signal) : files.compactEarly(signal));

@@ -1,6 +1,10 @@
 // Keeps a small store small and quick to start. `maxRaftState` alone would let a million small writes pile up in its
 // log. So a key/value group also takes a snapshot once its log costs clearly more than its state and history, in memory
 // or in time to replay. The log must be larger than the snapshot, so this at most doubles the bytes written.
+//
+// For example, a snapshot would load in 50 ms, by the estimates of snapshot-costs.ts. A lone node takes one when its
+// log would need over 600 ms to replay, and a node of a cluster at over 1.2 s. Either takes it sooner if the log's
+// entries use more memory than the state and history, and more than 8 MiB, which is about 44,000 entries.
 
 import { ignoreExpected, Internal, type Clock } from "../../runtime/index.js";
 import type { Group } from "../group/group.js";
@@ -11,15 +15,20 @@ import { loadNsOf, replayNsOf, snapshotBytesOf, type LogSize, type Sizes } from 
 /** The heap that an entry takes beside its data. */
 const ENTRY_BYTES = 190;
 const MIN_MEMORY_BYTES = 8 << 20;
-/** A replay must cost this many loads, so that snapshots take only a small part of a busy node's time. */
+/**
+ * A snapshot is due once replaying the log would take this many times as long as loading the snapshot. The factor is
+ * high, so that snapshots take only a small part of a busy node's time.
+ */
 const REPLAY_FACTOR = 12;
-/** A cluster keeps serving while a node restarts, and every node pays for the snapshots. */
+/**
+ * The factor is higher in a cluster, which keeps serving while a node restarts, and pays for snapshots on every node.
+ */
 const CLUSTER_REPLAY_FACTOR = 24;
 const MIN_REPLAY_NS = 400e6;
-/** Each snapshot on disk takes several syncs, however small it is. */
+/** The minimum time between two snapshots on disk, because each takes several syncs, however small it is. */
 const MIN_INTERVAL_MS = 200;
 const CHECK_AFTER_BYTES = 32 << 10;
-/** A state says little about its size while more than this fraction of the log has not been applied. */
+/** No snapshot is due while this fraction of the log is unapplied, because the state's size is not yet known. */
 const MAX_UNAPPLIED = 1 / 4;
 
 export interface EarlySnapshotOptions {
@@ -47,7 +56,7 @@ export class EarlySnapshots {
     const bytes = this.#options.group.raft.stateSize();
     if (Math.abs(bytes - this.#checkedBytes) < CHECK_AFTER_BYTES) return;
     this.#checkedBytes = bytes;
-    // The engine is in the middle of a step.
+    // Check in a microtask, because the engine is in the middle of a step.
     void Promise.resolve().then(() => this.check());
   };
 
@@ -72,7 +81,7 @@ export class EarlySnapshots {
     const { clock, files, group, signal } = this.#options;
     this.#isTaking = true;
     if (files !== undefined) this.#notBeforeMs = clock.now() + MIN_INTERVAL_MS;
-    // A lone node writes so fast that its log could double during a throttled snapshot.
+    // A lone node drops the throttle: it writes so fast that its log could double during a throttled snapshot.
     group.kv?.[Internal.hurrySnapshots](this.#isAlone);
     try {
       await (files?.compactEarly(signal) ?? group.snapshot());
@@ -99,7 +108,7 @@ export class EarlySnapshots {
     const isLarge = memoryBytes > Math.max(MIN_MEMORY_BYTES, sizes.bytes + sizes.historyBytes);
     if (files === undefined) return isLarge;
     if (files.isSaving || keeper.isTight || !keeper.fitsHistory(sizes.historyBytes)) return false;
-    // Behind so large a snapshot, the files keep entries for followers, which an early one would remove.
+    // Take no early snapshot of a large state. It would remove the entries that the files keep for lagging followers.
     if (snapshotBytes > files.maxResidentBytes) return false;
     const factor = this.#isAlone ? REPLAY_FACTOR : CLUSTER_REPLAY_FACTOR;
     return isLarge || replayNsOf(log, sizes) > Math.max(MIN_REPLAY_NS, factor * loadNsOf(sizes));

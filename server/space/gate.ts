@@ -1,7 +1,13 @@
-// Admission control by disk space. The leader lets a write that adds data into the log only if it and a majority have room for it.
-// Otherwise the write would block their logs, and with them the deletes that could make room. A node that is short of space tells its
-// peers so at every tick, and hands its groups to one that is not. A node of release 0.2.0 ignores that, and counts as having room.
-// Any other node with a disk of a fixed size reports how much room it has, for the shards that may move there. Release 0.3.0 reads that as "ok".
+// Admission control by disk space. The leader lets a write that adds data into the log only if it and a majority have
+// room for it. Otherwise the write would block their logs, and with them the deletes that could make room.
+//
+// A node that is short of space ("freeing" or "full", see keeper.ts) tells its peers so at every tick, and hands its
+// groups to a node that has room. Release 0.2.0 ignores those reports, and counts as having room. Any other node with a
+// disk of a fixed size reports its room in bytes, for the shards that may move there. Release 0.3.0 reads that as "ok".
+//
+// For example, node 1 leads and node 3 is full. Puts go on, because nodes 1 and 2 are a majority. While node 2 is
+// freeing, puts wait, and after 5 s their clients are told to retry. If node 2 becomes full too, puts fail with
+// DISK_FULL. The gate passes deletes throughout.
 
 import { withWish } from "../../consensus/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
@@ -110,7 +116,7 @@ export class SpaceGate {
 
   /** Returns the step that admits the writes of a group. */
   stepFor<C>(name: string, addsNoData: (command: C) => boolean): Step<Write<C>> | undefined {
-    // Users and members must stay changeable, because a change of members is a way out.
+    // Never hold back the system group's writes: an operator may need to replace the member whose disk is full.
     if (name === USERS_GROUP) return undefined;
     return (request, next) => {
       const group = this.#guarded(name);
@@ -128,8 +134,8 @@ export class SpaceGate {
           submit: () => next(request),
           resolve,
         };
-        // A write does not overtake those that wait, or a large one might wait forever.
-        // A part does, because they may be waiting for the end of its claim.
+        // A write does not overtake those that wait, or a large one might wait forever. A part of an arriving shard
+        // does, because those writes may be waiting for that shard's claim on the disk to end.
         if ((!isArrival && this.#waiting.some((each) => each.group === group)) || !this.#decide(write))
           this.#waiting.push(write);
         if (this.#waiting.length > 0) this.keeper.check();
@@ -177,7 +183,8 @@ export class SpaceGate {
       return { why: `the ${whose} full` };
     }
     if (keeper.state !== "ok" || (having("freeing").length > 0 && !isMajority(having("ok")))) return "wait";
-    // The claim soon ends or becomes state, and only then is it certain whether this write fits.
+    // Hold a write that needs space which an arriving shard has claimed. Whether it fits is certain only once the shard
+    // has arrived, or its claim has ended.
     if (heedsClaims && this.#claimedBytes() > 0) {
       const unclaimedBytes = this.roomFor(group.name) - (group.kv?.diskClaims.bytes ?? 0);
       if (this.#admittedBytes + bytes > unclaimedBytes) return "wait";

@@ -2,6 +2,9 @@
 //
 // So a group also takes a snapshot once its files have been several times larger than its state and history for a few seconds. That
 // writes at most a third of what it frees, and cannot repeat by itself. The reserve then follows the files (keeper.ts).
+//
+// For example, the files take 100 MB, and deletes leave 20 MB of state and history. The files are over four times as
+// large, so 5 s later a snapshot writes about 20 MB and frees 80 MB. With 30 MB left, the files would stay.
 
 import { ignoreExpected, poll, type Clock } from "../../runtime/index.js";
 import type { Group } from "../group/group.js";
@@ -31,7 +34,7 @@ export class Shrinker {
   readonly #clock: Clock;
   /** Set while the files are oversized: when they are due, and where the log ended when that began. */
   #oversized: { dueAtMs: number; waitMs: number; readonly lastIndex: number } | undefined;
-  /** The bytes of the last snapshot that `liveBytesOf` has not explained, such as the results that sessions hold. */
+  /** By how much the last snapshot exceeded `liveBytesOf`, which omits, for example, the results that sessions hold. */
   #uncountedBytes = 0;
 
   /** Without `files`, the group keeps its snapshot and log in memory. */
@@ -82,7 +85,8 @@ export class Shrinker {
     const { lastIncludedIndex } = raft.status();
     const liveBytes = liveBytesOf(group);
     const hasAdvanced = (): boolean => service.lastApplied > lastIncludedIndex;
-    // Only a later index can replace a snapshot, but the history may have been released after the last entry.
+    // A new snapshot needs a higher index than the last one, so log a no-op if nothing was applied since. That happens
+    // if the files became oversized only because the history was released.
     if (!hasAdvanced()) {
       // The call may hang without a leader, so only its effect is awaited, unless it fails unexpectedly.
       const advanced = poll(this.#clock, { ...NOOP_WAIT, signal }, hasAdvanced);

@@ -4,6 +4,10 @@
 // the later requests early, so that their replies are there when each becomes the head. The leader keeps their order
 // (server/sequencer.ts). If the head's early copy fails, the batcher retries it as an ordinary request, and the later
 // ones are sent again once it has ended.
+//
+// A leader offers pipelining when it opens a session. If a leader of release 0.5.0 has opened the session, or has
+// rejected a pipelined request in it, the session waits for each reply. That lasts until the client opens a new
+// session, which it does after ten seconds without a write.
 
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { MAX_COMMANDS, MAX_PIPELINED_COMMANDS } from "../entries.js";

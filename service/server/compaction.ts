@@ -3,6 +3,10 @@
 // It also bounds the log. A snapshot of a large state takes long, and the log grows meanwhile. So that growth is tied to the
 // snapshot's progress: if the log gains too much, the snapshot first drops its throttle, and then new entries wait. They wait for
 // the next chunks only, not for the end of the snapshot, so writers slow down but do not stall.
+//
+// For example, with `growsWithState`, `maxRaftState` is 64 MiB and the last snapshot took 200 MiB. The next one begins
+// when the log has grown by 200 MiB. When it has written 40 MiB, it runs unthrottled if the log has gained over 10 MiB
+// meanwhile. New entries wait if the gain is over 52 MiB, which is half of 64 + 40.
 
 import type { ReplicatedLog } from "../../consensus/index.js";
 import { Internal, type Runtime } from "../../runtime/index.js";
@@ -82,7 +86,8 @@ export class Compaction {
     const { maxRaftState, growsWithState } = this.#options;
     if (!growsWithState || maxRaftState <= 0) return false;
     if (this.#saving !== null && this.#gain() > MAX_GAIN * (maxRaftState + this.#writtenBytes)) return true;
-    // No snapshot can compact entries that are not applied yet. A rebuild applies nothing until the group has committed more.
+    // A log that is far too large also holds back new entries until the committed ones are applied, because no snapshot
+    // can compact them before. A rebuild is exempt: it applies nothing until the group has committed more.
     const usualBytes = 2 * this.#targetBytes + maxRaftState;
     if (this.#log.stateSize() <= usualBytes || this.#server[Internal.isRebuilding]) return false;
     const { appliedIndex, commitIndex } = this.#log.status();

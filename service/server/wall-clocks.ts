@@ -1,8 +1,12 @@
 // The wall-clock time, as far as a majority of a group's voters confirms it.
 //
-// A poll gives two bounds. A majority's clocks show at least the lower one, and a majority's at most the upper one. Every majority
-// has a clock that is right unless most are wrong, so the true time lies between the bounds. The time from an upper bound to a later
-// lower bound has therefore certainly passed. Between polls, the bounds advance with this server's two clocks.
+// A poll gives two bounds. A majority's clocks show at least the lower one, and a majority's clocks show at most the
+// upper one. If most clocks are right, every majority includes a right one, so the true time lies between the bounds.
+// The time from an upper bound to a later lower bound has therefore certainly passed. Between polls, the bounds advance
+// with this server's monotonic and wall clocks: the lower bound with the slower, and the upper with the faster.
+//
+// For example, three voters answer 12:00, 12:00 and 13:00. Both bounds are 12:00, so the wrong clock has no effect. If
+// one of the right voters is down, the bounds are 12:00 and 13:00. A key may then expire late, but not early.
 
 import { isCount, timeOfDay, type Runtime, type TimerHandle } from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
@@ -37,9 +41,12 @@ interface Bounds {
 const ROUND_MS = 200;
 /** Clocks agree if they differ by at most this. */
 const TOLERANCE_MS = 100;
-/** A smaller step is no jump, because a wall clock that stands still loses the duration of every poll. */
+/**
+ * The wall clock has jumped if it has moved more than this against the monotonic clock. A lower threshold would make a
+ * wall clock that stands still seem to jump during every poll.
+ */
 const JUMP_MS = 1000;
-/** Bounds that are in use are refreshed in the background at the first age, and are not trusted beyond the second. */
+/** Bounds that are in use are refreshed in the background after `REFRESH_MS`, and expire after `MAX_AGE_MS`. */
 const REFRESH_MS = 1000;
 const MAX_AGE_MS = 60_000;
 
@@ -65,7 +72,7 @@ export class WallClocks {
     return bounds?.term === this.#options.leadingTerm() && Math.max(...this.#spansSince(bounds.ended)) < MAX_AGE_MS;
   }
 
-  /** Returns a time that has certainly been reached, or 0. Call `poll` first. */
+  /** Returns a lower bound of the present time, or 0 if there is none. Call `poll` first. */
   earliestMs(): number {
     const bounds = this.#bounds;
     if (bounds === undefined || bounds.earliestMs === 0) return 0;
@@ -89,7 +96,7 @@ export class WallClocks {
     if (!this.isFresh || monotonicMs > REFRESH_MS || Math.abs(wallMs - monotonicMs) > TOLERANCE_MS) void this.poll();
   }
 
-  /** Returns a time that has certainly not been passed, or 0. It calls `refresh`. */
+  /** Returns an upper bound of the present time, or 0 if there is none. It calls `refresh`. */
   latestMs(): number {
     this.refresh();
     const bounds = this.#bounds;

@@ -4,6 +4,10 @@
 // hands leadership on, and its successor applies it before it answers anything. That entry may be lost, and the replica may have
 // led only earlier, so it also asks the leader until one has confirmed the recall.
 // Below cluster version 4 there is no such entry, and the replica can end only the watches that it holds.
+//
+// A watch that resumes from a recalled revision gets COMPACTED, and each page of a list names the last recall. The
+// entry has the diverged replica's revisions too, because they may be ahead. In an idle store a later watch resumes
+// from the same revision, so its client remembers which recall it has seen.
 
 import { callPeer } from "../../labrpc/internal.js";
 import { InvalidArgumentError, isCount, poll, type Clock } from "../../runtime/index.js";

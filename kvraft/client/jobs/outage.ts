@@ -3,6 +3,10 @@
 // Overdue periods can mean an outage, a clock that is ahead, or a job that was created by a clock that was behind. Only
 // other processes can tell these apart, so the holder of the job's lock polls their clocks for a while. It counts its
 // polls in an expiring key, from which the next holder continues. Otherwise short-lived workers would never run the job.
+//
+// For example, a lone process starts a job that runs every minute. If the next period is ten minutes overdue, the
+// process first polls 3 times, which takes about 6 s. If it is two hours overdue, the process polls 10 times. If it
+// exits during the fourth of those polls, the next holder does the other 6.
 
 import { isCount } from "../../../runtime/index.js";
 import { TOLERANCE_MS, type JobClock } from "./clock.js";
@@ -43,13 +47,14 @@ export class OutageWait {
       return false;
     }
     const beganAt = runtime.clock.now();
-    // The poll counts from its start, because this process may not live to its end.
+    // Store the count before the poll, because this process may exit before the poll ends.
     const count = JSON.stringify({ polls: ++this.#polls, timeMs: Math.round(this.#clock.now()) });
     await clerk.put(this.#key, count, { ttlMs: COUNT_TTL_MS, signal }).catch(ignoreStoreFull);
     await runtime.clock.sleep(POLL_INTERVAL_MS, signal);
     this.#poll.reset();
     await this.#poll.update(nextMs - periodMs, signal);
-    // On a slow disk a poll takes many intervals, and the other processes have had all of them to appear.
+    // On a slow disk one poll takes many intervals. Count each as a poll, because other processes had that time to
+    // appear.
     this.#polls += Math.max(0, Math.floor((runtime.clock.now() - beganAt) / POLL_INTERVAL_MS) - 1);
     return true;
   }
