@@ -37,6 +37,7 @@ test("a suggested command gets the flags that lead to the cluster, and no others
   );
   for (const other of [
     'see "kvraft shards" at its map',
+    'run "kvraft verify" on that group',
     "use `kvraft backup F --from-dir D`",
     'may not write "kvraft status"',
   ]) {

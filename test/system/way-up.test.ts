@@ -2,7 +2,7 @@
 // A store grows into a cluster, and returns.
 
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { dirname, join, resolve } from "node:path";
 
 import { expect, test } from "vitest";
 
@@ -102,6 +102,24 @@ test("kvraft cluster starts no empty nodes beside a store, and copies none that 
   expect(await prepare(dataDir, 1)).toMatchObject([{ nodes: [{ id: 1 }] }]);
   await using _ = await openStore({ dataDir, shared: true });
   expect(await refusalOf(scratch(), "--from", dataDir)).toContain("DIRECTORY_LOCKED");
+});
+
+test("the commands in a refusal keep the user's ports, and serve the store's keys", async () => {
+  needs("shell");
+  const refusal = await refusalOf(await closedStore(), "--size", "2", "--etcd-port", "0", "--engine", "paxos");
+  const commands = Array.from(refusal.matchAll(/run "kvraft (.*?)"/g), ([, command]) => command);
+  expect(commands).toEqual([
+    expect.stringMatching(/--size 2 --port 0 --etcd-port 0 --engine paxos$/),
+    expect.stringMatching(/--size 1 --port 0 --etcd-port 0$/),
+  ]);
+  for (const command of commands) {
+    const cwd = scratch();
+    const program = new Program(command.split(" "), { cwd });
+    await program.event(({ event }) => event === "ready");
+    const config = resolve(cwd, /--data-dir (\S+)/.exec(command)[1], "cluster.json");
+    expect(await kvraft(["get", "k", "--config", config, ...PATIENTLY])).toMatchObject({ out: "kept\n" });
+    await program.kill("SIGINT");
+  }
 });
 
 test("kvraft cluster --from says how to copy a sharded store", async () => {

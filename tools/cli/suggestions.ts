@@ -6,7 +6,7 @@ import type { Texts } from "./command.js";
 
 /** Matches a quoted command that calls a cluster, after a word that introduces it. One that is meant for another cluster is not. */
 const SUGGESTION =
-  /(?<=^|(?:\b(?:run|see|use|check|and)|[;.:]) )(["`])(kvraft (?:status|member|shards|user|backup|usage)\b[^"`\n]*)\1(?! at )/gm;
+  /(?<=^|(?:\b(?:run|see|use|check|and|or|with|repeat|once|until)|[;.:]) )(["`])(kvraft (?:status|member|shards|user|backup|usage|verify)\b[^"`\n]*)\1(?! (?:at|on) )/gm;
 
 /** Returns the flags among `texts` that belong to `settings`, as words of a command line. */
 export function flagsGiven(settings: Settings, texts: Texts): string[] {

@@ -11,6 +11,7 @@ import { Exit, type Outside } from "../outside.js";
 import { onHangUpInTerminal, onStop } from "../signals.js";
 import { visible } from "../visible.js";
 import { ClusterSupervisor, type Report } from "./cluster-supervisor.js";
+import { DEFAULT_PORT } from "./found-data.js";
 import { HOST, HTTP_OFFSET, prepareDirectory, SECRET_FILE } from "./plan.js";
 import type { ClusterFlags, Plan, Planned } from "./plan.js";
 import { Rescue } from "./rescue.js";
@@ -41,7 +42,7 @@ const clusterFlags = {
   ),
   port: setting(
     integer(0, 65_000 - HTTP_OFFSET),
-    7001,
+    DEFAULT_PORT,
     "<port>",
     "first of the nodes' consecutive ports; 0 picks free ones",
   ),

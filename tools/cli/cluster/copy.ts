@@ -54,12 +54,13 @@ export async function copyStore(
   return { addresses: nodes, keys: report.stores.reduce((sum, { keys }) => sum + keys, 0) };
 }
 
-async function checkUnused(source: string, { dataDir, size }: ClusterFlags): Promise<void> {
+async function checkUnused(source: string, flags: ClusterFlags): Promise<void> {
+  const { dataDir } = flags;
   const found = [...(await findNodes(dataDir)), ...(await findNodes(join(dataDir, "g1")))];
   // `restore` replaces the remains of an interrupted copy, and nothing else.
   const hasData = found.length > 0 && !found.some(isUnfinished);
   if (!hasData && !existsSync(join(dataDir, CLUSTER_FILE))) return;
-  const advice = `leave out --from to resume it, or run "${copyCommand(source, size)}"`;
+  const advice = `leave out --from to resume it, or run "${copyCommand(source, flags)}"`;
   throw new ConfigError(
     "dataDir",
     `${dataDir} already holds a cluster or a store, which --from never overwrites; ${advice}`,

@@ -17,9 +17,20 @@ export interface FoundNode {
   readonly identity: StoredContent | null;
 }
 
+export const DEFAULT_PORT = 7001;
+
+/** The flags of `kvraft cluster` that a suggested command keeps, unless they are the mistake. */
+interface KeptFlags {
+  readonly dataDir: string;
+  readonly size: number;
+  readonly port: number;
+  readonly etcdPort: number | undefined;
+  readonly engine: EngineName | undefined;
+}
+
 /** The cluster that the command has been asked to run. */
 export interface Request {
-  readonly dataDir: string;
+  readonly flags: KeptFlags;
   readonly ids: readonly number[];
   readonly engine: EngineName;
   /** Whether the directory has no configuration files yet. */
@@ -52,16 +63,25 @@ export function membersOf({ identity }: Pick<FoundNode, "identity">): readonly n
   return identity?.firstGroups === undefined && identity?.joinedAt === undefined ? identity?.nodes : undefined;
 }
 
+function wordsOf({ dataDir, size, port, etcdPort, engine }: KeptFlags): string[] {
+  const words = ["--data-dir", dataDir, "--size", String(size)];
+  if (port !== DEFAULT_PORT) words.push("--port", String(port));
+  if (etcdPort !== undefined) words.push("--etcd-port", String(etcdPort));
+  if (engine !== undefined) words.push("--engine", engine);
+  return words;
+}
+
 /** Returns the command that starts a cluster with a copy of `source`, in a directory that does not exist yet. */
-export function copyCommand(source: string, size: number): string {
+export function copyCommand(source: string, flags: KeptFlags): string {
   let target = DEFAULT_DATA_DIR;
   for (let i = 2; existsSync(target); i++) target = `${DEFAULT_DATA_DIR}-${i}`;
-  return shell`kvraft cluster --from ${source} --data-dir ${target} --size ${String(size)}`;
+  return shell`kvraft cluster --from ${source} ${wordsOf({ ...flags, dataDir: target })}`;
 }
 
 /** @throws ConfigError with a command that works, if the data belong to another cluster than the requested one. */
 export function checkFit(found: readonly FoundNode[], request: Request): void {
-  const { dataDir, ids, engine, isNew } = request;
+  const { flags, ids, engine, isNew } = request;
+  const { dataDir } = flags;
   const requested = found.filter(({ id }) => ids.includes(id));
   if (requested.some(isUnfinished)) {
     const advice = 'repeat the "kvraft cluster --from PATH" or "kvraft restore FILE" that began it';
@@ -77,21 +97,21 @@ export function checkFit(found: readonly FoundNode[], request: Request): void {
   }
   const written = engineOfData(requested) ?? engine;
   if (isNew && written !== engine) {
-    const command = shell`kvraft cluster --data-dir ${dataDir} --size ${String(ids.length)} --engine ${written}`;
+    const command = shell`kvraft cluster ${wordsOf({ ...flags, engine: written })}`;
     throw new ConfigError("engine", `${dataDir} holds data of the engine ${written}, not ${engine}; run "${command}"`);
   }
 }
 
-function misfit(node: FoundNode, found: readonly FoundNode[], { dataDir, ids, isNew }: Request): ConfigError {
+function misfit(node: FoundNode, found: readonly FoundNode[], { flags, ids, isNew }: Request): ConfigError {
   const members = membersOf(node);
   const present = found.map(({ id }) => id).join(", ");
   const owner = members?.length === 1 ? "a store of one node" : `a cluster of ${members?.length ?? "other"} nodes`;
   const sentences = [
     `${node.path} belongs to ${owner}, and there are files of node ${present}, so ${ids.length} nodes cannot start there`,
-    `To start a cluster with a copy of that node's data, run "${copyCommand(node.path, ids.length)}"`,
+    `To start a cluster with a copy of that node's data, run "${copyCommand(node.path, flags)}"`,
   ];
   if (isNew && members?.join(", ") === present && members.every((id, i) => id === i + 1)) {
-    const command = shell`kvraft cluster --data-dir ${dataDir} --size ${String(members.length)}`;
+    const command = shell`kvraft cluster ${wordsOf({ ...flags, size: members.length, engine: undefined })}`;
     sentences.push(`To serve the data in place, run "${command}"`);
   }
   return new ConfigError("dataDir", sentences.join(". "));

@@ -16,7 +16,7 @@ import { CLUSTER_FILE } from "../../../server/config/find-cluster.js";
 import { DEFAULT_ENGINE } from "../../../server/config/settings.js";
 import type { EngineName, LogLevel, NodeAddress, NodeConfig } from "../../../server/config/settings.js";
 import { readConfigFile } from "../../../server/config/sources.js";
-import { hideClusterFromGit, nodeDisk } from "../../../storage/index.js";
+import { diagnosisOf, hideClusterFromGit, nodeDisk } from "../../../storage/index.js";
 import { holdsOnly, keepSecret, writePrivately } from "../private-files.js";
 import { checkFit, engineOfData, findNodes } from "./found-data.js";
 import { addressesIn, readRoster, ROSTER_FILE, type Roster } from "./roster.js";
@@ -78,7 +78,7 @@ export async function prepareDirectory(flags: ClusterFlags): Promise<readonly Pl
     const plan = isNew ? makePlan({ ...flags, engine }, group, i) : readPlan(flags, group);
     // With a roster, an empty node waits to be added, and begins no cluster.
     if (plan.roster === null)
-      checkFit(found, { dataDir, ids: plan.nodes.map(({ id }) => id), engine: plan.engine, isNew });
+      checkFit(found, { flags, ids: plan.nodes.map(({ id }) => id), engine: plan.engine, isNew });
     wanted.push(plan);
   }
   const nodes = await probe(wanted.flatMap((plan) => withEtcdPorts(plan.nodes, etcdPort)));
@@ -124,7 +124,8 @@ async function makeDirectories(dataDir: string, groups: readonly (string | undef
     keepSecret(join(dataDir, SECRET_FILE));
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
-    throw new ConfigError("dataDir", `--data-dir: ${dataDir} cannot be created (${code}); choose another one`);
+    const remedy = diagnosisOf(error) ?? "choose another one";
+    throw new ConfigError("dataDir", `--data-dir: ${dataDir} cannot be created (${code}); ${remedy}`);
   }
 }
 
