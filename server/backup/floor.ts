@@ -6,7 +6,7 @@ import { supports } from "../../service/internal.js";
 /** This leaves 10^15 revisions before numbers stop being exact. */
 export const MAX_FLOOR = 8e15;
 /** Lua's JSON library writes 14 significant digits, so its etcd clients cannot name a higher revision. */
-const SMALL_LIMIT = 1e14;
+export const SMALL_LIMIT = 1e14;
 /** The small scale reaches its limit in 2038. */
 const SMALL_SCALE = { sinceMs: Date.UTC(2026, 0, 1), revisionsPerMs: 250 };
 /** The scale of release 0.2.0, which counts from 1970. */

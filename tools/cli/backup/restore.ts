@@ -4,7 +4,7 @@ import { addAbortSignal, Readable } from "node:stream";
 import type { Command } from "commander";
 
 import { boolean, integer, nonEmpty, setting } from "../../../runtime/index.js";
-import { revisionOfClock } from "../../../server/backup/floor.js";
+import { revisionOfClock, SMALL_LIMIT } from "../../../server/backup/floor.js";
 import { restore, type RestoredCluster, type RestoreReport } from "../../../server/backup/restore.js";
 import { ConfigError } from "../../../server/config/error.js";
 import { nodeSettings } from "../../../server/config/settings.js";
@@ -222,7 +222,8 @@ function describeRevisions({ etcd, revision, revisionWarning, isTrial }: Restore
   const lines = [`revisions, versions and fencing tokens continue above ${revision}; store them in 64-bit columns`];
   if (revision > revisionOfClock(Date.now(), revision))
     lines.push("that is ahead of the clock, so a later restore needs --above with a number above all that follow");
-  else if (!isTrial && etcd === undefined) lines.push(revisionWarning);
+  // Small revisions are wrong only after a restore with large ones, which has given this warning.
+  else if (!isTrial && etcd === undefined && revision >= SMALL_LIMIT) lines.push(revisionWarning);
   if (etcd !== undefined)
     lines.push(
       "watches end as compacted, and clients list again; if etcd's writers had stopped, --keep-revisions avoids that",
