@@ -60,6 +60,14 @@ test("etcdctl", async () => {
   expect(await withEtcdctl(blocks("etcdctl", "bash")[1] as string)).toBe(blocks("etcdctl", "text")[0]);
 });
 
+test("the comparison of the nodes' keys", async () => {
+  const { header } = JSON.parse(await withEtcdctl("etcdctl put compared 1 -w json"));
+  const command = /`(etcdctl endpoint hashkv .*?)`/.exec(page)[1].replace("REVISION", header.revision);
+  const lines = (await eventually("all nodes have the revision", () => withEtcdctl(command))).trim().split("\n");
+  const hashes = lines.map((line) => line.split(", ")[1]);
+  expect(hashes).toEqual([expect.stringMatching(/^\d+$/), hashes[0], hashes[0]]);
+});
+
 test("Python", async () => {
   writeFileSync(join(cwd, "example.py"), blocks("Python", "python")[0]);
   expect(await run(python, ["example.py"], { cwd })).toBe(blocks("Python", "text")[0]);
