@@ -109,6 +109,15 @@ test(
 );
 
 test(
+  "a clock that is behind asks for above, with which the restore begins above that number",
+  inWorld(async ({ runtime, disk }) => {
+    const backup = await backupOf(WRITES, "kv", EPOCH_MS + 3_600_000);
+    await expect(restore(backup, { ...TWO, runtime, disk })).rejects.toThrow("set above (--above)");
+    expect((await restore(backup, { ...TWO, runtime, disk, above: 5e15 })).revision).toBeGreaterThan(5e15);
+  }),
+);
+
+test(
   "a directory with data is refused, and left as it is",
   inWorld(async ({ runtime, disk }) => {
     await restore(await backupOf(), { dataDir: "/data", nodes: "2=b:7001", runtime, disk });

@@ -10,7 +10,7 @@ import { expect, test } from "vitest";
 import { backupFromDirectory, inspectBackup, openStore, restore } from "../../../server/index.js";
 import { fileOf, message, Model } from "../../etcd/snapshot/files.js";
 import { kvraft } from "../../harness/process/command-line.js";
-import { scratch } from "../../harness/process/nodes.js";
+import { scratch, TestNodes } from "../../harness/process/nodes.js";
 
 const small = (): Model =>
   new Model()
@@ -142,4 +142,39 @@ test("the commands read a file or a pipe, and say what does not carry over", asy
     "  kvraft user remove default",
   ]);
   expect(readdirSync(at("new/node-3")).sort()).toEqual(["main", "node.json", "users"]);
+});
+
+test("the printed commands give etcd's users their rights, and no others", async () => {
+  const model = small()
+    .add("auth", "authEnabled", Uint8Array.of(1))
+    .add("authRoles", "app", message("app", [message(2, "app/", "app0")]))
+    .add("authRoles", "viewer", message("viewer", [message(0, "\0", "\0")]));
+  for (const [name, roles] of Object.entries({ audit: ["viewer"], idle: [], web: ["app"] }))
+    model.add("authUsers", name, message(name, "bcrypt", roles));
+  const flags = ["--nodes", "1=127.0.0.1:7001", "--data-dir", scratch()];
+  const { out } = await kvraft(["restore", "-", ...flags], {}, { input: fileOf(model) });
+
+  const secret = "the secret of the new cluster";
+  const nodes = await TestNodes.start(1, { secret });
+  const environment = { KVRAFT_NODES: `127.0.0.1:${nodes.addresses[0].port}`, KVRAFT_SECRET: secret };
+  const run = (words: string[]) => kvraft([...words, "--timeout", "60s"], environment);
+  for (const [, command] of out.matchAll(/^ {2}kvraft (user .*)/gm))
+    expect(await run(command.replace(/['"]/g, "").split(" "))).toMatchObject({ code: 0 });
+  expect(JSON.parse((await run(["user", "list", "--json"])).out)).toMatchObject([
+    { name: "audit", role: "client", read: [""], write: [] },
+    { name: "idle", role: "client", read: [], write: [] },
+    { name: "web", role: "client", read: ["app/"], write: ["app/"] },
+  ]);
+});
+
+test("a restore without keepRevisions, as its warning advises, repeats no revision", async () => {
+  const kept = await restore([fileOf(small())], { dataDir: scratch(), keepRevisions: true });
+  expect(kept.revisionWarning).toContain("repeat it without keepRevisions");
+  const dataDir = scratch();
+  await restore([fileOf(small())], { dataDir });
+  await using store = await openStore({ dataDir });
+  expect(await store.entry("a")).toMatchObject({
+    value: "2",
+    version: expect.toSatisfy((revision) => revision > 1e9),
+  });
 });

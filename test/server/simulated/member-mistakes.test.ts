@@ -52,6 +52,17 @@ test("a learner takes the place of a dead voter", () =>
     expect((await members.list()).members).toMatchObject([1, 2, 4].map((id) => ({ id, role: "voter" })));
   }));
 
+test("adding a member that has lost its disk is refused, and the advised replacement gives it the data", () =>
+  story(async (cluster, client) => {
+    cluster.crash(3);
+    const node = await cluster.join(3, { dataDir: "/new" });
+    await expect(client.members.add(cluster.addressOf(3))).rejects.toThrow('run "kvraft member replace 3"');
+    await client.members.replace(3);
+    expect((await client.members.list()).members).toMatchObject([1, 2, 3].map((id) => ({ id, role: "voter" })));
+    cluster.crash(1);
+    expect(await node.clerk.get("k")).toBe("a");
+  }));
+
 test("a change without a majority names the way out", () =>
   story(async (cluster, { members }) => {
     for (const id of [2, 3]) cluster.crash(id);

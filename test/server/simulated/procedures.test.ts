@@ -73,6 +73,25 @@ describe("an interrupted abandon", () => {
   );
 
   test(
+    "says how a restore makes up for a flag that came too late",
+    lossStory(async (nodes, client) => {
+      const backup = await collect(client.backup());
+      await nodes.stop(WEST);
+      await interruptAfterOneShard(client);
+      await expect(abandon(client, { from: [backup] })).rejects.toThrow("restore the backup with --trial, and copy");
+      await (await nodes.restore(backup, { map: [4], east: [5], west: [6] }, { trial: true })).startAll();
+      await client.clerk.put(keyIn(0), await nodes.connect([4]).clerk.get(keyIn(0)));
+
+      const above = 2e14;
+      await expect(abandon(client, { above })).rejects.toThrow("back the store up and restore it with --above");
+      await (await nodes.restore(await collect(client.backup()), { map: [7], east: [8] }, { above })).startAll();
+      const restored = nodes.connect([7]);
+      expect(await valuesOf(restored)).toEqual(["old", "old", "old", "old"]);
+      expect((await restored.clerk.entry(keyIn(0))).version).toBeGreaterThan(above);
+    }),
+  );
+
+  test(
     "can be finished and repeated if 0.3.0, which records nothing, has begun or finished it",
     lossStory(async (nodes, client) => {
       const flags = { from: [await collect(client.backup())], above: 2e14 };
