@@ -23,7 +23,7 @@ export class StoreFullError extends KvraftError {
     const origin =
       what === "keys"
         ? "maxKeys"
-        : 'maxStateBytes if that is set, or else the heap or memory of the node that "kvraft status" names';
+        : "maxStateBytes if that is set, or else the heap or memory of the store's process (a cluster's status names the node)";
     super("STORE_FULL", `${call}: ${found}; delete unused keys, or raise the limit: ${origin}`);
   }
 }

@@ -83,7 +83,8 @@ export class SessionExpiredError extends KvraftError {
   override maybeApplied = true;
 
   constructor() {
-    const what = "read to find out whether this write was applied, and raise maxSessions if more clients write at once";
+    const what =
+      "read to find out whether this write was applied, and in a cluster raise maxSessions if more clients write at once";
     super("SESSION_EXPIRED", `this client's session has expired: ${what}`);
   }
 }

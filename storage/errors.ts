@@ -94,8 +94,13 @@ export class FormatTooNewError extends KvraftError {
 }
 
 export const NO_INODES = "the file system has no free inodes (df -i); remove files from it, however small";
-const READ_ONLY =
-  "the file system is read-only; mount it for writing, or repair it if an error has caused that (dmesg)";
+
+/** The remedy for each error code that forbids all writing. */
+const PROHIBITIONS: Readonly<Record<string, string>> = {
+  EROFS: "the file system is read-only; mount it for writing, or repair it if an error has caused that (dmesg)",
+  ERR_ACCESS_DENIED:
+    "Node's permission model forbids fsync in every directory; connect to a node in another process, or run without --permission",
+};
 
 const diagnoses = new WeakMap<object, string>();
 
@@ -105,7 +110,8 @@ export function noteDiagnosis(error: Error, diagnosis: string): void {
 
 /** Returns the cause of a file system error and its remedy, if they are known; see diagnosis.ts. */
 export function diagnosisOf(error: unknown): string | undefined {
-  return (error as NodeJS.ErrnoException | undefined)?.code === "EROFS" ? READ_ONLY : diagnoses.get(error as object);
+  const code = (error as NodeJS.ErrnoException | undefined)?.code ?? "";
+  return diagnoses.get(error as object) ?? PROHIBITIONS[code] ?? SHORTAGES[code];
 }
 
 /** The remedy for each error code of resource exhaustion. With these codes the operation was refused and no data was harmed. */
@@ -127,7 +133,7 @@ export class DiskFullError extends KvraftError {
 
   constructor(directory: string, cause: unknown, outlook = "writing then resumes automatically") {
     const { code = "" } = cause as NodeJS.ErrnoException;
-    super("DISK_FULL", `cannot write to ${directory} (${code}): ${diagnosisOf(cause) ?? SHORTAGES[code]}; ${outlook}`, {
+    super("DISK_FULL", `cannot write to ${directory} (${code}): ${diagnosisOf(cause)}; ${outlook}`, {
       cause,
     });
   }

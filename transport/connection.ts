@@ -178,7 +178,7 @@ export class Connection implements DialOwner {
   #tooLarge(call: SentRequest): EncodeError {
     return new EncodeError(
       `args take ${call.payload.length} bytes; with the rest of the frame ${this.#maxRequestBytes} are allowed; ` +
-        "send less at a time, or raise maxFrameBytes, and maxClientFrameBytes for clients, on both sides",
+        "send less at a time, or raise limits.maxFrameBytes, and limits.maxClientFrameBytes for clients, on both sides",
     );
   }
 

@@ -137,7 +137,8 @@ export function refusalOf(
   if (!isLocal && isStatusLocal) {
     return `other machines get only ${PROBE_PATHS.join(", ")}; for the rest, forward a port to 127.0.0.1:${port}`;
   }
-  return isUnknownHost(host, names) ? `unknown host name; use this node's IP address, with port ${port}` : null;
+  if (!isUnknownHost(host, names)) return null;
+  return `unknown host name; use this node's IP address, with port ${port}, or let your proxy send "Host: localhost"`;
 }
 
 /**

@@ -336,7 +336,8 @@ export class SpaceKeeper {
     const figures = { dir, reserveBytes: reserve.bytes, snapshotBytes: this.#neededBytes() };
     if (state === "freeing") logger.warn(figures, "disk space is short; replacing the logs with snapshots");
     if (state === "full") {
-      const remedy = 'delete keys, enlarge the disk, or remove other files, such as those that "kvraft status" names';
+      const remedy =
+        'delete keys, enlarge the disk, or remove files of other programs; in a cluster, see "kvraft status"';
       logger.error(figures, `the disk is full, and has no room for more data; ${remedy}`);
     }
     if (before === "full") logger.info(figures, "the disk has room for more data again");

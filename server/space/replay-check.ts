@@ -24,7 +24,7 @@ export class ReplayCheck {
       hooks.onDamagedCopy = undefined;
       if (kv.lastApplied >= this.#endIndex) return;
       this.#hasWarned = true;
-      const ending = `If nothing is missing, "kvraft snapshot --group ${name}" ends this warning, and the way back`;
+      const ending = `If nothing is missing, "kvraft snapshot --group ${name}" ends this warning, and the way back; a store of openStore must run as a server for that`;
       warn(replayWarning(key, ending));
     };
   }

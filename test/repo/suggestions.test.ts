@@ -1,4 +1,4 @@
-// Walks the product's source for the commands and flags that its messages suggest, and gives them to the command line's parser.
+// Walks the product's source for the commands, flags, options and pages that its messages name, and checks that they exist.
 
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
@@ -6,17 +6,20 @@ import { join } from "node:path";
 import { Command } from "commander";
 import { expect, test } from "vitest";
 
+import { defaultReplicaConfig } from "../../consensus/core/config.js";
 import { addCommands } from "../../tools/cli/index.js";
 import { processOutside } from "../../tools/cli/outside.js";
-import { readText, ROOT } from "../harness/documents.js";
+import { withFlags } from "../../tools/cli/suggestions.js";
+import { anchorsOf, readText, ROOT } from "../harness/documents.js";
 import { kvraft } from "../harness/process/command-line.js";
 
 const FOLDERS =
-  "consensus etcd kvraft raft runtime server service shards storage transport tools/cli tools/dashboard tools/demo tools/labs/student";
-const sources = FOLDERS.split(" ").flatMap((folder) => {
+  "adapters consensus etcd kvraft raft runtime server service shards storage transport tools/cli tools/dashboard tools/demo tools/labs/student";
+const filesIn = (folder: string, ending: string): string[] => {
   const names = readdirSync(join(ROOT, folder), { recursive: true, encoding: "utf8" });
-  return names.flatMap((name) => (name.endsWith(".ts") ? `${folder}/${name}` : []));
-});
+  return names.flatMap((name) => (name.endsWith(ending) ? `${folder}/${name}` : []));
+};
+const sources = FOLDERS.split(" ").flatMap((folder) => filesIn(folder, ".ts"));
 /** The lines of code, with literals that span two lines joined. */
 const lines = [...sources, "deploy/prometheus/alerts.yml"].flatMap((file) =>
   readText(file)
@@ -109,7 +112,7 @@ test("every flag that a message names exists", () => {
   ]);
   // The demo has a parser of its own, and these lines are about other programs.
   const isForeign =
-    /^tools\/demo\/|--this|"git"|\bgit\(|completion\.ts|tarball\.ts|student\/process\.ts|npm |etcdctl|backup\.sh|max-old-space-size|setFlagsFromString|var\(--/;
+    /^tools\/demo\/|--this|"git"|\bgit\(|completion\.ts|tarball\.ts|student\/process\.ts|npm |etcdctl|backup\.sh|--permission|max-old-space-size|setFlagsFromString|var\(--/;
   const unknown = lines.flatMap(({ file, text }) => {
     const flags = isForeign.test(`${file} ${text}`)
       ? []
@@ -118,6 +121,53 @@ test("every flag that a message names exists", () => {
     return flags.filter((flag) => !known.has(flag) && /["'`]/.test(text)).map((flag) => `${file}: ${flag}`);
   });
   expect(unknown).toEqual([]);
+});
+
+/** The literals that are prose, without their computed parts. */
+const messages = lines.flatMap(({ file, text }) => {
+  const literals = text.replace(/\$\{(?:[^{}]|\{[^{}]*\})*\}/g, "$").match(/(["'`])(?:\\.|(?!\1)[^\\])*\1/g) ?? [];
+  return literals.filter((each) => /[a-z] [a-z]+ [a-z]/.test(each)).map((each) => ({ file, text: each.slice(1, -1) }));
+});
+
+test("every option, method and variable that advice names is in the reference", () => {
+  // The API reference and the page of settings are generated from the source.
+  const pages = [
+    ...filesIn("docs/reference/api", ".md"),
+    "docs/reference/configuration.md",
+    "docs/reference/limits.md",
+  ];
+  const known = new Set(pages.flatMap((page) => readText(page).match(/\w+/g)));
+  // These are Raft's own settings, a field of an export, and methods of JavaScript.
+  for (const name of [...Object.keys(defaultReplicaConfig), "expiresAt", "forEach", "fromEntries"]) known.add(name);
+  const NAME = /(?<![\w\\])(?:[a-z]+[A-Z]\w+|KVRAFT_[A-Z_]+|\w+(?=\(\)))/g;
+  const named = messages
+    .filter(({ text }) => /[;,.:] |\b(set|raise|pass|use|needs?|with|without) /.test(text))
+    .flatMap(({ file, text }) => (text.match(NAME) ?? []).map((name) => ({ file, name })));
+  expect(named.length).toBeGreaterThan(100);
+  expect(named.filter(({ name }) => !known.has(name)).map(({ file, name }) => `${file}: ${name}`)).toEqual([]);
+});
+
+test("every page, anchor and heading that a message names exists", () => {
+  const PLACE = /(?:"(?<heading>[^"]+)" in )?(?<page>docs\/[\w/-]+\.md)(?:#(?<anchor>[\w-]+))?/g;
+  const places = lines.flatMap(({ text }) => Array.from(text.matchAll(PLACE), ({ groups }) => groups));
+  expect(places.length).toBeGreaterThan(5);
+  for (const { heading, page, anchor } of places) {
+    const anchors = anchorsOf(readText(page));
+    const wanted = heading === undefined ? anchor : anchorsOf(`# ${heading}`)[0];
+    if (wanted !== undefined) expect(anchors, page).toContain(wanted);
+  }
+});
+
+test("a suggested command gets the user's flags, because without them it could reach another cluster", () => {
+  const CALL = /"kvraft (?:status|member|shards|user|verify|usage)\b[^"]*"(?! at its map| on that group)/g;
+  // That file advises on a cluster that does not run yet.
+  const found = messages
+    .filter(({ file }) => !file.endsWith("etcd-flags.ts"))
+    .flatMap(({ file, text }) =>
+      (withFlags(text, ["--config", "own.json"]).match(CALL) ?? []).map((command) => `${file}: ${command}`),
+    );
+  expect(found.length).toBeGreaterThan(25);
+  expect(found.filter((command) => !command.includes("own.json"))).toEqual([]);
 });
 
 test("only the error of a removed node advises deleting a directory", () => {

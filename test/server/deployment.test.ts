@@ -105,6 +105,9 @@ describe("settings", () => {
     }
     expect(served(exposed, "localhost:80", true)).toEqual(paths);
     expect(served(exposed, "example.com", true)).toEqual([]);
+    const proxied = { path: "/", host: "example.com", port: 80, isLocal: true };
+    const [, advised] = /proxy send "Host: (.*)"/.exec(refusalOf(proxied, { names: [] }));
+    expect(served(exposed, advised, true)).toEqual(paths);
     expect(served({ ...exposed, allowUnauthenticated: true }, "10.1.2.3:80", false)).toEqual(paths);
   });
 });

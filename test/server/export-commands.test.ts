@@ -127,6 +127,12 @@ test.each([
   expect(await parse(input)).toEqual([{ key: "é", value: "1", line: 2 }]);
 });
 
+test("an edited export is accepted without its header and end mark, as its error says", async () => {
+  const lines = EXPORT.trim().split("\n").toSpliced(1, 0, '{"key":"added","value":"2"}');
+  await expect(parse(lines.join("\n"))).rejects.toThrow("remove its header and end mark");
+  expect(await parse(lines.slice(1, -1).join("\n"))).toMatchObject([{ key: "added" }, { key: "é" }]);
+});
+
 test("an export that is cut off anywhere is refused", async () => {
   const whole = Buffer.from(EXPORT.trimEnd());
   for (let length = 0; length < whole.length; length++)
@@ -135,6 +141,7 @@ test("an export that is cut off anywhere is refused", async () => {
 
 test.each([
   ["[]", "not an object"],
+  [JSON.stringify({ entries: [] }, null, 2), "indented object; put each object on one line"],
   ['{"key":"a"}', 'one of "value" and "base64"'],
   ['{"key":"a","value":1}', '"value" is not a string'],
   ['{"key":"a","base64":"!"}', "base64"],

@@ -2,18 +2,21 @@
 
 // Follows the advice of messages as they print it, in a shell, for a cluster with a secret and awkward names.
 
+import { spawnSync } from "node:child_process";
 import { mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
 import { expect, onTestFinished, test } from "vitest";
 
 import { shell } from "../../runtime/index.js";
+import { readText } from "../../server/identity/identity-file.js";
+import { nodeDisk } from "../../storage/index.js";
 import { Exit } from "../../tools/cli/outside.js";
 import { Child, freePorts } from "../../tools/launcher/index.js";
 import { needs } from "../harness/platform.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { scratch } from "../harness/process/nodes.js";
-import { scriptFor } from "../harness/process/processes.js";
+import { BUILT_SERVER, scriptFor } from "../harness/process/processes.js";
 import { until } from "../harness/waiting.js";
 
 const SECRET = "the secret of the advice test";
@@ -91,4 +94,21 @@ test("the commands in messages work as they are printed", async () => {
   await succeeds((await logged(again, /waits to be added.*: (kvraft .*)/))[0]!);
   expect(await run("get", "k")).toMatchObject({ out: "v\n" });
   expect(children.filter(({ stdout, stderr }) => (stdout + stderr).includes(SECRET))).toEqual([]);
+});
+
+test("a lack of file descriptors does not send the user to another directory, which would be empty", async () => {
+  const read = () => Promise.reject(Object.assign(new Error("too many open files"), { code: "EMFILE" }));
+  await expect(readText("/data", { ...nodeDisk, read })).rejects.toThrow(
+    /\(EMFILE\);.* raise its limit \(ulimit -n\)$/,
+  );
+});
+
+test("a store that Node's permission model refuses names that model, and opens without it", () => {
+  const program = `import { openStore } from ${JSON.stringify(BUILT_SERVER)};
+    await (await openStore({ dataDir: ${JSON.stringify(scratch())} })).close();`;
+  const run = (...flags: string[]) =>
+    spawnSync(process.execPath, [...flags, "--input-type=module", "-e", program], { encoding: "utf8" });
+  const flag = process.allowedNodeEnvironmentFlags.has("--permission") ? "--permission" : "--experimental-permission";
+  expect(run(flag, "--allow-fs-read=*").stderr).toContain("or run without --permission");
+  expect(run().status).toBe(0);
 });

@@ -124,6 +124,7 @@ describe("an owner with a small heap", () => {
     const value = "v".repeat(10_000);
     const named = { code: "STORE_FULL", message: expect.stringContaining(`process ${small.pid},`) };
     await expect(kv.put("k", value)).rejects.toMatchObject(named);
+    await expect(kv.put("k", value)).rejects.not.toThrow("kvraft status");
     await expect(kv.transaction((tx) => tx.put("k", value))).rejects.toMatchObject(named);
   });
 });

@@ -102,6 +102,8 @@ export class RecordParser {
 const shown = (value: unknown): string => JSON.stringify(value).slice(0, 60);
 
 function objectOf(text: string): Fields {
+  if (text === "{")
+    throw new InvalidArgumentError('it begins an indented object; put each object on one line, as "jq -c ." does');
   let parsed: unknown;
   try {
     parsed = JSON.parse(text);
