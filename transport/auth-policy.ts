@@ -106,7 +106,10 @@ export function authMethodsFor(
         caller: { role: user.role, name },
       }));
     }
-    throw refusalBy(authPolicy.users, `there is no user "${name}" with a secret; an operator can add it: ${ADD_USER}`);
+    throw refusalBy(
+      authPolicy.users,
+      `there is no user "${name}" with a secret; check the address, or ask an operator for a new secret`,
+    );
   }
   if (secret === undefined) {
     const isOwner =
