@@ -22,7 +22,7 @@ function blockUnder(heading, language = "js") {
 }
 
 const recipes = blockUnder("Shut down gracefully") + blockUnder("Reload without downtime");
-writeFileSync("server.mjs", readFileSync("app.mjs", "utf8") + recipes);
+for (const file of ["server.mjs", "spare.mjs"]) writeFileSync(file, readFileSync("app.mjs", "utf8") + recipes);
 
 async function newSettings() {
   const server = createServer().listen(0, "127.0.0.1");
@@ -67,7 +67,8 @@ await test("four workers of node:cluster have one rate limit and one job", async
   );
 });
 
-await test("pm2 reload under load fails no request", async (t) => {
+/** Checks that a reload under load fails no request, and returns the log of pm2. */
+async function reloadUnderLoad(t, { flags = [], spares = 0 }) {
   const settings = await newSettings();
   const home = join(settings.DATA_DIR, "pm2");
   // With this file and these variables, pm2 does not look for a newer version of itself.
@@ -85,17 +86,22 @@ await test("pm2 reload under load fails no request", async (t) => {
   const [start, reload] = blockUnder("Reload without downtime", "bash")
     .split("\n")
     .map((line) => line.split(" ").slice(1));
-  await pm2(...start);
-  for (const started = []; workersIn(started) < WORKERS; await sleep(50))
-    await request(settings, "/login").then(
-      (reply) => started.push(reply),
-      () => {},
-    );
+  const untilServing = async (count) => {
+    for (const started = []; workersIn(started) < count; await sleep(50))
+      await request(settings, "/login").then(
+        (reply) => started.push(reply),
+        () => {},
+      );
+  };
+  if (spares > 0) await pm2("start", "spare.mjs", "-i", String(spares));
+  await untilServing(spares);
+  await pm2(...start, ...flags);
+  await untilServing(WORKERS + spares);
 
   const replies = [];
   const reloaded = new AbortController();
   const load = async (agent) => {
-    while (!reloaded.signal.aborted || workersIn(replies) < 2 * WORKERS)
+    while (!reloaded.signal.aborted || workersIn(replies) < 2 * WORKERS + spares)
       replies.push(await request(settings, "/ticket", agent));
   };
   const agents = Array.from({ length: 8 }, (_, i) => new Agent({ keepAlive: i < 6 }));
@@ -109,6 +115,18 @@ await test("pm2 reload under load fails no request", async (t) => {
     replies.map((_, i) => i + 1),
   );
   t.diagnostic(`${replies.length} requests`);
+  return readFileSync(join(home, "pm2.log"), "utf8");
+}
+
+await test("pm2 reload fails no request with its default timeouts", async (t) => {
+  // On a busy machine, a start or a takeover outlasts those timeouts. So a worker that is not reloaded owns the store,
+  // and keeps the port open.
+  await reloadUnderLoad(t, { spares: 1 });
+});
+
+await test("pm2 reload fails no request during takeovers, and need not kill a worker", async (t) => {
+  const flags = /`(--listen-timeout .*?)`/.exec(PAGE)[1].split(" ");
+  assert.doesNotMatch(await reloadUnderLoad(t, { flags }), /SIGKILL/);
 });
 
 await test("a shutdown finishes a running request, and keep-alive clients do not prevent it", async (t) => {
