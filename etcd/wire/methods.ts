@@ -98,7 +98,7 @@ const ALTERNATIVES: readonly (readonly [RegExp, string])[] = [
   [/auth\/user\/?delete$/i, "use `kvraft user remove NAME`"],
   [
     /auth\/(user|role)/i,
-    "use `kvraft user add NAME --read PREFIXES --write PREFIXES`, which sets a user's secret, role and prefixes",
+    "use `kvraft user add NAME --read PREFIXES --write PREFIXES`, which sets a user's secret, role and prefixes; --grant keeps the rights that it has",
   ],
 ];
 

@@ -19,14 +19,14 @@ test("the guide's web application works", async () => {
     'import express from "express";',
     'import { openStore } from "kvraft/server";',
     "export const app = express();",
-    "export const clerk = await openStore();",
+    "export const kv = await openStore();",
     ...["Sessions", "Rate limits", "Caches"].map(blockUnder),
     "export { cache, storage };",
   ];
   writeFileSync("guide.mjs", program.join("\n"));
   process.env.COOKIE_SECRET = "for cookies";
   const guided = await import("./guide.mjs");
-  const { app, clerk, cache, storage } = guided;
+  const { app, kv, cache, storage } = guided;
   app.get("/login", (request, response) => response.json((request.session.user = "ada")));
   const server = app.listen(0, "127.0.0.1");
   await once(server, "listening");
@@ -34,8 +34,8 @@ test("the guide's web application works", async () => {
   const statuses = [];
   for (let i = 0; i < 6; i++) statuses.push((await fetch(`http://127.0.0.1:${server.address().port}/login`)).status);
   expect(statuses).toEqual([200, 200, 200, 200, 200, 429]);
-  await expect.poll(async () => (await clerk.list("sessions/")).entries, PATIENTLY).toHaveLength(5);
+  await expect.poll(async () => (await kv.list("sessions/")).entries, PATIENTLY).toHaveLength(5);
   expect([await cache.get("rates"), await storage.getItem("users:1")]).toEqual([{ eur: 1.08 }, { name: "Ada" }]);
   server.close();
-  await clerk.close();
+  await kv.close();
 });

@@ -18,14 +18,14 @@ for (const [scenario, expected] of [
   ["overlap", /^seed \d+: .*wait for another's transaction.*$/],
   ["advisoryLock", /^seed \d+: .*grants every advisory lock.*$/],
 ]) {
-  test(`the warnings of ${scenario}`, async (t) => {
+  await test(`the warnings of ${scenario}`, async (t) => {
     const { mock } = t.mock.method(process, "emitWarning", () => {});
     await run(scenario);
     assert.match(mock.calls.map((call) => call.arguments[0]).join("\n"), expected);
   });
 }
 
-test("the report says why a pool's query hangs during a transaction", async () => {
+await test("the report says why a pool's query hangs during a transaction", async () => {
   const { message } = await run("poolInTransaction").catch((error) => error);
   assert.match(message, /Possible cause: .*pool\.query, hangs/);
   assert.doesNotMatch(message, /raise limitMs/);

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { execFile, fork } from "node:child_process";
 import cluster from "node:cluster";
 import { once } from "node:events";
-import { mkdirSync, mkdtempSync, readFileSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { Agent, get, request as send } from "node:http";
 import { createServer } from "node:net";
 import { join, resolve } from "node:path";
@@ -24,12 +24,12 @@ function blockUnder(heading, language = "js") {
 const recipes = blockUnder("Shut down gracefully") + blockUnder("Reload without downtime");
 for (const file of ["server.mjs", "spare.mjs"]) writeFileSync(file, readFileSync("app.mjs", "utf8") + recipes);
 
-async function newSettings() {
+async function newSettings(parent = ".") {
   const server = createServer().listen(0, "127.0.0.1");
   await once(server, "listening");
   const { port } = server.address();
   await once(server.close(), "close");
-  return { PORT: String(port), DATA_DIR: resolve(mkdtempSync("data-")) };
+  return { PORT: String(port), DATA_DIR: resolve(mkdtempSync(join(parent, "kvraft-data-"))) };
 }
 
 /** Without an agent, each request has its own connection, so that the requests spread over the workers. */
@@ -68,8 +68,8 @@ await test("four workers of node:cluster have one rate limit and one job", async
 });
 
 /** Checks that a reload under load fails no request, and returns the log of pm2. */
-async function reloadUnderLoad(t, { flags = [], spares = 0 }) {
-  const settings = await newSettings();
+async function reloadUnderLoad(t, { flags = [], spares = 0, parent }) {
+  const settings = await newSettings(parent);
   const home = join(settings.DATA_DIR, "pm2");
   // With this file and these variables, pm2 does not look for a newer version of itself.
   mkdirSync(home);
@@ -82,7 +82,10 @@ async function reloadUnderLoad(t, { flags = [], spares = 0 }) {
     PM2_DISABLE_VERSION_CHECK: "true",
   };
   const pm2 = (...args) => promisify(execFile)(process.execPath, ["node_modules/pm2/bin/pm2", ...args], { env });
-  t.after(() => pm2("kill"));
+  t.after(async () => {
+    await pm2("kill");
+    rmSync(settings.DATA_DIR, { recursive: true, force: true, maxRetries: 5 });
+  });
   const [start, reload] = blockUnder("Reload without downtime", "bash")
     .split("\n")
     .map((line) => line.split(" ").slice(1));
@@ -120,8 +123,8 @@ async function reloadUnderLoad(t, { flags = [], spares = 0 }) {
 
 await test("pm2 reload fails no request with its default timeouts", async (t) => {
   // On a busy machine, a start or a takeover outlasts those timeouts. So a worker that is not reloaded owns the store,
-  // and keeps the port open.
-  await reloadUnderLoad(t, { spares: 1 });
+  // and keeps the port open. A sync on a busy disk can outlast them too, so the files are in memory.
+  await reloadUnderLoad(t, { spares: 1, parent: "/dev/shm" });
 });
 
 await test("pm2 reload fails no request during takeovers, and need not kill a worker", async (t) => {
