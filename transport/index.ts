@@ -4,7 +4,14 @@ export { ADDRESS_MARK } from "./forwarder.js";
 export { clientNamesOf, clientOf, DEFAULT_USER, verifiersOf, type User, type Users } from "./auth-policy.js";
 export { certificatesIn, chainOf, leadsTo, oneLine, type Chain } from "./authorities.js";
 export { namesAnyNode, namesNode } from "./certificates.js";
-export { isSignedStatement, parseUserSecret, randomUserSecret, signStatement, type Secret } from "./credentials.js";
+export {
+  isSignedStatement,
+  parseUserSecret,
+  randomUserSecret,
+  signStatement,
+  verifierOf,
+  type Secret,
+} from "./credentials.js";
 export { MIN_PROTOCOL_VERSION, type Role } from "./handshake.js";
 export {
   ANY_INSTANCE,

@@ -112,7 +112,7 @@ function nearestUser(name: string, isRoot: boolean, rights: NearestRights): Pick
   for (const [start, end] of rights.omitted)
     notes.add(`lacks the range from ${quoted(start)} to ${quoted(end)}, which is no prefix of text`);
   const flagsOf = (right: "read" | "write"): string[] => {
-    if (rights[right][0] === "") return [];
+    if (rights[right][0] === "") return [`--${right}-all`];
     // The flag splits at commas and drops the blanks after them, and a terminal does not show control characters.
     const fits = (prefix: string): boolean => prefix.length <= MAX_PREFIX_LENGTH && !/^\s|[,\p{C}]/u.test(prefix);
     const kept = new Set(rights[right].filter(fits).slice(0, MAX_PREFIXES));
@@ -120,9 +120,5 @@ function nearestUser(name: string, isRoot: boolean, rights: NearestRights): Pick
       if (!kept.has(prefix)) notes.add(`lacks the prefix ${quoted(prefix)}, which the command cannot take`);
     return [`--${right}`, [...kept].join(",")];
   };
-  const flags = [flagsOf("read"), flagsOf("write")];
-  // Only --all grants all keys, and it sets both rights. A second command then narrows one of them.
-  const commands = flags.some((each) => each.length === 0) ? [add("--all")] : [];
-  if (flags.flat().length > 0) commands.push(add(...flags.flat()));
-  return { commands, notes: [...notes] };
+  return { commands: [add(...flagsOf("read"), ...flagsOf("write"))], notes: [...notes] };
 }

@@ -78,6 +78,35 @@ test("a wrong file loses no secret", async () => {
   await client(nodes, out.trim()).clerk.put("app/a", "1");
 });
 
+test("the secret of another cluster's user of the same name is not overwritten", async () => {
+  const { inFolder, type } = await startScene();
+  const other = await startScene();
+  writeFileSync(inFolder("other.secret"), other.saved());
+  const add = () => type("kvraft user add web --all --new-secret --save-secret other.secret");
+  expect(await add()).toMatchObject({ code: 2, err: expect.stringContaining("name another file") });
+  await type("kvraft user remove web");
+  expect(await add()).toMatchObject({ code: 2 });
+  expect(readFileSync(inFolder("other.secret"), "utf8")).toBe(other.saved());
+});
+
+test("the commands that a list of users suggests lead to the listed cluster", async () => {
+  const { inFolder, type } = await startScene();
+  const { err } = await type("kvraft user list --config node1.json");
+  expect(err).toContain(`"kvraft user remove default --config ${inFolder("node1.json")}"`);
+  expect(err).toContain(`--write PREFIXES --config ${inFolder("node1.json")}"`);
+});
+
+test("one right can cover all keys, and --all says when it overrides prefixes", async () => {
+  const { type, web } = await startScene();
+  expect((await type("kvraft user add web --all --write ''")).err).toContain("--write is ignored");
+  expect(await web()).toMatchObject({ read: [""], write: [""] });
+  await type("kvraft user add web --write-all --read app/");
+  expect(await web()).toMatchObject({ read: ["app/"], write: [""] });
+  await type("kvraft user remove web");
+  await type("kvraft user add web --read-all");
+  expect(await web()).toMatchObject({ read: [""], write: [] });
+});
+
 test("a change shows the rights that it removes, and --grant removes none", async () => {
   const { type, web } = await startScene();
   expect(await type(grantFlags)).toMatchObject({ code: 0, err: "" });

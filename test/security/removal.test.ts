@@ -158,7 +158,7 @@ test("status and user list warn while default can read every key beside named us
   expect(await warnings()).toEqual([true, true]);
 
   // Release 0.2.0 must be able to read the log and the snapshots of cluster version 2, so nothing is remembered.
-  expect(await run("user", "remove", "ann")).toContain("kvraft user add ann --read '' --write ''");
+  expect(await run("user", "remove", "ann")).toContain("kvraft user add ann --read= --write=");
   expect((await cluster.node(1).userTable()).removed).toEqual([]);
   await run("user", "add", "ann", "--read", "", "--write", "");
   await run("user", "add", "default", "--read", "public/");

@@ -130,8 +130,7 @@ test("the commands read a file or a pipe, and say what does not carry over", asy
   expect(out.split("\n").filter((line) => /^ {2}(#|kvraft)/.test(line))).toEqual([
     expect.stringContaining('# "a\\nb": add it under a name'),
     "  kvraft user add admin --all --role operator",
-    "  kvraft user add audit --all",
-    "  kvraft user add audit --write ''",
+    "  kvraft user add audit --read-all --write ''",
     "  kvraft user add idle --read '' --write ''",
     expect.stringContaining('# "root": needs no user'),
     expect.stringContaining('gains the keys that begin with "it\'s"'),

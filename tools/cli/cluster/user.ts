@@ -17,9 +17,9 @@ import {
 } from "../../../runtime/index.js";
 import type { ListedUser, UserSettings } from "../../../server/client/cluster-users.js";
 import { isDefaultOpen, OPEN_DEFAULT_NOTICE } from "../../../server/users/users.js";
-import { DEFAULT_USER, parseUserSecret } from "../../../transport/index.js";
+import { DEFAULT_USER, parseUserSecret, verifierOf } from "../../../transport/index.js";
 import { readFlags, warn, type Texts } from "../command.js";
-import { addActions, type CommandResult, type ClientContext } from "../options.js";
+import { addActions, forThisCluster, type CommandResult, type ClientContext } from "../options.js";
 import { Exit, type Outside } from "../outside.js";
 import { textIn, writePrivately } from "../private-files.js";
 import { table } from "../table.js";
@@ -36,6 +36,8 @@ const RIGHTS = ["read", "write"] as const;
 
 const userFlags = {
   all: setting(boolean, false, "", "let the user read and write every key"),
+  readAll: setting(boolean, false, "", "let the user read every key"),
+  writeAll: setting(boolean, false, "", "let the user write every key"),
   read: prefixFlag("key prefixes the user may read, such as app/,config/"),
   write: prefixFlag("key prefixes the user may write"),
   grant: setting(boolean, false, "", "add --read and --write to the user's prefixes, instead of replacing them"),
@@ -96,19 +98,23 @@ async function add(
   texts: Texts,
   outside: Outside,
 ): Promise<CommandResult> {
-  const { all, read, write, grant, saveSecret: file, overlap: overlapMs, ...flags } = readFlags(userFlags, texts);
-  if (file !== undefined) checkSecretFile(file, name);
+  const { grant, newSecret, saveSecret: file, overlap: overlapMs, ...flags } = readFlags(userFlags, texts);
+  const rights = { read: flags.read, write: flags.write };
+  for (const right of RIGHTS.filter((each) => flags.all || flags[`${each}All`])) {
+    if (rights[right]) warn(outside, `--${right} is ignored, because another flag lets the user ${right} every key`);
+    rights[right] = [""];
+  }
   const known = (await client.users.list(limits)).find((user) => user.name === name);
+  if (file !== undefined) checkSecretFile(file, name, known);
   if (!known && grant) throw new InvalidArgumentError(`there is no user ${name}; to add it, leave out --grant`);
-  if (!known && !all && read === undefined && write === undefined) {
+  if (!known && !rights.read && !rights.write) {
     throw new InvalidArgumentError(`user ${name} needs permissions; pass --all, or --read and --write with prefixes`);
   }
-  const rights = { read: all ? [""] : read, write: all ? [""] : write };
   if (known && grant) {
     for (const right of RIGHTS) rights[right] &&= [...known[right], ...uncovered(rights[right], known[right])];
   }
-  const given = Object.entries({ ...flags, ...rights, overlapMs }).filter(([, value]) => value !== undefined);
-  const settings = Object.fromEntries(given) as UserSettings;
+  const given = Object.entries({ role: flags.role, newSecret, ...rights, overlapMs });
+  const settings = Object.fromEntries(given.filter(([, value]) => value !== undefined)) as UserSettings;
   const secret = await client.users.set(name, settings, limits);
   if (known) warnOfLostRights(known, settings, outside);
   const done = `user ${name} is ${known ? "changed" : "added"}`;
@@ -134,7 +140,7 @@ async function add(
 }
 
 /** Rejects a file that cannot be written, or that may hold the only copy of another secret. */
-function checkSecretFile(file: string, name: string): void {
+function checkSecretFile(file: string, name: string, known: ListedUser | undefined): void {
   let text: string;
   try {
     text = textIn(file).trim();
@@ -142,8 +148,12 @@ function checkSecretFile(file: string, name: string): void {
   } catch (error) {
     throw new InvalidArgumentError(`--save-secret cannot use ${file} (${(error as Error).message}); name another file`);
   }
-  if (text !== "" && parseUserSecret(text)?.name !== name)
-    throw new InvalidArgumentError(`${file} holds something other than a secret of user ${name}; name another file`);
+  // The name in a secret proves nothing, because another cluster may have a user of that name.
+  const seed = parseUserSecret(text)?.seed;
+  const isCurrent = seed && known?.verifier && Buffer.compare(verifierOf(seed), known.verifier) === 0;
+  if (text === "" || isCurrent) return;
+  const what = `${file} holds something other than the current secret of user ${name} in this cluster`;
+  throw new InvalidArgumentError(`${what}; name another file`);
 }
 
 /** Returns those of the `wanted` prefixes that reach beyond the `allowed` ones. */
@@ -165,7 +175,7 @@ function warnOfLostRights(before: ListedUser, change: UserSettings, outside: Out
 async function remove(
   { client, limits }: ClientContext,
   name: string,
-  _texts: Texts,
+  texts: Texts,
   outside: Outside,
 ): Promise<CommandResult> {
   // An operator that removes itself can ask nothing afterwards.
@@ -174,7 +184,8 @@ async function remove(
   const fallback = users.find((user) => user.name === DEFAULT_USER);
   if (!remembersRemoved && name !== DEFAULT_USER && fallback && fallback.read.length + fallback.write.length > 0) {
     const what = `below cluster version 3, a certificate that names ${name} now has the rights of user default`;
-    warn(outside, `${what}; if there is one, run "${shell`kvraft user add ${name} --read ${""} --write ${""}`}"`);
+    const command = shell`kvraft user add ${name} --read= --write=`;
+    warn(outside, forThisCluster(`${what}; if there is one, run "${command}"`, texts));
   }
   return { json: { name, removed: true }, text: `user ${name} is removed` };
 }
@@ -182,7 +193,7 @@ async function remove(
 async function list(
   { client, limits }: ClientContext,
   _name: string,
-  _texts: Texts,
+  texts: Texts,
   outside: Outside,
 ): Promise<CommandResult> {
   const users = await client.users.list(limits);
@@ -192,10 +203,10 @@ async function list(
       users.find(({ name }) => name === DEFAULT_USER),
     )
   )
-    warn(outside, OPEN_DEFAULT_NOTICE);
+    warn(outside, forThisCluster(OPEN_DEFAULT_NOTICE, texts));
   const rows = users.map((user) => [user.name, user.role, authMethodOf(user), keys(user.read), keys(user.write)]);
   const json = users.map(({ verifier, ...user }) => ({ ...user, hasSecret: verifier !== null }));
-  const notes = users.some(({ needsReissue }) => needsReissue) ? [REISSUE_NOTICE] : [];
+  const notes = users.some(({ needsReissue }) => needsReissue) ? [forThisCluster(REISSUE_NOTICE, texts)] : [];
   return { json, text: [table([["name", "role", "authentication", "reads", "writes"], ...rows]), ...notes].join("\n") };
 }
 
