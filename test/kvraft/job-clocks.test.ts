@@ -138,6 +138,8 @@ describe.each([HOUR, 30 * DAY])("a job that was created by a clock that is %d ms
       await s.join();
       await s.pass(0.6);
       await first.job.close();
+      // The successor must list the processes while it is still alone.
+      await s.pass(0.01);
       await s.join();
       await s.join();
       await s.pass(2.6);
