@@ -30,11 +30,15 @@ test.each(["no ignore file", "the user's ignore file"])(
     git("add", "--all");
 
     for (const [round, build] of [current, previous, current].entries()) {
-      const before = readdirSync(join(dataDir, "node-1/kv"));
-      const store = await open(build, dataDir);
-      await Promise.all(Array.from({ length: KEYS }, (_, i) => store.put(`${round}/${i}`, "v")));
-      await store.close();
-      expect(readdirSync(join(dataDir, "node-1/kv"))).not.toEqual(before);
+      const files = (): string => readdirSync(join(dataDir, "node-1/kv")).join();
+      const before = files();
+      // The commit must have new files, and `close` may skip its snapshot on a busy disk.
+      for (let closes = 0; files() === before; closes++) {
+        expect(closes).toBeLessThan(5);
+        const store = await open(build, dataDir);
+        await Promise.all(Array.from({ length: KEYS }, (_, i) => store.put(`${round}/${i}`, "v")));
+        await store.close();
+      }
       git("add", "--all");
       git("commit", "--quiet", "--message", "data");
       const clone = scratch();
