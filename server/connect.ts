@@ -30,7 +30,7 @@ import { CLIENT_OPTIONS, optionsForGroup, runningJobsIn, withFoundCluster } from
 import type { ClientOptions, ClientSettings, SeedOptions } from "./client/options.js";
 import { Router } from "./client/router.js";
 import { leaderAmong } from "./client/leader-round.js";
-import { isOlderLeader, transferFromOlder, type TransferRoute } from "./client/older-transfer.js";
+import { transfer, type TransferRoute } from "./client/transfer.js";
 import { verify, type Verification, type VerifyOptions, type VerifyRoute } from "./client/verification.js";
 import { addressText, nodeOf } from "./config/address-text.js";
 import { resolveCluster } from "./config/config.js";
@@ -283,34 +283,26 @@ export class KvClient implements AsyncDisposable {
     const timeoutMs = timeoutOf("transferLeadership", options);
     const { clock } = this.#runtime;
     const deadline = clock.now() + timeoutMs;
-    const status = await this.#leader(deadline, null);
-    const { id: before, preferredLeaders = [] } = status;
+    const { id: before, preferredLeaders = [] } = await this.#leader(deadline, null);
     // A leader with a preference must hear of the request, or it would hand over all the same.
     if (target === before && preferredLeaders.length === 0) return before;
-    const ask = (leader: number, ageMs: number | null): Promise<AdminReply> => {
+    const request: TransferRoute["request"] = async (retry) => {
       const leftMs = deadline - clock.now();
-      return this.#call(leader, "Transfer", [this.#group, target ?? null, ageMs, leftMs], leftMs);
+      const args = [this.#group, target ?? null, retry?.ageMs ?? null, leftMs];
+      const reply = await this.#call(retry?.leader ?? before, "Transfer", args, leftMs);
+      // Any user may ask for the leader that the group already has.
+      if (!reply.ok && reply.code === "NOT_PERMITTED" && target === before) return;
+      accepted(reply);
     };
-    if (target !== before && isOlderLeader(status)) {
-      const isTarget = ({ id }: NodeAddress): boolean => (target === undefined ? id !== before : id === target);
-      const route: TransferRoute = {
-        clock,
-        group: this.#group,
-        request: async (retry) => accepted(await ask(retry?.leader ?? before, retry?.ageMs ?? null)),
-        targets: (ms) => this.#statusOf(this.#discovery.members.filter(isTarget), ms),
-      };
-      await transferFromOlder(route, deadline);
-      return (await this.#leader(deadline, before)).id;
-    }
-    const reply = await ask(before, null);
-    // Any user may ask for the leader that the group already has.
-    if (target === before && (reply.ok || reply.code === "NOT_PERMITTED")) return before;
-    accepted(reply);
+    const isTarget = ({ id }: NodeAddress): boolean => (target === undefined ? id !== before : id === target);
+    const targets: TransferRoute["targets"] = (ms) => this.#statusOf(this.#discovery.members.filter(isTarget), ms);
+    await transfer({ clock, group: this.#group, request, targets }, deadline);
+    if (target === before) return before;
     const gaveWayAt = clock.now();
     const { id: elected } = await this.#leader(deadline, null);
     if (target === undefined ? elected !== before : elected === target) return elected;
     // A target that stalls while it syncs its vote misses writes, and loses its election. Ask the winner once more.
-    accepted(await ask(elected, clock.now() - gaveWayAt));
+    await request({ leader: elected, ageMs: clock.now() - gaveWayAt });
     return (await this.#leader(deadline, elected)).id;
   }
 

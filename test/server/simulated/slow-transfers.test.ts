@@ -154,9 +154,7 @@ test("the client waits for a stalled target if the leader is too old to wait its
   withCluster({}, async (world) => {
     const [target] = world.others;
     const node = world.cluster.node(world.leader);
-    const status = node.status.bind(node);
     const transferOnce = node.transferOnce.bind(node);
-    vi.spyOn(node, "status").mockImplementation(() => ({ ...status(), release: "0.6.0" }));
     vi.spyOn(node, "transferOnce").mockImplementation((request) => transferOnce({ ...request, leftMs: undefined }));
     await stallTarget(world, 3000);
     expect(await world.client.transferLeadership(target, LONG)).toBe(target);
@@ -171,6 +169,31 @@ test.for(ENGINE_NAMES)("%s: a node's transfer succeeds although its target stall
     expect((await cluster.leader()).id).toBe(target);
   }),
 );
+
+test.for(ENGINE_NAMES)(
+  "%s: a transfer outlasts a leader that loses its quorum while the target restarts",
+  async (engine) => {
+    for (let downMs = 400; downMs <= 1100; downMs += 100) {
+      await withCluster({ nodes: 2, settings: { engine } }, async ({ cluster, client, clock, others: [target] }) => {
+        cluster.crash(target);
+        await clock.sleep(downMs);
+        await cluster.start(target);
+        expect(await client.transferLeadership(target, LONG), `after ${downMs} ms`).toBe(target);
+      });
+    }
+  },
+);
+
+test("a transfer asks the next leader if the first is deposed before the request arrives", () =>
+  withCluster({}, async ({ cluster, client, clock, leader, others: [target, next] }) => {
+    const node = cluster.node(leader);
+    vi.spyOn(node, "transferOnce").mockImplementationOnce(async (request) => {
+      await node.transferLeadership("kv", next);
+      await clock.sleep(100);
+      return node.transferOnce(request);
+    });
+    expect(await client.transferLeadership(target)).toBe(target);
+  }));
 
 test("a target whose disk hangs for good fails the transfer, and stalls the writes only once", () =>
   withCluster({}, async (world) => {

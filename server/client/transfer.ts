@@ -1,5 +1,5 @@
-// A client's transfer of leadership, if the leader runs release 0.6.0 or older. Such a leader takes no writes during a
-// transfer, so it gives up soon. The client then waits for a target that is paused, catching up or syncing its vote.
+// A client's retry of a transfer of leadership that the leader has given up. A leader does that if it loses its quorum,
+// or has yet to reconnect to the target. One of release 0.6.0 or older also gives up on a target that is only stalled.
 
 import { KvraftError, poll, type Clock } from "../../runtime/index.js";
 import { allGroups, type GroupStatus, type NodeStatus, type Sample } from "../protocol/status.js";
@@ -25,20 +25,15 @@ export interface TransferRoute {
   readonly targets: (timeoutMs: number) => Promise<readonly Pick<Sample, "status" | "error">[]>;
 }
 
-/** Whether a leader is too old to wait for a stalled target itself. */
-export function isOlderLeader({ release = "0.1.0" }: NodeStatus): boolean {
-  return /^0\.[0-6]\./.test(release);
-}
-
 /**
  * Resolves once the leader has given way.
  * @throws the leader's first refusal, by `deadline` at the latest; TimeoutError if an attempt is in flight by then
  */
-export async function transferFromOlder(route: TransferRoute, deadline: number): Promise<void> {
+export async function transfer(route: TransferRoute, deadline: number): Promise<void> {
   try {
     await route.request();
   } catch (error) {
-    const hasGivenUp = error instanceof KvraftError && error.code === "TRANSFER_FAILED";
+    const hasGivenUp = error instanceof KvraftError && ["TRANSFER_FAILED", "NOT_LEADER"].includes(error.code);
     // A retry of a superseded transfer would undo the newer one.
     if (!hasGivenUp || hasReason(error.message, "superseded") || !(await takesOverLate(route, deadline))) throw error;
   }
