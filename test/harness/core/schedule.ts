@@ -286,9 +286,10 @@ export class Schedule {
   settle(): void {
     const { cluster } = this;
     this.#endFaults(cluster.all);
+    cluster.run(1000);
     // A vote that a held disk has delayed makes the next election timeout as long, so count from the first timer.
     const firstTimerMs = Math.min(...cluster.all.map((n) => cluster.core(n).deadline())) - cluster.now;
-    cluster.run(Math.max(0, firstTimerMs) + 8000);
+    cluster.run(Math.max(0, firstTimerMs) + 7000);
     const leader = cluster.leader();
     if (leader === null) throw new Error("no leader after 8 s without faults");
     cluster.sent.length = 0;
