@@ -58,12 +58,18 @@ export async function transferWithRetry(
   const { clock } = parts.runtime;
   const { group, target, options, leftMs = Infinity } = request;
   const beganAt = clock.now();
-  await transferFrom(parts, request);
-  const gaveWayAt = clock.now();
-  if (target === undefined || gaveWayAt - beganAt < parts.config.electionTimeout) return;
   const replica = parts.group(group);
+  const refusal = await transferFrom(parts, request).catch((error: unknown) => {
+    // A leader that needs the stalled target for its quorum steps down while it waits.
+    const hasSteppedDown = error instanceof TransferError && replica.leader === null && !replica.raft.status().killed;
+    if (!hasSteppedDown || target === undefined || !hasReason(parts.peers.troubleOf(target), "silent")) throw error;
+    return error;
+  });
+  const gaveWayAt = clock.now();
+  if (target === undefined || (!refusal && gaveWayAt - beganAt < parts.config.electionTimeout)) return;
   const retry = async (): Promise<void> => {
     const elected = await poll(clock, ELECTION_WAIT, () => replica.leader ?? undefined);
+    if (elected === undefined && refusal) throw refusal;
     if (elected === undefined || elected === target || options?.signal?.aborted === true) return;
     const ageMs = clock.now() - gaveWayAt;
     if (elected === parts.id) return await transferFrom(parts, { ...request, leftMs: undefined, ageMs });

@@ -184,6 +184,16 @@ test.for(ENGINE_NAMES)(
   },
 );
 
+test.for(ENGINE_NAMES)("%s: a node's transfer outlasts the loss of its quorum to a paused target", (engine) =>
+  withCluster({ nodes: 2, settings: { engine } }, async ({ cluster, clock, leader, others: [target] }) => {
+    cluster.machine(target).pause();
+    clock.setTimeout(() => cluster.machine(target).resume(), 3000);
+    await cluster.node(leader).transferLeadership("kv", target);
+    await clock.sleep(5000);
+    expect((await cluster.leader()).id).toBe(target);
+  }),
+);
+
 test("a transfer asks the next leader if the first is deposed before the request arrives", () =>
   withCluster({}, async ({ cluster, client, clock, leader, others: [target, next] }) => {
     const node = cluster.node(leader);
