@@ -19,6 +19,7 @@ import {
   foldIntoSnapshot,
   groupLength,
   hasSnapshot,
+  hasTwoInstallations,
   type PendingWrite,
 } from "./write-queue.js";
 
@@ -235,7 +236,8 @@ export class WalStorage implements DurableStorage {
   #takeGroup(): void {
     // An installation whose snapshot is saved can no longer be revoked.
     const isHalfDone = this.#announced !== null && this.#announced.snapshot === this.#snapshots.newest;
-    const queue = this.#health.state === "full" && !isHalfDone ? foldIntoSnapshot(this.#queue) : this.#queue;
+    const mustFold = this.#health.state === "full" || hasTwoInstallations(this.#queue);
+    const queue = mustFold && !isHalfDone ? foldIntoSnapshot(this.#queue) : this.#queue;
     const count = groupLength(queue, this.#limits.groupBytes);
     this.#group = count === queue.length ? queue : queue.slice(0, count);
     this.#queue = count === queue.length ? [] : queue.slice(count);

@@ -15,6 +15,9 @@ export const hasSnapshot = (writes: readonly PendingWrite[]): boolean =>
 
 const isInstallation = ({ write }: PendingWrite): boolean => write.isForeign && write.snapshot !== null;
 
+export const hasTwoInstallations = (writes: readonly PendingWrite[]): boolean =>
+  writes.findIndex(isInstallation) !== writes.findLastIndex(isInstallation);
+
 /** Returns the bytes that these writes put on the disk, including their snapshots. */
 export const bytesToWrite = (writes: readonly PendingWrite[]): number =>
   writes.reduce((sum, { bytes, write }) => sum + bytes + (write.snapshot?.data.length ?? 0), 0);
@@ -44,7 +47,7 @@ export function groupLength(queue: readonly PendingWrite[], groupBytes: number):
 /**
  * Turns the writes up to the last snapshot into one installation, without the entries and snapshots that it covers. A follower applies
  * entries before it has stored them. On a full disk, the snapshot that would free space would otherwise wait behind writes for which
- * there is none.
+ * there is none. On a slow disk, snapshots from other servers can arrive faster than they could be saved one by one.
  */
 export function foldIntoSnapshot(queue: PendingWrite[]): PendingWrite[] {
   const at = queue.findLastIndex(({ write }) => write.snapshot !== null);

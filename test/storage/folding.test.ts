@@ -2,6 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 
+import type { DurableStorage } from "../../storage/index.js";
 import { change, inWorld, save, snapshotAt, texts, write } from "./world.js";
 
 describe("on a full disk", () => {
@@ -40,5 +41,59 @@ describe("on a full disk", () => {
       });
     }
     expect(isDone).toBe(true);
+  });
+});
+
+describe("on a slow disk", () => {
+  const install = (index: number) => change({ snapshot: snapshotAt(index), isForeign: true, cutFrom: 1 });
+
+  /** Queues snapshots from another server, each followed by a vote and an entry. */
+  function queueInstallations(storage: DurableStorage, count: number): Promise<void>[] {
+    const indexes = Array.from({ length: count }, (_, i) => 10 * (i + 1));
+    const writes = indexes.flatMap((at) => [install(at), change({ head: [at] }), write(at + 1, `after ${at}`)]);
+    return writes.map((each) => save(storage, each));
+  }
+
+  test("only the newest of the waiting snapshots is saved", async () => {
+    const syncs: number[] = [];
+    for (const count of [2, 20]) {
+      await inWorld(async (world) => {
+        const storage = await world.open();
+        const order: number[] = [];
+        await Promise.all(queueInstallations(storage, count).map((saved, i) => saved.then(() => order.push(i))));
+        expect(order).toEqual(order.toSorted((a, b) => a - b));
+        syncs.push(storage.stats().syncs);
+        const again = await world.reopen();
+        expect(again.load()).toMatchObject({ head: [10 * count], snapshot: { index: 10 * count } });
+        expect(texts(again)).toEqual([`after ${10 * count}`]);
+      });
+    }
+    expect(syncs[1]).toBe(syncs[0]);
+  });
+
+  test("skipping a snapshot keeps each acknowledged write, wherever the power fails", async () => {
+    const states = [
+      [null, undefined, ["a"]],
+      [[20], 30, []],
+      [[30], 30, []],
+      [[30], 30, ["after 30"]],
+    ];
+    let acknowledged = 0;
+    for (let operations = 1; operations <= 20; operations++) {
+      await inWorld(async (world) => {
+        const storage = await world.open();
+        await save(storage, write(1, "a"));
+        const died = new Promise<void>((resolve) => world.machine.endLifeAfter(operations, "losePower", resolve));
+        acknowledged = 0;
+        const saved = queueInstallations(storage, 3).map((each) => each.then(() => acknowledged++));
+        await Promise.race([Promise.all(saved), died]);
+        // The last two writes follow the newest snapshot.
+        const possible = states.slice(acknowledged === 0 ? 0 : Math.max(1, acknowledged - 6));
+        const again = await world.reopen();
+        const { head, snapshot } = again.load();
+        expect(possible).toContainEqual([head, snapshot?.index, texts(again)]);
+      });
+    }
+    expect(acknowledged).toBe(9);
   });
 });
