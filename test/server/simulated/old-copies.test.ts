@@ -24,6 +24,8 @@ test.each(engines)(
         const { clerk } = cluster.connect();
         await clerk.put("k", "v");
         await settled(cluster, 1);
+        // The system group finishes its first entries. If the copy lacked one, that group would report a loss too.
+        await cluster.runtime.clock.sleep(5000);
         const leader = await cluster.leader();
         const old = 1 + (leader.id % 3);
         // An operator copies the directory of a stopped node, and restores that copy a few writes later.
