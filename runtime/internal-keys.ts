@@ -63,6 +63,7 @@ export const uncountedBytes = Symbol.for("kvraft.key.uncountedBytes");
 export const readLocally = Symbol.for("kvraft.key.readLocally");
 export const keepsOrder = Symbol.for("kvraft.key.keepsOrder");
 export const isTakingSnapshot = Symbol.for("kvraft.key.isTakingSnapshot");
+export const compactIfTight = Symbol.for("kvraft.key.compactIfTight");
 export const hurrySnapshots = Symbol.for("kvraft.key.hurrySnapshots");
 export const submitOwn = Symbol.for("kvraft.key.submitOwn");
 export const moveAway = Symbol.for("kvraft.key.moveAway");

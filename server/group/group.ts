@@ -4,7 +4,7 @@ import type { ReplicatedLog } from "../../consensus/index.js";
 import type { WriteOp } from "../../kvraft/internal.js";
 import { Server, type ClientEnd } from "../../labrpc/internal.js";
 import { Persister, type RaftConfig } from "../../raft/internal.js";
-import { KvraftError, withDeadline } from "../../runtime/index.js";
+import { Internal, KvraftError, withDeadline } from "../../runtime/index.js";
 import { HANDLERS, OkReplyAt, startService, Status } from "../../service/internal.js";
 import type { Replicated, ReplicatedService, SharedStep } from "../../service/internal.js";
 import { MAP_SHARD, NodeShardServer } from "../../shards/internal.js";
@@ -131,6 +131,7 @@ export class Group {
       persister: watch?.storage(storage, durable) ?? storage,
       ...options.service,
       growsWithState: true,
+      [Internal.compactIfTight]: () => space.compactIfTight(name),
       maxLogEntries,
       runtime,
       engine: watch?.engine?.(makeLog) ?? makeLog,

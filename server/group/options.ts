@@ -40,6 +40,7 @@ export interface GroupSettings extends Pick<
 export interface GroupSpaceGate {
   stepFor<C>(group: string, addsNoData: (command: C) => boolean): Step<Write<C>> | undefined;
   hasRoomForHistory(bytes: number): boolean;
+  compactIfTight(group: string): Promise<void> | undefined;
   refusesWrites(group: string): boolean;
   roomFor(group: string): number;
 }

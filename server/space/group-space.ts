@@ -30,6 +30,8 @@ export class GroupSpace {
   readonly group: Group;
   readonly takesSnapshots: boolean;
   readonly replay: ReplayCheck;
+  /** True while a compaction takes its snapshot, for which it has begun a new segment. */
+  hasClosedSegment = false;
   readonly #storage: DurableStorage;
   readonly #clock: Clock;
   readonly #report: (error: unknown) => void;
@@ -192,12 +194,15 @@ export class GroupSpace {
   }
 
   async #snapshot(): Promise<boolean> {
+    this.hasClosedSegment = true;
     try {
       await this.group.snapshot();
       return true;
     } catch (error) {
       if (error instanceof DiskFullError) return false;
       throw error;
+    } finally {
+      this.hasClosedSegment = false;
     }
   }
 }

@@ -154,6 +154,19 @@ export class SpaceKeeper {
     return bytes > marginOf(this.#neededBytes()) / 4;
   }
 
+  /**
+   * Takes over a snapshot of a group whose log is larger than the room that the disk has left. A plain snapshot frees
+   * no segment that holds a later entry, and would then take the space of the snapshot that does. A compaction closes
+   * the segment first. Returns undefined if a plain snapshot is safe; the promise never rejects.
+   */
+  compactIfTight(group: GroupSpace): Promise<void> | undefined {
+    // A follower applies entries before it has stored them, so its files may be smaller than its log.
+    const logBytes = Math.max(group.logBytes, group.group.raft.stateSize());
+    if (group.hasClosedSegment || logBytes <= this.roomBytes) return undefined;
+    const isWorthIt = group.mayFree(marginOf(this.#neededBytes()) / 4, false);
+    return isWorthIt ? this.#compactInBackground(group) : Promise.resolve();
+  }
+
   /** Checks the space now, or after the check in progress. */
   check(): void {
     this.#isDue = true;
@@ -284,16 +297,20 @@ export class SpaceKeeper {
 
   /** Frees a large log before it uses up the space in which a snapshot can be taken while writes go on. */
   #compactEarly(freeBytes: number, margin: number): void {
-    const { signal } = this.#stopped;
-    const report = reportTo(this.#options, "compacting a log early has failed", signal);
     for (const group of this.groups) {
       const { logBytes, neededBytes } = group;
       const worthBytes = Math.max(neededBytes, margin);
       const isRoomy = freeBytes >= neededBytes + HEADROOM_FACTOR * logBytes;
       if (logBytes < worthBytes || isRoomy || !group.mayFree(worthBytes, false)) continue;
-      // If this fails, a later check finds the node short, and reports the error of its own attempt.
-      group.compactEarly(signal).catch(ignoreExpected).catch(report);
+      void this.#compactInBackground(group);
     }
+  }
+
+  /** If this fails, a later check finds the node short, and reports the error of its own attempt. */
+  #compactInBackground(group: GroupSpace): Promise<void> {
+    const { signal } = this.#stopped;
+    const report = reportTo(this.#options, "compacting a log early has failed", signal);
+    return group.compactEarly(signal).catch(ignoreExpected).catch(report);
   }
 
   #fileBytes(): number {

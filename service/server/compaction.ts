@@ -29,6 +29,8 @@ interface CompactionOptions {
   readonly growsWithState?: boolean;
   readonly maxLogEntries?: number;
   readonly runtime: Runtime;
+  /** A node adds this hook. If it returns a promise, the disk is too full for a plain snapshot: the node compacts. */
+  readonly [Internal.compactIfTight]?: () => Promise<void> | undefined;
 }
 
 /** The server whose log is compacted. */
@@ -101,6 +103,8 @@ export class Compaction {
   /** See `Rsm.snapshot`. */
   async snapshot(): Promise<void> {
     const index = this.#server.lastApplied;
+    const compacting = this.#options[Internal.compactIfTight]?.();
+    if (compacting !== undefined) await compacting;
     // A snapshot in progress may have begun before `index` was applied, so wait for it and check again.
     if (this.#saving !== null) await this.#saving;
     // A state that is being replaced needs no snapshot: a restore begins with one, and one follows each rebuild.
@@ -188,6 +192,6 @@ export class Compaction {
   }
 
   #beginSnapshot(): void {
-    if (this.#saving === null) this.#begin();
+    if (this.#saving === null && this.#options[Internal.compactIfTight]?.() === undefined) this.#begin();
   }
 }

@@ -305,6 +305,31 @@ test("a compaction frees a log that ends with a change of members", () =>
     expect(space.logBytes).toBeLessThan(VALUE.length);
   }));
 
+// A follower cannot hold back writes, so entries land in the segment that its snapshot was meant to free.
+test.each([
+  ["a small maxRaftState", { maxRaftState: 2000 }, false],
+  ["a large maxRaftState", { maxRaftState: 4e6, engine: "paxos" }, false],
+  ["an operator", { maxRaftState: 64e6 }, true],
+] as const)("a snapshot for %s leaves a follower the room for its next one", (_, settings, isAsked) =>
+  withNodes(
+    async (net) => {
+      await net.startAll();
+      const { clerk } = net.connect();
+      const follower = 1 + ((await net.leader()).id % 3);
+      limit(net, [follower], 9e6);
+      await sleep(net, 1000);
+      await putAll(clerk, "key/", 75);
+      const asked = isAsked ? net.node(follower).snapshot("kv") : undefined;
+      await Promise.all([asked, putAll(clerk, "more/", 2)]);
+      await sleep(net, 20_000);
+      // The state takes 43 % of the disk.
+      expect(net.node(follower).status().diskSpace).toBe("ok");
+      expect(kvOf(net, follower).store).toMatchObject({ keys: 77 });
+    },
+    { settings },
+  ),
+);
+
 test("a compaction that fails in one group does not let another overfill the disk", () =>
   withNodes(
     async (net) => {
