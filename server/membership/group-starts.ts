@@ -6,9 +6,9 @@
 // sealed founder neither campaigns nor votes until the system group has recorded the group's first members. Those are
 // the desired members at that time.
 //
-// For example, nodes 1, 2 and 3 found a cluster. Nodes 4 and 5 later replace 2 and 3, which are down and never learn of
-// it. A group that is added now begins with 1, 4 and 5. If 2 and 3 return with that group in their configuration, they
-// are a majority of the founders, and could begin a second history. But at least one of them is sealed.
+// For example, nodes 1, 2 and 3 found a cluster. Node 2 goes down and is replaced by 4, which seals 1 and 3. Then 3
+// goes down and is replaced by 5. A group that is added now begins with 1, 4 and 5. If 2 and 3 return with that group
+// configured, they are a majority of the founders. But 3 is sealed, so they cannot begin a second history.
 
 import { firstMemberList, Members, type Member, type MemberList } from "../../consensus/index.js";
 import { ignoreExpected } from "../../runtime/index.js";

@@ -4,8 +4,9 @@
 // An id is the floor, which is the revision at which the instance began, followed by random digits. A client moves only
 // to an instance with a higher floor (../client/home.ts).
 //
-// For example, a restore at floor 5000 gets an id like "5000-9f3c…". Clients of the original cluster follow it, because
-// null counts as floor 0. A trial restore gets "-5000-9f3c…", which reads as floor -5000, so no client follows it.
+// For example, a restore at floor 5000 gets an id like "5000-9f3c…". Null counts as floor 0, so the original cluster's
+// clients move to it once the original has no leader. They never move to a trial restore, whose id "-5000-9f3c…" reads
+// as floor -5000.
 
 import { randomBytes, type Runtime } from "../../runtime/index.js";
 import { NAMED_RESTORE, type InstanceId } from "../../transport/index.js";
