@@ -16,7 +16,7 @@ app.use("/login", rateLimit({ store: new RateLimitStore(kv), windowMs: 3_600_000
 app.get("/login", (_, response) => response.end());
 app.get("/ticket", async (_, response) => response.json(await kv.increment("ticket")));
 app.post("/upload", (request, response) => {
-  response.flushHeaders();
+  if (request.headers.expect === undefined) response.flushHeaders();
   request.resume().on("end", async () => response.end(String(await kv.increment("uploads"))));
 });
 export const server = app.listen(Number(process.env.PORT), "127.0.0.1");

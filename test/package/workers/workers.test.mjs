@@ -2,9 +2,10 @@ import assert from "node:assert/strict";
 import { execFile, fork } from "node:child_process";
 import cluster from "node:cluster";
 import { once } from "node:events";
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { Agent, get, request as send } from "node:http";
 import { createServer } from "node:net";
+import { getPriority, setPriority } from "node:os";
 import { join, resolve } from "node:path";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
@@ -22,7 +23,7 @@ function blockUnder(heading, language = "js") {
 }
 
 const recipes = blockUnder("Shut down gracefully") + blockUnder("Reload without downtime");
-for (const file of ["server.mjs", "spare.mjs"]) writeFileSync(file, readFileSync("app.mjs", "utf8") + recipes);
+writeFileSync("server.mjs", readFileSync("app.mjs", "utf8") + recipes);
 
 async function newSettings(parent = ".") {
   const server = createServer().listen(0, "127.0.0.1");
@@ -67,8 +68,19 @@ await test("four workers of node:cluster have one rate limit and one job", async
   );
 });
 
-/** Checks that a reload under load fails no request, and returns the log of pm2. */
-async function reloadUnderLoad(t, { flags = [], spares = 0, parent }) {
+/** Sets the nice value of this process until the test ends, and starts pm2's daemon with it. This needs root. */
+async function prioritize(t, pm2, home, priority) {
+  const before = getPriority();
+  setPriority(priority);
+  t.after(() => setPriority(before));
+  await pm2("ping");
+  // The daemon begins a session. If Linux groups processes by session, a nice value counts only within that group.
+  const group = `/proc/${readFileSync(join(home, "pm2.pid"), "utf8")}/autogroup`;
+  if (existsSync(group)) writeFileSync(group, String(priority));
+}
+
+/** Checks that a reload of all workers, including the store's owner, fails no request. Returns the log of pm2. */
+async function reloadUnderLoad(t, { flags = [], priority, parent }) {
   const settings = await newSettings(parent);
   const home = join(settings.DATA_DIR, "pm2");
   // With this file and these variables, pm2 does not look for a newer version of itself.
@@ -89,22 +101,21 @@ async function reloadUnderLoad(t, { flags = [], spares = 0, parent }) {
   const [start, reload] = blockUnder("Reload without downtime", "bash")
     .split("\n")
     .map((line) => line.split(" ").slice(1));
-  const untilServing = async (count) => {
-    for (const started = []; workersIn(started) < count; await sleep(50))
-      await request(settings, "/login").then(
-        (reply) => started.push(reply),
-        () => {},
-      );
-  };
-  if (spares > 0) await pm2("start", "spare.mjs", "-i", String(spares));
-  await untilServing(spares);
+  if (priority !== undefined) await prioritize(t, pm2, home, priority);
   await pm2(...start, ...flags);
-  await untilServing(WORKERS + spares);
+  for (const started = []; workersIn(started) < WORKERS; await sleep(50))
+    await request(settings, "/login").then(
+      (reply) => started.push(reply),
+      () => {},
+    );
+  // These connections stay open and idle, as those of a browser do.
+  const idle = new Agent({ keepAlive: true });
+  await Promise.all(Array.from({ length: 2 * WORKERS }, () => request(settings, "/login", idle)));
 
   const replies = [];
   const reloaded = new AbortController();
   const load = async (agent) => {
-    while (!reloaded.signal.aborted || workersIn(replies) < 2 * WORKERS + spares)
+    while (!reloaded.signal.aborted || workersIn(replies) < 2 * WORKERS)
       replies.push(await request(settings, "/ticket", agent));
   };
   const agents = Array.from({ length: 8 }, (_, i) => new Agent({ keepAlive: i < 6 }));
@@ -122,17 +133,17 @@ async function reloadUnderLoad(t, { flags = [], spares = 0, parent }) {
 }
 
 await test("pm2 reload fails no request with its default timeouts", async (t) => {
-  // On a busy machine, a start or a takeover outlasts those timeouts. So a worker that is not reloaded owns the store,
-  // and keeps the port open. A sync on a busy disk can outlast them too, so the files are in memory.
-  await reloadUnderLoad(t, { spares: 1, parent: "/dev/shm" });
+  // A start and a takeover each need less than half a second of CPU time, but the other stages of CI can stretch that
+  // beyond pm2's timeouts. So these processes go first. No priority shortens a sync, so the files are in memory.
+  await reloadUnderLoad(t, { priority: -10, parent: "/dev/shm" });
 });
 
-await test("pm2 reload fails no request during takeovers, and need not kill a worker", async (t) => {
+await test("pm2 reload with the longer timeouts fails no request on a busy machine, and kills no worker", async (t) => {
   const flags = /`(--listen-timeout .*?)`/.exec(PAGE)[1].split(" ");
   assert.doesNotMatch(await reloadUnderLoad(t, { flags }), /SIGKILL/);
 });
 
-await test("a shutdown finishes a running request, and keep-alive clients do not prevent it", async (t) => {
+await test("a shutdown finishes running requests, and keep-alive clients do not prevent it", async (t) => {
   const settings = await newSettings();
   const worker = fork("server.mjs", { env: { ...process.env, ...settings } });
   t.after(() => worker.kill("SIGKILL"));
@@ -140,15 +151,22 @@ await test("a shutdown finishes a running request, and keep-alive clients do not
   const isServed = (agent) => request(settings, "/ticket", agent).then(Boolean, () => false);
   const [idle, busy] = [1, 2].map(() => new Agent({ keepAlive: true }));
   while (!(await isServed(idle))) await sleep(50);
-  const upload = send(`http://127.0.0.1:${settings.PORT}/upload`, { method: "POST" });
+  const url = `http://127.0.0.1:${settings.PORT}/upload`;
+  const upload = send(url, { method: "POST" });
   upload.write("the first part");
   const [response] = await once(upload, "response");
+  const agent = new Agent({ keepAlive: true });
+  const unanswered = send(url, { method: "POST", agent, headers: { Expect: "100-continue" } });
+  await once(unanswered, "continue");
   assert.ok(await isServed(busy));
 
   worker.kill("SIGTERM");
   while (await isServed(busy)) await sleep(10);
   upload.end();
   assert.equal(await text(response), "1");
+  // Without this header, the client may send its next request just as the server closes the connection.
+  const [last] = await once(unanswered.end(), "response");
+  assert.deepEqual([last.headers.connection, await text(last)], ["close", "2"]);
   assert.deepEqual(await exited, [0, null]);
 });
 
