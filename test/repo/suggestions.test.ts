@@ -8,8 +8,8 @@ import { expect, test } from "vitest";
 
 import { defaultReplicaConfig } from "../../consensus/core/config.js";
 import { addCommands } from "../../tools/cli/index.js";
+import { forThisCluster } from "../../tools/cli/options.js";
 import { processOutside } from "../../tools/cli/outside.js";
-import { withFlags } from "../../tools/cli/suggestions.js";
 import { anchorsOf, readText, ROOT } from "../harness/documents.js";
 import { kvraft } from "../harness/process/command-line.js";
 
@@ -164,7 +164,7 @@ test("a suggested command gets the user's flags, because without them it could r
   const found = messages
     .filter(({ file }) => !file.endsWith("etcd-flags.ts"))
     .flatMap(({ file, text }) =>
-      (withFlags(text, ["--config", "own.json"]).match(CALL) ?? []).map((command) => `${file}: ${command}`),
+      (forThisCluster(text, { config: "own.json" }).match(CALL) ?? []).map((command) => `${file}: ${command}`),
     );
   expect(found.length).toBeGreaterThan(25);
   expect(found.filter((command) => !command.includes("own.json"))).toEqual([]);

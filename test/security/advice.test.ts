@@ -12,7 +12,7 @@ import { beforeEach, expect, test } from "vitest";
 import { connect } from "../../server/index.js";
 import { readText } from "../harness/documents.js";
 import { needs } from "../harness/platform.js";
-import { kvraft } from "../harness/process/command-line.js";
+import { argumentsOf, kvraft } from "../harness/process/command-line.js";
 import { scratch, TestNodes } from "../harness/process/nodes.js";
 import { stallFreeRuntime } from "../harness/process/stalls.js";
 import { client, SECRET } from "./secured-cluster.js";
@@ -33,11 +33,8 @@ async function startScene(count = 1) {
   writeFileSync(inFolder("nodes.secret"), SECRET, { mode: 0o600 });
   writeFileSync(inFolder("node1.json"), JSON.stringify({ nodes: nodes.addresses, secretFile: "nodes.secret" }));
   /** Runs a command as an operator. A real shell splits it into words. */
-  const type = (line: string) => {
-    const script = inFolder(line).replace(/^(npx )?kvraft/, "printf '%s\\0'");
-    const words = execFileSync("sh", ["-c", script], { cwd: folder, encoding: "utf8" }).split("\0").slice(0, -1);
-    return kvraft([...words, "--timeout", "60s"], { KVRAFT_CONFIG: inFolder("node1.json") });
-  };
+  const type = (line: string) =>
+    kvraft([...argumentsOf(inFolder(line), folder), "--timeout", "60s"], { KVRAFT_CONFIG: inFolder("node1.json") });
   const added = await type(addUser);
   expect(added).toMatchObject({ code: 0 });
   const saved = (): string => readFileSync(inFolder("web.secret"), "utf8");
@@ -140,6 +137,26 @@ test("the command in a denial adds what the call needs, and nothing else", async
   for (const key of ["a,b", "a\nb", "a".repeat(2000)])
     expect(await messageOf(kv.put(key, ""))).toMatch(/--grant --write PREFIX$/);
   expect(await messageOf(kv.list(""))).toMatch(/stay within the user's prefixes$/);
+});
+
+test("the command in a denial leads an operator to the cluster that the denied user has named", async () => {
+  const { folder, nodes, inFolder, saved } = await startScene();
+  const config = join(folder, "web's $own file");
+  writeFileSync(config, JSON.stringify({ nodes: nodes.addresses, secretFile: "web.secret" }));
+  const address = `127.0.0.1:${nodes.addresses[0].port}`;
+  const cases = [
+    ["plain", "--nodes", address, "--secret-file", inFolder("web.secret")],
+    [`it's; "kvraft status"`, "--config", config],
+  ];
+  for (const typed of cases) {
+    const put = () => kvraft(["put", "--timeout", "60s", ...typed, "1"]);
+    const { err } = await put();
+    expect(err).not.toContain(saved().trim());
+    const [, command] = /an operator can allow it: (.*) \[NOT_PERMITTED\]/.exec(err);
+    const asOperator = { KVRAFT_SECRET_FILE: inFolder("nodes.secret") };
+    expect(await kvraft([...argumentsOf(command), "--timeout", "60s"], asOperator)).toMatchObject({ code: 0, err: "" });
+    expect(await put()).toMatchObject({ code: 0 });
+  }
 });
 
 test("the commands in a job's denials let it run", async () => {

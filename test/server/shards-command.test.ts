@@ -8,7 +8,7 @@ import { shardOf } from "../../shards/index.js";
 import { Exit } from "../../tools/cli/outside.js";
 import { describeShards } from "../../tools/cli/shards/status.js";
 import { needs } from "../harness/platform.js";
-import { kvraft } from "../harness/process/command-line.js";
+import { argumentsOf, kvraft } from "../harness/process/command-line.js";
 import { scratch, TestNodes } from "../harness/process/nodes.js";
 import { Program } from "../harness/process/processes.js";
 
@@ -29,7 +29,7 @@ async function startCluster() {
   };
   const fails = async (line: string | string[], code: number, error: string): Promise<void> =>
     expect(await run(line)).toMatchObject({ code, err: expect.stringContaining(error) });
-  return { address, run, ok, fails };
+  return { nodes, address, run, ok, fails };
 }
 
 /** The group "east" holds the map and all shards. "west" has not joined. */
@@ -124,6 +124,25 @@ describe("kvraft shards", () => {
       expect(await command.ended).toBe(Exit.unavailable);
     });
     await expect.poll(() => ok("shards where a")).toContain("group west");
+  });
+
+  test("the advice on a lost group leads to the store that the user has named", { tags: "slow" }, async () => {
+    needs("shell");
+    const { ok, west, address } = await startStore();
+    const { moves } = JSON.parse(await ok(`shards join west ${west.address} --json`));
+    await west.nodes.stop(1);
+    const flags = ["--nodes", address];
+    const outputs = await Promise.all([
+      kvraft(["shards", ...flags]),
+      kvraft(["shards", "leave", "west", "--dry-run", ...flags]),
+    ]);
+    const advised = `kvraft shards leave west --abandon --dry-run --nodes ${address}`;
+    for (const { out } of outputs) expect(out).toContain(`see "${advised}"`);
+    expect((await kvraft(argumentsOf(advised))).out).toContain("group west would be abandoned");
+
+    // A change that waits for the group gives the same advice in a warning.
+    const moving = new Program(["shards", "move", String(moves[0].shard), "east", ...flags, ...PATIENTLY]);
+    await moving.said(`see "${advised}"; still trying`);
   });
 
   test("the other commands work within a folder, and list scans across folders", { tags: "slow" }, async () => {

@@ -45,6 +45,21 @@ test("a suggested command gets the flags that lead to the cluster, and no others
   }
 });
 
+test("a suggested command keeps its own flags, and gets no group that changes its meaning", () => {
+  const complete = (command: string): string => forThisCluster(`see "${command}"`, { nodes: "h:1", group: "map" });
+  expect(complete("kvraft member list --nodes h:2")).toBe('see "kvraft member list --nodes h:2 --group map"');
+  expect(complete("kvraft usage --group jobs")).toBe('see "kvraft usage --group jobs --nodes h:1"');
+  expect(complete("kvraft usage")).toBe('see "kvraft usage --nodes h:1"');
+  expect(complete("kvraft backup FILE")).toBe('see "kvraft backup FILE --nodes h:1"');
+});
+
+test("a command for an operator gets the cluster, but not the credentials that it has refused", () => {
+  const texts = { nodes: "h:1", secretFile: "s", "tls.caFile": "ca", "tls.certFile": "c", "tls.keyFile": "k" };
+  expect(forThisCluster("an operator can add it again: kvraft user add --grant -- -name", texts)).toBe(
+    "an operator can add it again: kvraft user add --nodes h:1 --tls-ca-file ca --grant -- -name",
+  );
+});
+
 test("the command for a new node fits the cluster", () => {
   const peers = [
     { id: 2, address: "b:1", error: "down" },

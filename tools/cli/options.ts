@@ -15,7 +15,7 @@ import { clusterSettings, DEFAULT_DATA_DIR, DEFAULT_GROUP } from "../../server/c
 import { connect, type KvClient } from "../../server/connect.js";
 import { addCommand, bareNumber, readFlags, warn, type Texts } from "./command.js";
 import { Exit, EXIT_CODES_HELP, type Outside } from "./outside.js";
-import { flagsGiven, withFlags } from "./suggestions.js";
+import { withFlags } from "./suggestions.js";
 import type { CommandName } from "./summaries.js";
 import { visible } from "./visible.js";
 
@@ -50,7 +50,7 @@ export const clientFlags = {
 /** Completes the commands that a message suggests with the flags in `texts` that lead to the cluster. */
 export function forThisCluster(message: string, texts: Texts): string {
   const { timeout: _, ...connection } = clientFlags;
-  return withFlags(message, flagsGiven(connection, texts));
+  return withFlags(message, connection, texts);
 }
 
 /** What a command gets once it is connected: the client, the group and the timeout for its calls. */
@@ -130,7 +130,8 @@ export interface CommandResult {
   readonly bytes?: Uint8Array;
 }
 
-type Action<C, A> = (context: C, args: A, texts: Texts) => Promise<CommandResult>;
+/** An action warns through the `outside` that it gets, which completes the commands that a warning suggests. */
+type Action<C, A> = (context: C, args: A, texts: Texts, outside: Outside) => Promise<CommandResult>;
 /** Validates and completes the arguments before connecting. */
 type Prepare<A> = (args: readonly string[], texts: Texts) => Promise<A>;
 export type AddAction<C = ClientContext> = <A = readonly string[]>(
@@ -147,6 +148,7 @@ export type AddAction<C = ClientContext> = <A = readonly string[]>(
 export function addActions(program: Command, outside: Outside, no: (text: string) => void): AddAction {
   return addActionsOn(program, outside, no, {
     flags: clientFlags,
+    complete: forThisCluster,
     reach: (texts, use, options) => withClient(texts, outside, use, options),
   });
 }
@@ -154,6 +156,8 @@ export function addActions(program: Command, outside: Outside, no: (text: string
 /** How a kind of commands gets its context, and the flags that it needs for that. */
 interface Target<C> {
   readonly flags: Settings;
+  /** Completes the commands that results and warnings suggest. Stored keys and values must not pass through it. */
+  readonly complete?: typeof forThisCluster;
   reach(texts: Texts, use: (context: C) => Promise<number>, options: ClientUse, args: unknown): Promise<number>;
 }
 
@@ -168,12 +172,14 @@ export function addActionsOn<C>(
     addCommand(program, outside, spec, async (texts, given) => {
       readFlags(own, texts);
       const args = prepare === undefined ? (given as never) : await prepare(given, texts);
+      const complete = (text: string): string => target.complete?.(text, texts) ?? text;
       const use = async (context: C): Promise<number> => {
-        const { json, text, bytes, code, isNo = false, isExact = false } = await action(context, args, texts);
+        const result = await action(context, args, texts, { ...outside, err: (text) => outside.err(complete(text)) });
+        const { json, text, bytes, code, isNo = false, isExact = false } = result;
         if (texts["json"]) outside.out(visible(`${JSON.stringify(json)}\n`));
         else if (bytes !== undefined && !outside.isTerminal) outside.outBytes(bytes);
         else if (isExact && !outside.isTerminal) outside.out(text);
-        else (isNo ? no : outside.out)(visible(`${text}\n`));
+        else (isNo ? no : outside.out)(visible(`${complete(text)}\n`));
         return code ?? (isNo ? Exit.no : Exit.ok);
       };
       return target.reach(texts, use, { unreachableAdvice: ifUnreachable?.(texts) }, args);

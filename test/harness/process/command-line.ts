@@ -1,3 +1,5 @@
+import { execFileSync } from "node:child_process";
+
 import { main } from "../../../tools/cli/main.js";
 import { stallFreeRuntime } from "./stalls.js";
 
@@ -25,4 +27,10 @@ export async function kvraft(
     setExitCode: (code) => (outcome.code = code),
   });
   return outcome;
+}
+
+/** Returns the arguments that a real shell passes to `kvraft` for this line. */
+export function argumentsOf(line: string, cwd?: string): string[] {
+  const script = line.replace(/^(npx )?kvraft/, "printf '%s\\0'");
+  return execFileSync("sh", ["-c", script], { cwd, encoding: "utf8" }).split("\0").slice(0, -1);
 }

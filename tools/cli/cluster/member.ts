@@ -1,11 +1,11 @@
 import type { Command } from "commander";
 
-import { boolean, InvalidArgumentError, setting } from "../../../runtime/index.js";
+import { boolean, InvalidArgumentError, setting, shell } from "../../../runtime/index.js";
 import { checkNode, type MemberChange, type MemberChangeOptions } from "../../../server/membership/cluster-members.js";
 import type { MemberOverview } from "../../../server/monitoring/member-overview.js";
 import { memberProblemLines, verdictOf } from "../../../server/monitoring/verdict.js";
 import { readFlags, type Texts } from "../command.js";
-import { addActions, forThisCluster, type ClientContext, type CommandResult } from "../options.js";
+import { addActions, type ClientContext, type CommandResult } from "../options.js";
 import type { Outside } from "../outside.js";
 import { ProgressBar } from "../progress.js";
 import { table } from "../table.js";
@@ -40,7 +40,7 @@ An accepted change goes on if this command is interrupted. Repeat the command to
 export function memberCommand(program: Command, outside: Outside): void {
   addActions(program, outside, outside.out)(
     "member",
-    (context, args, texts) => (args[0] === "list" ? list(context) : makeChange(context, args, texts, outside)),
+    (context, args, ...rest) => (args[0] === "list" ? list(context) : makeChange(context, args, ...rest)),
     memberFlags,
     async ([typed = "", ...given], texts) => {
       const action = typed.toLowerCase();
@@ -113,9 +113,8 @@ async function makeChange(
   ];
   const tense = dryRun ? "would be" : noWait ? "is being" : "is";
   // The nodes that the user has named may be about to leave.
-  const nodes = texts["nodes"] && result.members.map(({ address }) => address).join(",");
-  const hint = forThisCluster('"kvraft member list" shows the progress', { ...texts, ...(nodes && { nodes }) });
-  const note = isDone || dryRun ? "" : `; ${hint}`;
+  const nodes = texts["nodes"] ? ["--nodes", result.members.map(({ address }) => address).join(",")] : [];
+  const note = isDone || dryRun ? "" : shell`; "kvraft member list ${nodes}" shows the progress`;
   const headline = result.isNew
     ? `node ${id} ${tense} ${done}${note}`
     : `nothing to change: the members are as requested`;

@@ -51,7 +51,7 @@ export function operateCommands(program: Command, outside: Outside): void {
         : await checkReadiness(() => client.status(limits), clock);
       const diagnosis = await diagnoser.diagnose(health);
       const nodes = describe(health.samples, outside.isTerminal ? process.stdout.columns : undefined);
-      const text = complete([...troubleLines(diagnosis), nodes, ...closingLines(diagnosis)].join("\n"));
+      const text = [...troubleLines(diagnosis), nodes, ...closingLines(diagnosis)].join("\n");
       return { json: withFindings(health.samples, diagnosis), text, isNo: !isWell(diagnosis) };
     } finally {
       await diagnoser.close();

@@ -19,7 +19,7 @@ import type { ListedUser, UserSettings } from "../../../server/client/cluster-us
 import { isDefaultOpen, OPEN_DEFAULT_NOTICE } from "../../../server/users/users.js";
 import { DEFAULT_USER, parseUserSecret, verifierOf } from "../../../transport/index.js";
 import { readFlags, warn, type Texts } from "../command.js";
-import { addActions, forThisCluster, type CommandResult, type ClientContext } from "../options.js";
+import { addActions, type CommandResult, type ClientContext } from "../options.js";
 import { Exit, type Outside } from "../outside.js";
 import { textIn, writePrivately } from "../private-files.js";
 import { table } from "../table.js";
@@ -67,9 +67,9 @@ const actions: Readonly<Record<string, Action>> = { add, list, remove };
 export function userCommand(program: Command, outside: Outside): void {
   addActions(program, outside, outside.err)(
     "user",
-    async (context, [action = "", name = ""], texts) => {
-      if (action !== "list") await warnIfOneGroup(context, outside);
-      return (actions[action] as Action)(context, name, texts, outside);
+    async (context, [action = "", name = ""], texts, own) => {
+      if (action !== "list") await warnIfOneGroup(context, own);
+      return (actions[action] as Action)(context, name, texts, own);
     },
     userFlags,
     async ([typed = "", name]) => {
@@ -175,7 +175,7 @@ function warnOfLostRights(before: ListedUser, change: UserSettings, outside: Out
 async function remove(
   { client, limits }: ClientContext,
   name: string,
-  texts: Texts,
+  _texts: Texts,
   outside: Outside,
 ): Promise<CommandResult> {
   // An operator that removes itself can ask nothing afterwards.
@@ -185,7 +185,7 @@ async function remove(
   if (!remembersRemoved && name !== DEFAULT_USER && fallback && fallback.read.length + fallback.write.length > 0) {
     const what = `below cluster version 3, a certificate that names ${name} now has the rights of user default`;
     const command = shell`kvraft user add ${name} --read= --write=`;
-    warn(outside, forThisCluster(`${what}; if there is one, run "${command}"`, texts));
+    warn(outside, `${what}; if there is one, run "${command}"`);
   }
   return { json: { name, removed: true }, text: `user ${name} is removed` };
 }
@@ -193,7 +193,7 @@ async function remove(
 async function list(
   { client, limits }: ClientContext,
   _name: string,
-  texts: Texts,
+  _texts: Texts,
   outside: Outside,
 ): Promise<CommandResult> {
   const users = await client.users.list(limits);
@@ -203,10 +203,10 @@ async function list(
       users.find(({ name }) => name === DEFAULT_USER),
     )
   )
-    warn(outside, forThisCluster(OPEN_DEFAULT_NOTICE, texts));
+    warn(outside, OPEN_DEFAULT_NOTICE);
   const rows = users.map((user) => [user.name, user.role, authMethodOf(user), keys(user.read), keys(user.write)]);
   const json = users.map(({ verifier, ...user }) => ({ ...user, hasSecret: verifier !== null }));
-  const notes = users.some(({ needsReissue }) => needsReissue) ? [forThisCluster(REISSUE_NOTICE, texts)] : [];
+  const notes = users.some(({ needsReissue }) => needsReissue) ? [REISSUE_NOTICE] : [];
   return { json, text: [table([["name", "role", "authentication", "reads", "writes"], ...rows]), ...notes].join("\n") };
 }
 

@@ -3,8 +3,7 @@ import type { Command } from "commander";
 import { KvraftError } from "../../../runtime/index.js";
 import type { ReplicaVerification, Verification } from "../../../server/client/verification.js";
 import type { KvClient } from "../../../server/connect.js";
-import type { Texts } from "../command.js";
-import { addActions, forThisCluster, type ClientContext, type CommandResult } from "../options.js";
+import { addActions, type ClientContext, type CommandResult } from "../options.js";
 import type { Outside } from "../outside.js";
 import { ProgressBar } from "../progress.js";
 import { bytes, table } from "../table.js";
@@ -25,7 +24,7 @@ const ADVICE: Partial<Record<ReplicaVerification["outcome"], string>> = {
 };
 
 export function verifyCommand(program: Command, outside: Outside): void {
-  const verify = async (context: ClientContext, _args: unknown, texts: Texts): Promise<CommandResult> => {
+  const verify = async (context: ClientContext): Promise<CommandResult> => {
     const bar = new ProgressBar({ write: outside.err, isTerminal: outside.isTerminal });
     const check = (client: KvClient): Promise<Verification> =>
       client
@@ -35,7 +34,7 @@ export function verifyCommand(program: Command, outside: Outside): void {
     const clusters = [own, ...(await checkShardGroups(context, check))];
     const isIntact = clusters.every((cluster) => cluster.isIntact);
     const summary = isIntact ? ["all replicas agree, and no file is damaged"] : [];
-    const text = forThisCluster([...clusters.flatMap(describe), ...summary].join("\n"), texts);
+    const text = [...clusters.flatMap(describe), ...summary].join("\n");
     return { json: { isIntact, clusters }, text, isNo: !isIntact };
   };
   addActions(program, outside, outside.out)("verify", verify);

@@ -6,7 +6,7 @@ import type { ShardPlan, ShardProgress } from "../../../server/shards/plan.js";
 import { groupsOf, ifLost, LEAVE_GRACE_MS } from "../../../shards/internal.js";
 import { readFlags, warn, type Texts } from "../command.js";
 import { interruptible } from "../interruption.js";
-import { forThisCluster, type ClientContext, type CommandResult } from "../options.js";
+import type { ClientContext, CommandResult } from "../options.js";
 import type { Outside } from "../outside.js";
 import { ProgressBar } from "../progress.js";
 import { bytes, table } from "../table.js";
@@ -58,7 +58,7 @@ export async function makeChange(
   };
   const verb = tenses[action as string]?.[dryRun ? 0 : noWait ? 1 : 2];
   const lines = [`${action === "move" ? "shard" : "group"} ${first} ${verb}`, describeMoves(plan.moves)];
-  if (noWait && !dryRun) lines.push(forThisCluster('"kvraft shards" shows the progress', texts));
+  if (noWait && !dryRun) lines.push('"kvraft shards" shows the progress');
   if (action !== "leave") return { json: { ...plan, dryRun, isDone }, text: lines.join("\n") };
   const grace = `${LEAVE_GRACE_MS / 1000} s`;
   if (duty !== null) lines.push(`keep its nodes running: ${duty}`);

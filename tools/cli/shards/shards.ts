@@ -12,7 +12,7 @@ import {
 import { MAP_IS_LOST } from "../../../server/shards/lost-group.js";
 import { DEFAULT_SHARDS, MAX_SHARDS } from "../../../shards/internal.js";
 import { readFlags, type Texts } from "../command.js";
-import { addActions, forThisCluster, type ClientContext, type CommandResult } from "../options.js";
+import { addActions, type ClientContext, type CommandResult } from "../options.js";
 import type { Outside } from "../outside.js";
 import { checkArguments } from "../value.js";
 import { abandonFlags, abandonGroup, checkAbandonFlags } from "./abandon.js";
@@ -48,7 +48,7 @@ const ACTIONS: Readonly<Record<string, Action>> = {
     operands: [],
     flags: ["all"],
     run: (context, _, texts, { isTerminal }) =>
-      showStatus(context, readFlags(ownFlags, texts).all, isTerminal ? process.stdout.columns || 80 : Infinity, texts),
+      showStatus(context, readFlags(ownFlags, texts).all, isTerminal ? process.stdout.columns || 80 : Infinity),
   },
   init: { operands: [], flags: ["count"], run: init },
   join: { operands: ["NAME", "HOST:PORT,..."], flags: [...CHANGE_FLAGS, ...Object.keys(joinFlags)], run: makeChange },
@@ -76,7 +76,7 @@ limit the wait for the moves.
 export function shardsCommand(program: Command, outside: Outside): void {
   addActions(program, outside, outside.out)(
     "shards",
-    (context, args, texts) => (ACTIONS[args[0] as string] as Action).run(context, args, texts, outside),
+    (context, args, ...rest) => (ACTIONS[args[0] as string] as Action).run(context, args, ...rest),
     shardsFlags,
     async (args, texts) => parse(args, texts),
     EXAMPLES,
@@ -119,7 +119,7 @@ function leave(...[context, args, texts, outside]: Parameters<Action["run"]>): P
 async function init({ client, limits }: ClientContext, _: readonly string[], texts: Texts): Promise<CommandResult> {
   const { count } = readFlags(ownFlags, texts);
   await client.shards.init({ ...limits, count });
-  const next = forThisCluster('it takes keys once a group has joined: "kvraft shards join NAME HOST:PORT,..."', texts);
+  const next = 'it takes keys once a group has joined: "kvraft shards join NAME HOST:PORT,..."';
   return {
     json: { count },
     text: `the store has ${counted(count, "shard")}, and this cluster holds their map\n${next}`,

@@ -3,8 +3,7 @@
 import { KvraftError } from "../../../runtime/index.js";
 import type { ShardsStatus } from "../../../server/shards/store-status.js";
 import { folderOf, shardOf } from "../../../shards/internal.js";
-import type { Texts } from "../command.js";
-import { blame, forThisCluster, type ClientContext, type CommandResult } from "../options.js";
+import { blame, type ClientContext, type CommandResult } from "../options.js";
 import { bytes, table } from "../table.js";
 
 type Group = ShardsStatus["groups"][number];
@@ -22,12 +21,7 @@ const MAX_SAMPLE = 5000;
 export const numberText = (value: number): string => Math.round(value).toLocaleString("en-US");
 export const counted = (count: number, noun: string): string => `${numberText(count)} ${noun}${count === 1 ? "" : "s"}`;
 
-export async function showStatus(
-  context: ClientContext,
-  all: boolean,
-  columns: number,
-  texts: Texts,
-): Promise<CommandResult> {
+export async function showStatus(context: ClientContext, all: boolean, columns: number): Promise<CommandResult> {
   const { client, limits } = context;
   // --timeout limits the reading of the map. The status also measures rates, and waits a while for groups that are down.
   await client.shards.controller().state(limits).catch(blame("shards"));
@@ -37,9 +31,7 @@ export async function showStatus(
   const isWell =
     status.groups.every(({ error }) => error === null) &&
     status.shards.every(({ owner, problem }) => owner !== null && problem === null);
-  const text = describeShards(status, { all, columns, folder });
-  // Only a store without groups gets a command suggested. The text about any other may have the name of a folder in it.
-  return { json: status, text: status.groups.length === 0 ? forThisCluster(text, texts) : text, isNo: !isWell };
+  return { json: status, text: describeShards(status, { all, columns, folder }), isNo: !isWell };
 }
 
 const sumOf = (rows: readonly Figures[], field: keyof Figures): number =>
