@@ -5,8 +5,8 @@
 // A new directory gets the full ignore file, which lists all of kvraft's names. An existing store without an ignore
 // file gets the minimal one, which hides only the lock and the secret. A user's own ignore file is never changed.
 //
-// For example, a project has committed a store as a test fixture. A later run replaces its log with a snapshot. With
-// the full ignore file, the next commit would delete the log but lack the snapshot, and the fixture would not open.
+// For example, a store that is committed as a test fixture gets the minimal file. A later run may replace its log with
+// a snapshot. With the full file, the next commit would delete the log but lack the snapshot, and break the fixture.
 //
 // Nothing here throws, because a node must also start on a full disk.
 

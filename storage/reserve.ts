@@ -3,8 +3,8 @@
 // gets much of the space. The logs may not take the part that the next snapshots need, because only a snapshot can free a log.
 //
 // For example, the disk is full, the reserve has 100 MB, and `logFloor` is 80 MB. An append of 1 MB fails, draws 1 MB
-// from the reserve, and succeeds. After 20 MB of those, appends get the disk's error. A snapshot may draw the rest.
-// So may the few bytes of log that commit a snapshot, for which the node sets no floor.
+// from the reserve, and succeeds. After 20 MB of those, appends get the disk's error. The other 80 MB are left for a
+// snapshot, and for the small log record that commits it.
 
 import type { Disk, DiskFile } from "../runtime/index.js";
 import { DiskFullError, isDiskFull } from "./errors.js";

@@ -1,9 +1,9 @@
 // Converts between one leader's monotonic clock and the store's two replicated clocks.
 //
-// The lease clock runs only while the cluster has a leader, so an outage costs no lock. The TTL clock also counts
-// downtime, so a key expires on time despite an outage. The log holds only readings of both. A new leader continues from
-// the last readings, and adds to the TTL clock the downtime that a majority's wall clocks confirm. It learns that from
-// the last stamp, which is a reading of the TTL clock together with the wall-clock time.
+// The lease clock runs only while the cluster has a leader, so an outage expires no lock. The TTL clock also counts
+// downtime, so a key expires on time despite an outage. The log holds readings of both, and a stamp is a reading of the
+// TTL clock together with the wall-clock time. A new leader continues from the last readings. It adds the downtime to
+// the TTL clock: the time since the last stamp, as far as a majority's wall clocks confirm it.
 //
 // For example, the log ends with a lease clock of 40 s, and a stamp of 100 s at 12:00:00. The next leader begins at
 // 12:00:30, so its lease clock starts at 40 s and its TTL clock at 130 s. A key that was put at 90 s with a TTL of 60 s

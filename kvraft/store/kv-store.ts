@@ -81,7 +81,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   readonly #fanout: Fanout;
   readonly #watchers: Watchers;
   #evictedRevisions = 0;
-  /** The history's limit at the last compaction. So much stays in any case, because Compact does not bind the Clerk. */
+  /** Keep at least this much history: etcd's Compact must not drop revisions that a Clerk can still read. */
   #minHistoryBytes = Infinity;
   #keys = new Keyspace();
   #history = new History();

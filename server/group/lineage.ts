@@ -5,8 +5,8 @@
 // an empty file, `copy-of-ID`, which needs no disk block and has no content that could be damaged.
 //
 // From cluster version 4 on, replicas with a common source count once in a comparison, and must still be a majority of
-// all voters. A copy does not count at all if its source stopped before it had named its own sources. A directory
-// without a record, such as a restored one, is independent.
+// all voters. A copy does not count at all if its source stopped without naming its own sources. A directory without a
+// record, such as a restored one, is independent.
 //
 // For example, node 2 has installed node 1's snapshot, and node 3 disagrees with both. Nodes 1 and 2 count as one of
 // three, so they do not prove node 3 wrong. If all three agree, node 2 is independent again.

@@ -6,9 +6,9 @@
 // or are certain to be applied first. Until then it waits, and the requests that have waited share an entry.
 //
 // For example, commands 1 and 2 are in the log without a reply, and a request brings command 3. Its batch is [null,
-// null, 3]. On Raft it is proposed at once, if the earlier entry is of this term and its results are known to be small.
-// That is not known of a custom state machine, a write through the etcd port, or a transaction that returns values or
-// has over 16 steps. Otherwise, and always on Paxos, the request waits until 1 and 2 are applied.
+// null, 3]. Raft proposes it at once if the earlier entry is of this term and has small results. Otherwise, and always
+// on Paxos, it waits until 1 and 2 are applied. Results count as large for a custom state machine, a write through the
+// etcd port, and a transaction that returns values or has over 16 steps.
 
 import { Internal, type Clock, type TimerHandle } from "../../runtime/index.js";
 import type { ReplicatedLog } from "../../consensus/index.js";

@@ -5,8 +5,8 @@
 // clocks here are offsets from this process's monotonic clock, so a reading stays valid as time passes.
 //
 // For example, at 12:00 one machine's wall clock jumps to 13:00. Its process reports the jump, and its filtered clock
-// still shows 12:00. A jump of an hour is ignored for an hour, so the filtered clock then moves from 13:00 to 14:00. If
-// the process is alone, the job follows. If two other processes still show 13:00, the next poll overrules it.
+// still shows 12:00. A jump of an hour is ignored for an hour, so at 13:00 the filtered clock moves to 14:00. If the
+// process is alone, the job follows. If two other processes still show 13:00, the next poll overrules it.
 
 import { errorOf, Internal, type Runtime } from "../../../runtime/index.js";
 
