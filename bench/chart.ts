@@ -8,13 +8,17 @@ import { ROOT } from "./lib/package.js";
 
 const PAGE = join(ROOT, "docs/reference/performance.md");
 const CHART = join(ROOT, "docs/reference/ratios.svg");
-/** For each section of the page, its title in the chart and the number of columns that name a row. */
+/**
+ * For each section of the page, its title in the chart and the number of columns that name a row. If a table also
+ * compares other systems, `suffix` ends the names of the rows to draw.
+ */
 const SECTIONS = [
   { heading: "Puts and gets", title: "The Clerk against etcd's Go client", nameColumns: 2 },
   { heading: "Locks, transactions and watches", title: "Coordination against etcd", nameColumns: 2 },
   { heading: "Mass expiry", title: "Mass expiry against etcd", nameColumns: 2 },
   { heading: "The etcd port", title: "The etcd port against etcd", nameColumns: 2 },
   { heading: "The embedded store", title: "openStore against SQLite", nameColumns: 1 },
+  { heading: "A shared store", title: "A shared store against SQLite", nameColumns: 1, suffix: " / SQLite" },
 ];
 const TICKS = [1 / 30, 1 / 10, 1 / 3, 1, 3, 10, 30];
 const WIDTH = 820;
@@ -39,8 +43,8 @@ function ratiosIn(section: string, nameColumns: number): Ratio[] {
       .split("|")
       .map((cell) => cell.trim()),
   );
-  const column = header.indexOf("ratio (range)");
-  if (column < 0) throw new Error(`a section of ${PAGE} lacks its column "ratio (range)"`);
+  const column = header.findIndex((name) => name.startsWith("ratio"));
+  if (column < 0) throw new Error(`a section of ${PAGE} lacks its column of ratios`);
   return rows.map((cells) => {
     const name = cells.slice(0, nameColumns).join(": ");
     const isCost = /^(ms|MB) /.test(name);
@@ -65,13 +69,14 @@ function drawRatio({ name, value, from, to }: Ratio, y: number): string[] {
 function draw(page: string): string {
   const rows: string[] = [];
   let y = TOP;
-  for (const { heading, title, nameColumns } of SECTIONS) {
+  for (const { heading, title, nameColumns, suffix = "" } of SECTIONS) {
     const section = page.split(/^#+ /m).find((text) => text.startsWith(`${heading}\n`)) ?? "";
     y += ROW_HEIGHT + 4;
     rows.push(`<text x="12" y="${y + 4}" font-weight="bold">${title}</text>`);
     for (const ratio of ratiosIn(section, nameColumns)) {
+      if (!ratio.name.endsWith(suffix)) continue;
       y += ROW_HEIGHT;
-      rows.push(...drawRatio(ratio, y));
+      rows.push(...drawRatio({ ...ratio, name: ratio.name.replace(suffix, "") }, y));
     }
   }
   const height = y + ROW_HEIGHT;
