@@ -25,7 +25,7 @@ describe.each(["raft", "paxos"] as const)("after the leader freezes (%s)", (engi
       const { clock } = cluster.runtime;
       const changes = cluster.connect().clerk.watch("k", { from: 1 })[Symbol.asyncIterator]();
       const change = track(changes.next());
-      await clock.sleep(1000 + 170 * seed);
+      await clock.sleep(1000 + 170 * (seed % 100));
       await cluster.node(await freezeLeader(cluster)).clerk.put("k", "v");
       await clock.sleep(500);
       expect(change.value?.value).toMatchObject({ revision: 1 });

@@ -92,7 +92,7 @@ describe("commands for a custom state machine, on a follower", () => {
           const submits = rsms.map(async (rsm) => {
             for (let i = 0; i < 50; i++) await rsm.submit(1);
           });
-          await cluster.runtime.clock.sleep(60 * seed);
+          await cluster.runtime.clock.sleep(60 * (seed % 6));
           cluster.crash(leader);
           await Promise.all(submits);
           expect(await rsms[1]!.query("total")).toBe(100);

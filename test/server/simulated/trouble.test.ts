@@ -66,7 +66,7 @@ test.each(["raft", "paxos"] as const)(
             }
           });
           for (const id of cluster.ids) {
-            await clock.sleep(1000 + 37 * seed);
+            await clock.sleep(1000 + 37 * (seed % 100));
             cluster.crash(id, true);
             await clock.sleep(300);
             await cluster.start(id);
