@@ -51,6 +51,8 @@ export class Budget implements ClusterObserver {
   /** The time since which a client has been waiting for the first reply after the chaos phase. */
   #waitsSinceMs = Infinity;
   #hasHealed = false;
+  /** For each server, when its clock runs again after a backward jump. That fault can outlast the chaos phase. */
+  readonly #stalledUntilMs = new Map<number, number>();
   /** The number of elections up to the first completed operation. */
   #firstElections = 0;
   readonly #traffic = new Traffic();
@@ -73,6 +75,10 @@ export class Budget implements ClusterObserver {
     this.#healedAtMs = atMs;
     this.#writtenUnderLoad = this.#writtenBytes;
     if (this.#invoked.size > 0) this.#waitsSinceMs = atMs;
+  }
+
+  clockChanged({ atMs, server, jumpMs }: ClusterEventOf<"clockChanged">): void {
+    this.#stalledUntilMs.set(server, Math.max(atMs, this.#stalledUntilMs.get(server) ?? 0) - jumpMs);
   }
 
   invoked({ atMs, id, operation }: ClusterEventOf<"invoked">): void {
@@ -111,7 +117,8 @@ export class Budget implements ClusterObserver {
 
   #onAnswer(atMs: number): void {
     const { firstAnswerMs = Infinity } = this.#limits;
-    const tookMs = atMs - this.#waitsSinceMs;
+    const stallEnds = this.#plan.core.servers.map((server) => this.#stalledUntilMs.get(server) ?? 0);
+    const tookMs = atMs - Math.max(this.#waitsSinceMs, ...stallEnds);
     if (tookMs > firstAnswerMs) this.#fail("firstAnswer", `it came after ${Math.round(tookMs)} ms`);
     this.#hasHealed = true;
   }
