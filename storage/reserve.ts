@@ -39,8 +39,12 @@ export class Reserve {
   #draws = 0;
   /** The bytes that unfinished snapshots have written, and so no longer need. */
   #snapshotBytes = 0;
-  /** The writes in flight to other files than logs. */
-  readonly #otherWrites = new Set<Promise<number>>();
+  /**
+   * The appends in flight that must respect a floor, and the writes to other files that are drawing. The two kinds
+   * exclude each other, or a log could take the space that was just drawn for a snapshot.
+   */
+  readonly #appends = new Set<Promise<number>>();
+  readonly #drawingWrites = new Set<Promise<number>>();
   #isClosed = false;
   /** Serializes the operations on the file. */
   #last: Promise<unknown> = Promise.resolve();
@@ -166,9 +170,11 @@ export class Reserve {
         if (isLog) return this.#append(step, path, bytes.length);
         if (isOwnSnapshot) count(position);
         const isTooLarge = (): boolean => isOwnSnapshot && position + bytes.length > this.maxSnapshotBytes();
-        const writing = this.#withRoom(step, () => (isTooLarge() ? Infinity : 0), bytes.length);
-        this.#otherWrites.add(writing);
-        return writing.finally(() => this.#otherWrites.delete(writing));
+        const retry = (): Promise<number> => this.#withRoom(step, () => (isTooLarge() ? Infinity : 0), bytes.length);
+        return step().catch((error: unknown) => {
+          if (!lacksSpace(error)) throw error;
+          return track(this.#drawingWrites, Promise.allSettled(this.#appends).then(retry));
+        });
       };
     return {
       size: () => file.size(),
@@ -192,13 +198,21 @@ export class Reserve {
     const floor = (): number => Math.max(0, this.logFloor(path, bytes) - this.#snapshotBytes);
     const append = (): Promise<number> => this.#withRoom(step, floor, bytes);
     this.onLogWrite(bytes);
-    if (this.bytes >= floor()) return append();
-    // Refill the reserve, and append after the other writes in flight: the free space may have been drawn for a
-    // snapshot.
-    const appendLast = (): Promise<number> => Promise.allSettled(this.#otherWrites).then(append);
-    // A fault of the reserve is not one of the log, so the write goes ahead either way.
-    return this.fill(floor()).then(appendLast, appendLast);
+    if (floor() === 0) return append();
+    const appendInTurn = (): Promise<number> => {
+      if (this.#drawingWrites.size > 0) return Promise.allSettled(this.#drawingWrites).then(appendInTurn);
+      // The reserve first takes back the free space. Its faults are not the log's, so the write goes ahead either way.
+      return track(this.#appends, this.fill(floor()).then(append, append));
+    };
+    return appendInTurn();
   }
+}
+
+/** Keeps a write in `writes` until it has settled. */
+function track(writes: Set<Promise<number>>, write: Promise<number>): Promise<number> {
+  const tracked: Promise<number> = write.finally(() => writes.delete(tracked));
+  writes.add(tracked);
+  return tracked;
 }
 
 /** A lock wraps the system's error, and the other calls throw it as it is. */

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 
-import { Internal, poll } from "../../runtime/index.js";
+import { Internal } from "../../runtime/index.js";
 import { SimDisk, simulate } from "../../sim/index.js";
 import { Reserve } from "../../storage/index.js";
 import { seedsOf } from "../harness/runner/depth.js";
@@ -12,7 +12,7 @@ async function writeAll(file, bytes) {
   for (let done = 0; done < bytes.length;) done += await file.write(bytes.subarray(done), done);
 }
 
-test("a log that is below its floor leaves a snapshot the space that it has drawn", async () => {
+test("an append leaves a snapshot the space that it draws, whenever the append begins", async () => {
   for (const seed of seedsOf(100)) {
     const outcomes = await simulate({ seed }, async (runtime) => {
       const { clock, random } = runtime;
@@ -25,8 +25,7 @@ test("a log that is below its floor leaves a snapshot the space that it has draw
       await reserve.fill(SNAPSHOT.length);
       reserve.logFloor = () => SNAPSHOT.length;
       disk.faults.capacityBytes = disk[Internal.usedBytes];
-      const hasDrawn = poll(clock, { intervalMs: 1 }, () => reserve.bytes < SNAPSHOT.length);
-      const appending = hasDrawn.then(() => writeAll(log, new Uint8Array(20_000)));
+      const appending = clock.sleep(random.int(0, 40)).then(() => writeAll(log, new Uint8Array(20_000)));
       return Promise.allSettled([writeAll(snapshot, SNAPSHOT), appending]);
     });
     expect(outcomes, `seed ${seed}`).toMatchObject([{ status: "fulfilled" }, { reason: { code: "ENOSPC" } }]);
