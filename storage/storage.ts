@@ -14,6 +14,7 @@ import { IdleTimer, Pauses } from "./timers.js";
 import { wholeOf, type Paging, type StoredSnapshot, type StorageWrite, type StoredState } from "./types.js";
 import type { Wal } from "./wal.js";
 import {
+  advanceSnapshot,
   bytesToWrite,
   chunksIn,
   foldIntoSnapshot,
@@ -237,7 +238,7 @@ export class WalStorage implements DurableStorage {
     // An installation whose snapshot is saved can no longer be revoked.
     const isHalfDone = this.#announced !== null && this.#announced.snapshot === this.#snapshots.newest;
     const mustFold = this.#health.state === "full" || hasTwoInstallations(this.#queue);
-    const queue = mustFold && !isHalfDone ? foldIntoSnapshot(this.#queue) : this.#queue;
+    const queue = mustFold && !isHalfDone ? foldIntoSnapshot(advanceSnapshot(this.#queue)) : this.#queue;
     const count = groupLength(queue, this.#limits.groupBytes);
     this.#group = count === queue.length ? queue : queue.slice(0, count);
     this.#queue = count === queue.length ? [] : queue.slice(count);

@@ -1,5 +1,5 @@
 import { chunkOf, joinIncoming, type IncomingChunk } from "./paging.js";
-import type { StorageWrite } from "./types.js";
+import { NO_CHANGE, type StorageWrite } from "./types.js";
 
 export interface PendingWrite {
   readonly write: StorageWrite;
@@ -42,6 +42,31 @@ export function groupLength(queue: readonly PendingWrite[], groupBytes: number):
     bytes = isInstallation(next) ? Infinity : bytes + next.bytes;
   }
   return count;
+}
+
+/**
+ * Moves the last snapshot, if it is a local one, ahead of the entries that it does not cover. On a full disk, they may
+ * fit only once it is saved. The writes keep their order, so a crash still leaves a prefix of them.
+ *
+ * For example, entries 5 to 9 wait, and then a snapshot up to 6. The result is 5 and 6, the snapshot, and 7 to 9.
+ */
+export function advanceSnapshot(queue: PendingWrite[]): PendingWrite[] {
+  const at = queue.findLastIndex(({ write }) => write.snapshot !== null);
+  const last = queue[at];
+  if (last === undefined || last.write.snapshot === null || last.write.isForeign) return queue;
+  const { snapshot } = last.write;
+  const isCovered = (index: number): boolean => index > 0 && index <= snapshot.index;
+  const mustPrecede = ({ write }: PendingWrite): boolean =>
+    write.snapshot !== null || isCovered(write.cutFrom) || (write.rows.length > 0 && isCovered(write.firstIndex));
+  const others = queue.with(at, { ...last, write: { ...last.write, snapshot: null } });
+  const splitAt = Math.max(0, others.slice(0, at + 1).findLastIndex(mustPrecede));
+  const split = others[splitAt] as PendingWrite;
+  const { firstIndex, rows } = split.write;
+  const count = Math.max(0, snapshot.index + 1 - firstIndex);
+  const covered = { ...split.write, rows: rows.slice(0, count), snapshot, isForeign: false };
+  const later = { ...NO_CHANGE, firstIndex: firstIndex + count, rows: rows.slice(count) };
+  const first = { ...split, write: covered, done: (): void => {} };
+  return others.toSpliced(splitAt, 1, first, { ...split, write: later, folded: [] });
 }
 
 /**

@@ -21,6 +21,41 @@ describe("on a full disk", () => {
       expect(texts(again)).toEqual(["c"]);
     }));
 
+  test("a snapshot does not wait behind later entries, wherever the power fails", async () => {
+    const states = [
+      [null, undefined, ["a"]],
+      [[7], 2, []],
+      [[7], 2, ["c"]],
+      [[8], 2, ["c"]],
+      [[8], 2, ["c", "d"]],
+    ];
+    let isDone = false;
+    for (let operations = 1; operations <= 30; operations++) {
+      await inWorld(async (world) => {
+        const storage = await world.open();
+        await save(storage, write(1, "a".repeat(20_000)));
+        // The later entries fit only once the snapshot has freed the first segment.
+        world.machine.faults.capacityBytes = 22_000;
+        const writes = [
+          { ...write(2, "b", "c".repeat(5000)), head: [7] },
+          { ...write(4, "d".repeat(5000)), head: [8] },
+        ];
+        const saved = writes.map((each) => save(storage, each));
+        await world.runtime.clock.sleep(100);
+        const died = new Promise<void>((resolve) => world.machine.endLifeAfter(operations, "losePower", resolve));
+        storage.shrink!();
+        saved.push(save(storage, change({ snapshot: snapshotAt(2) })));
+        isDone = await Promise.race([Promise.all(saved).then(() => true), died.then(() => false)]);
+        world.machine.faults.capacityBytes = Infinity;
+        const again = await world.reopen();
+        const { head, snapshot } = again.load();
+        const initials = texts(again).map((text) => text[0]);
+        expect(isDone ? states.slice(-1) : states).toContainEqual([head, snapshot?.index, initials]);
+      });
+    }
+    expect(isDone).toBe(true);
+  });
+
   test("a snapshot supersedes one that does not fit, wherever the power fails", async () => {
     let isDone = false;
     for (let operations = 1; operations <= 20; operations++) {
