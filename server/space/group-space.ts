@@ -30,8 +30,11 @@ export class GroupSpace {
   readonly group: Group;
   readonly takesSnapshots: boolean;
   readonly replay: ReplayCheck;
-  /** True while a compaction takes its snapshot, for which it has begun a new segment. */
-  hasClosedSegment = false;
+  /**
+   * True while a compaction takes its own snapshot. It stays true if that throws, so that the next plain snapshot
+   * reports the error to its caller, or stops the group.
+   */
+  allowsPlainSnapshot = false;
   readonly #storage: DurableStorage;
   readonly #clock: Clock;
   readonly #report: (error: unknown) => void;
@@ -39,6 +42,8 @@ export class GroupSpace {
   #last: { outcome: Outcome; fileBytes: number; stateBytes: number; applied: number; retryAtMs: number } | undefined;
   /** The index of a snapshot that is known to be as small as it can be. */
   #leanIndex = 0;
+  /** The index of the snapshot after the last compaction. */
+  #compactedIndex = 0;
   #compacting: Promise<void> | null = null;
 
   constructor(
@@ -102,6 +107,11 @@ export class GroupSpace {
     return historyBytes > OVERHEAD_BYTES && this.#storage.stats().snapshotBytes > this.neededBytes;
   }
 
+  /** The index of the newest snapshot, which may not be saved yet. */
+  get #snapshotIndex(): number {
+    return this.group.raft.status().lastIncludedIndex;
+  }
+
   get #stateBytes(): number {
     return stateBytesOf(this.group);
   }
@@ -114,7 +124,8 @@ export class GroupSpace {
     const last = this.#last;
     const { failure, kv, service } = this.group;
     if (!this.takesSnapshots || failure !== null || this.#storage.health.state === "failed") return false;
-    if (last === undefined) return true;
+    // After a snapshot that was no compaction's, the figures are stale.
+    if (last === undefined || this.#snapshotIndex !== this.#compactedIndex) return true;
     const isLean = !this.#holdsHistory || this.#storage.stats().snapshotIndex === this.#leanIndex;
     if ((last.outcome !== "freed" || !isLean) && this.#clock.now() >= last.retryAtMs) return true;
     // Any command of a custom state machine may have made it smaller.
@@ -185,6 +196,7 @@ export class GroupSpace {
     // Entries that were written meanwhile count towards the next compaction.
     const fileBytes = outcome === "freed" ? storage.stats().snapshotBytes : this.fileBytes;
     this.#last = { outcome, fileBytes, stateBytes, applied, retryAtMs };
+    this.#compactedIndex = this.#snapshotIndex;
   }
 
   /** A segment can go only once the log has passed its highest index, truncated entries included. */
@@ -194,15 +206,15 @@ export class GroupSpace {
   }
 
   async #snapshot(): Promise<boolean> {
-    this.hasClosedSegment = true;
+    this.allowsPlainSnapshot = true;
+    let hasRoom = true;
     try {
       await this.group.snapshot();
-      return true;
     } catch (error) {
-      if (error instanceof DiskFullError) return false;
-      throw error;
-    } finally {
-      this.hasClosedSegment = false;
+      if (!(error instanceof DiskFullError)) throw error;
+      hasRoom = false;
     }
+    this.allowsPlainSnapshot = false;
+    return hasRoom;
   }
 }

@@ -162,7 +162,7 @@ export class SpaceKeeper {
   compactIfTight(group: GroupSpace): Promise<void> | undefined {
     // A follower applies entries before it has stored them, so its files may be smaller than its log.
     const logBytes = Math.max(group.logBytes, group.group.raft.stateSize());
-    if (group.hasClosedSegment || logBytes <= this.roomBytes) return undefined;
+    if (group.allowsPlainSnapshot || logBytes <= this.roomBytes) return undefined;
     const isWorthIt = group.mayFree(marginOf(this.#neededBytes()) / 4, false);
     return isWorthIt ? this.#compactInBackground(group) : Promise.resolve();
   }

@@ -10,6 +10,7 @@
 
 import type { ReplicatedLog } from "../../consensus/index.js";
 import { Internal, type Runtime } from "../../runtime/index.js";
+import { StoppedError } from "../errors.js";
 import { joinChunks, streamChunks } from "../snapshot-chunks.js";
 import type { Replicated } from "../state-machine.js";
 import type { ReadableState } from "./state-access.js";
@@ -104,7 +105,10 @@ export class Compaction {
   async snapshot(): Promise<void> {
     const index = this.#server.lastApplied;
     const compacting = this.#options[Internal.compactIfTight]?.();
-    if (compacting !== undefined) await compacting;
+    if (compacting !== undefined) {
+      await compacting;
+      if (this.#log.status().killed) throw new StoppedError("this server was stopped");
+    }
     // A snapshot in progress may have begun before `index` was applied, so wait for it and check again.
     if (this.#saving !== null) await this.#saving;
     // A state that is being replaced needs no snapshot: a restore begins with one, and one follows each rebuild.

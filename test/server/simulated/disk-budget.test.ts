@@ -43,6 +43,15 @@ async function begin(net: NodeCluster) {
   return client;
 }
 
+/** Returns the files of node 1's store, as its keeper sees them. */
+async function spaceOf(net: NodeCluster): Promise<GroupSpace> {
+  const asked = vi.spyOn(GroupSpace.prototype, "neededBytes", "get");
+  await sleep(net, 1000);
+  const space = asked.mock.contexts.find(({ group }) => group === net.node(1).groupOf("kv"));
+  asked.mockRestore();
+  return space;
+}
+
 function diverge(net: NodeCluster): void {
   corruptItem(net.node(1).groupOf("kv").kv!.store, "key/0", { value: "wrong" });
 }
@@ -293,10 +302,8 @@ test("an abandon whose backup does not fit changes nothing", () =>
 
 test("a compaction frees a log that ends with a change of members", () =>
   withNodes(async (net) => {
-    const asked = vi.spyOn(GroupSpace.prototype, "neededBytes", "get");
     const client = await begin(net);
-    const space = asked.mock.contexts.find(({ group }) => group === net.node(1).groupOf("kv"));
-    asked.mockRestore();
+    const space = await spaceOf(net);
     await putAll(client.clerk, "more/", 5);
     await client.members.remove(3);
     await sleep(net, 1000);
@@ -329,6 +336,91 @@ test.each([
     { settings },
   ),
 );
+
+test.each([
+  ["raft", 1e6],
+  ["paxos", 2000],
+] as const)("a finished snapshot does not wait behind later entries (%s, maxRaftState %i)", (engine, maxRaftState) =>
+  withNodes(
+    async (net) => {
+      const writers = 4;
+      limit(net, net.ids, 3 * writers * 15 * VALUE.length + maxRaftState);
+      await net.startAll();
+      const overwrite = async (_: unknown, writer: number) => {
+        const { clerk } = net.connect();
+        for (let i = 0; i < 5; i++) await putAll(clerk, `${writer}/`, 15);
+      };
+      await Promise.all(Array.from({ length: writers }, overwrite));
+      await untilAll(net, "ok");
+      await net.until(() => net.ids.every((id) => kvOf(net, id).store!.revision === writers * 75));
+    },
+    { disk: { syncMs: [1, 3] }, conditions: { delayMs: [1, 5] }, settings: { engine, maxRaftState }, limitMs: 60_000 },
+  ),
+);
+
+test("a disk that gets tight is compacted, although the last compaction left larger files", () =>
+  withNodes(
+    async (net) => {
+      limit(net, [1], 30e6);
+      await net.startAll();
+      const { clerk } = net.connect();
+      while (kvOf(net, 1).snapshotBytes < 4.5e6) await putAll(clerk);
+      const space = await spaceOf(net);
+      await putAll(clerk, "key/", 1);
+      await space.compactEarly(new AbortController().signal);
+      // This disk has no room for the history, so the next snapshot is smaller.
+      limit(net, [1], 14e6);
+      await sleep(net, 2000);
+      await putAll(clerk, "key/", 1);
+      await net.node(1).snapshot("kv");
+      await sleep(net, 1000);
+      expect(kvOf(net, 1).snapshotBytes).toBeLessThan(1.1e6);
+      limit(net, [1], 4e6);
+      for (let i = 0; i < 5; i++) await putAll(clerk);
+    },
+    { nodes: 1, settings: { maxRaftState: 200_000, maxHistoryBytes: 4e6 } },
+  ));
+
+test("on a tight disk, a snapshot that a close interrupts rejects", () =>
+  withNodes(
+    async (net) => {
+      limit(net, [1], 9e6);
+      await net.startAll();
+      await putAll(net.connect().clerk, "key/", 70);
+      const node = net.node(1);
+      const closed = sleep(net, 40).then(() => node.close());
+      await expect(node.snapshot("kv")).rejects.toMatchObject({ code: "STOPPED" });
+      await closed;
+    },
+    { nodes: 1, disk: { syncMs: [3, 5] }, settings: { maxRaftState: 64e6 } },
+  ));
+
+test("on a tight disk, a state machine that cannot take a snapshot stops its group", () =>
+  withNodes(
+    async (net) => {
+      const values: string[] = [];
+      const snapshot = vi.fn<() => Buffer[]>(() => [Buffer.from(values.join())]);
+      const apply = ([at, value]: [number, string]) => void (values[at] = value);
+      limit(net);
+      await net.start(1, { stateMachines: { own: { apply, snapshot, restore() {} } } });
+      const submitAll = async (count: number, bytes: number) => {
+        for (let i = 0; i < count; i++)
+          await net
+            .node(1)
+            .rsm("own")
+            .submit([i % 50, "v".repeat(bytes)], LIMIT);
+      };
+      await submitAll(100, 10_000);
+      await sleep(net, 2000);
+      snapshot.mockClear().mockImplementation(() => {
+        throw new Error("a bug");
+      });
+      await expect(submitAll(2000, 1000)).rejects.toThrow();
+      expect(net.failures).toMatchObject([{ error: { code: "STATE_MACHINE" } }]);
+      expect(snapshot.mock.calls.length).toBeLessThan(4);
+    },
+    { nodes: 1, settings: { maxRaftState: 200_000 } },
+  ));
 
 test("a compaction that fails in one group does not let another overfill the disk", () =>
   withNodes(
