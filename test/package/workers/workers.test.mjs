@@ -4,7 +4,7 @@ import cluster from "node:cluster";
 import { once } from "node:events";
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { Agent, get, request as send } from "node:http";
-import { createServer } from "node:net";
+import { createConnection, createServer } from "node:net";
 import { getPriority, setPriority } from "node:os";
 import { join, resolve } from "node:path";
 import { text } from "node:stream/consumers";
@@ -169,6 +169,31 @@ await test("a shutdown finishes running requests, and keep-alive clients do not 
   assert.deepEqual([last.headers.connection, await text(last)], ["close", "2"]);
   assert.deepEqual(await exited, [0, null]);
 });
+
+// Node 20 does not count a connection as idle until it has served a request.
+for (const execPath of new Set([process.env.TEST_OLDEST_NODE || process.execPath, process.execPath])) {
+  await test(`a shutdown ends a silent connection, but not a request on its way, on ${execPath}`, async (t) => {
+    const settings = await newSettings();
+    const worker = fork("server.mjs", { execPath, env: { ...process.env, ...settings } });
+    t.after(() => worker.kill("SIGKILL"));
+    const exited = once(worker, "exit");
+    const isServed = () => request(settings, "/ticket").then(Boolean, () => false);
+    while (!(await isServed())) await sleep(50);
+    const [silent, slow] = [1, 2].map(() => createConnection(Number(settings.PORT), "127.0.0.1"));
+    await Promise.all([once(silent, "connect"), once(slow, "connect")]);
+    const reply = text(slow);
+    slow.write("GET /ticket HTTP/1.1\r\n");
+    // The server accepts connections in order, so it has both of them after this request.
+    assert.ok(await isServed());
+
+    worker.kill("SIGTERM");
+    // Node's own timeout for headers would end the connection after 60 s or more.
+    await once(silent.resume(), "close", { signal: AbortSignal.timeout(30_000) });
+    slow.write("Host: localhost\r\n\r\n");
+    assert.match(await reply, /^HTTP\/1.1 200 .*Connection: close/s);
+    assert.deepEqual(await exited, [0, null]);
+  });
+}
 
 await test("live settings arrive from a cluster that starts late", async (t) => {
   const { PORT, DATA_DIR } = await newSettings();
