@@ -76,6 +76,12 @@ export interface LockStore extends KeepAliveStore {
   unique(permits: number): string;
 }
 
+/** The denial of a read advises only the right to read. The join is denied next, and advises all that a lock needs. */
+function ignoreDenial(error: unknown): false {
+  if (error instanceof KvraftError && error.code === "NOT_PERMITTED") return false;
+  throw error;
+}
+
 /**
  * The FIFO wait queue of a lock or semaphore, like etcd's `concurrency.Mutex`. Each client puts a leased key under the prefix.
  * The keys are ordered by creation revision, and the first `permits` of them hold the lock. A key is deleted when its owner
@@ -102,7 +108,7 @@ export class LockQueue {
     checkTtl(ttlMs, MIN_KEEP_ALIVE_TTL_MS);
     const store = this.#store;
     return await within(store.clock, "lock", options, async (callOptions) => {
-      if (!shouldWait && (await this.#isFull(callOptions))) return null;
+      if (!shouldWait && (await this.#isFull(callOptions).catch(ignoreDenial))) return null;
       for (;;) {
         const key = `${this.#prefix}${store.unique(this.#permits)}`;
         const waiter = new Waiter(store, key, ttlMs);

@@ -20,7 +20,8 @@ export function adviceFor(user: UserRecord, key: string, touched: Touched): stri
     return isUsed && !isHeld ? [`--${right}`, TYPABLE.test(prefix) ? prefix : "PREFIX"] : [];
   });
   const remedy = grant(user.name, flags);
-  if (root === undefined) return `; ${remedy}`;
+  // An observer of a lock needs no right to write.
+  if (root === undefined || (root === LOCKS && touched.write.length === 0)) return `; ${remedy}`;
   const what = `${root === LOCKS ? "lock" : "job"} ${quote(prefix.slice(root.length, -1))}`;
   return `: the ${what} needs read and write access to ${quote(prefix)}; ${remedy}`;
 }
