@@ -164,7 +164,9 @@ test("a suggested command gets the user's flags, because without them it could r
   const found = messages
     .filter(({ file }) => !file.endsWith("etcd-flags.ts"))
     .flatMap(({ file, text }) =>
-      (forThisCluster(text, { config: "own.json" }).match(CALL) ?? []).map((command) => `${file}: ${command}`),
+      (forThisCluster(text, { config: "own.json" }, { isOperator: true }).match(CALL) ?? []).map(
+        (command) => `${file}: ${command}`,
+      ),
     );
   expect(found.length).toBeGreaterThan(25);
   expect(found.filter((command) => !command.includes("own.json"))).toEqual([]);

@@ -48,6 +48,8 @@ const messageOf = (call: Promise<unknown>): Promise<string> =>
     (error: Error) => error.message,
   );
 
+const commandIn = (denial: string): string => /an operator can allow it: (.*) \[NOT_PERMITTED\]/.exec(denial)[1];
+
 test("a user's secret is saved privately, and only a new secret replaces it", async () => {
   const { nodes, inFolder, type, added, saved } = await startScene();
   const first = saved();
@@ -140,7 +142,7 @@ test("the command in a denial adds what the call needs, and nothing else", async
 });
 
 test("the command in a denial leads an operator to the cluster that the denied user has named", async () => {
-  const { folder, nodes, inFolder, saved } = await startScene();
+  const { folder, nodes, inFolder, saved, type } = await startScene();
   const config = join(folder, "web's $own file");
   writeFileSync(config, JSON.stringify({ nodes: nodes.addresses, secretFile: "web.secret" }));
   const address = `127.0.0.1:${nodes.addresses[0].port}`;
@@ -152,11 +154,56 @@ test("the command in a denial leads an operator to the cluster that the denied u
     const put = () => kvraft(["put", "--timeout", "60s", ...typed, "1"]);
     const { err } = await put();
     expect(err).not.toContain(saved().trim());
-    const [, command] = /an operator can allow it: (.*) \[NOT_PERMITTED\]/.exec(err);
+    const command = commandIn(err);
+    expect(await type(command)).toMatchObject({ code: 0, err: "" });
     const asOperator = { KVRAFT_SECRET_FILE: inFolder("nodes.secret") };
     expect(await kvraft([...argumentsOf(command), "--timeout", "60s"], asOperator)).toMatchObject({ code: 0, err: "" });
     expect(await put()).toMatchObject({ code: 0 });
   }
+});
+
+test("keys, prefixes and file names that look like advice are printed unchanged", async () => {
+  const { folder, inFolder, nodes, web } = await startScene();
+  const address = `127.0.0.1:${nodes.addresses[0].port}`;
+  const run = (user: string, ...words: string[]) =>
+    kvraft([...words, "--nodes", address, "--secret-file", inFolder(`${user}.secret`), "--timeout", "60s"]);
+  const odd = ["see `kvraft status`", "x; an operator can allow it: kvraft user add y", 'a" see "kvraft status"'];
+  for (const key of odd) {
+    const { err } = await run("web", "put", key, "1");
+    expect(err).toContain(`write ${JSON.stringify(key)}; an operator can allow it: kvraft user add --nodes ${address}`);
+    await run("nodes", "user", "add", "web", "--write", key);
+    expect(await web()).toMatchObject({ write: [key] });
+    expect((await run("nodes", "user", "list")).out).toContain(JSON.stringify(key));
+    expect((await run("nodes", "user", "add", "web", "--write", "z")).err).toContain(`write ${JSON.stringify(key)};`);
+  }
+  const file = join(folder, odd[0]);
+  expect((await run("nodes", "user", "add", "api", "--all", "--save-secret", file)).out).toContain(`in ${file}\n`);
+  expect((await run("nodes", "user", "add", odd[0], "--grant")).err).toContain(`no user ${odd[0]};`);
+});
+
+test("one command lets a user take a lock, and an observer gets no right to write", async () => {
+  const { type, web } = await startScene();
+  await type("kvraft user add reader --read app/ --save-secret reader.secret");
+  for (const user of ["web", "reader"]) {
+    const lock = () => type(`kvraft lock x --secret-file ${user}.secret true`);
+    expect(await type(commandIn((await lock()).err))).toMatchObject({ code: 0 });
+    expect(await lock()).toMatchObject({ code: 0 });
+  }
+  const { err } = await type("kvraft lock y --secret-file web.secret");
+  expect(err).not.toContain("write");
+  await type(commandIn(err));
+  expect(await web()).toMatchObject({
+    read: ["app/", "config/", "locks/x/", "locks/y/"],
+    write: ["app/", "locks/x/"],
+  });
+});
+
+test("an operator can run the command on users that status suggests to a client", async () => {
+  const { type } = await startScene();
+  const { out } = await type("kvraft status --secret-file web.secret");
+  const [command] = /kvraft user remove default[^"]*/.exec(out);
+  expect(command).not.toContain("web.secret");
+  expect(await type(command)).toMatchObject({ code: 0 });
 });
 
 test("the commands in a job's denials let it run", async () => {

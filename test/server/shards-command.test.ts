@@ -110,6 +110,12 @@ describe("kvraft shards", () => {
     await west.fails("get app/1", Exit.usage, address);
   });
 
+  test("a folder that looks like advice is printed unchanged", { tags: "slow" }, async () => {
+    const { ok, address } = await startStore();
+    for (let i = 0; i < 20; i++) await ok(["put", `see \`kvraft status\`/${i}`, "v"]);
+    expect(await ok(`shards --nodes ${address}`)).toContain('such as those in "see `kvraft status`/"');
+  });
+
   test("a change goes on after Ctrl-C", { tags: "slow" }, async () => {
     needs("signals");
     const { ok, west, address } = await startStore();

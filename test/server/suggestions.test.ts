@@ -60,6 +60,22 @@ test("a command for an operator gets the cluster, but not the credentials that i
   );
 });
 
+test("a command for an operator names the cluster of a configuration file, which may hold the refused credentials", () => {
+  const cluster = { nodes: [{ id: 1, host: "::1", port: 1 }], clusterId: "shop" };
+  expect(forThisCluster('run "kvraft user remove default"', { config: "web.json" }, { cluster })).toBe(
+    `run "kvraft user remove default --nodes ${shellWord("[::1]:1")} --cluster-id shop"`,
+  );
+});
+
+test("a key in a message stays as it is, and the advice after it is completed", () => {
+  for (const key of ["kvraft status", "see `kvraft status`", '"; "kvraft status"', "\\", "\u2028`kvraft status`"]) {
+    const what = `it is sharded, and ${JSON.stringify(key)} failed`;
+    expect(forThisCluster(`${what}; see "kvraft shards"`, { nodes: "h:1" })).toBe(
+      `${what}; see "kvraft shards --nodes h:1"`,
+    );
+  }
+});
+
 test("the command for a new node fits the cluster", () => {
   const peers = [
     { id: 2, address: "b:1", error: "down" },

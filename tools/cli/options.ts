@@ -15,7 +15,7 @@ import { clusterSettings, DEFAULT_DATA_DIR, DEFAULT_GROUP } from "../../server/c
 import { connect, type KvClient } from "../../server/connect.js";
 import { addCommand, bareNumber, readFlags, warn, type Texts } from "./command.js";
 import { Exit, EXIT_CODES_HELP, type Outside } from "./outside.js";
-import { withFlags } from "./suggestions.js";
+import { withFlags, type Invocation } from "./suggestions.js";
 import type { CommandName } from "./summaries.js";
 import { visible } from "./visible.js";
 
@@ -48,9 +48,9 @@ export const clientFlags = {
 };
 
 /** Completes the commands that a message suggests with the flags in `texts` that lead to the cluster. */
-export function forThisCluster(message: string, texts: Texts): string {
+export function forThisCluster(message: string, texts: Texts, invocation: Invocation = {}): string {
   const { timeout: _, ...connection } = clientFlags;
-  return withFlags(message, connection, texts);
+  return withFlags(message, connection, texts, invocation);
 }
 
 /** What a command gets once it is connected: the client, the group and the timeout for its calls. */
@@ -60,16 +60,18 @@ export interface ClientContext {
   readonly limits: { readonly timeoutMs: number };
   /** The timeout for a call whose duration grows with the state. It is an hour, unless --timeout is given. */
   readonly slowLimits: { readonly timeoutMs: number };
+  /** Completes the commands that a text suggests. It must have no stored text other than JSON strings. */
+  readonly complete: (text: string) => string;
 }
 
-export interface ClientUse {
+export interface ClientUse extends Omit<Invocation, "cluster"> {
   readonly unreachableAdvice?: string | undefined;
   /** False for a command of which many may wait for long, because they would fill the operators' reserve of connections. */
   readonly useReserve?: boolean;
 }
 
 /** Reads --group and --timeout. */
-export function readCallFlags(texts: Texts, outside: Pick<Outside, "err">): Omit<ClientContext, "client"> {
+export function readCallFlags(texts: Texts, outside: Pick<Outside, "err">): Omit<ClientContext, "client" | "complete"> {
   const { group, timeout: timeoutMs } = readFlags(ownFlags, texts);
   const typed = texts["timeout"]?.trim() ?? "";
   if (/^\d\d?$/.test(typed)) warn(outside, bareNumber("timeout", typed));
@@ -81,16 +83,15 @@ export async function withClient(
   texts: Texts,
   { environment, err, runtime }: Pick<Outside, "environment" | "err" | "runtime">,
   use: (context: ClientContext) => Promise<number>,
-  { unreachableAdvice, useReserve = true }: ClientUse = {},
+  { unreachableAdvice, useReserve = true, ...invocation }: ClientUse = {},
 ): Promise<number> {
   const { group, limits, slowLimits } = readCallFlags(texts, { err });
   const cluster = findCluster({ environment, flags: texts, warn: (message) => warn({ err }, message) });
+  const complete = (text: string): string => forThisCluster(text, texts, { ...invocation, cluster });
   let hasWarned = false;
   const onWaiting = ({ waitedMs, reason }: Waiting): void => {
     if (!hasWarned)
-      err(
-        `kvraft: no answer for ${Math.round(waitedMs / 1000)} s, still trying. ${visible(forThisCluster(reason, texts))}\n`,
-      );
+      err(`kvraft: no answer for ${Math.round(waitedMs / 1000)} s, still trying. ${visible(complete(reason))}\n`);
     hasWarned = true;
   };
   const client = connect({ ...cluster, group, onWaiting, useReserve, ...(runtime && { runtime }) });
@@ -99,9 +100,9 @@ export async function withClient(
       if (unreachableAdvice !== undefined && error.code === "UNAVAILABLE") error.message += `; ${unreachableAdvice}`;
       throw error;
     });
-    return await use({ client, group, limits, slowLimits });
+    return await use({ client, group, limits, slowLimits, complete });
   } catch (error) {
-    if (error instanceof KvraftError) error.message = forThisCluster(error.message, texts);
+    if (error instanceof KvraftError) error.message = complete(error.message);
     throw error;
   } finally {
     await client[Symbol.asyncDispose]();
@@ -148,7 +149,7 @@ export type AddAction<C = ClientContext> = <A = readonly string[]>(
 export function addActions(program: Command, outside: Outside, no: (text: string) => void): AddAction {
   return addActionsOn(program, outside, no, {
     flags: clientFlags,
-    complete: forThisCluster,
+    complete: (context, text) => context.complete(text),
     reach: (texts, use, options) => withClient(texts, outside, use, options),
   });
 }
@@ -156,8 +157,8 @@ export function addActions(program: Command, outside: Outside, no: (text: string
 /** How a kind of commands gets its context, and the flags that it needs for that. */
 interface Target<C> {
   readonly flags: Settings;
-  /** Completes the commands that results and warnings suggest. Stored keys and values must not pass through it. */
-  readonly complete?: typeof forThisCluster;
+  /** Completes the commands that results and warnings suggest. Unquoted keys and values must not pass through it. */
+  readonly complete?: (context: C, text: string) => string;
   reach(texts: Texts, use: (context: C) => Promise<number>, options: ClientUse, args: unknown): Promise<number>;
 }
 
@@ -172,8 +173,8 @@ export function addActionsOn<C>(
     addCommand(program, outside, spec, async (texts, given) => {
       readFlags(own, texts);
       const args = prepare === undefined ? (given as never) : await prepare(given, texts);
-      const complete = (text: string): string => target.complete?.(text, texts) ?? text;
       const use = async (context: C): Promise<number> => {
+        const complete = (text: string): string => target.complete?.(context, text) ?? text;
         const result = await action(context, args, texts, { ...outside, err: (text) => outside.err(complete(text)) });
         const { json, text, bytes, code, isNo = false, isExact = false } = result;
         if (texts["json"]) outside.out(visible(`${JSON.stringify(json)}\n`));
@@ -182,7 +183,9 @@ export function addActionsOn<C>(
         else (isNo ? no : outside.out)(visible(`${complete(text)}\n`));
         return code ?? (isNo ? Exit.no : Exit.ok);
       };
-      return target.reach(texts, use, { unreachableAdvice: ifUnreachable?.(texts) }, args);
+      // A client does not learn its role, but only an operator gets a result from `kvraft user`.
+      const invocation = { operands: given, isOperator: name === "user" };
+      return target.reach(texts, use, { ...invocation, unreachableAdvice: ifUnreachable?.(texts) }, args);
     });
   };
 }

@@ -17,7 +17,7 @@ const directoryFlags = {
 };
 export const storeFlags = { ...directoryFlags, ...clientFlags };
 
-export interface StoreContext extends Omit<ClientContext, "client"> {
+export interface StoreContext extends Omit<ClientContext, "client" | "complete"> {
   readonly client: KvClient | DirectoryClient;
 }
 

@@ -9,7 +9,7 @@ import { FORMATS, type BackupProgress, type CommonBackupOptions } from "../../..
 import { DEFAULT_GROUP } from "../../../server/config/settings.js";
 import { addCommand, readFlags, warn, type CommandSpec, type Texts } from "../command.js";
 import { interruptible } from "../interruption.js";
-import { storeFlags, withStore } from "../store-options.js";
+import { storeFlags, withStore, type StoreContext } from "../store-options.js";
 import { Exit, type Outside } from "../outside.js";
 import { ProgressBar } from "../progress.js";
 import { bytes } from "../table.js";
@@ -78,10 +78,11 @@ export function backupCommand(program: Command, outside: Outside): void {
     if (stored.salvage) throw new InvalidArgumentError("--salvage needs --from-dir; an online backup reads no files");
     if (stored.shardDirs !== undefined)
       throw new InvalidArgumentError("--shard-dirs needs --from-dir; an online backup finds the groups in the map");
-    return withStore(texts, outside, async ({ client, limits }) => {
+    const use = async ({ client, limits }: StoreContext): Promise<number> => {
       await write((options) => client.backup({ ...options, format, onLoss, requestTimeoutMs: limits.timeoutMs }));
       return Exit.ok;
-    });
+    };
+    return withStore(texts, outside, use, { operands: [file] });
   });
 }
 

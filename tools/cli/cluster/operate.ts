@@ -5,7 +5,7 @@ import { isWell } from "../../../server/monitoring/diagnosis.js";
 import { healthOf } from "../../../server/monitoring/health.js";
 import { checkReadiness } from "../../../server/monitoring/readiness.js";
 import { readFlags, type Texts } from "../command.js";
-import { addActions, forThisCluster, type CommandResult, type ClientContext } from "../options.js";
+import { addActions, type CommandResult, type ClientContext } from "../options.js";
 import type { Outside } from "../outside.js";
 import { watch } from "./live-status.js";
 import { closingLines, Diagnoser, troubleLines, withFindings } from "./status-report.js";
@@ -29,7 +29,7 @@ const statusFlags = {
 export function operateCommands(program: Command, outside: Outside): void {
   const add = addActions(program, outside, outside.out);
   const status = async (context: ClientContext, _args: unknown, texts: Texts): Promise<CommandResult> => {
-    const { client, group, limits } = context;
+    const { client, group, limits, complete } = context;
     const json = texts["json"] !== undefined;
     const { watch: isWatching, canStop: node } = readFlags(statusFlags, texts);
     if (node !== undefined) {
@@ -44,7 +44,6 @@ export function operateCommands(program: Command, outside: Outside): void {
     }
     const { clock } = outside.runtime ?? realRuntime();
     const diagnoser = new Diagnoser(context, clock);
-    const complete = (text: string): string => forThisCluster(text, texts);
     try {
       const health = isWatching
         ? healthOf(await watch({ client, group, ...limits, json, diagnoser, complete }, outside))

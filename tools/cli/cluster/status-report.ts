@@ -13,11 +13,11 @@ import { table } from "../table.js";
 
 /** Diagnoses the cluster of a command's client. Close it, because it keeps connections to the shard groups. */
 export class Diagnoser {
-  readonly #context: Omit<ClientContext, "slowLimits">;
+  readonly #context: Omit<ClientContext, "slowLimits" | "complete">;
   readonly #clock: Clock;
   readonly #others: GroupClients;
 
-  constructor(context: Omit<ClientContext, "slowLimits">, clock: Clock) {
+  constructor(context: Omit<ClientContext, "slowLimits" | "complete">, clock: Clock) {
     this.#context = context;
     this.#clock = clock;
     this.#others = new GroupClients((group) => context.client.shards.connectTo(group), clock);

@@ -46,7 +46,7 @@ export function exportCommand(program: Command, outside: Outside): void {
     nonEmpty(file, "[file]");
     if (file === "-" && texts["json"])
       throw new InvalidArgumentError("the export is JSON already; leave out --json, or name a file to get a summary");
-    return withStore(texts, outside, async (context) => {
+    const use = async (context: StoreContext): Promise<number> => {
       const readable = await readableParts(context, [prefix], outside);
       const exporter = new Exporter(context, leased, outside);
       const writing = withProgress(outside, (bar) =>
@@ -66,7 +66,8 @@ export function exportCommand(program: Command, outside: Outside): void {
       const text = texts["json"] ? JSON.stringify({ file, readable, ...summary }) : describe(summary, file);
       (file === "-" ? outside.err : outside.out)(visible(`${text}\n`));
       return Exit.ok;
-    });
+    };
+    return withStore(texts, outside, use, { operands: [file] });
   });
 }
 

@@ -67,7 +67,7 @@ export function importCommand(program: Command, outside: Outside): void {
       outside.out(visible(`${texts["json"] ? JSON.stringify({ file, ...summary }) : describe(summary)}\n`));
       return summary.kept > 0 ? Exit.no : Exit.ok;
     };
-    return withStore(texts, outside, use, { mayCreate: true });
+    return withStore(texts, outside, use, { mayCreate: true, operands: [file] });
   });
 }
 

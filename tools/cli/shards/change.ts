@@ -115,7 +115,7 @@ function follow(request: Request, outside: Outside): Promise<ShardPlan> {
     } catch (error) {
       if (!signal.aborted) throw error;
       const outcome = isAccepted ? "the change goes on" : "the change goes on if it was accepted";
-      throw new KvraftError("ABORTED", `interrupted; ${outcome}, and "kvraft shards" shows its progress`);
+      throw new KvraftError("ABORTED", `interrupted; ${outcome}, so use "kvraft shards" to follow it`);
     } finally {
       bar.clear();
     }
