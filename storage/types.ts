@@ -43,7 +43,8 @@ export interface StorageWrite {
   readonly snapshot: StoredSnapshot | null;
   /**
    * Whether the snapshot comes from another server, so that the stored entries do not cover it. The write then completes
-   * only when the snapshot is durable too. A local snapshot may be lost in a crash, which loses no data.
+   * only when the snapshot is durable too. A local snapshot may be lost in a crash, which loses no data. It may also
+   * be stored before earlier writes, if those change no entry that it covers.
    */
   readonly isForeign: boolean;
   /** If not 0, the entries from this index on are truncated. */

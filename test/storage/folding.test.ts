@@ -71,8 +71,13 @@ describe("on a full disk", () => {
         isDone = await Promise.race([saved.then(() => true), died.then(() => false)]);
         const again = await world.reopen();
         const { head, snapshot } = again.load();
-        const isNew = isDone || snapshot !== null;
-        expect([head, snapshot?.index, texts(again)]).toEqual(isNew ? [[7], 6, ["g"]] : [null, undefined, ["a"]]);
+        // The entry that the snapshot does not cover is stored after it.
+        const states = [
+          [null, undefined, ["a"]],
+          [[7], 6, []],
+          [[7], 6, ["g"]],
+        ];
+        expect(isDone ? states.slice(-1) : states).toContainEqual([head, snapshot?.index, texts(again)]);
       });
     }
     expect(isDone).toBe(true);

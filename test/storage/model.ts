@@ -102,7 +102,16 @@ export class Model {
 
   #snapshot(least: number, most: number): StorageWrite {
     const { stored, ...snapshot } = this.#draft(this.#random.int(least, most));
-    this.#push({ snapshots: [...this.#now.snapshots, snapshot] });
+    const before = this.#now;
+    const snapshots = [...before.snapshots, snapshot];
+    // On a full disk, the snapshot may overtake the writes that change nothing that it covers.
+    const covered = ({ rows }: State): string => rows.slice(0, snapshot.index + 1).join();
+    for (let at = this.#states.length - 1; at >= this.#acknowledged; at--) {
+      const state = this.#states[at] as State;
+      if (state.base !== before.base || covered(state) !== covered(before)) break;
+      this.#states[at] = { ...state, snapshots: [...state.snapshots, snapshot] };
+    }
+    this.#push({ snapshots });
     return { ...NO_CHANGE, snapshot: stored };
   }
 
