@@ -162,6 +162,9 @@ export class WalStorage implements DurableStorage {
     this.#wal.endRetention();
     this.#pauses.endAll();
     this.#tidy();
+    // The snapshot may already cover segments that were only retained.
+    if (this.#closing === null && this.#health.state !== "failed")
+      this.#cleanUp().catch((error: unknown) => this.#fail(error));
   }
 
   closeSuperseded(): Promise<void> {
@@ -265,6 +268,8 @@ export class WalStorage implements DurableStorage {
     this.#rotateSoon = false;
     if (!this.#isShrinking) return;
     this.#isShrinking = false;
+    // The closed segment may have grown since `shrink`.
+    this.#wal.endRetention();
     await this.#cleanUp();
   }
 

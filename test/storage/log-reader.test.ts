@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 
 import { Internal } from "../../runtime/index.js";
-import { inWorld, save, write } from "./world.js";
+import { change, inWorld, save, snapshotAt, write } from "./world.js";
 
 const ENTRIES = 400;
 const PAGING = { memoryBytes: 1000, streamsSnapshot: false, isPageable: () => true, residentFrom: () => Infinity };
@@ -29,4 +29,18 @@ test("readers that lag at different places each read their part of the log once"
     const count = await loadsOf(1, 151, 301);
     expect(count).toBeGreaterThanOrEqual(6);
     expect(count).toBeLessThanOrEqual(9);
+  }));
+
+test("a shrink frees the entries that are kept for readers, even if it needs no new segment", () =>
+  inWorld(async (world) => {
+    const storage = await world.open({ paging: PAGING, segmentBytes: 4096 });
+    storage[Internal.paging]!.retainAfter(0);
+    await save(storage, write(1, "a".repeat(10_000)));
+    await save(storage, write(2, "b"));
+    await save(storage, change({ snapshot: snapshotAt(1) }));
+    await world.runtime.clock.sleep(1000);
+    expect(storage.stats().segments).toBe(2);
+    storage.shrink!();
+    await world.runtime.clock.sleep(1000);
+    expect(storage.stats().segments).toBe(1);
   }));
