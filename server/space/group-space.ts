@@ -8,7 +8,9 @@ import { ReplayCheck } from "./replay-check.js";
 /** Covers what a snapshot holds beside the keys, such as sessions, and the first block of a new segment. */
 const OVERHEAD_BYTES = 16 << 10;
 const POLL_MS = 10;
+/** A compaction waits for each step this long, or on a slow disk for as long as this many syncs take. */
 const STEP_TIMEOUT_MS = 1000;
+const STEP_SYNCS = 50;
 const MAX_NOOPS = 1024;
 /** An attempt that has failed is repeated after this long, or after this many times its duration. */
 const MIN_RETRY_MS = 1000;
@@ -163,7 +165,8 @@ export class GroupSpace {
   }
 
   #until(isDone: () => boolean, signal: AbortSignal): Promise<unknown> {
-    return poll(this.#clock, { intervalMs: POLL_MS, timeoutMs: STEP_TIMEOUT_MS, signal }, isDone);
+    const timeoutMs = Math.max(STEP_TIMEOUT_MS, STEP_SYNCS * this.#storage.stats().lastSyncMs);
+    return poll(this.#clock, { intervalMs: POLL_MS, timeoutMs, signal }, isDone);
   }
 
   async #compact(signal: AbortSignal): Promise<void> {

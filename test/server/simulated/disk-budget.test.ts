@@ -358,6 +358,22 @@ test.each([
   ),
 );
 
+test("on a slow disk, a compaction waits for its new segment before it takes the snapshot", () =>
+  withNodes(
+    async (net) => {
+      limit(net, net.ids, 3 * 48 * VALUE.length);
+      await net.startAll();
+      const overwrite = async (_: unknown, writer: number) => {
+        const { clerk } = net.connect();
+        for (let i = 0; i < 36; i++) await clerk.put(`${writer}/${i % 12}`, VALUE, { timeoutMs: 30_000 });
+      };
+      await Promise.all(Array.from({ length: 4 }, overwrite));
+      await sleep(net, 60_000);
+      expect(net.running.map((node) => node.status().diskSpace)).toEqual(["ok", "ok", "ok"]);
+    },
+    { disk: { syncMs: [100, 300] }, conditions: { delayMs: [1, 5] } },
+  ));
+
 test("a disk that gets tight is compacted, although the last compaction left larger files", () =>
   withNodes(
     async (net) => {
