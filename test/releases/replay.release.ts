@@ -1,6 +1,13 @@
 // A log holds commands, so code that decides one of them differently changes all that follows. Each release writes a
 // random log on the oldest Node, and the current code must replay it to the same state on that Node and on this one.
-// docs/develop/releases.md lists the deliberate differences.
+//
+// The comparison exempts no command. These differences are deliberate:
+// - On Node 25.4 or later, 0.3.0 to 0.5.0 damaged long non-ASCII text, and a replay does not. So these releases get
+//   such text only on an earlier Node.
+// - Keys of format 1 gain `created` and `modified`, so only their values and versions, and the revision, are compared.
+// - A rise of the cluster version changes the order of keys and what reads report. So the replay holds the version,
+//   and data.release.ts lets it rise.
+// - Time has passed since a key got its TTL, so `remainingMs` is not compared.
 import { cpSync } from "node:fs";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
