@@ -117,7 +117,7 @@ export {
   type SettingSource,
   type Resolved,
 } from "./settings.js";
-export { shell, shellVariables, shellWord } from "./shell.js";
+export { flagWords, shell, shellVariables, shellWord } from "./shell.js";
 export { isFakeDate, isFakeTimer, MAX_TIMEOUT_MS, REAL_FUNCTION, realFunction } from "./fake-timers.js";
 export * as Internal from "./internal-keys.js";
 export { ProcessRef } from "./process-ref.js";

@@ -23,6 +23,10 @@ export function shell(texts: TemplateStringsArray, ...values: (string | number |
   }, texts[0] as string);
 }
 
+/** Returns the words that give a flag its value. As a word of its own, a value such as "-V" would count as a flag. */
+export const flagWords = (flag: string, value: string): string[] =>
+  value.startsWith("-") ? [`${flag}=${value}`] : [flag, value];
+
 /** Returns what sets these environment variables for a command that follows it: in sh, or on Windows in PowerShell. */
 export function shellVariables(variables: Readonly<Record<string, string>>, platform: string = PLATFORM): string {
   const assignments = Object.entries(variables).map(([name, value]) =>

@@ -2,7 +2,7 @@
 
 import type { EtcdDatabase, nearestRights, NearestRights } from "../../etcd/index.js";
 import { DEFAULT_HISTORY_BYTES, fromByteString } from "../../kvraft/internal.js";
-import { shell, type Runtime } from "../../runtime/index.js";
+import { flagWords, shell, type Runtime } from "../../runtime/index.js";
 import type { StateLimits } from "../../service/internal.js";
 import { DEFAULT_USER } from "../../transport/index.js";
 import { DEFAULT_GROUP, nodeSettings } from "../config/settings.js";
@@ -118,7 +118,7 @@ function nearestUser(name: string, isRoot: boolean, rights: NearestRights): Pick
     const kept = new Set(rights[right].filter(fits).slice(0, MAX_PREFIXES));
     for (const prefix of rights[right])
       if (!kept.has(prefix)) notes.add(`lacks the prefix ${quoted(prefix)}, which the command cannot take`);
-    return [`--${right}`, [...kept].join(",")];
+    return flagWords(`--${right}`, [...kept].join(","));
   };
   return { commands: [add(...flagsOf("read"), ...flagsOf("write"))], notes: [...notes] };
 }

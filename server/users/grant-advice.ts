@@ -1,27 +1,44 @@
-// The remedy in a NOT_PERMITTED error: a command that keeps the user's rights, and adds the narrowest prefix that helps.
+// The remedy in a NOT_PERMITTED error: a command that keeps the user's rights, and adds only what the call needs.
 
 import { JOBS, LOCKS, type Touched } from "../../kvraft/internal.js";
-import { shell } from "../../runtime/index.js";
+import { flagWords, shell } from "../../runtime/index.js";
 import { DEFAULT_USER, quote } from "../../transport/index.js";
 import type { UserRecord } from "../protocol/admin.js";
 
 /** A prefix that can be shown in a command. A comma would split it into two shorter ones, which grant more. */
 const TYPABLE = /^[^,\p{C}\p{Zl}\p{Zp}]{1,100}$/u;
+/** A command adds at most this many prefixes for each right, so that it stays readable. */
+const MAX_ADVISED = 8;
+
+/** Returns the folder of all locks or of all jobs, if the key belongs to one of them. */
+const rootOf = (key: string): string | undefined =>
+  [LOCKS, JOBS].find((each) => key.startsWith(each) && key.lastIndexOf("/") >= each.length);
+/** The caller of a lock or job has named no key, and needs all the keys under that name. */
+const prefixFor = (key: string): string => (rootOf(key) ? key.slice(0, key.lastIndexOf("/") + 1) : key);
+
+/** Returns the flag that adds those of `keys` which the `held` prefixes do not cover, or no words if there are none. */
+function flagFor(right: string, keys: readonly string[], held: readonly string[]): string[] {
+  const lacking = keys.filter((key) => !held.some((each) => key.startsWith(each))).map(prefixFor);
+  const added: string[] = [];
+  for (const prefix of [...new Set(lacking)].slice(0, MAX_ADVISED).toSorted()) {
+    // The flag drops the blanks after a comma.
+    const fits = TYPABLE.test(prefix) && (added.length === 0 || !/^\s/.test(prefix));
+    if (fits && !added.some((each) => prefix.startsWith(each))) added.push(prefix);
+  }
+  return lacking.length === 0 ? [] : flagWords(`--${right}`, added.join(",") || "PREFIX");
+}
 
 /** Returns the end of the message that denies `key` to a request, beginning with its punctuation. */
 export function adviceFor(user: UserRecord, key: string, touched: Touched): string {
   if (key === "") return ", which stands for all keys; stay within the user's prefixes";
-  // The caller of a lock or job has named no key, and needs all the keys under that name.
-  const root = [LOCKS, JOBS].find((each) => key.startsWith(each) && key.lastIndexOf("/") >= each.length);
-  const prefix = root === undefined ? key : key.slice(0, key.lastIndexOf("/") + 1);
-  const flags = (["read", "write"] as const).flatMap((right) => {
-    const isUsed = touched[right].some((each) => each.startsWith(prefix)) || (root !== undefined && right === "read");
-    const isHeld = user[right].some((each) => prefix.startsWith(each));
-    return isUsed && !isHeld ? [`--${right}`, TYPABLE.test(prefix) ? prefix : "PREFIX"] : [];
-  });
+  const root = rootOf(key);
+  const prefix = prefixFor(key);
+  // A write to a wait queue belongs to a lock or job, which reads that queue too.
+  const used = { read: [...touched.read, ...touched.write.filter(rootOf)], write: touched.write };
+  const flags = (["read", "write"] as const).flatMap((right) => flagFor(right, used[right], user[right]));
   const remedy = grant(user.name, flags);
-  // An observer of a lock needs no right to write.
-  if (root === undefined || (root === LOCKS && touched.write.length === 0)) return `; ${remedy}`;
+  // An observer of a lock or job needs no right to write.
+  if (root === undefined || touched.write.length === 0) return `; ${remedy}`;
   const what = `${root === LOCKS ? "lock" : "job"} ${quote(prefix.slice(root.length, -1))}`;
   return `: the ${what} needs read and write access to ${quote(prefix)}; ${remedy}`;
 }
