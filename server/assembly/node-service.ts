@@ -82,7 +82,11 @@ export function makeNodeService(node: NodeActions, access: Access, rotation: Pic
         const overview = rotation.overview(users);
         return { users, removed, ...(overview && { overview }) };
       }),
-    Rights: (_args: unknown, caller) => toReply(null, async () => ({ readable: await access.readableBy(caller) })),
+    Rights: (_args: unknown, caller) =>
+      toReply(null, async () => ({
+        readable: await access.readableBy(caller),
+        isOperator: !caller || access.isOperator(caller),
+      })),
     ChangeMembers: (args: unknown, caller) => {
       if (!isMemberRequest(args)) throw new InvalidArgumentError("malformed request: expected a change of members");
       const act = (): Promise<MemberReply> => node.changeMembers(args);

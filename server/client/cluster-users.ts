@@ -94,6 +94,11 @@ export class ClusterUsers {
     return (await this.#cluster.ask("Rights", [], timeoutMs)).readable ?? [];
   }
 
+  /** @internal Returns whether this client is known to be an operator. Any user may ask. */
+  async isOperator(timeoutMs: number): Promise<boolean> {
+    return (await this.#cluster.ask("Rights", [], timeoutMs)).isOperator === true;
+  }
+
   /** @internal Returns the users of this cluster. */
   async read(timeoutMs: number): Promise<UsersReply> {
     const { users = [], removed = [], overview, status } = await this.#cluster.ask("Users", [], timeoutMs);
@@ -145,6 +150,8 @@ export class ClusterUsers {
    */
   async remove(name: string, options: Limit = {}): Promise<void> {
     const change = { name, record: null, timeoutMs: timeoutOf("users.remove", options), needsAll: false };
+    if (!isUserCommand(removeUser(name)))
+      throw new InvalidArgumentError(`no user can have the name ${JSON.stringify(name)}`);
     const { statuses, clientOf } = this.#cluster;
     let changed: readonly NodeStatus[];
     try {

@@ -33,6 +33,8 @@ export type AdminReply =
       readonly overview?: UsersOverview;
       /** The prefixes that the caller may read. */
       readonly readable?: readonly string[];
+      /** Whether the caller is an operator. A node of release 0.6.0 or earlier omits it. */
+      readonly isOperator?: boolean;
       readonly change?: MemberReply;
       readonly admission?: Admission;
       /** By group, the index of the entry at which the replicas compare their states. */

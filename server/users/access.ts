@@ -42,7 +42,7 @@ export class Access {
     writablePrefix: (name, key) =>
       name === "" ? "" : this.users.find(name)?.write.find((each) => key.startsWith(each)),
     operator: (caller) => {
-      if (caller.role === "node" || this.#isOperator(caller)) return null;
+      if (caller.role === "node" || this.isOperator(caller)) return null;
       this.logDenial(caller, "manage shards");
       return `${nameOf(caller)} may not manage shards: that requires the operator role`;
     },
@@ -144,7 +144,7 @@ export class Access {
   async #requireOperator(caller: Caller, what: string): Promise<void> {
     if (!isUser(caller) && caller.role !== "client") return;
     await this.untilCurrent();
-    if (this.#isOperator(caller)) return;
+    if (this.isOperator(caller)) return;
     this.logDenial(caller, what);
     throw new NotPermittedError(`${nameOf(caller)} may not ${what}: that requires the operator role`);
   }
@@ -164,7 +164,7 @@ export class Access {
   }
 
   /** A named user must still have the role with which it has connected. */
-  #isOperator({ role, name }: Caller): boolean {
+  isOperator({ role, name }: Caller): boolean {
     return role === "operator" && (name === "" || this.users.find(name)?.role === "operator");
   }
 

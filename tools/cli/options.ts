@@ -28,6 +28,8 @@ export const size = (min = 0, max = Number.MAX_SAFE_INTEGER): Check<number> =>
   setting(integer(min, max, "bytes"), undefined, "<bytes>");
 
 const MAX_TIMEOUT_MS = 3_600_000;
+/** Advice waits at most this long for the caller's role, which a node cannot confirm during an outage. */
+const ROLE_TIMEOUT_MS = 1000;
 const configHelp = `a node's configuration file, or ${CLUSTER_FILE} (default: ./${DEFAULT_DATA_DIR}/${CLUSTER_FILE})`;
 
 const ownFlags = {
@@ -54,14 +56,19 @@ export function forThisCluster(message: string, texts: Texts, invocation: Invoca
 }
 
 /** What a command gets once it is connected: the client, the group and the timeout for its calls. */
-export interface ClientContext {
+export interface ClientContext extends Completer {
   readonly client: KvClient;
   readonly group: string;
   readonly limits: { readonly timeoutMs: number };
   /** The timeout for a call whose duration grows with the state. It is an hour, unless --timeout is given. */
   readonly slowLimits: { readonly timeoutMs: number };
+}
+
+export interface Completer {
   /** Completes the commands that a text suggests. It must have no stored text other than JSON strings. */
   readonly complete: (text: string) => string;
+  /** Like `complete`, but asks the cluster for the caller's role if the result depends on it. It never rejects. */
+  readonly completeByRole: (text: string) => Promise<string>;
 }
 
 export interface ClientUse extends Omit<Invocation, "cluster"> {
@@ -71,7 +78,10 @@ export interface ClientUse extends Omit<Invocation, "cluster"> {
 }
 
 /** Reads --group and --timeout. */
-export function readCallFlags(texts: Texts, outside: Pick<Outside, "err">): Omit<ClientContext, "client" | "complete"> {
+export function readCallFlags(
+  texts: Texts,
+  outside: Pick<Outside, "err">,
+): Omit<ClientContext, "client" | keyof Completer> {
   const { group, timeout: timeoutMs } = readFlags(ownFlags, texts);
   const typed = texts["timeout"]?.trim() ?? "";
   if (/^\d\d?$/.test(typed)) warn(outside, bareNumber("timeout", typed));
@@ -95,14 +105,19 @@ export async function withClient(
     hasWarned = true;
   };
   const client = connect({ ...cluster, group, onWaiting, useReserve, ...(runtime && { runtime }) });
+  const completeByRole = async (text: string): Promise<string> => {
+    const own = forThisCluster(text, texts, { ...invocation, cluster, isOperator: true });
+    const isOwn = own === complete(text) || (await client.users.isOperator(ROLE_TIMEOUT_MS).catch(() => false));
+    return isOwn ? own : complete(text);
+  };
   try {
     await client.ready(texts["timeout"] === undefined ? {} : limits).catch((error: KvraftError) => {
       if (unreachableAdvice !== undefined && error.code === "UNAVAILABLE") error.message += `; ${unreachableAdvice}`;
       throw error;
     });
-    return await use({ client, group, limits, slowLimits, complete });
+    return await use({ client, group, limits, slowLimits, complete, completeByRole });
   } catch (error) {
-    if (error instanceof KvraftError) error.message = complete(error.message);
+    if (error instanceof KvraftError) error.message = await completeByRole(error.message);
     throw error;
   } finally {
     await client[Symbol.asyncDispose]();
@@ -149,7 +164,7 @@ export type AddAction<C = ClientContext> = <A = readonly string[]>(
 export function addActions(program: Command, outside: Outside, no: (text: string) => void): AddAction {
   return addActionsOn(program, outside, no, {
     flags: clientFlags,
-    complete: (context, text) => context.complete(text),
+    completerOf: (context) => context,
     reach: (texts, use, options) => withClient(texts, outside, use, options),
   });
 }
@@ -158,7 +173,7 @@ export function addActions(program: Command, outside: Outside, no: (text: string
 interface Target<C> {
   readonly flags: Settings;
   /** Completes the commands that results and warnings suggest. Unquoted keys and values must not pass through it. */
-  readonly complete?: (context: C, text: string) => string;
+  readonly completerOf?: (context: C) => Completer;
   reach(texts: Texts, use: (context: C) => Promise<number>, options: ClientUse, args: unknown): Promise<number>;
 }
 
@@ -174,16 +189,16 @@ export function addActionsOn<C>(
       readFlags(own, texts);
       const args = prepare === undefined ? (given as never) : await prepare(given, texts);
       const use = async (context: C): Promise<number> => {
-        const complete = (text: string): string => target.complete?.(context, text) ?? text;
+        const { complete = String, completeByRole = complete } = target.completerOf?.(context) ?? {};
         const result = await action(context, args, texts, { ...outside, err: (text) => outside.err(complete(text)) });
         const { json, text, bytes, code, isNo = false, isExact = false } = result;
         if (texts["json"]) outside.out(visible(`${JSON.stringify(json)}\n`));
         else if (bytes !== undefined && !outside.isTerminal) outside.outBytes(bytes);
         else if (isExact && !outside.isTerminal) outside.out(text);
-        else (isNo ? no : outside.out)(visible(`${complete(text)}\n`));
+        else (isNo ? no : outside.out)(visible(`${await completeByRole(text)}\n`));
         return code ?? (isNo ? Exit.no : Exit.ok);
       };
-      // A client does not learn its role, but only an operator gets a result from `kvraft user`.
+      // Only an operator gets a result from `kvraft user`, so its warnings need not ask for the role.
       const invocation = { operands: given, isOperator: name === "user" };
       return target.reach(texts, use, { ...invocation, unreachableAdvice: ifUnreachable?.(texts) }, args);
     });

@@ -8,7 +8,7 @@ import type { KvClient } from "../../server/connect.js";
 import type { DirectoryClient } from "../../server/shared/directory-client.js";
 import { readFlags, warn, type Texts } from "./command.js";
 import { addActionsOn, clientFlags, readCallFlags, withClient } from "./options.js";
-import type { AddAction, ClientContext, ClientUse } from "./options.js";
+import type { AddAction, ClientContext, ClientUse, Completer } from "./options.js";
 import type { Outside } from "./outside.js";
 
 /** Only the typed flag counts. On a server, a variable or a file names the directory of a node. */
@@ -17,7 +17,7 @@ const directoryFlags = {
 };
 export const storeFlags = { ...directoryFlags, ...clientFlags };
 
-export interface StoreContext extends Omit<ClientContext, "client" | "complete"> {
+export interface StoreContext extends Omit<ClientContext, "client" | keyof Completer> {
   readonly client: KvClient | DirectoryClient;
 }
 

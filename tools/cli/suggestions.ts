@@ -4,7 +4,7 @@
 // Users' text must stay as it is. It reaches a message in two ways: a stored key or prefix as a JSON string, and a word
 // of the command line in any form. The search for commands steps over both.
 
-import { shell, sourcesOf, type Settings } from "../../runtime/index.js";
+import { flagWords, shell, sourcesOf, type Settings } from "../../runtime/index.js";
 import type { FoundCluster } from "../../server/config/find-cluster.js";
 import { addressText } from "../../transport/index.js";
 import type { Texts } from "./command.js";
@@ -23,28 +23,29 @@ const JSON_STRING = /"(?:[^"\\\n]|\\[^\n])*"/;
 export interface Invocation {
   readonly operands?: readonly string[];
   /** The cluster that the flags, the variables and the configuration file have named. */
-  readonly cluster?: Pick<FoundCluster, "nodes" | "clusterId">;
+  readonly cluster?: Pick<FoundCluster, "nodes" | "clusterId" | "tls">;
   /** True if the caller's credentials are known to be an operator's. */
   readonly isOperator?: boolean;
 }
 
 /** Returns the flags without the caller's credentials. A configuration file may hold those too, so it is replaced. */
-function withoutCredentials(texts: Texts, { cluster }: Invocation): Texts {
+function withoutCredentials(texts: Texts, { cluster }: Invocation): Partial<Texts> {
   const { config, secretFile: _secret, "tls.certFile": _cert, "tls.keyFile": _key, ...others } = texts;
   if (config === undefined || cluster === undefined) return others;
-  const { nodes, clusterId } = cluster;
-  return { ...others, nodes: nodes.map(addressText).join(","), ...(clusterId && { clusterId }) };
+  const { nodes, clusterId, tls } = cluster;
+  const trust = { "tls.caFile": tls?.caFile, "tls.nodeName": tls?.nodeName };
+  return { ...others, nodes: nodes.map(addressText).join(","), clusterId, ...trust };
 }
 
 /** Adds the flags among `texts` that belong to `settings`, except secrets, to each command that a message suggests. */
 export function withFlags(message: string, settings: Settings, texts: Texts, invocation: Invocation): string {
-  const flagsFor = (command: string, given: Texts): string[] =>
+  const flagsFor = (command: string, given: Partial<Texts>): string[] =>
     sourcesOf(settings).flatMap(({ path, flag, setting }) => {
       const text = given[path];
       if (text === undefined || setting.argument === "<secret>") return [];
       // For these commands, --group selects the data, which the message has already done.
       if (path === "group" && /^kvraft (backup|usage)/.test(command)) return [];
-      return command.includes(` ${flag} `) ? [] : [flag, visible(text)];
+      return command.includes(` ${flag} `) ? [] : flagWords(flag, visible(text));
     });
   const typed = [...(invocation.operands ?? []), ...Object.values(texts)]
     .flatMap((text) => (COMMAND.test(text) ? [`"${text}"`, text] : []))
@@ -52,8 +53,10 @@ export function withFlags(message: string, settings: Settings, texts: Texts, inv
   const pattern = new RegExp([...typed, QUOTED, FOR_OPERATOR.source, JSON_STRING.source].join("|"), "gm");
   const forOperator = withoutCredentials(texts, invocation);
   return message.replace(pattern, (whole, quote: string, command?: string, head?: string, rest?: string) => {
+    // Only a denial of a key leaves an operator's credentials valid. A removed user's are refused.
+    const given = invocation.isOperator && head?.includes("allow") ? texts : forOperator;
     // The flags go first, because the rest may have "--" in it.
-    if (head !== undefined) return `${head}${shell` ${flagsFor("", forOperator)}`} ${rest}`;
+    if (head !== undefined) return `${head}${shell` ${flagsFor("", given)}`} ${rest}`;
     if (command === undefined || command.includes("--from-dir")) return whole;
     const needsOperator = /^kvraft user\b/.test(command) && !invocation.isOperator;
     return `${quote}${command}${shell` ${flagsFor(command, needsOperator ? forOperator : texts)}`}${quote}`;

@@ -8,16 +8,16 @@ import type { Health } from "../../../server/monitoring/health.js";
 import { checkReadiness } from "../../../server/monitoring/readiness.js";
 import { SHARD_GROUP_COLUMNS } from "../../../server/monitoring/figures.js";
 import type { Sample } from "../../../server/protocol/status.js";
-import type { ClientContext } from "../options.js";
+import type { ClientContext, Completer } from "../options.js";
 import { table } from "../table.js";
 
 /** Diagnoses the cluster of a command's client. Close it, because it keeps connections to the shard groups. */
 export class Diagnoser {
-  readonly #context: Omit<ClientContext, "slowLimits" | "complete">;
+  readonly #context: Omit<ClientContext, "slowLimits" | keyof Completer>;
   readonly #clock: Clock;
   readonly #others: GroupClients;
 
-  constructor(context: Omit<ClientContext, "slowLimits" | "complete">, clock: Clock) {
+  constructor(context: Omit<ClientContext, "slowLimits" | keyof Completer>, clock: Clock) {
     this.#context = context;
     this.#clock = clock;
     this.#others = new GroupClients((group) => context.client.shards.connectTo(group), clock);
