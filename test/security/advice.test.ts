@@ -9,6 +9,7 @@ import { runInThisContext } from "node:vm";
 
 import { beforeEach, expect, test } from "vitest";
 
+import type { Clerk, Job } from "../../kvraft/index.js";
 import { connect } from "../../server/index.js";
 import { readText } from "../harness/documents.js";
 import { needs } from "../harness/platform.js";
@@ -206,7 +207,102 @@ test("an operator can run the command on users that status suggests to a client"
   expect(await type(command)).toMatchObject({ code: 0 });
 });
 
-test("the commands in a job's denials let it run", async () => {
+test("an operator's own credentials stay in the commands on users that it is advised", async () => {
+  const { inFolder, nodes, type } = await startScene();
+  await type("kvraft user add ops --role operator --read app/ --save-secret ops.secret");
+  const paste = (command: string) => kvraft([...argumentsOf(command), "--timeout", "60s"]);
+  const ops = `--nodes 127.0.0.1:${nodes.addresses[0].port} --secret-file ${inFolder("ops.secret")}`;
+  expect(await paste(commandIn((await paste(`kvraft put a 1 ${ops}`)).err))).toMatchObject({ code: 0 });
+  expect(await paste(`kvraft put a 1 ${ops}`)).toMatchObject({ code: 0 });
+  const { out } = await paste(`kvraft status --config ${inFolder("node1.json")}`);
+  expect(await paste(/kvraft user remove default[^"]*/.exec(out)[0])).toMatchObject({ code: 0 });
+});
+
+const adviceIn = (denial: string): string => denial.split("an operator can allow it: ")[1];
+const first = async (items: AsyncIterable<unknown>): Promise<void> => {
+  for await (const _ of items) return;
+};
+
+/** For each method of the Clerk: a call, and the prefixes that it needs to read and to write. */
+const NEEDS: Record<Exclude<keyof Clerk, "close" | symbol>, [(kv: Clerk) => Promise<unknown>, string, string]> = {
+  get: [(kv) => kv.get("k"), "k", ""],
+  getJSON: [(kv) => kv.getJSON("k"), "k", ""],
+  read: [(kv) => kv.read("k"), "k", ""],
+  entry: [(kv) => kv.entry("k"), "k", ""],
+  delete: [(kv) => kv.delete("k"), "", "k"],
+  list: [(kv) => kv.list("k", { withTtl: true }), "k", ""],
+  scan: [(kv) => first(kv.scan("k")), "k", ""],
+  put: [(kv) => kv.put("k", "1", { ttlMs: 600_000 }), "", "k"],
+  putJSON: [(kv) => kv.putJSON("k", 1), "", "k"],
+  putIf: [(kv) => kv.putIf("k", "1", 0), "", "k"],
+  append: [(kv) => kv.append("k", "1"), "", "k"],
+  increment: [(kv) => kv.increment("k", 1, { ttlMs: 600_000 }), "k", "k"],
+  touch: [(kv) => kv.touch("k", 600_000), "", "k"],
+  deleteRange: [(kv) => kv.deleteRange("l"), "", "l"],
+  transaction: [(kv) => kv.transaction((tx) => ["b", "ab", "a"].forEach((key) => tx.put(key, ""))), "", "a,b"],
+  compare: [(kv) => kv.compare([["a", "version", "=", 0]], [["put", "a/b", ""]], [["get", "c"]]), "a,c", "a/b"],
+  lease: [async (kv) => (await kv.lease()).release(), "", "PREFIX"],
+  tryLock: [async (kv) => (await kv.tryLock("x")).release(), "locks/x/", "locks/x/"],
+  lock: [async (kv) => (await kv.lock("x")).release(), "locks/x/", "locks/x/"],
+  semaphore: [async (kv) => (await kv.semaphore("x", 2)).release(), "locks/x/", "locks/x/"],
+  elect: [async (kv) => (await kv.elect("x")).release(), "locks/x/", "locks/x/"],
+  withLock: [(kv) => kv.withLock("x", () => {}), "locks/x/", "locks/x/"],
+  watch: [(kv) => first(kv.watch("k", { from: 1 })), "k", ""],
+  follow: [(kv) => first(kv.follow("k")), "k", ""],
+  observe: [(kv) => first(kv.observe("x")), "locks/x/", ""],
+  every: [
+    async (kv) => {
+      let job: Job | undefined;
+      await new Promise((resolve, onError) => (job = kv.every("report", 50, resolve, { onError }))).finally(() =>
+        job.close(),
+      );
+    },
+    "every/report/",
+    "every/report/",
+  ],
+};
+
+test("one command allows each call of the Clerk, and grants only what the call needs", async () => {
+  const { type, web, kv } = await startScene();
+  for (const [name, [call, read, write]] of Object.entries(NEEDS)) {
+    await type("kvraft user add web --read= --write=");
+    const denial = await messageOf(call(kv));
+    expect(denial, name).toContain("an operator can allow it");
+    expect(await type(adviceIn(denial)), name).toMatchObject({ code: 0 });
+    expect.soft(await messageOf(call(kv)), name).toBe("");
+    const user = await web();
+    expect.soft([user.read.join(), user.write.join()], name).toEqual([read, write]);
+  }
+});
+
+test("the command in a denial grants no prefix that the call has not used", async () => {
+  const { type, web, kv } = await startScene();
+  await type(adviceIn(await messageOf(kv.compare([["app", "version", "=", 0]], [["put", "app/a", ""]]))));
+  expect(await web()).toMatchObject({ read: ["app/", "config/", "app"], write: ["app/"] });
+
+  // The flag splits at commas, and drops the blanks after them.
+  const put = (keys: string[]) => messageOf(kv.transaction((tx) => keys.forEach((key) => tx.put(key, ""))));
+  await type(adviceIn(await put([" a", " b", "c,d", "e"])));
+  expect(await web()).toMatchObject({ write: ["app/", " a", "e"] });
+  expect((await put(Array.from({ length: 1000 }, (_, i) => `${i}.`))).length).toBeLessThan(300);
+  expect(await messageOf(kv.get("every/report/.last"))).not.toContain("write");
+});
+
+test("removing a name that no user can have says so", async () => {
+  const { type } = await startScene();
+  const { err } = await type("kvraft user remove 'web '");
+  expect(err).toBe('kvraft: no user can have the name "web " [INVALID_ARGUMENT]\n');
+});
+
+test("a key that looks like a flag is granted as a key", async () => {
+  const { type, kv } = await startScene();
+  for (const key of ["-V", "--version", "--help", "--all", "--"]) {
+    await type(adviceIn(await messageOf(kv.put(key, ""))));
+    expect(await messageOf(kv.put(key, ""))).toBe("");
+  }
+});
+
+test("the command in a job's denial lets it run", async () => {
   const { type, web, kv } = await startScene();
   const denial = async (): Promise<string | null> => {
     let outcome: string | null | undefined;
@@ -215,8 +311,8 @@ test("the commands in a job's denials let it run", async () => {
     await expect.poll(() => outcome, { timeout: 60_000 }).toBeDefined();
     return outcome ?? null;
   };
-  for (let message = await denial(); message !== null; message = await denial())
-    expect(await type(message.split("an operator can allow it: ")[1])).toMatchObject({ code: 0 });
+  expect(await type(adviceIn(await denial()))).toMatchObject({ code: 0 });
+  expect(await denial()).toBeNull();
   expect(await web()).toMatchObject({ read: ["app/", "config/", "every/report/"], write: ["app/", "every/report/"] });
 });
 
@@ -249,4 +345,14 @@ test("a running cluster gets TLS, and the manual's program connects to it", asyn
   await expect(refused.clerk.get("app/before")).rejects.toThrow("give a program its user's secret");
   await using served = connectHere("", { ...settingsOf("web"), secret: saved() });
   expect((await served.clerk.list("app/")).entries.map(({ value }) => value)).toEqual(["kept", "hello"]);
+
+  // An operator adds only its own credentials to the command in a denial.
+  writeFileSync(
+    inFolder("web.json"),
+    JSON.stringify({ ...settingsOf("web"), nodes: address, secretFile: "web.secret" }),
+  );
+  const put = () => kvraft(["put", "a", "1", "--config", inFolder("web.json"), "--timeout", "60s"]);
+  const own = inFolder("--secret-file nodes.secret --tls-cert-file node1.pem --tls-key-file node1.key --timeout 60s");
+  expect(await kvraft(argumentsOf(`${commandIn((await put()).err)} ${own}`))).toMatchObject({ code: 0, err: "" });
+  expect(await put()).toMatchObject({ code: 0 });
 });

@@ -67,6 +67,19 @@ test("a command for an operator names the cluster of a configuration file, which
   );
 });
 
+test("a command for an operator keeps the names by which a configuration file trusts the nodes", () => {
+  const tls = { caFile: "ca", certFile: "c", keyFile: "k", nodeName: "n" };
+  const cluster = { nodes: [{ host: "h", port: 1 }], tls };
+  expect(forThisCluster('run "kvraft user list"', { config: "web.json" }, { cluster })).toBe(
+    'run "kvraft user list --nodes h:1 --tls-ca-file ca --tls-node-name n"',
+  );
+});
+
+test("the credentials of an operator that was removed stay out of advice", () => {
+  const refusal = "an operator can add it again: kvraft user add NAME";
+  expect(forThisCluster(refusal, { secretFile: "s" }, { isOperator: true })).toBe(refusal);
+});
+
 test("a key in a message stays as it is, and the advice after it is completed", () => {
   for (const key of ["kvraft status", "see `kvraft status`", '"; "kvraft status"', "\\", "\u2028`kvraft status`"]) {
     const what = `it is sharded, and ${JSON.stringify(key)} failed`;

@@ -147,8 +147,9 @@ test("the printed commands give etcd's users their rights, and no others", async
   const model = small()
     .add("auth", "authEnabled", Uint8Array.of(1))
     .add("authRoles", "app", message("app", [message(2, "app/", "app0")]))
+    .add("authRoles", "dash", message("dash", [message(0, "-V", "-W")]))
     .add("authRoles", "viewer", message("viewer", [message(0, "\0", "\0")]));
-  for (const [name, roles] of Object.entries({ audit: ["viewer"], idle: [], web: ["app"] }))
+  for (const [name, roles] of Object.entries({ audit: ["viewer"], dash: ["dash"], idle: [], web: ["app"] }))
     model.add("authUsers", name, message(name, "bcrypt", roles));
   const flags = ["--nodes", "1=127.0.0.1:7001", "--data-dir", scratch()];
   const { out } = await kvraft(["restore", "-", ...flags], {}, { input: fileOf(model) });
@@ -161,6 +162,7 @@ test("the printed commands give etcd's users their rights, and no others", async
     expect(await run(command.replace(/['"]/g, "").split(" "))).toMatchObject({ code: 0 });
   expect(JSON.parse((await run(["user", "list", "--json"])).out)).toMatchObject([
     { name: "audit", role: "client", read: [""], write: [] },
+    { name: "dash", role: "client", read: ["-V"], write: [] },
     { name: "idle", role: "client", read: [], write: [] },
     { name: "web", role: "client", read: ["app/"], write: ["app/"] },
   ]);
