@@ -99,6 +99,10 @@ export class DeferredStorage implements DurableStorage {
     return this.#inner === null ? 0 : (this.#inner.closedIndex ?? null);
   }
 
+  get isBusy(): boolean {
+    return this.#inner?.isBusy === true;
+  }
+
   write(write: StorageWrite, done: (error: Error | null) => void): void {
     if (this.#inner !== null) this.#inner.write(write, done);
     else if (this.#isClosed) done(new StorageClosedError(this.#dir));

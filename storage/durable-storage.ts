@@ -81,6 +81,8 @@ export interface DurableStorage extends Storage, AsyncDisposable {
   closeSuperseded?(): Promise<void>;
   /** @internal The index that a snapshot must reach to replace all closed segments, or null until `shrink` has taken effect. */
   readonly closedIndex?: number | null;
+  /** @internal Whether a write, a new segment or the saving of a snapshot is in progress, and none waits for space. */
+  readonly isBusy?: boolean;
   /** @internal Called once for each damaged file. The file is moved aside once a later write and snapshot have replaced it. */
   onDamage?: (error: CorruptLogError) => void;
   /**

@@ -180,6 +180,10 @@ export class WalStorage implements DurableStorage {
     return this.#isShrinking ? null : this.#wal.active.start;
   }
 
+  get isBusy(): boolean {
+    return (this.#writing ?? this.#saving) !== null && this.#health.state !== "failed" && !this.#pauses.isWaiting;
+  }
+
   write(write: StorageWrite, done: (error: Error | null) => void): void {
     if (this.#health.state === "failed") return done(this.#health.error);
     if (this.#closing !== null) return done(new StorageClosedError(this.#directory.path));

@@ -46,6 +46,10 @@ export class Pauses {
     this.#clock = clock;
   }
 
+  get isWaiting(): boolean {
+    return this.#ends.size > 0;
+  }
+
   wait(ms: number): Promise<void> {
     return new Promise((resolve) => {
       const end = (): void => {

@@ -1,4 +1,4 @@
-import { ignoreExpected, Internal, poll, type Clock } from "../../runtime/index.js";
+import { ignoreExpected, Internal, type Clock } from "../../runtime/index.js";
 import { MAP_SHARD } from "../../shards/internal.js";
 import { DiskFullError, type DurableStorage } from "../../storage/index.js";
 import { reportTo, type Logger } from "../../transport/index.js";
@@ -8,9 +8,8 @@ import { ReplayCheck } from "./replay-check.js";
 /** Covers what a snapshot holds beside the keys, such as sessions, and the first block of a new segment. */
 const OVERHEAD_BYTES = 16 << 10;
 const POLL_MS = 10;
-/** A compaction waits for each step this long, or on a slow disk for as long as this many syncs take. */
+/** A compaction waits for each step this long, not counting the time in which the disk works. */
 const STEP_TIMEOUT_MS = 1000;
-const STEP_SYNCS = 50;
 const MAX_NOOPS = 1024;
 /** An attempt that has failed is repeated after this long, or after this many times its duration. */
 const MIN_RETRY_MS = 1000;
@@ -164,15 +163,16 @@ export class GroupSpace {
     await this.#storage.closeSuperseded?.();
   }
 
-  #until(isDone: () => boolean, signal: AbortSignal): Promise<unknown> {
-    const timeoutMs = Math.max(STEP_TIMEOUT_MS, STEP_SYNCS * this.#storage.stats().lastSyncMs);
-    return poll(this.#clock, { intervalMs: POLL_MS, timeoutMs, signal }, isDone);
+  async #until(isDone: () => boolean, signal: AbortSignal): Promise<boolean> {
+    for (let idleMs = 0; !isDone() && idleMs < STEP_TIMEOUT_MS; idleMs += this.#storage.isBusy ? 0 : POLL_MS)
+      await this.#clock.sleep(POLL_MS, signal);
+    return isDone();
   }
 
   async #compact(signal: AbortSignal): Promise<void> {
     const begunMs = this.#clock.now();
     const { service } = this.group;
-    const until = (isDone: () => boolean): Promise<unknown> => this.#until(isDone, signal);
+    const until = (isDone: () => boolean): Promise<boolean> => this.#until(isDone, signal);
     const storage = this.#storage;
     storage.shrink?.();
     await until(() => storage.closedIndex !== null);

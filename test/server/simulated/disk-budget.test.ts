@@ -374,6 +374,39 @@ test("on a slow disk, a compaction waits for its new segment before it takes the
     { disk: { syncMs: [100, 300] }, conditions: { delayMs: [1, 5] } },
   ));
 
+test("a disk that hangs while a compaction begins its new segment keeps the room for the next snapshot", () =>
+  withNodes(
+    async (net) => {
+      limit(net, [1], 9e6);
+      await net.startAll();
+      const { clerk } = net.connect();
+      await putAll(clerk, "key/", 75);
+      net.machine(1).timing.hungUntil = net.runtime.clock.now() + 4000;
+      const put = putAll(clerk, "more/", 1);
+      await sleep(net, 100);
+      await Promise.all([put, net.node(1).snapshot("kv")]);
+      await sleep(net, 10_000);
+      expect(net.node(1).status().diskSpace).toBe("ok");
+    },
+    { nodes: 1, disk: { syncMs: [1, 3] }, settings: { maxRaftState: 64e6 } },
+  ));
+
+test("a long sync does not prolong the waits of a later compaction", () =>
+  withNodes(async (net) => {
+    const client = await begin(net);
+    await client.transferLeadership(2);
+    const space = await spaceOf(net);
+    await putAll(client.clerk, "more/", 1);
+    const { timing } = net.machine(1);
+    timing.extraSyncMs = 1000;
+    await client.members.remove(3);
+    await sleep(net, 5000);
+    timing.extraSyncMs = 0;
+    const begunMs = net.runtime.clock.now();
+    await space.compactEarly(new AbortController().signal);
+    expect(net.runtime.clock.now() - begunMs).toBeLessThan(3000);
+  }));
+
 test("a disk that gets tight is compacted, although the last compaction left larger files", () =>
   withNodes(
     async (net) => {
