@@ -340,7 +340,7 @@ export class SpaceKeeper {
     const needed = this.groups.reduce((sum, group) => sum + (group.isSaving ? 0 : group.neededBytes), 0);
     // Kept files can go only after a comparison, which needs the log. Their space then serves the next snapshot.
     const kept = this.kept.reduce((sum, { expendableBytes }) => sum + expendableBytes, 0);
-    return Math.max(0, needed - kept);
+    return Math.max(0, needed + Math.ceil(marginOf(needed) / 4) - kept);
   }
 
   #enter(state: DiskSpace): void {

@@ -407,6 +407,22 @@ test("a long sync does not prolong the waits of a later compaction", () =>
     expect(net.runtime.clock.now() - begunMs).toBeLessThan(3000);
   }));
 
+test("a log that fills the disk leaves the room for a snapshot with a small history", () =>
+  withNodes(
+    async (net) => {
+      limit(net, [1]);
+      const client = await begin(net);
+      await client.transferLeadership(2);
+      const mayFree = vi.spyOn(await spaceOf(net), "mayFree").mockReturnValue(false);
+      for (let i = 0; i < 2; i++) await putAll(client.clerk);
+      await net.until(() => kvOf(net, 1).disk!.health === "full");
+      mayFree.mockRestore();
+      await sleep(net, 10_000);
+      expect(net.node(1).status().diskSpace).toBe("ok");
+    },
+    { settings: { maxHistoryBytes: 60_000 } },
+  ));
+
 test("a disk that gets tight is compacted, although the last compaction left larger files", () =>
   withNodes(
     async (net) => {
