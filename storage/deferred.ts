@@ -95,6 +95,10 @@ export class DeferredStorage implements DurableStorage {
     this.#inner?.shrink?.();
   }
 
+  limitSegments(bytes: number): void {
+    this.#inner?.limitSegments?.(bytes);
+  }
+
   get closedIndex(): number | null {
     return this.#inner === null ? 0 : (this.#inner.closedIndex ?? null);
   }

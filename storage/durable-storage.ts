@@ -75,6 +75,8 @@ export interface DurableStorage extends Storage, AsyncDisposable {
   condemn?(): void;
   /** @internal Closes the active segment soon, even without a write, so that the next snapshot frees all of the log. */
   shrink?(): void;
+  /** @internal Closes each segment once it has this size, if that is below `segmentBytes`. */
+  limitSegments?(bytes: number): void;
   /** @internal Whether there is a snapshot that has failed no read. A rebuild may have condemned it. */
   readonly hasIntactSnapshot?: boolean;
   /** @internal Frees the space of removed snapshots that are still open because a follower has read them. */

@@ -60,6 +60,7 @@ export class WalStorage implements DurableStorage {
   #cleaning: Promise<void> = Promise.resolve();
   #saving: Promise<void> | null = null;
   #taking: Promise<unknown> | null = null;
+  #segmentBytes: number;
   #rotateSoon = false;
   /** Whether `shrink` waits for a new segment. */
   #isShrinking = false;
@@ -85,6 +86,7 @@ export class WalStorage implements DurableStorage {
     this.#wal = recovered.wal;
     this.#runtime = runtime;
     this.#limits = limits;
+    this.#segmentBytes = limits.segmentBytes;
     this.#onHealth = onHealth;
     this.#loaded = state;
     this.#snapshots = recovered.snapshots;
@@ -165,6 +167,10 @@ export class WalStorage implements DurableStorage {
     // The snapshot may already cover segments that were only retained.
     if (this.#closing === null && this.#health.state !== "failed")
       this.#cleanUp().catch((error: unknown) => this.#fail(error));
+  }
+
+  limitSegments(bytes: number): void {
+    this.#segmentBytes = Math.min(bytes, this.#limits.segmentBytes);
   }
 
   closeSuperseded(): Promise<void> {
@@ -291,7 +297,7 @@ export class WalStorage implements DurableStorage {
   async #append(writes: readonly StorageWrite[], recordBytes: number, needs = 0): Promise<void> {
     const payloads = [...encodeWrites(writes, recordBytes, needs)];
     if (payloads.length === 0) return;
-    const isDue = this.#rotateSoon || this.#isShrinking || this.#wal.active.bytes >= this.#limits.segmentBytes;
+    const isDue = this.#rotateSoon || this.#isShrinking || this.#wal.active.bytes >= this.#segmentBytes;
     if (isDue) await this.#rotate();
     const extent = await this.#wal.append(payloads);
     this.#wal.reader?.note(extent, writes);

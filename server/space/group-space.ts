@@ -135,6 +135,10 @@ export class GroupSpace {
     return this.fileBytes - last.fileBytes + (isSure ? shrinkage : Math.max(0, shrinkage)) >= bytes;
   }
 
+  limitSegments(bytes: number): void {
+    this.#storage.limitSegments?.(bytes);
+  }
+
   /** Lets a compaction that has found no room be repeated at once. */
   endBackoff(): void {
     if (this.#last !== undefined) this.#last.retryAtMs = 0;

@@ -202,6 +202,8 @@ export class SpaceKeeper {
     this.#budgetBytes = this.#freeBytes + this.#options.reserve.heldBytes + this.#fileBytes();
     this.isTight = this.#isDistrusted() || (freeBytes ?? 0) < AMPLE_BYTES + 2 * needed;
     this.#checkAfterBytes = this.isTight ? marginOf(needed) / 4 : AMPLE_CHECK_BYTES;
+    // A snapshot cannot free a segment that ends with an unapplied entry, so the disk must be able to spare one.
+    for (const group of this.groups) group.limitSegments(Math.max(marginOf(needed), this.roomBytes));
   }
 
   async #check(): Promise<void> {

@@ -423,6 +423,29 @@ test("a log that fills the disk leaves the room for a snapshot with a small hist
     { settings: { maxHistoryBytes: 60_000 } },
   ));
 
+test("a blocked log that ends with an unapplied entry keeps the room for its next snapshot", () =>
+  withNodes(
+    async (net) => {
+      limit(net, [1], 9e6);
+      await net.startAll();
+      const client = net.connect();
+      await client.transferLeadership(1);
+      await putAll(client.clerk, "key/", 75);
+      const space = await spaceOf(net);
+      net.isolate(1);
+      const put = client.clerk.put("unapplied", "", { timeoutMs: 30_000 });
+      await sleep(net, 100);
+      const isBlocked = vi.spyOn(space, "isBlocked", "get").mockReturnValue(true);
+      await net.until(() => kvOf(net, 1).snapshotIndex > 75);
+      isBlocked.mockRestore();
+      net.rejoin(1);
+      await put;
+      await sleep(net, 10_000);
+      expect(net.node(1).status().diskSpace).toBe("ok");
+    },
+    { settings: { maxRaftState: 64e6 } },
+  ));
+
 test("a disk that gets tight is compacted, although the last compaction left larger files", () =>
   withNodes(
     async (net) => {
