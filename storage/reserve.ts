@@ -91,9 +91,9 @@ export class Reserve {
   /** Grows the file to `bytes`, or until the disk is full or a write needs the space. @throws any other error of the disk */
   async fill(bytes: number): Promise<void> {
     const draws = this.#draws;
+    const isDue = (): boolean => this.bytes < bytes && this.#draws === draws && !this.#isClosed;
     try {
-      while (this.bytes < bytes && this.#draws === draws && !this.#isClosed)
-        await this.#inTurn(() => this.#grow(bytes));
+      while (isDue()) await this.#inTurn(async () => isDue() && this.#grow(bytes));
     } catch (error) {
       if (!isDiskFull(error)) throw error;
     }
@@ -114,7 +114,6 @@ export class Reserve {
   }
 
   async #grow(bytes: number): Promise<void> {
-    if (this.#isClosed || this.bytes >= bytes) return;
     this.#file ??= await this.#inner.open(this.#path, "create");
     this.bytes += await this.#file.write(filler().subarray(0, Math.ceil(bytes - this.bytes)), this.bytes);
     // Some file systems allocate blocks only when they write them back.
@@ -150,6 +149,8 @@ export class Reserve {
     const bytes = Math.min(Math.max(wanted, MIN_DRAW_BYTES), this.bytes - floor);
     if (bytes <= 0 || this.#file === undefined) return false;
     await this.#truncate(this.bytes - bytes);
+    // This ends the fills that began meanwhile. They would take the space back before the write gets it.
+    this.#draws++;
     return true;
   }
 

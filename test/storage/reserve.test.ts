@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { Internal } from "../../runtime/index.js";
 import { SimDisk, simulate } from "../../sim/index.js";
 import { Reserve } from "../../storage/index.js";
-import { seedsOf } from "../harness/runner/depth.js";
+import { SEED, seedsOf } from "../harness/runner/depth.js";
 
 const SNAPSHOT = new Uint8Array(40_000).fill(1);
 
@@ -31,3 +31,16 @@ test("an append leaves a snapshot the space that it draws, whenever the append b
     expect(outcomes, `seed ${seed}`).toMatchObject([{ status: "fulfilled" }, { reason: { code: "ENOSPC" } }]);
   }
 });
+
+test("a fill that begins during a draw leaves that space to the write", () =>
+  simulate({ seed: SEED, limitMs: 10_000 }, async (runtime) => {
+    const disk = new SimDisk(runtime, { latency: (operation) => (operation === "sync" ? 100 : 0) });
+    const reserve = new Reserve("/data", disk.mount());
+    await reserve.disk.makeDirectory("/data");
+    const file = await reserve.disk.open("/data/file", "create");
+    await reserve.fill(2 * SNAPSHOT.length);
+    disk.faults.capacityBytes = disk[Internal.usedBytes];
+    reserve.onShortage = () => void runtime.clock.sleep(50).then(() => reserve.fill(3 * SNAPSHOT.length));
+    await writeAll(file, SNAPSHOT);
+    expect(reserve.bytes).toBe(SNAPSHOT.length);
+  }));
