@@ -68,8 +68,9 @@ export class GroupSpace {
     return this.#storage.health.state === "full";
   }
 
-  get isBehind(): boolean {
-    return this.#last?.outcome === "behind";
+  /** The outcome of the last compaction. */
+  get outcome(): Outcome | undefined {
+    return this.#last?.outcome;
   }
 
   get isSaving(): boolean {
@@ -92,6 +93,11 @@ export class GroupSpace {
   get fileBytes(): number {
     const { logBytes, snapshotBytes } = this.#storage.stats();
     return logBytes + snapshotBytes;
+  }
+
+  /** What a compaction would free. A write in flight already takes space, but is not part of the log yet. */
+  get freeableBytes(): number {
+    return this.fileBytes + this.#storage.stats().busyBytes - this.neededBytes;
   }
 
   /** The estimated size of the next snapshot, without the history. A state is no larger than the snapshot and log that led to it. */
@@ -129,6 +135,8 @@ export class GroupSpace {
     if (last === undefined || this.#snapshotIndex !== this.#compactedIndex) return true;
     const isLean = !this.#holdsHistory || this.#storage.stats().snapshotIndex === this.#leanIndex;
     if ((last.outcome !== "freed" || !isLean) && this.#clock.now() >= last.retryAtMs) return true;
+    // A follower applies entries that wait for space, and a snapshot then replaces them.
+    if (this.isBlocked && last.outcome === "freed" && service.lastApplied > last.applied) return true;
     // Any command of a custom state machine may have made it smaller.
     if (kv === null) return service.lastApplied > last.applied;
     const shrinkage = last.stateBytes - this.#stateBytes;

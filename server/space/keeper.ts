@@ -250,6 +250,8 @@ export class SpaceKeeper {
         .catch(reportTo(this.#options, "compacting a log has failed", this.#stopped.signal));
       this.#stopped.signal.throwIfAborted();
       spare = await this.#fill(wanted);
+      // Progress restarts the grace period, which on a slow disk is shorter than one compaction.
+      if (group.outcome === "freed") this.#shortSinceMs = clock.now();
     }
     // The snapshots may have finished a repair, which has set more files aside.
     await giveUpKeptFiles();
@@ -266,11 +268,11 @@ export class SpaceKeeper {
     if (fits) return this.#enter("ok");
     if (this.state === "ok") this.#enter("freeing");
     // Entries that arrived during the compaction leave more for the next one to free.
-    const freeableBytes = this.#fileBytes() - this.#neededBytes();
+    const freeableBytes = this.groups.reduce((sum, group) => sum + group.freeableBytes, 0);
     // A log that is blocked although the reserve is complete may only have yet to retry.
     const mayPass = reserve.bytes < needed || spare >= wanted || (spare < 0 && freeableBytes >= -spare);
     const isInGrace = mayPass && clock.now() < this.#shortSinceMs + GRACE_MS;
-    if (!isInGrace && !mayFreeMore && !this.groups.some(({ isBehind }) => isBehind)) this.#enter("full");
+    if (!isInGrace && !mayFreeMore && !this.groups.some(({ outcome }) => outcome === "behind")) this.#enter("full");
   }
 
   /** Moves the reserve towards `bytes` in the background. */

@@ -423,6 +423,24 @@ test("a log that fills the disk leaves the room for a snapshot with a small hist
     { settings: { maxHistoryBytes: 60_000 } },
   ));
 
+test.each([
+  [200, 400],
+  [100, 250],
+])("a follower that compacts slowly is never full (syncs of %i ms, a put every %i ms)", (syncMs, pauseMs) =>
+  withNodes(async (net) => {
+    limit(net, [1]);
+    const client = await begin(net);
+    await client.transferLeadership(2);
+    net.machine(1).timing.extraSyncMs = syncMs;
+    for (let i = 0; i < 3 * VALUES; i++) {
+      await client.clerk.put(`key/${i % VALUES}`, VALUE, LIMIT);
+      await sleep(net, pauseMs);
+      expect(net.node(1).status().diskSpace).not.toBe("full");
+    }
+    await untilAll(net, "ok");
+  }),
+);
+
 test("a blocked log that ends with an unapplied entry keeps the room for its next snapshot", () =>
   withNodes(
     async (net) => {
