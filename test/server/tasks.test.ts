@@ -111,7 +111,7 @@ test.each([
   const service = { lastApplied: 0 };
   const raft = { stateSize: () => 0, status: () => ({ lastIndex: 0 }) };
   const group = { name: "kv", kv: null, raft, service, integrity: { logNoop: fail }, snapshot: fail };
-  const storage = { closedIndex: 3, health: {}, stats: () => ({ logBytes: 2 ** 30, snapshotBytes: 0, lastSyncMs: 0 }) };
+  const storage = { closedIndex: 3, health: {}, stats: () => ({ logBytes: 2 ** 30, snapshotBytes: 0, busyBytes: 0 }) };
   const reserve = { bytes: 2 ** 30, freeBytes: async () => 0, fill: async () => {} };
   await simulate({ seed: SEED }, async ({ clock }) => {
     const keeper = new SpaceKeeper({ reserve, clock, logger, demand: () => 0, onChange: () => {} } as never);
