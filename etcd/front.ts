@@ -144,6 +144,7 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
     metrics: options.metrics,
     limits: { maxRequestBytes: options.maxRequestBytes },
     hasLeader: () => replica.leader !== null,
+    leaderWaitMs: options.electionTimeoutMs,
     leaderLossMs: LEADER_LOSS_TIMEOUTS * options.electionTimeoutMs,
   }).catch((error: unknown) => {
     stop();

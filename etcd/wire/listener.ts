@@ -35,11 +35,11 @@ import { CALL_BYTES, WIRE_LIMITS, type WireLimits } from "./limits.js";
 import { Http1Link, Http2Link, ignore, type Link } from "./links.js";
 import type { MetricsSource } from "./pages.js";
 import { readPreface } from "./preface.js";
-import { Router } from "./router.js";
+import { Router, type Leadership } from "./router.js";
 import { makeWireSlicer } from "./slices.js";
 import { SlowResponses } from "./slow-responses.js";
 
-export interface ListenOptions {
+export interface ListenOptions extends Leadership {
   readonly host: string;
   readonly port: number;
   /** If it has `tls`, the port uses TLS, and a client may present a certificate. The services see it only if `ca` has signed it. */
@@ -49,7 +49,6 @@ export interface ListenOptions {
   readonly services: Services;
   /** The version of etcd that `/version` reports. */
   readonly version: string;
-  readonly hasLeader: () => boolean;
   /** Streams with `hasleader: true` end after `hasLeader` has been false for this long. Default 3000. */
   readonly leaderLossMs?: number | undefined;
   /** The node's memory budget. Its `onFull` must have been set already, and is still called. */
@@ -136,13 +135,7 @@ class Listener implements WireServer {
       ...slicers,
     };
     this.#connections = new Connections(this.#host, options.connectionBudget);
-    this.#router = new Router(
-      this.#host,
-      this.#connections,
-      options.hasLeader,
-      [options.host, ...names],
-      options.metrics,
-    );
+    this.#router = new Router(this.#host, this.#connections, options, [options.host, ...names], options.metrics);
     this.#http2 = createHttp2Server({
       ...CANCELLATIONS,
       // In megabytes. Beyond this limit Node refuses new streams, so the node's budget must be reached first.

@@ -2,7 +2,7 @@
 
 import { isIP } from "node:net";
 
-import { heaviestGroup, Shares } from "../../runtime/index.js";
+import { heaviestGroup, poll, Shares } from "../../runtime/index.js";
 import { cancelledError, etcdError, EtcdError, Status } from "../errors.js";
 import type { PendingRights, Rights } from "../rpc.js";
 import { versionsOf } from "../versions.js";
@@ -17,6 +17,7 @@ import { BY_GRPC_PATH, BY_JSON_PATH, unimplemented, type Method } from "./method
 import { probePage, type MetricsSource } from "./pages.js";
 import { errorBody, GATEWAY, GRPC, JSON_HEADERS, timeoutMsOf, type Protocol } from "./protocols.js";
 
+const LEADER_POLL_MS = 20;
 const PROBE_PATH = /^\/(livez|readyz)(?:\/(\w+))?$/;
 const TEXT_HEADERS = { ...JSON_HEADERS, "content-type": "text/plain; charset=utf-8" };
 
@@ -35,13 +36,19 @@ interface Arrival {
   readonly method: Method | undefined;
 }
 
+export interface Leadership {
+  readonly hasLeader: () => boolean;
+  /** A new stream with `hasleader: true` waits this long for a leader before it is refused. Default 0. */
+  readonly leaderWaitMs?: number | undefined;
+}
+
 type Routed = Arrival & Pick<Admitted, "method" | "credentials" | "requiresLeader" | "timeoutMs">;
 
 export class Router {
   #isClosing = false;
   readonly #unidentified: UnidentifiedCalls;
   readonly #host: Host;
-  readonly #hasLeader: () => boolean;
+  readonly #leadership: Leadership;
   readonly #names: ReadonlySet<string>;
   /** The health check in progress. Probes need no authentication, so concurrent ones share it. */
   #health: Promise<boolean> | undefined;
@@ -56,7 +63,7 @@ export class Router {
   constructor(
     host: Host,
     connections: Connections,
-    hasLeader: () => boolean,
+    leadership: Leadership,
     names: readonly string[],
     metrics?: MetricsSource,
   ) {
@@ -65,7 +72,7 @@ export class Router {
     this.#unidentified = new UnidentifiedCalls(host);
     this.#connections = connections;
     this.#loginShares = new Shares(host.limits.maxLogins);
-    this.#hasLeader = hasLeader;
+    this.#leadership = leadership;
     this.#names = new Set(["localhost", ...names.map((name) => name.toLowerCase())]);
   }
 
@@ -169,8 +176,12 @@ export class Router {
       if (this.#isClosing) throw etcdError("stopped");
       const token = protocol.metadata(link.headers, "token") ?? link.headers.authorization;
       const credentials = { token, certificate: connection.certificate, address: connection.address };
-      const rights = method.isPublic ? NO_RIGHTS : this.#host.services.identify(credentials);
+      let rights = method.isPublic ? NO_RIGHTS : this.#host.services.identify(credentials);
       const call = { link, connection, protocol, method, credentials, ...this.#termsOf(arrival) };
+      if (call.requiresLeader && !this.#leadership.hasLeader()) {
+        if (!method.isStream) throw etcdError("noLeader");
+        rights = this.#afterElection(rights);
+      }
       if (typeof rights === "function") this.#admitLater(call, rights).catch((error) => this.#refuse(arrival, error));
       else this.#admit(call, rights).start();
     } catch (error) {
@@ -190,16 +201,28 @@ export class Router {
     this.#host.onCall?.(name, error.status, 0);
   }
 
-  /** Reads what a call's headers demand. @throws EtcdError if the node cannot meet that. */
+  /** Reads what a call's headers demand. @throws EtcdError if they are malformed. */
   #termsOf({ link: { headers }, protocol }: Arrival): Pick<Admitted, "requiresLeader" | "timeoutMs"> {
     const requiresLeader = protocol.metadata(headers, "hasleader") === "true";
-    if (requiresLeader && !this.#hasLeader()) throw etcdError("noLeader");
     const timeout = headers["grpc-timeout"] as string | undefined;
     const timeoutMs = timeout === undefined ? Infinity : timeoutMsOf(timeout);
     if (Number.isNaN(timeoutMs)) {
       throw new EtcdError(Status.invalidArgument, `kvraft: malformed grpc-timeout "${timeout?.slice(0, 20)}"`);
     }
     return { requiresLeader, timeoutMs };
+  }
+
+  /**
+   * Delays a stream's admission until the node has a leader. etcd's clients end a watch for good at "no leader", and
+   * the watches of a closing leader reconnect just while it transfers its leadership.
+   */
+  #afterElection(rights: Rights | PendingRights): PendingRights {
+    const { hasLeader, leaderWaitMs: timeoutMs = 0 } = this.#leadership;
+    return async (signal) => {
+      const isElected = await poll(this.#host.clock, { intervalMs: LEADER_POLL_MS, timeoutMs, signal }, hasLeader);
+      if (!isElected) throw etcdError("noLeader");
+      return typeof rights === "function" ? rights(signal) : rights;
+    };
   }
 
   async #admitLater(call: Routed, pending: PendingRights): Promise<void> {

@@ -1,7 +1,7 @@
 // The calls whose caller the node cannot identify until it has confirmed its users, as after a restart.
 //
 // Such a call has no user yet, so it counts against its address, like a login. Its request stays unread. Once its caller is known,
-// it is admitted like any other call.
+// it is admitted like any other call. A new stream that requires a leader waits here for an election too.
 
 import { Shares } from "../../runtime/index.js";
 import { cancelledError, deadlineError, etcdError, EtcdError, Status } from "../errors.js";

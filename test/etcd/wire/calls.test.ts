@@ -168,6 +168,28 @@ describe.each(PROTOCOLS)("calls over %s", (protocol) => {
     expect(second.counts.closes).toBe(0);
   });
 
+  // A closing leader ends its streams and then transfers its leadership, so their clients reconnect during an election.
+  test("lets a new stream with hasleader wait for an election, but serves none without a leader", async () => {
+    let hasLeader = false;
+    const options = { hasLeader: () => hasLeader, leaderWaitMs: 300 };
+    const { client, served, streams, memory, advance } = await serve({}, options);
+    const etcd = client({ protocol });
+    const isWaiting = () => memory.calls.total > 0;
+
+    const refused = etcd.stream("watch", { requiresLeader: true });
+    await until(isWaiting);
+    await advance(300);
+    expect(await refused.ended).toMatchObject({ status: 14, message: "etcdserver: no leader" });
+    await until(() => !isWaiting());
+
+    etcd.stream("watch", { requiresLeader: true });
+    await until(isWaiting);
+    await advance(299);
+    expect(streams).toEqual([]);
+    hasLeader = true;
+    expect((await served(0)).counts.closes).toBe(0);
+  });
+
   test("ends streams and waiting calls with status 14 when it closes", async () => {
     let isWaiting = false;
     const lock = () => new Promise<never>(() => (isWaiting = true));
