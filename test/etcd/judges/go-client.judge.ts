@@ -119,7 +119,10 @@ async function runTest(name: string, env: Readonly<Record<string, string>>): Pro
   const how = await child.ended;
   const verdict = new RegExp(`^--- (\\w+): ${name} `, "m").exec(child.stdout)?.[1];
   if (how === 0 && (verdict === "PASS" || (verdict === "SKIP" && MAY_SKIP.has(name)))) return;
-  throw new Error(`${verdict ?? "no verdict"}, exit ${how}\n${child.stdout}\n${child.stderr.slice(0, 4000)}`);
+  // CI's summary has only the first lines of an error, so the test's own message comes before the nodes' logs.
+  const reason = /\w+\.go:\d+: .*|^panic: .*/m.exec(child.stdout + child.stderr)?.[0] ?? "no message";
+  const output = `${child.stdout}\n${child.stderr.slice(0, 4000)}`;
+  throw new Error(`${verdict ?? "no verdict"}, exit ${how}: ${reason}\n${output}`);
 }
 
 const sharing = byDepth([...CAN_SHARE], []);
