@@ -77,6 +77,9 @@ const names = found.filter((name) => !(name in LEFT_OUT));
  * and assume that it cannot take effect afterwards. No server promises that, so here they wait for it.
  * TestLeaseRenewLostQuorum leaves two seconds for two restarts and an election, so it gets a longer lease, and an outage that still
  * spans a keep-alive. A shallow run has fewer clients in TestLeasingPutGetDeleteConcurrent.
+ *
+ * TestLeasingReconnectOwnerRevokeCompact leaves five seconds for a node's catch-up and five writes in a row, which a
+ * busy disk exceeds. Its timeout stays below the session's TTL of 60 s, because an expiry would also free the key.
  */
 function adapt(source: string): string {
   return source
@@ -89,6 +92,7 @@ function adapt(source: string): string {
     .replace("putkv.Put(ctx, key,", "putkv.Put(context.TODO(), key,")
     .replace("r, err := cli.Grant(context.TODO(), 4)", "r, err := cli.Grant(context.TODO(), 30)")
     .replace("time.Duration(r.TTL-2)", "time.Duration(r.TTL/3+2)")
+    .replace("WithTimeout(context.TODO(), 5*time.Second)", "WithTimeout(context.TODO(), 30*time.Second)")
     .replace("lkvs := make([]clientv3.KV, 16)", `lkvs := make([]clientv3.KV, ${byDepth(4, 16)})`)
     .replace(
       /(?<=case <-time\.After\()(.*)(?=\):\n(?:\s*(?:cancel\(\)|<-\w+)\n)*\s*t\.(?:Fatal|Error))/g,
