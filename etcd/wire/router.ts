@@ -176,11 +176,12 @@ export class Router {
       if (this.#isClosing) throw etcdError("stopped");
       const token = protocol.metadata(link.headers, "token") ?? link.headers.authorization;
       const credentials = { token, certificate: connection.certificate, address: connection.address };
-      let rights = method.isPublic ? NO_RIGHTS : this.#host.services.identify(credentials);
+      const identify = () => (method.isPublic ? NO_RIGHTS : this.#host.services.identify(credentials));
+      let rights = identify();
       const call = { link, connection, protocol, method, credentials, ...this.#termsOf(arrival) };
       if (call.requiresLeader && !this.#leadership.hasLeader()) {
         if (!method.isStream) throw etcdError("noLeader");
-        rights = this.#afterElection(rights);
+        rights = this.#afterElection(identify);
       }
       if (typeof rights === "function") this.#admitLater(call, rights).catch((error) => this.#refuse(arrival, error));
       else this.#admit(call, rights).start();
@@ -216,11 +217,13 @@ export class Router {
    * Delays a stream's admission until the node has a leader. etcd's clients end a watch for good at "no leader", and
    * the watches of a closing leader reconnect just while it transfers its leadership.
    */
-  #afterElection(rights: Rights | PendingRights): PendingRights {
+  #afterElection(identify: () => Rights | PendingRights): PendingRights {
     const { hasLeader, leaderWaitMs: timeoutMs = 0 } = this.#leadership;
     return async (signal) => {
       const isElected = await poll(this.#host.clock, { intervalMs: LEADER_POLL_MS, timeoutMs, signal }, hasLeader);
       if (!isElected) throw etcdError("noLeader");
+      // The verdict from before the wait may be stale: the token may have ended, or the store may have been sharded.
+      const rights = identify();
       return typeof rights === "function" ? rights(signal) : rights;
     };
   }

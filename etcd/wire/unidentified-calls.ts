@@ -31,7 +31,7 @@ export class UnidentifiedCalls {
     const bytes = heapBytes + Math.min(WINDOW_BYTES, Number(link.headers["content-length"]) || Infinity);
     const hasRoom = this.#shares.fits(holder, bytes) && budget.memory.calls.fits(holder, heapBytes);
     if (!hasRoom || !budget.makeRoom(holder, bytes)) {
-      const what = "too many calls are waiting for this node to catch up with the cluster's users";
+      const what = "too many calls are waiting for this node to catch up with the cluster's users or find a leader";
       throw new EtcdError(Status.unavailable, `kvraft: ${what}; try another node`);
     }
     const charge = (sign: number): void => {
