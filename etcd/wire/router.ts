@@ -176,7 +176,8 @@ export class Router {
       if (this.#isClosing) throw etcdError("stopped");
       const token = protocol.metadata(link.headers, "token") ?? link.headers.authorization;
       const credentials = { token, certificate: connection.certificate, address: connection.address };
-      const identify = () => (method.isPublic ? NO_RIGHTS : this.#host.services.identify(credentials));
+      const identify = (): Rights | PendingRights =>
+        method.isPublic ? NO_RIGHTS : this.#host.services.identify(credentials);
       let rights = identify();
       const call = { link, connection, protocol, method, credentials, ...this.#termsOf(arrival) };
       if (call.requiresLeader && !this.#leadership.hasLeader()) {
