@@ -17,6 +17,7 @@ import {
   RELEASE_0_4,
   RELEASE_0_5,
   RELEASE_0_6,
+  RELEASE_0_7,
 } from "./build.js";
 import {
   awaitClusterVersion,
@@ -83,6 +84,7 @@ test.each([
   [RELEASE_0_4.name, "paxos", RELEASE_0_4],
   [RELEASE_0_5.name, "raft", RELEASE_0_5],
   [RELEASE_0_6.name, "paxos", RELEASE_0_6],
+  [RELEASE_0_7.name, "raft", RELEASE_0_7],
 ] as const)("a client of %s works with current nodes (%s)", (_, engine, release) =>
   checkClient(Build.of(release), current, engine),
 );
@@ -94,6 +96,7 @@ test.each([
   [RELEASE_0_4.name, "raft", RELEASE_0_4],
   [RELEASE_0_5.name, "paxos", RELEASE_0_5],
   [RELEASE_0_6.name, "raft", RELEASE_0_6],
+  [RELEASE_0_7.name, "paxos", RELEASE_0_7],
 ] as const)("the current client works with nodes of %s (%s)", (_, engine, release) =>
   checkClient(current, Build.of(release), engine),
 );

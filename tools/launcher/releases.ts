@@ -69,6 +69,13 @@ export const RELEASES: readonly Release[] = [
     dataFormat: 2,
     clusterVersion: 4,
   },
+  {
+    name: "0.7.0",
+    version: "0.7.0",
+    commit: "fadaedd454a890b0a1d57eec02c1c3ad438d2b17",
+    dataFormat: 2,
+    clusterVersion: 4,
+  },
 ];
 
 /** The releases that share a protocol with the current code. Their versions are distinct. */

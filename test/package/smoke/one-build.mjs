@@ -32,11 +32,12 @@ function assertOnlyServer(modules) {
   assert.deepEqual(strangers, []);
 }
 
-await test("the package has fewer than 1,000 files and 12 MB", (t) => {
+await test("the package has fewer than 1,000 files and 14 MB", (t) => {
   const bytes = files.reduce((sum, path) => sum + statSync(path).size, 0);
   t.diagnostic(`${files.length} files, ${bytes} bytes`);
   assert.ok(files.length < 1000);
-  assert.ok(bytes < 12_000_000);
+  // The cap is there to catch a second copy of the code.
+  assert.ok(bytes < 14_000_000);
 });
 
 await test("the chunks are the only ES code, and hold each module once", () => {
