@@ -4,10 +4,10 @@
  */
 
 import type { Clerk } from "../kvraft/internal.js";
-import { getOrMake } from "../runtime/index.js";
+import { emitWarning, getOrMake } from "../runtime/index.js";
 import { clerkSource } from "./clerk-source.js";
 import { claimDefaultPrefix } from "./default-prefix.js";
-import { prefixedKeys, wallClock, type AdapterOptions, type PrefixedKeys } from "./prefixed-keys.js";
+import { hasCode, isOutage, prefixedKeys, wallClock, type AdapterOptions, type PrefixedKeys } from "./prefixed-keys.js";
 
 export type { AdapterOptions };
 
@@ -33,6 +33,7 @@ export class RateLimitStore {
   #keys: PrefixedKeys;
   #addsWindow = false;
   #isInitialized = false;
+  #hasWarnedOfOutage = false;
   #windowMs = 60_000;
   /** The reads in flight. A caller's concurrent requests share one, because each read holds up the next writes of its key. */
   readonly #reads = new Map<string, Promise<number>>();
@@ -74,9 +75,21 @@ export class RateLimitStore {
     return hitsOf(Math.max(1, count), await this.#remainingMs(String(caller)));
   }
 
+  /** After `init`, an outage or a closed store causes only a warning, because older limiters do not catch this call's error. */
   async decrement(caller: string | number): Promise<void> {
-    // If the request's window has ended, this has begun a new one, which must not start with a credit.
-    if ((await this.#add(caller, -1)) < 0) await this.#add(caller, 1);
+    try {
+      // If the request's window has ended, this has begun a new one, which must not start with a credit.
+      if ((await this.#add(caller, -1)) < 0) await this.#add(caller, 1);
+      this.#hasWarnedOfOutage = false;
+    } catch (error) {
+      const isDown = isOutage(error) || hasCode(error, "CLOSED", "STOPPED", "REFUSED");
+      if (!this.#isInitialized || !isDown) throw error;
+      if (!this.#hasWarnedOfOutage)
+        emitWarning(
+          `a refund of the rate limit on ${this.prefix} has failed, so its request may still count: ${String(error)}`,
+        );
+      this.#hasWarnedOfOutage = true;
+    }
   }
 
   async resetKey(caller: string | number): Promise<void> {

@@ -101,7 +101,7 @@ export class PrefixedKeys {
         }
         return;
       } catch (error) {
-        if (!isCompacted(error)) throw error;
+        if (!hasCode(error, "COMPACTED")) throw error;
       }
     }
   }
@@ -117,7 +117,13 @@ export class PrefixedKeys {
   }
 }
 
-export const isCompacted = (error: unknown): boolean => error instanceof KvraftError && error.code === "COMPACTED";
+export function hasCode(error: unknown, ...codes: readonly string[]): boolean {
+  return error instanceof KvraftError && codes.includes(error.code);
+}
+
+/** Whether the same call may succeed once the store is back. */
+export const isOutage = (error: unknown): boolean =>
+  hasCode(error, "TIMEOUT", "UNAVAILABLE", "BUSY", "DISK_FULL", "STORE_FULL", "SESSION_EXPIRED", "GROUP_LEFT");
 
 export const textOf = (value: Value): string => (typeof value === "string" ? value : Buffer.from(value).toString());
 

@@ -6,20 +6,14 @@
 import { types } from "node:util";
 
 import type { Clerk, Value } from "../kvraft/internal.js";
-import { checkSettingNames, emitWarning, isBytes, KeyMap, mustBe } from "../runtime/index.js";
+import { checkSettingNames, emitWarning, isBytes, mustBe } from "../runtime/index.js";
 import { clerkSource, type ClerkSource } from "./clerk-source.js";
 import { claimDefaultPrefix } from "./default-prefix.js";
+import { ItemWatch, type ItemListener } from "./item-watch.js";
 import { LOCATION_OPTIONS, OwnClerk, type StoreLocation } from "./own-clerk.js";
-import {
-  ADAPTER_OPTIONS,
-  isCompacted,
-  prefixedKeys,
-  textOf,
-  type AdapterOptions,
-  type PrefixedKeys,
-} from "./prefixed-keys.js";
+import { ADAPTER_OPTIONS, prefixedKeys, textOf, type AdapterOptions, type PrefixedKeys } from "./prefixed-keys.js";
 
-export type { AdapterOptions, StoreLocation };
+export type { AdapterOptions, ItemListener, StoreLocation };
 
 /** The options of a driver. */
 export interface DriverOptions extends AdapterOptions {
@@ -33,9 +27,6 @@ const DRIVER_OPTIONS = [...ADAPTER_OPTIONS, "ttl"];
 export interface ItemOptions {
   readonly ttl?: number;
 }
-
-/** Receives each change of an item. */
-export type ItemListener = (event: "update" | "remove", key: string) => unknown;
 
 /** The methods that unstorage calls. */
 export interface KvraftDriver<Instance = Clerk> {
@@ -112,7 +103,7 @@ function keysOf(name: string, source: ClerkSource, options: DriverOptions): Pref
 /** An operation of several calls runs inside one `keys.use`, so that the Clerk does not count as idle meanwhile. */
 function driverOf<T>(keys: PrefixedKeys, options: DriverOptions, getInstance: () => T): KvraftDriver<T> {
   const defaultTtl = defaultTtlOf(options);
-  const watches = new Set<AbortController>();
+  const watches = new Set<ItemWatch>();
   const put = async (key: string, value: unknown, { ttl }: ItemOptions = {}): Promise<void> => {
     const seconds = ttl ?? defaultTtl;
     await keys.put(key, rawOf(value), seconds ? seconds * 1000 : undefined);
@@ -139,19 +130,12 @@ function driverOf<T>(keys: PrefixedKeys, options: DriverOptions, getInstance: ()
     getKeys: (base = "") => keys.use(() => namesOf(keys, base)),
     clear: (base) => keys.use(() => keys.clear(base)),
     watch: async (listener) => {
-      const items = await keys.use((clerk) => itemsOf(clerk, keys));
-      const watch = new AbortController();
+      const watch = new ItemWatch(keys, listener, () => watches.delete(watch));
       watches.add(watch);
-      keys
-        .use((clerk) => report(clerk, keys, items, guarded(listener, keys.prefix), watch.signal))
-        .catch((error: unknown) => {
-          if (!watch.signal.aborted)
-            emitWarning(`the watch of unstorage on ${keys.prefix} has ended: ${String(error)}`);
-        })
-        .finally(() => watches.delete(watch));
-      return () => watch.abort();
+      await watch.start();
+      return () => watch.stop();
     },
-    dispose: () => watches.forEach((watch) => watch.abort()),
+    dispose: () => watches.forEach((watch) => watch.stop()),
   };
 }
 
@@ -166,62 +150,6 @@ async function namesOf(keys: PrefixedKeys, start: string): Promise<string[]> {
   const found: string[] = [];
   for await (const [name] of keys.scan({ start, keysOnly: true })) found.push(name);
   return found;
-}
-
-/** Turns a listener's failure into a warning. unstorage shares one watch among all its listeners, so the watch must go on. */
-function guarded(listener: ItemListener, prefix: string): ItemListener {
-  return async (event, key) => {
-    try {
-      await listener(event, key);
-    } catch (error) {
-      emitWarning(`a listener of unstorage on ${prefix} has failed: ${String(error)}`);
-    }
-  };
-}
-
-/** The revision that last modified each item. It includes all changes up to `revision`. */
-interface Items {
-  readonly revision: number;
-  readonly modified: KeyMap<number>;
-}
-
-async function itemsOf(clerk: Clerk, keys: PrefixedKeys): Promise<Items> {
-  const { revision } = await clerk.list(keys.prefix, { ...keys.limits, limit: 1, keysOnly: true });
-  const modified = new KeyMap<number>();
-  for await (const [name, entry] of keys.scan({ keysOnly: true })) modified.set(name, entry.modified);
-  return { revision, modified };
-}
-
-/** Reports the changes after `first`. If a compaction or a restore has removed some from the history, it reports their net effect. */
-async function report(
-  clerk: Clerk,
-  keys: PrefixedKeys,
-  first: Items,
-  listener: ItemListener,
-  signal: AbortSignal,
-): Promise<void> {
-  for (let items = first; ;) {
-    const { revision, modified: known } = items;
-    try {
-      for await (const { changes } of clerk.watch(keys.prefix, { from: revision + 1, signal })) {
-        for (const change of changes) {
-          const name = keys.nameOf(change.key);
-          if (name === null) continue;
-          if (change.type === "put") known.set(name, change.entry.modified);
-          else known.delete(name);
-          listener(change.type === "put" ? "update" : "remove", name);
-        }
-      }
-      return;
-    } catch (error) {
-      if (!isCompacted(error)) throw error;
-    }
-    items = await itemsOf(clerk, keys);
-    if (signal.aborted) return;
-    const { modified } = items;
-    for (const name of known.keys()) if (!modified.has(name)) listener("remove", name);
-    for (const name of modified.keys()) if (modified.get(name) !== known.get(name)) listener("update", name);
-  }
 }
 
 function rawOf(value: unknown): Value {

@@ -250,6 +250,21 @@ describe("the rate limit", () => {
       expect(await keysOf(clerk)).toEqual([]);
     }),
   );
+
+  test(
+    "warns once if a limiter's refunds find the store closed, and rejects other failures",
+    story(async (clerk) => {
+      using warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+      const [limited, direct] = ["a/", "b/"].map((prefix) => new RateLimitStore(clerk, { prefix }));
+      limited.init({ windowMs: 1000 });
+      await clerk.put("a/text", "no number");
+      await expect(limited.decrement("text")).rejects.toMatchObject({ code: "NOT_INTEGER" });
+      await clerk.close();
+      await Promise.all([limited.decrement("ada"), limited.decrement("bob")]);
+      expect(warn.mock.calls).toEqual([[expect.stringContaining("a refund of the rate limit on a/"), "KvraftWarning"]]);
+      await expect(direct.decrement("ada")).rejects.toMatchObject({ code: "CLOSED" });
+    }),
+  );
 });
 
 describe("a session", () => {
