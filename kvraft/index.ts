@@ -4,7 +4,14 @@
  */
 export { makeClerk, type ClerkOptions } from "./client/clerk.js";
 export type { Clerk } from "./client/contract.js";
-export type { IncrementOptions, KvCallOptions, ListOptions, PutOptions, RangeOptions } from "./client/call-options.js";
+export type {
+  IncrementOptions,
+  KvCallOptions,
+  ListOptions,
+  PutOptions,
+  RangeOptions,
+  TransactionOptions,
+} from "./client/call-options.js";
 export { OpKind, QueryKind, Refused } from "./commands.js";
 export type {
   QueryResult,

@@ -18,6 +18,9 @@ const KVRAFT_OPTIONS = words(
     "maxWatches maxPendingBytes connectTimeoutMs diskTimeoutMs onWaiting onFailure quorum seed limitMs",
 );
 
+/** Earlier releases lacked these options, and accepted names such as `end`. So those do not count as their abbreviations. */
+const NEVER_ABBREVIATED = words("endAtReturn");
+
 /** Options with which other libraries make a write conditional. */
 const CONDITIONS = "NX XX ifAbsent ifNotExists ifMatch ifVersion version";
 
@@ -166,12 +169,13 @@ function reportUnknown(call: string, name: string, known: readonly string[]): vo
 /** Returns what to write instead of `name`, or undefined if the call loses nothing by ignoring it. */
 function hintFor(call: string, name: string, known: readonly string[]): string | undefined {
   const candidates = MEANINGS.get(plain(name));
+  const similar = known.filter((option) => !NEVER_ABBREVIATED.includes(option) || name.length >= option.length - 1);
   const meant =
     candidates === undefined
-      ? nearest(name, known)
+      ? nearest(name, similar)
       : (known.find((option) => plain(option) === plain(name)) ??
         candidates.find((option) => known.includes(option)) ??
-        known.find((option) => plain(option).startsWith(plain(name))));
+        similar.find((option) => plain(option).startsWith(plain(name))));
   if (meant !== undefined) return `did you mean ${meant}${meant.endsWith("Ms") ? " (in milliseconds)" : ""}?`;
   if (candidates === undefined || !isNeverIgnored(call, [name, ...candidates])) return undefined;
   const isCondition = words(CONDITIONS).some((condition) => plain(condition) === plain(name));

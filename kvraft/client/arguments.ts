@@ -54,6 +54,7 @@ export const Known = {
   put: [...KEY, ...LIFETIME],
   putStep: LIFETIME,
   increment: [...KEY, "ttlMs"],
+  transaction: [...KEY, "endAtReturn"],
   list: [...KEY, ...RANGE, "at", "reverse", "withTtl"],
   listStep: RANGE,
   deleteRange: [...KEY, "from", "before"],

@@ -43,3 +43,13 @@ export interface IncrementOptions extends KvCallOptions {
 
 /** Options of `Clerk.put`, `Clerk.putJSON` and `Clerk.putIf`. */
 export interface PutOptions extends KvCallOptions, Lifetime {}
+
+/** Options of `Clerk.transaction`. */
+export interface TransactionOptions extends KvCallOptions {
+  /**
+   * Ends each attempt when the function returns, so that a later write throws. Set it if the function abandons branches, with
+   * `Promise.race` or by catching the error of a `Promise.all`. By default, the commit waits for pending reads, and includes the
+   * writes that directly follow them.
+   */
+  readonly endAtReturn?: boolean | undefined;
+}

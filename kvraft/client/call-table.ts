@@ -47,7 +47,7 @@ export const CALLS: Readonly<Record<keyof Clerk, CallFacts>> = {
   increment: { optionsAt: 2, known: Known.increment },
   touch: { optionsAt: 2, known: Known.key },
   deleteRange: { optionsAt: 1, known: Known.deleteRange },
-  transaction: { optionsAt: 1, known: Known.key, isComposite: true },
+  transaction: { optionsAt: 1, known: Known.transaction, isComposite: true },
   compare: { optionsAt: 3, known: Known.key, takesBytes: true },
   lease: { optionsAt: 0, known: Known.openLease, isComposite: true },
   tryLock: { ...LOCK, optionsAt: 1, known: Known.tryLock },

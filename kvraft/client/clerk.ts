@@ -31,7 +31,7 @@ import { sumOf } from "../store/refusals.js";
 import { PROBE_VERSION_AT } from "../stream-protocol.js";
 import { checkSurplus } from "../surplus-arguments.js";
 import { checkCount, checkFlag, checkKey, checkValue, Known, sizeOf } from "./arguments.js";
-import type { IncrementOptions, KvCallOptions, ListOptions, PutOptions } from "./call-options.js";
+import type { IncrementOptions, KvCallOptions, ListOptions, PutOptions, TransactionOptions } from "./call-options.js";
 import { checkCall, methodsOf, type Dispatch, type Interceptor, type Method } from "./call-table.js";
 import { accepted, callOf, query, remainingOf, submit, textOf, type StoreClient } from "./calls.js";
 import { claimSuffix } from "./claims.js";
@@ -246,12 +246,12 @@ export class KVClerk implements Clerk {
     return await deleteRange(this.#client, this.#runtime, prefix, options);
   }
 
-  async transaction<T>(body: (tx: Transaction) => T | Promise<T>, options: KvCallOptions = {}): Promise<T> {
+  async transaction<T>(body: (tx: Transaction) => T | Promise<T>, options: TransactionOptions = {}): Promise<T> {
     if (typeof body !== "function") throw mustBe("the body of a transaction", "a function", body);
     return await this.#transact("transaction", body, options);
   }
 
-  #transact<T>(name: string, body: (tx: Transaction) => T | Promise<T>, options: KvCallOptions): Promise<T> {
+  #transact<T>(name: string, body: (tx: Transaction) => T | Promise<T>, options: TransactionOptions): Promise<T> {
     this.#transactor ??= {
       client: this.#client,
       newLease: this.#newLease,

@@ -1,7 +1,7 @@
 import type { CallOptions } from "../../runtime/index.js";
 import type { Value } from "../commands.js";
 import type { Changes, Entry } from "../entry.js";
-import type { IncrementOptions, KvCallOptions, ListOptions, PutOptions } from "./call-options.js";
+import type { IncrementOptions, KvCallOptions, ListOptions, PutOptions, TransactionOptions } from "./call-options.js";
 import type { Comparison, TxnOp, TxnResult } from "./compare.js";
 import type { Followed, FollowOptions } from "./follow.js";
 import type { EveryOptions, Job, JobRun } from "./jobs/every.js";
@@ -202,7 +202,7 @@ export interface Clerk {
   /**
    * Runs `body` as an optimistic transaction, and returns its result. All reads see one revision. The writes commit atomically
    * if none of the keys read has changed meanwhile. Otherwise `body` runs again, so it should have no other side effects. If
-   * `body` throws, nothing is written and the call rejects with that error.
+   * `body` throws, nothing is written and the call rejects with that error. Any return commits; see `endAtReturn`.
    *
    * Once `body` has used a key, this clerk's later writes to that key wait for the transaction, unless `body` awaits something
    * other than `tx` for 100 ms. Transactions that keep conflicting queue up on a lock under `locks/KEY/`.
@@ -219,7 +219,7 @@ export interface Clerk {
    * });
    * ```
    */
-  transaction<T>(body: (tx: Transaction) => T | Promise<T>, options?: KvCallOptions): Promise<T>;
+  transaction<T>(body: (tx: Transaction) => T | Promise<T>, options?: TransactionOptions): Promise<T>;
   /**
    * Atomically runs `then` if all comparisons hold, and `otherwise` if not, like etcd's `Txn`. {@link Clerk.transaction} is
    * built on this primitive. Each list may have up to 1,024 elements.

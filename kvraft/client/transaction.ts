@@ -33,8 +33,8 @@ import { fromJson, ownOf, putOf, toJson, type Lifetime } from "./values.js";
 /**
  * The handle that a transaction's function reads and writes through. Reads see one revision of the store, plus the
  * transaction's own writes. Writes are buffered until the function returns, and then commit atomically.
- * If it returns while reads are pending, the commit waits for them and for the writes that directly follow. Any later
- * write throws.
+ * If it returns while reads are pending, the commit waits for them and for the writes that directly follow, unless the
+ * transaction has the option `endAtReturn`. Any later write throws.
  */
 export interface Transaction {
   /** Returns the key's value, or `""` if the key does not exist. */
@@ -68,8 +68,11 @@ export interface TransactionHost {
   readonly list: (span: Span, limit: number, keysOnly: boolean, at: number) => Promise<ListResult | Compacted>;
   readonly newLease: () => number;
   readonly runtime: Runtime;
-  /** Called if the function has returned while reads were pending. */
-  readonly onMissingAwait: () => void;
+  readonly endsAtReturn: boolean;
+  /** Called if the function has returned while reads were pending, and no write has followed them. */
+  readonly onLateReads: () => void;
+  /** Called after a commit that includes a write which was made after the function had returned. */
+  readonly onLateWrite: (key: string) => void;
   /** Tries to commit. Resolves to false if a key that the attempt read has changed. */
   readonly commit: (conditions: readonly (Condition | RangeCondition)[], ops: readonly SimpleOp[]) => Promise<boolean>;
   /** Called instead of `commit` for a read-only transaction, with the revision that it read, or 0 if it read nothing. */
@@ -122,6 +125,8 @@ function afterMicrotasks({ clock }: Runtime): Promise<void> {
  * its way through the program's async functions to a write. Waiting for all microtasks would slow every transaction.
  */
 const GRACE_MICROTASKS = 6;
+/** A branch that still reads after this many rounds may never end, so its warning does not wait for the end. */
+const MAX_SILENT_ROUNDS = 10;
 const RESOLVED = Promise.resolve();
 
 class Attempt implements Transaction {
@@ -137,6 +142,9 @@ class Attempt implements Transaction {
   #pendingReads = 0;
   /** Called when the last pending read has ended. It is set only once the function has returned before its reads. */
   #onReadsEnded: (() => void) | undefined;
+  #hasReturned = false;
+  /** The first key that was written after the function had returned. */
+  #lateKey: string | undefined;
   #isOver = false;
   /**
    * Whether a read could not see this attempt's revision. The body must then run again, even if it caught or wrapped the
@@ -159,15 +167,23 @@ class Attempt implements Transaction {
   /** Runs the function, and ends the attempt. So each write is either part of the commit, or throws. */
   async run<T>(body: (tx: Transaction) => T | Promise<T>): Promise<T> {
     const result = await body(this);
-    for (let i = 0; i < GRACE_MICROTASKS && this.#pendingReads === 0; i++) await RESOLVED;
-    if (this.#pendingReads > 0) this.#host.onMissingAwait();
-    // As in IndexedDB, the transaction stays open for the code that directly follows a read, which may read again.
-    while (this.#pendingReads > 0) {
-      await new Promise<void>((resolve) => (this.#onReadsEnded = resolve));
-      await afterMicrotasks(this.#host.runtime);
+    this.#hasReturned = true;
+    if (!this.#host.endsAtReturn) {
+      for (let i = 0; i < GRACE_MICROTASKS && this.#pendingReads === 0; i++) await RESOLVED;
+      if (this.#pendingReads > 0) await this.#awaitLateReads();
     }
     this.end();
     return result;
+  }
+
+  /** As in IndexedDB, the transaction stays open for the code that directly follows a read, which may read again. */
+  async #awaitLateReads(): Promise<void> {
+    for (let round = 0; this.#pendingReads > 0; round++) {
+      if (round === MAX_SILENT_ROUNDS) this.#host.onLateReads();
+      await new Promise<void>((resolve) => (this.#onReadsEnded = resolve));
+      await afterMicrotasks(this.#host.runtime);
+    }
+    if (this.#lateKey === undefined && !this.hasConflict) this.#host.onLateReads();
   }
 
   #endRead(): void {
@@ -318,8 +334,7 @@ class Attempt implements Transaction {
     const earlier = keepsLease(op) ? this.#writes.get(key) : undefined;
     // The put replaces an earlier buffered write, so it keeps the lifetime that this write has given the key.
     const lifetime = (earlier ?? op).slice(PutAt.lease) as [lease?: number, ttlMs?: number];
-    this.#writes.set(key, [OpKind.put, key, op[PutAt.value], ...lifetime]);
-    this.#host.order.write(key);
+    this.#write(key, [OpKind.put, key, op[PutAt.value], ...lifetime]);
   }
 
   putJSON(key: string, value: unknown, options?: Lifetime, ...surplus: unknown[]): void {
@@ -330,7 +345,12 @@ class Attempt implements Transaction {
   delete(key: string, ...surplus: unknown[]): void {
     checkOnlyKey("tx.delete", key, surplus);
     this.#check(key);
-    this.#writes.set(key, [OpKind.delete, key]);
+    this.#write(key, [OpKind.delete, key]);
+  }
+
+  #write(key: string, op: SimpleOp): void {
+    if (this.#hasReturned) this.#lateKey ??= key;
+    this.#writes.set(key, op);
     this.#host.order.write(key);
   }
 
@@ -352,7 +372,10 @@ class Attempt implements Transaction {
         `a transaction may read at most ${MAX_TRANSACTION_OPS} keys and write as many; ${found}, so split it`,
       );
     }
-    return this.#host.commit([...this.#readSet.values(), ...this.#ranges.values()], [...this.#writes.values()]);
+    const conditions = [...this.#readSet.values(), ...this.#ranges.values()];
+    const isCommitted = await this.#host.commit(conditions, [...this.#writes.values()]);
+    if (isCommitted && this.#lateKey !== undefined) this.#host.onLateWrite(this.#lateKey);
+    return isCommitted;
   }
 }
 

@@ -4,7 +4,7 @@ import { within, type CallOptions } from "../../runtime/index.js";
 import type { InternalCallOptions, Span } from "../../service/internal.js";
 import { OpKind, QueryKind } from "../commands.js";
 import { checkBytes } from "./arguments.js";
-import type { KvCallOptions } from "./call-options.js";
+import type { TransactionOptions } from "./call-options.js";
 import { accepted, onlyKeyOf, query, submit, type StoreClient } from "./calls.js";
 import { spanOf } from "./compare.js";
 import { Contender, type Contention } from "./contention.js";
@@ -16,22 +16,30 @@ export interface Transactor {
   readonly client: StoreClient;
   readonly contention: Contention;
   readonly newLease: () => number;
-  hasWarnedOfAwait?: true;
+  hasWarnedOfLateReads?: true;
+  hasWarnedOfLateWrite?: true;
 }
 
-const MISSING_AWAIT =
-  "a transaction's function has returned while reads of tx were pending, so its commit waits for them. " +
-  "Await each read; instead of items.forEach(async ...), write await Promise.all(items.map(async ...))";
+const LATE_ADVICE =
+  "To drop the branches that Promise.race or a caught error has abandoned, pass { endAtReturn: true }. " +
+  "Await each read that you need; instead of items.forEach(async ...), write await Promise.all(items.map(async ...))";
+
+const LATE_READS = `a transaction's function has returned while reads of tx were pending, so its commit waits for them. ${LATE_ADVICE}`;
+
+const lateWriteOf = (key: string): string =>
+  `a transaction has committed a write of ${JSON.stringify(key)} that was made after its function had returned. ` +
+  `Only a throw cancels a transaction; a return commits it. ${LATE_ADVICE}`;
 
 /** `name` is the call's name in error messages. */
 export function runTransaction<T>(
   transactor: Transactor,
   name: string,
   body: (tx: Transaction) => T | Promise<T>,
-  options: KvCallOptions,
+  options: TransactionOptions,
 ): Promise<T> {
   const { client, contention, newLease } = transactor;
-  const { clock } = contention.store.runtime;
+  const { runtime } = contention.store;
+  const { clock } = runtime;
   const attempts = async (callOptions: CallOptions): Promise<T> => {
     const order = new TransactionOrder(clock, (onBlocking) => client.claim(onBlocking));
     const contender = new Contender(contention, order);
@@ -58,10 +66,15 @@ export function runTransaction<T>(
         return query(client, [QueryKind.list, ...span, limit, keysOnly, at], call);
       },
       newLease,
-      runtime: contention.store.runtime,
-      onMissingAwait: () => {
-        if (!transactor.hasWarnedOfAwait) contention.store.runtime.warn?.(MISSING_AWAIT);
-        transactor.hasWarnedOfAwait = true;
+      runtime,
+      endsAtReturn: Boolean(options.endAtReturn),
+      onLateReads: () => {
+        if (!transactor.hasWarnedOfLateReads) runtime.warn?.(LATE_READS);
+        transactor.hasWarnedOfLateReads = true;
+      },
+      onLateWrite: (key) => {
+        if (!transactor.hasWarnedOfLateWrite) runtime.warn?.(lateWriteOf(key));
+        transactor.hasWarnedOfLateWrite = true;
       },
       commit: async (conditions, ops) => {
         const op = [OpKind.transaction, conditions, ops, []] as const;

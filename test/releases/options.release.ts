@@ -16,7 +16,7 @@ const words = (text: string): string[] => text.split(" ");
 const OPTIONS = words(
   "signal timeoutMs ttlMs lease onRevision limit after before keysOnly at from progress offsetMs skipMissed onError value " +
     "dataDir readMode maxRaftState maxSessions maxBytes maxWatches connectTimeoutMs diskTimeoutMs onWaiting quorum seed " +
-    "limitMs requestId",
+    "limitMs requestId endAt",
 );
 
 /** The options that each call refuses although a release ignored them. docs/reference/deprecated.md gives the reasons. */

@@ -37,24 +37,58 @@ onEveryClerk(
   [MISSING_AWAIT],
 );
 
-onEveryClerk("a write that trails the function by a few microtasks is committed", async ({ kv }) => {
-  const putSoon = async (tx, key, microtasks) => {
-    for (let i = 0; i < microtasks; i++) await Promise.resolve();
-    tx.put(key, "1");
-  };
-  await kv.transaction(async (tx) => void putSoon(tx, "t/no-read", 4));
-  await kv.transaction(async (tx) => {
-    const read = tx.get("t/lamps");
-    void read.then(() => putSoon(tx, "t/ended-read", 4));
-    await read;
-  });
-  await kv.transaction(async (tx) => {
-    tx.put("t/own-write", "0");
-    void tx.get("t/own-write").then(() => putSoon(tx, "t/own-write", 3));
-    await Promise.resolve();
-  });
-  expect((await kv.list("t/")).entries.map(({ value }) => value)).toEqual(["1", "1", "1"]);
-});
+onEveryClerk(
+  "a write that trails the function by a few microtasks is committed",
+  async ({ kv }) => {
+    const putSoon = async (tx, key, microtasks) => {
+      for (let i = 0; i < microtasks; i++) await Promise.resolve();
+      tx.put(key, "1");
+    };
+    await kv.transaction(async (tx) => void putSoon(tx, "t/no-read", 4));
+    await kv.transaction(async (tx) => {
+      const read = tx.get("t/lamps");
+      void read.then(() => putSoon(tx, "t/ended-read", 4));
+      await read;
+    });
+    await kv.transaction(async (tx) => {
+      tx.put("t/own-write", "0");
+      void tx.get("t/own-write").then(() => putSoon(tx, "t/own-write", 3));
+      await Promise.resolve();
+    });
+    expect((await kv.list("t/")).entries.map(({ value }) => value)).toEqual(["1", "1", "1"]);
+  },
+  ['a write of "t/no-read"'],
+);
+
+/** Each settles while the branch is still reading. */
+const ABANDONING = {
+  "a caught Promise.all": (branch) =>
+    Promise.all([branch, Promise.reject(new Error("sold out"))]).catch(() => "refused"),
+  "Promise.race": (branch) => Promise.race([branch, Promise.resolve("refused")]),
+};
+
+onEveryClerk(
+  "an abandoned branch commits with a warning, unless the transaction has endAtReturn",
+  async ({ kv }) => {
+    for (const abandon of Object.values(ABANDONING)) {
+      await kv.put("t/lamps", "10");
+      let branch;
+      const order = (tx) => {
+        tx.put("t/order", "tried");
+        return abandon((branch = tx.get("t/desks").then(() => takeOne(tx, "t/lamps"))));
+      };
+      expect(await kv.transaction(order, { endAtReturn: true })).toBe("refused");
+      await expect(branch).rejects.toThrow("this transaction has ended");
+      expect([await kv.get("t/lamps"), await kv.get("t/order")]).toEqual(["10", "tried"]);
+      expect(await kv.transaction(order)).toBe("refused");
+      expect(await kv.get("t/lamps")).toBe("9");
+    }
+  },
+  [
+    '"t/lamps" that was made after its function had returned. Only a throw cancels a transaction; a return commits it. ' +
+      "To drop the branches that Promise.race or a caught error has abandoned, pass { endAtReturn: true }",
+  ],
+);
 
 onEveryClerk("a write during the commit or after it throws", async ({ kv }) => {
   let leaked;
