@@ -31,16 +31,34 @@ export class DataLostError extends KvraftError {
   /**
    * `hasServed` means that the node was allowed to vote with this directory. The error then says to move it aside first, and never to
    * delete it, because the witness may be the one that is wrong. `flags` are further flags that the next start needs.
+   * `beganAlone` means that the node is its cluster's only member, so this directory may instead be the only copy of the data.
    */
-  constructor(directory: string, witness: number, hasServed = false, flags: readonly string[] = []) {
+  constructor(
+    directory: string,
+    witness: number,
+    hasServed = false,
+    flags: readonly string[] = [],
+    beganAlone = false,
+  ) {
     const move = hasServed ? `move ${directory} aside and ` : "";
-    super(
-      "DATA_LOST",
+    const replace = `${move}start this node once with ${shell`--replace-lost-data ${flags}`}: it gets a copy of everything`;
+    const loss =
       `node ${witness} knows this node with different data than ${directory} holds: the data were lost or replaced, ` +
-        `including votes and acknowledged writes, so this node must not vote. Restore the right directory. Or ` +
-        `${move}start this node once with ${shell`--replace-lost-data ${flags}`}: it gets a copy of everything`,
-    );
+      `including votes and acknowledged writes, so this node must not vote. Restore the right directory. Or ${replace}`;
+    super("DATA_LOST", beganAlone ? describeTwoClusters(directory, witness, replace) : loss);
   }
+}
+
+/** The node cannot tell which of the two clusters is the older one, so the advice must be reversible in both cases. */
+function describeTwoClusters(directory: string, witness: number, replace: string): string {
+  return (
+    `${directory} holds a cluster of this node alone, but node ${witness} counts this node as a member of another cluster. ` +
+    `Delete nothing, and first run "${shell`kvraft backup FILE --from-dir ${directory}`}". ` +
+    `Then check whether node ${witness} serves your old keys; see docs/operate/recovery.md#two-clusters-claim-one-node. ` +
+    `If it does not, the others began an empty cluster when you added them to the nodes setting, and this node has the only copy: ` +
+    `stop them all, start them with --join after moving their directories aside, restart this node, and add them as members. ` +
+    `If it does, this node has lost its data: restore the right directory, or ${replace}`
+  );
 }
 
 /** An empty node was started without `join`, but its peers form a cluster that does not have it. Code `NOT_A_MEMBER`. */
@@ -322,9 +340,14 @@ async function record(identity: Identity, id: number, { incarnation, isJoining }
 }
 
 /** Notes that peer `by` knows another incarnation of a node that has served. Returns the error with which that node stops. */
-export function displace(identity: Identity, by: number, flags: readonly string[] = []): DataLostError {
+export function displace(
+  identity: Identity,
+  by: number,
+  flags: readonly string[] = [],
+  beganAlone = false,
+): DataLostError {
   identity.observe({ type: "contradicted", by });
-  return new DataLostError(identity.directory, by, true, flags);
+  return new DataLostError(identity.directory, by, true, flags, beganAlone);
 }
 
 /**

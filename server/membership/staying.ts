@@ -161,6 +161,7 @@ export class Staying {
   /**
    * Stops a node that lost its data and then founded a new cluster, while its old cluster still calls it as a member.
    * It knows none of those callers, and would otherwise serve forever. Only this check trusts another cluster's report.
+   * A single node sees the same if empty nodes that list it have founded a cluster, so its error names both cases.
    * @throws DataLostError
    */
   #checkLoss(report: Report): void {
@@ -172,7 +173,7 @@ export class Staying {
         ? report.callsAt === addressText(config.address) &&
           (isAlone ? report.isLeading === true : this.#isFellowFounder(report))
         : !this.#knows(report) && provesRemoval(report, this.#self, 0, 0) && this.#hasSuccessorHere(report);
-    if (isCalledAsMember) throw displace(identity, report.node.id, this.#flagsToReach(report));
+    if (isCalledAsMember) throw displace(identity, report.node.id, this.#flagsToReach(report), isAlone);
   }
 
   /**

@@ -10,6 +10,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { connect, openStore, startNode } from "../../server/index.js";
 import { Exit } from "../../tools/cli/outside.js";
 import { Child, freePorts } from "../../tools/launcher/index.js";
+import { contentsOf } from "../harness/backups.js";
 import { corruptItem } from "../harness/corrupt-item.js";
 import { readText } from "../harness/documents.js";
 import { needs } from "../harness/platform.js";
@@ -33,6 +34,7 @@ const SECTIONS = new Map(
 const PLAIN = ["When something breaks", "A damaged file", "A full disk", "A node does not start", "A lost majority"];
 const CONFLICT = "A conflict that remains";
 const DAMAGED_TEXT = "Text that an old release has damaged";
+const TWO_CLUSTERS = "Two clusters claim one node";
 const SINGLE = ["A damaged only copy"];
 const SHARDED = ["A move that does not finish", "A lost shard group"];
 
@@ -75,7 +77,9 @@ function damage(cwd: string, id: number, from: string): void {
 }
 
 test("each section with commands is run below", () => {
-  expect([...SECTIONS.keys()].sort()).toEqual([...PLAIN, CONFLICT, DAMAGED_TEXT, ...SINGLE, ...SHARDED].sort());
+  expect([...SECTIONS.keys()].sort()).toEqual(
+    [...PLAIN, CONFLICT, DAMAGED_TEXT, TWO_CLUSTERS, ...SINGLE, ...SHARDED].sort(),
+  );
 });
 
 test("three nodes: a damaged file, a node that does not start, and a lost majority", async () => {
@@ -111,6 +115,43 @@ test("three nodes: a damaged file, a node that does not start, and a lost majori
   expect(readdirSync(join(cwd, "rebuilt")).sort()).toEqual([".gitignore", "node-1", "node-2", "node-3"]);
   const restored = [1, 2, 3].map((id) => serve(id, nodes, "rebuilt"));
   expect(await run("npx kvraft get account --timeout 30s"), restored[0].tail).toBe("second value");
+});
+
+test("one node is grown by editing nodes: the operator takes the wrong way, and then the right one", async () => {
+  const [saveOwn, saveOthers, list, moveOther, joinAgain, add, moveOwn, replace] = SECTIONS.get(TWO_CLUSTERS)!;
+  const members = (await freePorts(3)).map((port, i) => `${i + 1}=127.0.0.1:${port}`);
+  const { cwd, type, run, serve, client } = terminal(members.join(","));
+  await client.close();
+  writeFileSync(join(cwd, "config.json"), "{}");
+  const alone = serve(1, members[0]);
+  await run("npx kvraft put old lamp --timeout 60s");
+  await alone.kill("SIGTERM");
+  const others = [serve(2), serve(3)];
+  await run("npx kvraft put new desk --timeout 60s");
+  const stopped = serve(1);
+  expect(await stopped.ended).toBe(Exit.node);
+  expect(stopped.stderr).toContain("recovery.md#two-clusters-claim-one-node");
+  await run(saveOwn);
+  await run(saveOthers);
+  expect(await run(list)).toBe("new\tdesk\n");
+  expect(await contentsOf([readFileSync(join(cwd, "alone.backup"))])).toEqual({ old: "lamp" });
+  expect(await contentsOf([readFileSync(join(cwd, "others.backup"))])).toEqual({ new: "desk" });
+
+  await run(moveOwn);
+  const emptied = type(`${replace} --myid 1`);
+  await until(WAIT_MS, "node 1 is admitted", () => /this node (may vote|was added)/.test(emptied.stderr));
+  await Promise.all([emptied, ...others].map((child) => child.kill()));
+  await run("mv kvraft-data/node-1 node-1-wrong");
+  await run("mv node-1-aside kvraft-data/node-1");
+
+  serve(1);
+  for (const id of [2, 3]) {
+    await run(moveOther.replaceAll("node-2", `node-${id}`));
+    const joiner = type(`${joinAgain} --myid ${id}`);
+    await until(WAIT_MS, `node ${id} waits`, () => joiner.stderr.includes("waits to be added"));
+    await run(`${add.replace("2=host2:7001", members[id - 1])} --timeout 60s`);
+  }
+  expect(await run(list)).toBe("old\tlamp\n");
 });
 
 test("a conflict: the operator sees the key that differs, and keeps one replica", async () => {

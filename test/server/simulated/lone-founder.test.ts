@@ -1,6 +1,6 @@
 // @module-tag slow
 
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 
 import { withNodes } from "../../harness/sim/node-story.js";
 import { Pool } from "../../harness/sim/pool.js";
@@ -75,3 +75,76 @@ test(
     expect(held.signal.aborted).toBe(false);
   }),
 );
+
+/** Stops all nodes, and returns the settings that list all three. */
+async function stopAll(pool: Pool) {
+  for (const { id } of pool.net.running) pool.net.crash(id);
+  await pool.sleep(1);
+  return { nodes: pool.nodes(1, 2, 3) };
+}
+
+/** Follows the advice for a node that has the only copy. A new `dataDir` stands for a directory that was moved aside. */
+async function keepFounder(pool: Pool, dataDir: string): Promise<void> {
+  const settings = await stopAll(pool);
+  await pool.net.start(1, { ...settings, dataDir });
+  await pool.net.leader("kv", [1]);
+  for (const id of [2, 3]) {
+    await pool.net.start(id, { ...settings, join: true, dataDir: "/joined" });
+    await pool.connect(1).members.add(pool.net.addressOf(id));
+  }
+}
+
+/** Follows the advice for a node that has lost its data. */
+async function keepOthers(pool: Pool): Promise<void> {
+  const settings = await stopAll(pool);
+  for (const id of [2, 3]) await pool.net.start(id, { ...settings, dataDir: "/data" });
+  await pool.net.start(1, { ...settings, replaceLostData: true, dataDir: "/replaced" });
+  await pool.net.until(() => pool.net.node(1).status().isAdmitted);
+}
+
+async function expectBothCases(pool: Pool): Promise<void> {
+  await pool.net.until(() => pool.net.failures.length > 0);
+  const message = expect.stringMatching(/kvraft backup.*your old keys.*only copy.*--join.*aside.*--replace-lost-data/);
+  expect(pool.net.failures[0]).toMatchObject({ id: 1, error: { code: "DATA_LOST", message } });
+}
+
+const valuesOf = (pool: Pool) => Promise.all([1, 2, 3].map((id) => pool.net.node(id).clerk.get("k")));
+
+describe.each([false, true])("two clusters claim one node (the wrong way is taken first: %s)", (isWrongFirst) => {
+  test(
+    "a node that was grown by editing nodes keeps its keys, even if it has replaceLostData",
+    story(async (pool) => {
+      await pool.found(1);
+      await pool.connect(1).clerk.put("k", "v");
+      const settings = await stopAll(pool);
+      await Promise.all([2, 3].map((id) => pool.net.start(id, settings)));
+      expect(await pool.connect(2).clerk.get("k")).toBe("");
+      await pool.net.start(1, { ...settings, replaceLostData: isWrongFirst });
+      await expectBothCases(pool);
+      if (isWrongFirst) {
+        await keepOthers(pool);
+        expect(await valuesOf(pool)).toEqual(["", "", ""]);
+      }
+      await keepFounder(pool, "/data");
+      expect(await valuesOf(pool)).toEqual(["v", "v", "v"]);
+    }),
+  );
+
+  test(
+    "a wiped founder gets its keys back",
+    story(async (pool) => {
+      await grow(pool);
+      await pool.connect(1).clerk.put("k", "v");
+      pool.net.crash(1);
+      await pool.net.leader("kv", [2, 3]);
+      await pool.net.start(1, { nodes: pool.nodes(1), dataDir: "/empty" });
+      await expectBothCases(pool);
+      if (isWrongFirst) {
+        await keepFounder(pool, "/empty");
+        expect(await valuesOf(pool)).toEqual(["", "", ""]);
+      }
+      await keepOthers(pool);
+      expect(await valuesOf(pool)).toEqual(["v", "v", "v"]);
+    }),
+  );
+});
