@@ -6,10 +6,13 @@ import { expect, test } from "vitest";
 
 import { readBackup } from "../../../server/backup/format.js";
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
-import { backupFromDirectory, inspectBackup, openStore, restore } from "../../../server/index.js";
+import { backupFromDirectory, connect, inspectBackup, openStore, restore } from "../../../server/index.js";
 import { NO_CHANGE, openStorage } from "../../../storage/index.js";
 import { writeBackupFile } from "../../../tools/cli/backup/files.js";
 import { partialFileOf } from "../../../tools/cli/backup/partial-files.js";
+import { copyStore } from "../../../tools/cli/cluster/copy.js";
+import type { ClusterFlags } from "../../../tools/cli/cluster/plan.js";
+import { processOutside } from "../../../tools/cli/outside.js";
 import { collect, contentsOf } from "../../harness/backups.js";
 import { ROOT } from "../../harness/documents.js";
 import { kvraft } from "../../harness/process/command-line.js";
@@ -46,6 +49,27 @@ test.each(ENGINE_NAMES)("a stopped node's snapshot and log are read, and nothing
   expect(listing(nodes.dataDir)).toEqual(before);
   expect((await kvraft(["inspect", file])).out).toContain("acknowledged writes may be missing");
 });
+
+test.each([false, true])(
+  "a restore and a copy mention users only if one was added (%s)",
+  { tags: "slow" },
+  async (hasUser) => {
+    const secret = "the secret of the restored users";
+    const nodes = await TestNodes.start(1, { secret });
+    await using client = connect({ nodes: nodes.addresses, secret });
+    await client.clerk.put("k", "v");
+    if (hasUser) await client.users.set("web", { read: ["app/"] });
+    const file = join(scratch(), "kv.backup");
+    writeFileSync(file, await collect(client.backup()));
+    const { code, out } = await kvraft(["restore", file, "--data-dir", scratch()]);
+    expect([code, out.includes("these users exist")]).toEqual([0, hasUser]);
+
+    const warnings: string[] = [];
+    const flags = { dataDir: scratch(), size: 1, port: 0, host: "127.0.0.1" } as ClusterFlags;
+    await copyStore(file, flags, { ...processOutside, err: (text) => void warnings.push(text) });
+    expect(warnings).toEqual(hasUser ? [expect.stringContaining("the copy's 1 user ")] : []);
+  },
+);
 
 test.each(ENGINE_NAMES)("a directory of release 0.1 is read (%s)", async (engine) => {
   const expected = JSON.parse(readFileSync(`${OLD}/${engine}.json`, "utf8")) as Record<

@@ -9,6 +9,7 @@ import { restore, type RestoredCluster, type RestoreReport } from "../../../serv
 import { ConfigError } from "../../../server/config/error.js";
 import { nodeSettings } from "../../../server/config/settings.js";
 import { combine, readConfigFile } from "../../../server/config/sources.js";
+import { DEFAULT_USER } from "../../../transport/index.js";
 import { addCommand, readFlags, warn, type Texts } from "../command.js";
 import { interruptible } from "../interruption.js";
 import { Exit, type Outside } from "../outside.js";
@@ -179,7 +180,7 @@ function describe(report: RestoreReport): string[] {
       : "these jobs run again for the periods since their last run, unless you restore with --skip-missed-jobs";
     lines.push("", `${what}:`, ...listed(jobs.map(({ name, lastRunMs }) => `${name}, last run ${timeOf(lastRunMs)}`)));
   }
-  if (users.length > 0) {
+  if (users.some((name) => name !== DEFAULT_USER)) {
     const what =
       "these users exist, even if they were removed after the backup; their secrets need the old nodes' secret";
     lines.push("", `${what}:`, ...listed(users));

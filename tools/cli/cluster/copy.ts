@@ -11,6 +11,7 @@ import { CLUSTER_FILE } from "../../../server/config/find-cluster.js";
 import { DEFAULT_GROUP, nodeSettings, type NodeAddress } from "../../../server/config/settings.js";
 import { read } from "../../../server/identity/identity-file.js";
 import { nodeDisk } from "../../../storage/index.js";
+import { DEFAULT_USER } from "../../../transport/index.js";
 import { refuseEtcdDirectory } from "../backup/etcd-report.js";
 import { counted, fileBytes, MAY_LACK_WRITES } from "../backup/files.js";
 import { warn } from "../command.js";
@@ -49,8 +50,9 @@ export async function copyStore(
   for (const loss of report.backup.losses ?? []) warn(outside, loss);
   for (const name of [...report.stores.map(({ group }) => group), ...report.customGroups])
     if (name !== DEFAULT_GROUP) warn(outside, `group ${name} is copied, but this command serves only ${DEFAULT_GROUP}`);
-  if (report.users.length > 0)
-    warn(outside, `the secrets of the copy's ${counted(report.users.length, "user")} need the old nodes' secret`);
+  const named = report.users.filter((name) => name !== DEFAULT_USER);
+  if (named.length > 0)
+    warn(outside, `the secrets of the copy's ${counted(named.length, "user")} need the old nodes' secret`);
   return { addresses: nodes, keys: report.stores.reduce((sum, { keys }) => sum + keys, 0) };
 }
 
