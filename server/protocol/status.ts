@@ -166,7 +166,7 @@ export interface NodeStatus {
    * If the cluster holds a shard map, every shard group must have those keys and the new secret too.
    */
   readonly previousSecret?: "needed" | "removable" | undefined;
-  /** Present while the user "default" may read every key, although there are named users. */
+  /** Present while the user "default" may read or write every key, although there are named users. */
   readonly isDefaultOpen?: true;
   readonly pid: number;
   readonly uptimeMs: number;

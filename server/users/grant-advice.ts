@@ -37,6 +37,9 @@ export function adviceFor(user: UserRecord, key: string, touched: Touched): stri
   const used = { read: [...touched.read, ...touched.write.filter(rootOf)], write: touched.write };
   const flags = (["read", "write"] as const).flatMap((right) => flagFor(right, used[right], user[right]));
   const remedy = grant(user.name, flags);
+  // Most keys are generated, so a grant of just this one would let the next call fail again.
+  if (root === undefined && user.name !== DEFAULT_USER)
+    return `; a grant is a prefix, so shorten it to cover similar keys; ${remedy}`;
   // An observer of a lock or job needs no right to write.
   if (root === undefined || touched.write.length === 0) return `; ${remedy}`;
   const what = `${root === LOCKS ? "lock" : "job"} ${quote(prefix.slice(root.length, -1))}`;

@@ -88,13 +88,13 @@ export function isSameUser(user: UserRecord, other: UserRecord | undefined): boo
 export const isSameOverlap = (user: User | undefined, other: User | undefined): boolean =>
   user?.previous?.untilMs === other?.previous?.untilMs;
 
-/** Whether the default user may read every key, although it is not the only one of the cluster's `count` users. */
-export function isDefaultOpen(count: number, user: Pick<UserRecord, "read"> | undefined): boolean {
-  return count > 1 && user?.read.includes("") === true;
+/** Whether the default user may read or write every key, although it is not the only one of the cluster's `count` users. */
+export function isDefaultOpen(count: number, user: Pick<UserRecord, "read" | "write"> | undefined): boolean {
+  return count > 1 && user !== undefined && (user.read.includes("") || user.write.includes(""));
 }
 
 export const OPEN_DEFAULT_NOTICE =
-  "user default may read every key, and so may each caller with the clients' secret or a certificate that names no user; " +
+  "user default may read or write every key, and so may each caller with the clients' secret or a certificate that names no user; " +
   'once each program has a user of its own, run "kvraft user remove default", or "kvraft user add default --read PREFIXES --write PREFIXES"';
 
 /** The initial default user, which lets every authenticated client read and write all keys until an operator changes it. */

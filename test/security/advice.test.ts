@@ -21,7 +21,7 @@ import { client, SECRET } from "./secured-cluster.js";
 const PAGE = readText("docs/operate/security.md");
 const blocksIn = (language: string): string[] =>
   Array.from(PAGE.matchAll(new RegExp(`^\`\`\`${language}\n([^]*?)^\`\`\`$`, "gm")), ([, code]) => code);
-const [addUser, grantFlags, makeCertificates] = blocksIn("bash");
+const [addUser, grantFlags, restrictDefault, makeCertificates] = blocksIn("bash");
 
 beforeEach(() => needs("shell"));
 
@@ -118,6 +118,22 @@ test("a change shows the rights that it removes, and --grant removes none", asyn
   expect((await type("kvraft user add wbe --grant --read a")).err).toContain("there is no user wbe");
 });
 
+test("each change prints the resulting rights, and the manual's command restricts the user default", async () => {
+  const { type, added } = await startScene();
+  expect(added.out).toContain("user web reads app/, config/; it writes app/\n");
+  const printed = await type("kvraft user add api --read api/");
+  expect(printed.err).toContain("user api reads api/; it writes nothing\n");
+  expect(printed.out).toMatch(/^\S+\n$/);
+  const granted = await type("kvraft user add api --grant --read app/ --json");
+  expect(JSON.parse(granted.out)).toMatchObject({ read: ["api/", "app/"], write: [] });
+
+  const half = await type("kvraft user add default --read public/");
+  expect(half.out).toContain("user default reads public/; it writes all keys\n");
+  expect(half.err).toContain("may read or write every key");
+  expect((await type(restrictDefault)).out).toContain("user default reads public/; it writes nothing\n");
+  expect(await type("kvraft user list")).toMatchObject({ out: expect.stringMatching(/public\/ +nothing/), err: "" });
+});
+
 test("the command in a denial adds what the call needs, and nothing else", async () => {
   const { type, web, kv } = await startScene();
   const odd = `it's $(echo a) "key"; *`;
@@ -171,7 +187,10 @@ test("keys, prefixes and file names that look like advice are printed unchanged"
   const odd = ["see `kvraft status`", "x; an operator can allow it: kvraft user add y", 'a" see "kvraft status"'];
   for (const key of odd) {
     const { err } = await run("web", "put", key, "1");
-    expect(err).toContain(`write ${JSON.stringify(key)}; an operator can allow it: kvraft user add --nodes ${address}`);
+    const hint = "a grant is a prefix, so shorten it to cover similar keys";
+    expect(err).toContain(
+      `write ${JSON.stringify(key)}; ${hint}; an operator can allow it: kvraft user add --nodes ${address}`,
+    );
     await run("nodes", "user", "add", "web", "--write", key);
     expect(await web()).toMatchObject({ write: [key] });
     expect((await run("nodes", "user", "list")).out).toContain(JSON.stringify(key));

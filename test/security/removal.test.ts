@@ -143,24 +143,30 @@ describe("a removal is remembered in snapshots, backups and every cluster of a s
   });
 });
 
-test("status and user list warn while default can read every key beside named users", { tags: "slow" }, async () => {
-  const cluster = await EtcdNodes.start(1, { secret: SECRET, maxClusterVersion: 2 });
-  const environment = { KVRAFT_NODES: `127.0.0.1:${cluster.nodes.addresses[0]!.port}`, KVRAFT_SECRET: SECRET.peer };
-  const run = async (...args: string[]): Promise<string> => {
-    const { code, out, err } = await kvraft(args, environment);
-    expect(code, err).toBe(0);
-    return out + err;
-  };
-  const warnings = async () =>
-    [await run("status"), await run("user", "list")].map((text) => text.includes('"kvraft user remove default"'));
-  expect(await warnings()).toEqual([false, false]);
-  for (const name of ["web", "ann"]) await run("user", "add", name, "--read", "app/");
-  expect(await warnings()).toEqual([true, true]);
+test(
+  "status and user list warn while default can read or write every key beside named users",
+  { tags: "slow" },
+  async () => {
+    const cluster = await EtcdNodes.start(1, { secret: SECRET, maxClusterVersion: 2 });
+    const environment = { KVRAFT_NODES: `127.0.0.1:${cluster.nodes.addresses[0]!.port}`, KVRAFT_SECRET: SECRET.peer };
+    const run = async (...args: string[]): Promise<string> => {
+      const { code, out, err } = await kvraft(args, environment);
+      expect(code, err).toBe(0);
+      return out + err;
+    };
+    const warnings = async () =>
+      [await run("status"), await run("user", "list")].map((text) => text.includes('"kvraft user remove default"'));
+    expect(await warnings()).toEqual([false, false]);
+    for (const name of ["web", "ann"]) await run("user", "add", name, "--read", "app/");
+    expect(await warnings()).toEqual([true, true]);
 
-  // Release 0.2.0 must be able to read the log and the snapshots of cluster version 2, so nothing is remembered.
-  expect(await run("user", "remove", "ann")).toContain("kvraft user add ann --read= --write=");
-  expect((await cluster.node(1).userTable()).removed).toEqual([]);
-  await run("user", "add", "ann", "--read", "", "--write", "");
-  await run("user", "add", "default", "--read", "public/");
-  expect(await warnings()).toEqual([false, false]);
-});
+    // Release 0.2.0 must be able to read the log and the snapshots of cluster version 2, so nothing is remembered.
+    expect(await run("user", "remove", "ann")).toContain("kvraft user add ann --read= --write=");
+    expect((await cluster.node(1).userTable()).removed).toEqual([]);
+    await run("user", "add", "ann", "--read", "", "--write", "");
+    await run("user", "add", "default", "--read", "public/");
+    expect(await warnings()).toEqual([true, true]);
+    await run("user", "add", "default", "--write", "");
+    expect(await warnings()).toEqual([false, false]);
+  },
+);

@@ -78,7 +78,7 @@ describe("a user reads and writes only the keys it was given", { tags: "slow" },
         reason: {
           ...DENIED,
           message:
-            'user "web" may not write "shared"; an operator can allow it: kvraft user add web --grant --write shared',
+            'user "web" may not write "shared"; a grant is a prefix, so shorten it to cover similar keys; an operator can allow it: kvraft user add web --grant --write shared',
         },
       },
       { status: "rejected", reason: DENIED },

@@ -23,6 +23,7 @@ import { addActions, type CommandResult, type ClientContext } from "../options.j
 import { Exit, type Outside } from "../outside.js";
 import { textIn, writePrivately } from "../private-files.js";
 import { table } from "../table.js";
+import { visible } from "../visible.js";
 
 const prefixes = listOf(nonEmpty, "prefixes of keys");
 /** Only blanks after a comma are dropped. A blank at the end belongs to its prefix, and dropping it would grant more. */
@@ -104,7 +105,8 @@ async function add(
     if (rights[right]) warn(outside, `--${right} is ignored, because another flag lets the user ${right} every key`);
     rights[right] = [""];
   }
-  const known = (await client.users.list(limits)).find((user) => user.name === name);
+  const users = await client.users.list(limits);
+  const known = users.find((user) => user.name === name);
   if (file !== undefined) checkSecretFile(file, name, known);
   if (!known && grant) throw new InvalidArgumentError(`there is no user ${name}; to add it, leave out --grant`);
   if (!known && !rights.read && !rights.write) {
@@ -117,10 +119,13 @@ async function add(
   const settings = Object.fromEntries(given.filter(([, value]) => value !== undefined)) as UserSettings;
   const secret = await client.users.set(name, settings, limits);
   if (known) warnOfLostRights(known, settings, outside);
+  const now = { read: rights.read ?? known?.read ?? [], write: rights.write ?? known?.write ?? [] };
+  if (name === DEFAULT_USER && isDefaultOpen(users.length + (known ? 0 : 1), now)) warn(outside, OPEN_DEFAULT_NOTICE);
+  const summary = `user ${name} reads ${keys(now.read)}; it writes ${keys(now.write)}`;
   const done = `user ${name} is ${known ? "changed" : "added"}`;
   if (secret === null) {
     const text = file === undefined ? done : `${done}; it has no new secret, so ${file} was not written`;
-    return { json: { name, secret }, text };
+    return { json: { name, secret, ...now }, text: `${text}\n${summary}` };
   }
   if (known?.overlapUntilMs !== undefined) {
     const what = `the oldest secret of ${name} has ended now, although its overlap ran until ${formatTimeOfDay(known.overlapUntilMs)}`;
@@ -129,14 +134,20 @@ async function add(
   if (file !== undefined) {
     try {
       writePrivately(file, secret);
-      return { json: { name, secretFile: file }, text: `${done}; its secret is in ${file}` };
+      return { json: { name, secretFile: file, ...now }, text: `${done}; its secret is in ${file}\n${summary}` };
     } catch (error) {
       // The cluster already has the new secret, and this is its only copy.
       warn(outside, `${file} cannot be written (${(error as Error).message}), so the secret is printed instead`);
     }
   }
-  if (texts["json"] === undefined) outside.err(SECRET_NOTICE);
-  return { json: { name, secret }, text: secret, isExact: true, ...(file !== undefined && { code: Exit.output }) };
+  // Standard output has only the secret, because scripts save it.
+  if (texts["json"] === undefined) outside.err(`${visible(summary)}\n${SECRET_NOTICE}`);
+  return {
+    json: { name, secret, ...now },
+    text: secret,
+    isExact: true,
+    ...(file !== undefined && { code: Exit.output }),
+  };
 }
 
 /** Rejects a file that cannot be written, or that may hold the only copy of another secret. */
