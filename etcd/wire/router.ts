@@ -44,6 +44,9 @@ export interface Leadership {
 
 type Routed = Arrival & Pick<Admitted, "method" | "credentials" | "requiresLeader" | "timeoutMs">;
 
+/** Like etcd 3.6, the port accepts a token with or without HTTP's `Bearer` scheme. */
+const withoutBearer = (token: string | undefined): string | undefined => token?.replace(/^Bearer /i, "");
+
 export class Router {
   #isClosing = false;
   readonly #unidentified: UnidentifiedCalls;
@@ -122,7 +125,7 @@ export class Router {
   async #replyMetrics(link: Link, connection: Connection, metrics: MetricsSource): Promise<void> {
     if (!metrics.isExposed && !connection.isLoopback) {
       // Prometheus sends a token with a scheme, and etcd's clients without one.
-      const token = link.headers.authorization?.replace(/^Bearer /i, "");
+      const token = withoutBearer(link.headers.authorization);
       const rights = this.#host.services.identify({
         token,
         certificate: connection.certificate,
@@ -174,7 +177,7 @@ export class Router {
     try {
       if (method === undefined) throw unimplemented(link.path);
       if (this.#isClosing) throw etcdError("stopped");
-      const token = protocol.metadata(link.headers, "token") ?? link.headers.authorization;
+      const token = withoutBearer(protocol.metadata(link.headers, "token") ?? link.headers.authorization);
       const credentials = { token, certificate: connection.certificate, address: connection.address };
       const identify = (): Rights | PendingRights =>
         method.isPublic ? NO_RIGHTS : this.#host.services.identify(credentials);

@@ -56,6 +56,18 @@ describe.each(PROTOCOLS)("calls over %s", (protocol) => {
     await etcd.call("put");
   });
 
+  test("accepts Bearer before a token", async () => {
+    const tokens: unknown[] = [];
+    const identify = ({ token }: Credentials) => {
+      tokens.push(token);
+      return callOf().rights;
+    };
+    const etcd = (await serve({ identify })).client({ protocol });
+    await etcd.call("put", {}, { token: "Bearer first" });
+    await etcd.call("put", {}, { headers: { authorization: "Bearer second" } });
+    expect([...new Set(tokens)]).toEqual(["first", "second"]);
+  });
+
   test("accepts a request of almost 1.5 MiB, and refuses larger ones", async () => {
     const etcd = (await serve()).client({ protocol });
     await etcd.call("put", { key: "a", value: "x".repeat(1.5 * 2 ** 20 - 10) });
