@@ -70,7 +70,7 @@ export interface Front {
  * for its keep-alives, watches and calls that wait for a lock. In a small heap they get three quarters of the calls that fit.
  */
 const MAX_CALLS_IN_FLIGHT = 8192;
-/** Streams that require a leader end after this many election timeouts without one, as in etcd. */
+/** Streams that require a leader end after this many election timeouts without one, as in etcd. A new stream waits as long. */
 const LEADER_LOSS_TIMEOUTS = 3;
 const DEFAULT_MAX_WATCHES = 250_000;
 const HEAP_BYTES_PER_WATCH = 4096;
@@ -144,7 +144,7 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
     metrics: options.metrics,
     limits: { maxRequestBytes: options.maxRequestBytes },
     hasLeader: () => replica.leader !== null,
-    leaderWaitMs: options.electionTimeoutMs,
+    leaderWaitMs: LEADER_LOSS_TIMEOUTS * options.electionTimeoutMs,
     leaderLossMs: LEADER_LOSS_TIMEOUTS * options.electionTimeoutMs,
   }).catch((error: unknown) => {
     stop();

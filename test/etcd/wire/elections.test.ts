@@ -4,7 +4,9 @@ import { shardedError } from "../../../etcd/errors.js";
 import type { Services } from "../../../etcd/rpc.js";
 import { Memory } from "../../../transport/index.js";
 import { PROTOCOLS } from "../../harness/process/etcd-client.js";
+import { socketlessEtcd } from "../../harness/sim/etcd-ports.js";
 import { callOf } from "../../harness/sim/etcd-story.js";
+import { withNodes } from "../../harness/sim/node-story.js";
 import { serve, until } from "./stubs.js";
 
 const WITH_LEADER = { requiresLeader: true };
@@ -66,3 +68,11 @@ test("a health stream needs no credentials after an election", async () => {
   await until(() => healthWatch.mock.calls.length + identify.mock.calls.length > 0);
   expect(identify).not.toHaveBeenCalled();
 });
+
+test("a node lets a new stream wait for a leader as long as an open one", () =>
+  withNodes(async (cluster) => {
+    const waits: unknown[] = [];
+    const etcd = socketlessEtcd((_, { leaderWaitMs, leaderLossMs }) => waits.push(leaderWaitMs, leaderLossMs));
+    await cluster.start(1, { ...etcd, electionTimeout: 700 });
+    expect(waits).toEqual([2100, 2100]);
+  }));
