@@ -86,6 +86,7 @@ export class Dial implements ChannelOwner {
   #called: CalledNode = { nodeId: "", instanceId: null, clusterIdentity: null };
   #isReady = false;
   #isOver = false;
+  #hasServerHungUp = false;
   readonly #timer;
 
   /** `address` is an IP address of the target's host name, if the caller has resolved it. */
@@ -102,6 +103,7 @@ export class Dial implements ChannelOwner {
     if (tls === undefined) {
       this.#socket = address ? sockets.connect({ host, port }, [address]) : sockets.connect({ host, port });
       this.#socket.once("connect", () => this.#onConnect());
+      this.#socket.once("end", () => (this.#hasServerHungUp = true));
     } else {
       const socket = process.getBuiltinModule("node:tls").connect({
         host,
@@ -133,13 +135,22 @@ export class Dial implements ChannelOwner {
     if (this.#isOver) return;
     this.#isOver = true;
     this.#target.runtime.clock.clearTimeout(this.#timer);
+    this.#owner.onLost(this.#explain(error));
+  }
+
+  /** Adds the likely cause to the error of a connection that ended before the server's challenge. */
+  #explain(error: Error): Error {
     const isRejected = this.#channel !== null && this.#transcript === null && error instanceof DisconnectedError;
-    if (isRejected && this.#target.keyring.tls !== undefined) {
+    if (!isRejected) return error;
+    const what = `${error.message} before the server identified itself`;
+    if (this.#target.keyring.tls !== undefined) {
       // In TLS 1.3 the client finishes its handshake before the server checks the client's certificate, and a Node server that
       // rejects it just hangs up.
-      const message = `${error.message} before the server identified itself; does its ca accept our certificate?`;
-      this.#owner.onLost(new DisconnectedError(message, { cause: error }));
-    } else this.#owner.onLost(error);
+      return new DisconnectedError(`${what}; does its ca accept our certificate?`, { cause: error });
+    }
+    // A TLS server hangs up on a plain hello. So does a proxy whose node is down, so this is a hint and not a refusal.
+    if (!this.#hasServerHungUp) return error;
+    return new DisconnectedError(`${what}; if it uses TLS, set the tls options on this side too`, { cause: error });
   }
 
   get isUnused(): boolean {

@@ -305,6 +305,7 @@ describe("with TLS", () => {
     );
     await expect(deceived.ready({ timeoutMs: 2000 })).rejects.toMatchObject({ reason: "auth" });
     expect(await plain.call("Test.Echo", 1)).toBeNull();
+    await until(() => /if it uses TLS, set the tls options/.test(plain.state().error?.message ?? ""), "a hint at TLS");
     await until(
       () => log.lines.filter((line) => line.includes("TLS handshake failed")).length >= 3,
       "three are logged",
