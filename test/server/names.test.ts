@@ -129,6 +129,27 @@ test("another cluster at a name's old address does not end a client's calls", ()
     expect(await clerk.get("key")).toBe("value");
   }));
 
+test("a client looks a name up again after its old address has led to an empty node", () =>
+  withNames(3, async (nodes, dns) => {
+    const own = { nodes: [nodes.addressOf(1)] };
+    await nodes.start(1, own);
+    await nodes.until(() => nodes.node(1).status().clusterIdentity !== null);
+    // Node 2 waits for node 3, so it has no identity for which the handshake could refuse it.
+    await nodes.start(2, { nodes: [nodes.addressOf(2), nodes.addressOf(3)] });
+    const { clerk } = nodes.connect({ nodes: `s0:${nodes.addressOf(1).port}` });
+    await clerk.put("key", "value");
+
+    dns.outcomeOf = () => ({ ...DEAD, ...QUICK });
+    dns.assign("s1", dns.addressOf("s0"));
+    dns.assign("s0", "10.1.0.1");
+    nodes.crash(1);
+    await nodes.start(1, own);
+    await expect(clerk.get("key", { timeoutMs: 3000 })).rejects.toMatchObject({ code: "TIMEOUT" });
+
+    dns.outcomeOf = () => QUICK;
+    expect(await clerk.get("key", { timeoutMs: 10_000 })).toBe("value");
+  }));
+
 test.each([
   ["10.1.0.2", 1],
   ["127.0.0.2", 0],

@@ -24,7 +24,7 @@ export const regressionMutants: readonly Mutant[] = [
         "link.isAt(member) && member.id < 0) === true;",
       ],
     ],
-    plan: "nodes-raft-dns-down-client-reaches-another-node-old",
+    scripts: ["test/server/names.test.ts"],
   },
   {
     name: "reverted-shard-histories",
