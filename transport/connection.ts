@@ -139,6 +139,13 @@ export class Connection implements DialOwner {
     if (this.status === "idle") this.#connect();
   }
 
+  /** @internal Ends the current backoff early. If the next attempt fails too, the backoff keeps growing. */
+  skipBackoff(): void {
+    if (this.status !== "waiting") return;
+    this.#clock.clearTimeout(this.#backoffTimer as TimerHandle);
+    this.#afterBackoff();
+  }
+
   /** Sends a call. The call always settles, with null if it cannot be sent. */
   send(call: SentRequest): void {
     if (call.bytes > this.#maxRequestBytes) {

@@ -90,6 +90,11 @@ export interface NodeEnd extends TcpEnd {
   connectFor(caller: ClaimedCaller, useReserve?: boolean): Connection;
   /** Replaces all connections, so that a load balancer picks a node again. Pending calls resolve with null. */
   reconnect(): void;
+  /**
+   * @internal Ends the reconnect backoff early, because the server is known to be up. Unless that finds a restarted server, it works
+   * only once per `backoffMaxMs`. So a peer that keeps calling, but cannot be reached, is not dialled in a tight loop.
+   */
+  skipBackoff(): void;
 }
 
 /** The cached encoding and routing state of one method. */
@@ -145,6 +150,7 @@ class MultiConnectionEnd implements NodeEnd {
   readonly #waiters = new Set<Waiter>();
   #error: Error | null = null;
   #node: EndState["node"] = null;
+  #skippedBackoffAtMs = -Infinity;
 
   constructor(target: DialTarget, { isBulk, onChange }: ConnectOptions) {
     this.#onChange = onChange;
@@ -177,6 +183,14 @@ class MultiConnectionEnd implements NodeEnd {
   reconnect(): void {
     const error = new DisconnectedError("the node behind this address does not reach the leader");
     for (const connection of this.#connections) connection.drop(error);
+  }
+
+  skipBackoff(): void {
+    const { runtime, limits } = this.#target;
+    const nowMs = runtime.clock.now();
+    if (nowMs - this.#skippedBackoffAtMs < limits.backoffMaxMs) return;
+    if (this.#main.status === "waiting") this.#skippedBackoffAtMs = nowMs;
+    for (const connection of this.#connections) connection.skipBackoff();
   }
 
   call<Reply = unknown>(method: string, args: unknown, hint?: CallHint): Promise<Reply | null> {
@@ -235,7 +249,9 @@ class MultiConnectionEnd implements NodeEnd {
     this.instanceId = instanceId === ANY_INSTANCE ? undefined : instanceId;
     this.#error = null;
     this.#node = { nodeId, advertised: welcome.advertised };
-    this.bootId = welcome.bootId ?? "";
+    const bootId = welcome.bootId ?? "";
+    if (bootId !== this.bootId) this.#skippedBackoffAtMs = -Infinity;
+    this.bootId = bootId;
     this.#onChange?.();
     for (const waiter of this.#waiters) waiter.resolve();
   }

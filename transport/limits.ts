@@ -58,7 +58,7 @@ export const transportLimits = {
   idleMs: duration(5000),
   /** The initial reconnect backoff. It doubles with each attempt, and jitter subtracts up to half of it. */
   backoffMinMs: duration(50),
-  /** The maximum reconnect backoff. */
+  /** The maximum reconnect backoff. A node ends its backoff early when a restarted peer calls it. */
   backoffMaxMs: duration(1000),
   /** Requests larger than this use the bulk connection, so that small ones never wait behind them. */
   bulkBytes: size(32 << 10),

@@ -92,6 +92,7 @@ export class Joining {
     if (state.name === "outsider") throw new NotAMemberError(config.address, state.by);
     if (!takesPart(state)) await seekAdmission(options);
     if (!takesPart(identity.state)) return;
+    peers.inviteReconnects();
     const isFounder = identity.isPersistent && identity.state.name === "founder";
     if (isFounder) this.#warnOfOtherNodes();
     // Peers that were down during admission must also record this node, and may know it with another data directory.
@@ -279,7 +280,9 @@ export class Joining {
   // ---- answering peers ----------------------------------------------------------------------------------------------------
 
   #answer(caller: number): Standing | Promise<Standing> {
-    const { identity, measure } = this.#options;
+    const { identity, measure, peers } = this.#options;
+    // A restarted node asks as soon as it listens. Its handshake comes too early, because it dials before it has loaded its data.
+    peers.skipBackoff(caller);
     if (!mayBeAdded(identity.state)) return this.#standing(caller);
     return measure().then((capacity) => ({ ...this.#standing(caller), capacity }));
   }

@@ -6,6 +6,7 @@ import type { NodeAddress } from "../config/settings.js";
 const IDLE_MS = 5000;
 
 export interface PeerConnection {
+  readonly id: number;
   readonly end: NodeEnd;
   wasUsed: boolean;
   isClosed: boolean;
@@ -38,7 +39,7 @@ export class PeerConnections {
     if (this.#isClosed) return this.#open.get(key);
     const connection = getOrMake(this.#open, key, () => {
       const end = connectTo({ ...this.#options, host: node.host, port: node.port, expectNodeId: String(node.id) });
-      return { end, wasUsed: true, isClosed: false };
+      return { id: node.id, end, wasUsed: true, isClosed: false };
     });
     connection.wasUsed = true;
     if (!this.#kept.has(key)) this.#closeIdleLater();
@@ -48,6 +49,11 @@ export class PeerConnections {
   /** Opens a connection that shows no identity, which a node of another cluster accepts. The caller must close it. */
   anonymous({ id, host, port }: NodeAddress): NodeEnd {
     return connectTo({ ...this.#options, host, port, expectNodeId: String(id), clusterIdentity: () => null });
+  }
+
+  /** Redials node `id` without waiting out the backoff. The address is not compared, because this node may use a proxy. */
+  skipBackoff(id: number): void {
+    for (const connection of this.#open.values()) if (connection.id === id) connection.end.skipBackoff();
   }
 
   /** Connects to these nodes, and keeps only their connections open while idle. */

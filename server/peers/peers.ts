@@ -119,6 +119,23 @@ export class Peers {
     return () => void this.#membershipListeners.delete(listener);
   }
 
+  /**
+   * Tells the peers that this node is listening, because it gets no heartbeats until they have reconnected. The signal is a request
+   * for their standing, which older releases accept too. A peer that misses it reconnects after its backoff.
+   */
+  inviteReconnects(): void {
+    for (const node of this.nodes) {
+      if (node.id === this.#config.myid) continue;
+      const connected = this.#connections.to(node)?.end.ready({ timeoutMs: ADMIN_TIMEOUT_MS });
+      connected?.then(() => this.standingOf(node)).catch(() => {});
+    }
+  }
+
+  /** Reconnects to node `id` without waiting out the backoff, because it is known to be listening. */
+  skipBackoff(id: number): void {
+    this.#connections.skipBackoff(id);
+  }
+
   #noteCaller(id: number, address: string): void {
     const node = nodeAt(id, address);
     if (node !== undefined && node.port !== 0) this.#callers.set(id, node);

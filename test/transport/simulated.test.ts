@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import type { Socket } from "../../runtime/index.js";
 import { simulate, socketsOf, startCluster, type Cluster, type Process, type SimRuntime } from "../../sim/index.js";
-import { connectTo, listen, type ConnectOptions, type TcpEnd } from "../../transport/index.js";
+import { connectTo, listen, type ConnectOptions, type NodeEnd, type TcpEnd } from "../../transport/index.js";
 import { SEED } from "../harness/runner/depth.js";
 import { CLUSTER, LogBook, serverOf } from "./world.js";
 
@@ -45,7 +45,7 @@ class SimWorld {
     });
   }
 
-  connect(options: Partial<ConnectOptions> = {}): TcpEnd {
+  connect(options: Partial<ConnectOptions> = {}): NodeEnd {
     const process = this.processes[1]!;
     const to = { host: "s0", port: PORT, as: "client", clusterId: CLUSTER, secret: SECRET } as const;
     return connectTo({ runtime: process, sockets: process.sockets, ...to, ...options });
@@ -404,3 +404,25 @@ describe("a process that was stalled", () => {
       expect(stalls).toBeLessThanOrEqual(7);
     }));
 });
+
+test.each([
+  { server: "is down", options: { port: PORT + 1 } },
+  { server: "refuses", options: { clusterId: "other" } },
+  { server: "loses every connection", options: {} },
+])("skipping the backoff does not dial a server that $server in a tight loop", ({ options }) =>
+  run(SEED, async (world) => {
+    let failures = 0;
+    const onChange = (): void => {
+      if (end.state().status === "waiting") failures++;
+    };
+    const end = world.connect({ ...options, onChange });
+    for (let ms = 0; ms < 10_000; ms += 10) {
+      end.reconnect();
+      end.skipBackoff();
+      await world.sleep(10);
+    }
+    // Five backoffs are short. After them, each second has room for two backoffs and one skip.
+    expect(failures).toBeLessThanOrEqual(35);
+    expect(failures).toBeGreaterThanOrEqual(10);
+  }),
+);

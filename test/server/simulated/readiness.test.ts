@@ -134,3 +134,31 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
       { settings: { engine }, conditions: { delayMs: [2, 10] } },
     ));
 });
+
+describe.each(ENGINE_NAMES)("a rolling restart of %s", (engine) => {
+  test.each([500, 2000])("waits out no reconnect backoff if each node is down for %i ms", (downMs) =>
+    withNodes(
+      async (cluster) => {
+        await cluster.startAll();
+        const { clock } = cluster.runtime;
+        const { clerk } = cluster.connect();
+        await clerk.put("k", "v");
+        await clock.sleep(1500);
+        const write = async (): Promise<void> => {
+          for (let i = 0; i < 5; i++) await clerk.put("k", "v", { timeoutMs: 250 });
+        };
+        const restart = async (id: number): Promise<void> => {
+          await cluster.node(id).close();
+          cluster.crash(id);
+          await clock.sleep(downMs);
+          await cluster.start(id);
+          const startedAtMs = clock.now();
+          await cluster.until(() => notReady(cluster.node(id).status()).length === 0);
+          expect(clock.now() - startedAtMs).toBeLessThanOrEqual(400);
+        };
+        for (let round = 0; round < 9; round++) await Promise.all([write(), restart(3 - (round % 3))]);
+      },
+      { conditions: { delayMs: [0.2, 1] }, disk: { syncMs: [1, 3] }, settings: { engine } },
+    ),
+  );
+});
