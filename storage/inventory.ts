@@ -82,11 +82,16 @@ export class Inventory {
     return changed;
   }
 
-  /** Whether a directory has just the recorded names and lengths. Call it between writes. @throws the disk's error */
+  /**
+   * Whether each file in a directory has a recorded name and length. A missing file is no mismatch, because it proves
+   * no other writer; `findChanged` reports it. Call it between writes.
+   * @throws the disk's error
+   */
   async matches(directory: string): Promise<boolean> {
     for (const [path, { stamp }] of this.#entries) {
       if (dirname(path) !== directory || stamp === undefined) continue;
-      if ((await this.#inspector.stamp(path))?.size !== stamp?.size) return false;
+      const found = await this.#inspector.stamp(path);
+      if (found !== null && found.size !== stamp?.size) return false;
     }
     return (await this.#list(directory)).every((path) => this.#entries.has(path));
   }

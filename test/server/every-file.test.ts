@@ -14,6 +14,7 @@ import { addresses, freePorts, scratch } from "../harness/process/nodes.js";
 import { PROGRAM } from "../harness/process/processes.js";
 
 const LOG = "wal-0000000000000001.log";
+const SNAPSHOT = "snapshot-0000000000000001.data";
 
 function spyOnWarnings() {
   needs("openFiles");
@@ -110,6 +111,19 @@ test("a store replaces its lock, its snapshot and node.json while it serves", as
   await expect.poll(warnings.text).toContain("anew from memory");
 });
 
+test.each(["openStore", "a shared store"])("%s survives a cleaner that leaves only its log", async (host) => {
+  const warnings = spyOnWarnings();
+  const dataDir = await seeded();
+  const { clerk, close } = await HOSTS[host]({ dataDir });
+  await clerk.get("old");
+  removeAll(dataDir, /^(lock-.*|snapshot.*data|node\.json)$/);
+  await expect.poll(warnings.text).toContain("anew from memory");
+  await clerk.put("new", "kept");
+  await close();
+  await using next = await openStore({ dataDir });
+  expect([await next.get("old"), await next.get("new")]).toEqual(["kept", "kept"]);
+});
+
 test("close warns if it has no time to repair, but not of files that were only touched", async () => {
   const warnings = spyOnWarnings();
   const dataDir = await seeded();
@@ -127,6 +141,7 @@ test("close warns if it has no time to repair, but not of files that were only t
 async function watchedLog(clock = { now: () => 0 }) {
   needs("openFiles");
   const dir = scratch();
+  fs.writeFileSync(join(dir, SNAPSHOT), "state");
   const watch = new FileWatch(nodeDisk, clock);
   await watch.disk.makeDirectory(dir);
   const lock = await watch.disk.lock(dir);
@@ -145,6 +160,8 @@ test.each([
   ["appended a record", ({ path }) => patch(path, Buffer.alloc(200, 1))],
   ["replaced the last record", ({ path }) => patch(path, Buffer.alloc(100, 2))],
   ["taken a snapshot", ({ dir }) => fs.writeFileSync(join(dir, "snapshot-0000000000000009.data"), "")],
+  ["rewritten a snapshot", ({ dir }) => fs.writeFileSync(join(dir, SNAPSHOT), "another state")],
+  ["replaced a snapshot", ({ dir }) => fs.renameSync(join(dir, SNAPSHOT), join(dir, SNAPSHOT.replace("1", "9")))],
 ])("nothing is written after another writer has %s and exited", async (_, write) => {
   const log = await watchedLog();
   const { dir, path, watch } = log;
@@ -161,6 +178,14 @@ test.each([
   watch.close();
   await expect(held).rejects.toMatchObject({ code: "FILES_GONE" });
   expect([fs.readFileSync(path).equals(left), filesIn(dir, /^lock-/)]).toEqual([true, []]);
+});
+
+test("a node stops if its open segment is deleted with the lock", async () => {
+  const { dir, watch } = await watchedLog();
+  removeAll(dir, /./);
+  await watch.check();
+  await watch.check();
+  expect(watch.error).toMatchObject({ code: "FILES_GONE", file: expect.stringContaining(LOG) });
 });
 
 test("the first write after a pause checks the lock", async () => {
