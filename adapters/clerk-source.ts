@@ -28,7 +28,7 @@ function isClerk(value: unknown): value is Clerk {
 }
 
 function notAClerk(name: string): InvalidArgumentError {
-  return new InvalidArgumentError(`${name} needs a Clerk or a promise of one; pass "openStore()" or "connect().clerk"`);
+  return new InvalidArgumentError(`${name} needs a Clerk or a promise of one; pass "openStore()" or "client.clerk"`);
 }
 
 /** If the promise is rejected, each call fails with its reason. */

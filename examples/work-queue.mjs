@@ -70,7 +70,8 @@ async function workUnderLease(clerk, handle, signal) {
 
 async function main() {
   const { openStore } = await import("kvraft/server");
-  const clerk = await openStore(); // in production, connect().clerk in each process
+  // In production, each process calls `const client = connect()`, uses `client.clerk`, and ends with `client.close()`.
+  const clerk = await openStore();
   const stop = new AbortController();
   const TASKS = 20;
   for (let number = 1; number <= TASKS; number++) await enqueue(clerk, { to: `customer ${number}` });

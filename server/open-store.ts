@@ -33,7 +33,7 @@ import { untilClosed } from "./peers/local-end.js";
 import { openShared } from "./shared/handle.js";
 import { DEFAULT_LIMIT } from "./shared/link.js";
 import { makeNode } from "./start.js";
-import { stopAfterClosing, storeNodeOptions, untilFailed } from "./store-node.js";
+import { memberError, stopAfterClosing, storeNodeOptions, untilFailed } from "./store-node.js";
 
 /** The node gets the options of the kinds "node" and "limit". In a shared store, the owner's limits apply. */
 const OPTION_KINDS: Readonly<Record<keyof StoreOptions, "node" | "limit" | "store">> = {
@@ -86,9 +86,13 @@ const NOT_IN_MEMORY =
   'dataDir ":memory:" is a directory of that name, in which the keys outlast this process. ' +
   'For a store in memory, leave out dataDir; to keep the directory, write "./:memory:"';
 
+// The type parameters keep wrappers and mocks of the type `typeof openStore` compiling. TypeScript erases `Url` when it
+// compares a function with overloads, so a mock need not accept a URL. It infers a wrapper's parameters only if all
+// overloads have the same type parameters. `Parameters` reads the last overload, in which `dataDir` is a string.
+
 /** Opens the store in the directory that a file URL names, such as `new URL("data", import.meta.url)`. */
-export function openStore(
-  options: Omit<WithUnits<StoreOptions>, "dataDir"> & { readonly dataDir: URL },
+export function openStore<Url extends URL>(
+  options?: Omit<WithUnits<StoreOptions>, "dataDir"> & { readonly dataDir?: string | URL | Url | undefined },
 ): Promise<Store>;
 /**
  * Opens a key/value store in this process: one node, with no port and no replicas. It is in memory unless `dataDir` is given.
@@ -112,9 +116,10 @@ export function openStore(
  * await kv.put("greeting", "hello");
  *
  * @throws ConfigError (CONFIG) naming the option; DirectoryLockedError (DIRECTORY_LOCKED) if the directory is already
- * open, unless both share it; the other errors of `startNode` about a data directory.
+ * open, unless both share it; WrongDirectoryError (WRONG_DIRECTORY) if it belongs to a cluster with other voters; the
+ * other errors of `startNode` about a data directory.
  */
-export function openStore(options?: WithUnits<StoreOptions>): Promise<Store>;
+export function openStore<_Url extends URL>(options?: WithUnits<StoreOptions>): Promise<Store>;
 export async function openStore(given: GivenOptions = {}): Promise<Store> {
   checkStoreOptions(given);
   const options = withPath(given);
@@ -131,12 +136,22 @@ export async function openStore(given: GivenOptions = {}): Promise<Store> {
   // The caller cannot listen to the node, so a failure is reported by the clerk's calls instead of crashing the process.
   node.on("error", () => {});
   await node.start({ hasPort: false });
+  if (dataDir !== undefined && hasOtherVoters(node)) {
+    await node.close({ timeoutMs: 0 });
+    throw memberError(dataDir);
+  }
   // The election starts with a timer. Once that has fired, the first call finds a leader and needs no retry.
   await runtime.clock.sleep(0);
   const clerk = withDefaultTimeout(owningClerk(node, runtime), timeoutMs);
   const fake = runtime.clock[Internal.fake];
   if (fake !== undefined) KVClerk.intercept(clerk, fakeTimeGate(fake));
   return Object.assign(clerk, { backup: node.backup.bind(node) });
+}
+
+/** Learners do not count, because the only voter commits without them. */
+function hasOtherVoters(node: KvNode): boolean {
+  const { members } = node.groupOf(DEFAULT_GROUP).raft.members().latest;
+  return members.some(({ id, isVoter }) => isVoter && id !== node.id);
 }
 
 /** Replaces a file URL in `dataDir` with its path. A string is always a path. */

@@ -6,6 +6,7 @@ import { HeapTooSmallError, type CallOptions, type Clock, type Runtime } from ".
 import type { NodeOptions } from "./parts/node-options.js";
 import { partOfMemory } from "./config/state-limits.js";
 import type { Group } from "./group/group.js";
+import { WrongDirectoryError } from "./identity/identity.js";
 
 /** The store takes one of so many parts of the machine's memory, and leaves the others to its application. */
 const MEMORY_PARTS = 4;
@@ -60,4 +61,14 @@ export function untilFailed(group: Group, localEnd: ClientEnd): ClientEnd {
 export function errorOfFailed(failure: Error): Error {
   if (failure instanceof HeapTooSmallError) return failure;
   return Object.assign(new StoppedError(`the store has stopped: ${failure.message}`), { cause: failure });
+}
+
+/** Returns the error for a cluster's directory that is opened as a store. */
+export function memberError(dataDir: string): WrongDirectoryError {
+  return new WrongDirectoryError(
+    `${dataDir} belongs to a cluster, whose data one node cannot serve alone; ` +
+      "start the cluster, and reach it by its address: with --nodes or --config, or in code with connect. " +
+      'To go back to one process, run "kvraft backup FILE" against the cluster, ' +
+      'then "kvraft restore FILE --data-dir NEW_DIR", and open NEW_DIR',
+  );
 }

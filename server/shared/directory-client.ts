@@ -9,10 +9,9 @@ import { nodeDisk, storesIn } from "../../storage/index.js";
 import { CLUSTER_FILE } from "../config/find-cluster.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
 import { FILE, read, WrongDirectoryError } from "../identity/identity-file.js";
-import { storeNodeOptions } from "../store-node.js";
+import { memberError, storeNodeOptions } from "../store-node.js";
 import { openShared, type SharedHandle } from "./handle.js";
 import { OWNER_SERVICE, type OwnerStatus } from "./link.js";
-import { memberError } from "./owner.js";
 
 const RETRY_MS = 10;
 

@@ -8,7 +8,6 @@ import { listen } from "../../transport/index.js";
 import type { NodeOptions } from "../parts/node-options.js";
 import { DEFAULT_GROUP, NODE_GROUP } from "../config/settings.js";
 import type { Group } from "../group/group.js";
-import { WrongDirectoryError } from "../identity/identity.js";
 import { isOfClosedStore } from "../local-leases.js";
 import { LocalReads } from "../local-reads.js";
 import type { KvNode } from "../node.js";
@@ -16,7 +15,7 @@ import { localEnd } from "../peers/local-end.js";
 import { groupServices } from "../protocol/group-routes.js";
 import { NEARLY_FULL } from "../protocol/status.js";
 import { makeNode } from "../start.js";
-import { errorOfFailed, untilFailed } from "../store-node.js";
+import { errorOfFailed, memberError, untilFailed } from "../store-node.js";
 import { withDirectReads } from "./direct-reads.js";
 import type { Announcement, OwnerFacts } from "./directory.js";
 import { withExitWindows } from "./exit-window.js";
@@ -123,11 +122,6 @@ async function catchUp(sharing: Sharing, group: Group, ledger: LeaseLedger, sign
     return group.raft.getState().isLeader && begin().catch(ignoreExpected);
   });
   if (group.kv?.group.isSharded === true) throw memberError(directory.dataDir);
-}
-
-export function memberError(dataDir: string): WrongDirectoryError {
-  const instead = "start the cluster, and reach it by its address: with --nodes or --config, or in code with connect";
-  return new WrongDirectoryError(`${dataDir} belongs to a cluster, whose data one node cannot serve alone; ${instead}`);
 }
 
 /** Makes the leader repeat the limits that are in the log, if there are any. */

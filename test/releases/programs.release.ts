@@ -7,7 +7,7 @@ import { ENGINE_NAMES } from "../../server/config/settings.js";
 import { RELEASES } from "../../tools/launcher/index.js";
 import { readText, ROOT } from "../harness/documents.js";
 import { addresses, freePorts, scratch } from "../harness/process/nodes.js";
-import { Build, current, FORMAT_1, RELEASE_0_4, RELEASE_0_5, runNode } from "./build.js";
+import { Build, current, FORMAT_1, RELEASE_0_4, RELEASE_0_5, RELEASE_0_6, RELEASE_0_7, runNode } from "./build.js";
 
 const first = Build.of(FORMAT_1);
 
@@ -131,6 +131,26 @@ describe("programs on which 0.4.0 and 0.5.0 differ", () => {
     expect(await project.typeErrors(Build.of(refusing))).toContain("exactOptionalPropertyTypes");
     expect(await project.typeErrors(current)).toBe("");
   });
+});
+
+test.each([
+  [
+    "wrappers and mocks",
+    RELEASE_0_6,
+    `export const wrapper: typeof openStore = (options) => openStore({ ...options, timeoutMs: 5000 });
+    export const mock: typeof openStore = async (options?: WithUnits<StoreOptions>) => openStore(options);`,
+  ],
+  ["calls with a URL", RELEASE_0_7, 'await openStore({ dataDir: new URL("data", import.meta.url), maxKeys: 5 });'],
+])("the type of openStore accepts %s, and its options keep a string as dataDir", async (_, release, uses) => {
+  const project = new Project(`
+    import { openStore, type StoreOptions, type WithUnits } from "kvraft/server";
+    export const pathOf = (options: StoreOptions | Parameters<typeof openStore>[0]): string => options?.dataDir ?? "";
+    // @ts-expect-error
+    await openStore({ dataDir: 5 });
+    // @ts-expect-error
+    await openStore({ dataDirectory: "data" });
+    ${uses}`);
+  for (const build of [Build.of(release), current]) expect(await project.typeErrors(build)).toBe("");
 });
 
 for (const release of RELEASES) {

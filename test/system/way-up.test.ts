@@ -1,8 +1,19 @@
 // @module-tag slow
 // A store grows into a cluster, and returns.
 
-import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { execFile } from "node:child_process";
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
 import { dirname, join, resolve } from "node:path";
+import { promisify, stripVTControlCharacters } from "node:util";
 
 import { expect, test } from "vitest";
 
@@ -10,6 +21,7 @@ import { findCluster } from "../../server/config/find-cluster.js";
 import { UNFINISHED } from "../../server/identity/identity-file.js";
 import { connect, openStore } from "../../server/index.js";
 import { prepareDirectory } from "../../tools/cli/cluster/plan.js";
+import { readText, ROOT } from "../harness/documents.js";
 import { needs } from "../harness/platform.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { scratch } from "../harness/process/nodes.js";
@@ -55,7 +67,36 @@ const prepare = (dataDir: string, size: number, shardGroups?: number) =>
     engine: undefined,
   });
 
-test("the README's program keeps its keys, TTLs, jobs and rising tokens through all three steps and back", async () => {
+test("the README's program, changed as each step says, counts on and exits", async () => {
+  const cwd = scratch();
+  mkdirSync(join(cwd, "node_modules"));
+  symlinkSync(ROOT, join(cwd, "node_modules/kvraft"), "junction");
+  const visitsOf = async (text: string) => {
+    writeFileSync(join(cwd, "app.mjs"), text);
+    const { stdout } = await promisify(execFile)(process.execPath, ["app.mjs"], { cwd, timeout: 60_000 });
+    return stripVTControlCharacters(stdout).split("\n")[1];
+  };
+  const readme = readText("README.md");
+  const codeIn = (step: RegExp) => Array.from(step.exec(readme)[0].matchAll(/`(.*?)`/g), ([, code]) => code);
+
+  const [, program] = /## Use it in Node\s+```js\n(.*?)```/s.exec(readme);
+  expect(await visitsOf(program)).toBe("1");
+
+  const [option] = codeIn(/\*\*One machine:.*/);
+  expect(await visitsOf(program.replace("openStore({", `$& ${option},`))).toBe("2");
+
+  const [command, newImport, oldImport, beginning, end] = codeIn(/\*\*A cluster:.*?\n\n/s);
+  const cluster = new Program([...command.replace("npx kvraft ", "").split(" "), "--port", "0"], { cwd });
+  await cluster.event(({ event }) => event === "ready");
+  const connected = program
+    .replace(oldImport, newImport)
+    .replace(/const kv = .*/, beginning)
+    .replace(/.*\n$/, end);
+  expect(await visitsOf(connected)).toBe("3");
+  expect(await cluster.kill("SIGINT")).toBe(0);
+});
+
+test("a store keeps its keys, TTLs, jobs and rising tokens through all three steps and back", async () => {
   const [dataDir, ofCluster, file, back] = ["data", "cluster", "kv.backup", "back"].map((name) =>
     join(scratch(), name),
   );
@@ -91,6 +132,10 @@ test("the README's program keeps its keys, TTLs, jobs and rising tokens through 
   expect(contentsOf(dataDir)).toEqual(source);
   expect(await refusalOf(ofCluster, "--from", dataDir)).toContain("never overwrites");
 
+  for (const shared of [false, true]) {
+    const opening = openStore({ dataDir: ofCluster, engine: "paxos", shared });
+    await expect(opening).rejects.toThrow(/belongs to a cluster.*kvraft backup FILE.*kvraft restore FILE --data-dir/);
+  }
   expect((await kvraft(["restore", file, "--data-dir", back])).out).toContain("openStore");
   await visit(await openStore({ dataDir: back }));
 });
