@@ -64,7 +64,12 @@ export function kvraftDriver<Given extends Clerk | PromiseLike<Clerk> = Clerk>(
   clerk: Given,
   options?: DriverOptions,
 ): KvraftDriver<Given extends Clerk ? Clerk : Given>;
-export function kvraftDriver(clerk: Clerk, options?: DriverOptions): KvraftDriver;
+// TypeScript infers the parameters of a `typeof kvraftDriver` only if all overloads have the same type parameters.
+// oxlint-disable-next-line typescript/no-unnecessary-type-parameters -- wrappers need it
+export function kvraftDriver<_Given extends Clerk | PromiseLike<Clerk> = Clerk>(
+  clerk: Clerk,
+  options?: DriverOptions,
+): KvraftDriver;
 export function kvraftDriver(clerk: Clerk | PromiseLike<Clerk>, options: DriverOptions = {}): KvraftDriver<unknown> {
   const keys = keysOf("kvraftDriver", clerkSource("kvraftDriver", clerk), options);
   const driver = driverOf(keys, options, () => clerk);

@@ -91,6 +91,7 @@ const NOT_IN_MEMORY =
 // overloads have the same type parameters. `Parameters` reads the last overload, in which `dataDir` is a string.
 
 /** Opens the store in the directory that a file URL names, such as `new URL("data", import.meta.url)`. */
+// oxlint-disable-next-line typescript/no-unnecessary-type-parameters -- wrappers need it
 export function openStore<Url extends URL>(
   options?: Omit<WithUnits<StoreOptions>, "dataDir"> & { readonly dataDir?: string | URL | Url | undefined },
 ): Promise<Store>;
@@ -119,6 +120,7 @@ export function openStore<Url extends URL>(
  * open, unless both share it; WrongDirectoryError (WRONG_DIRECTORY) if it belongs to a cluster with other voters; the
  * other errors of `startNode` about a data directory.
  */
+// oxlint-disable-next-line typescript/no-unnecessary-type-parameters -- wrappers need it
 export function openStore<_Url extends URL>(options?: WithUnits<StoreOptions>): Promise<Store>;
 export async function openStore(given: GivenOptions = {}): Promise<Store> {
   checkStoreOptions(given);

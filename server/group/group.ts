@@ -185,7 +185,7 @@ export class Group {
       ...options.integrity,
       group: name,
       myid,
-      replica: this.service as AnyService,
+      replica: this.service,
       storage: options.storage,
       takesSnapshots: options.service.maxRaftState !== -1,
       endOf,

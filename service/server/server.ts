@@ -34,8 +34,9 @@ export class ReplicatedService<C, R, Q, A> {
   readonly raft: ReplicatedLog;
   /** The RPC service that clients and the other servers call. */
   readonly service: Service;
-  /** @internal */
-  readonly [HANDLERS]: Handlers<C, R, Q, A>;
+  /** @internal With the class's type parameters here, a mock of the type `typeof startService` would not compile. */
+  // oxlint-disable-next-line typescript/no-explicit-any
+  readonly [HANDLERS]: Handlers<any, any, any, any>;
   readonly #state: Sessions<C, R>;
   readonly #rsm: Rsm<Entry<C>, Results>;
   readonly #lagLimitMs: number;

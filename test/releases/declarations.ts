@@ -34,6 +34,15 @@ const host: ts.CompilerHost = {
   },
 };
 
+/** Creates a program from `roots`. `unsaved` has the text of files that are not on the disk, by path. */
+export function compile(roots: readonly string[], unsaved: Readonly<Record<string, string>> = {}): ts.Program {
+  return ts.createProgram(roots, OPTIONS, {
+    ...host,
+    getSourceFile: (name, options) =>
+      name in unsaved ? ts.createSourceFile(name, unsaved[name], options) : host.getSourceFile(name, options),
+  });
+}
+
 /** A named type alone is "either": only its use in a function says whether callers pass it in or receive it. */
 type Direction = "input" | "output" | "either";
 const OPPOSITE = { input: "output", output: "input", either: "either" } as const;
@@ -65,7 +74,7 @@ class Comparison {
     this.#release = release;
     this.#build = build;
     const roots = [...release.declarations.values(), ...build.declarations.values()];
-    this.#program = ts.createProgram(roots, OPTIONS, host);
+    this.#program = compile(roots);
     this.#checker = this.#program.getTypeChecker();
   }
 

@@ -1,9 +1,10 @@
 import { describe, expect, test } from "vitest";
 
 import { COMPATIBLE_RELEASES, type Release } from "../../tools/launcher/index.js";
-import { Build, current, FORMAT_2, type Damage } from "./build.js";
+import { Build, current, FORMAT_2, RELEASE_0_6, RELEASE_0_7, type Damage } from "./build.js";
 import { incompatibleDeclarations } from "./declarations.js";
 import { surfaceOf } from "./surface.js";
+import { brokenWrappers } from "./wrappers.js";
 
 const surfaces = new Map<string, Set<string>>();
 
@@ -17,12 +18,27 @@ async function losses(release: Release, build: Build): Promise<string[]> {
   const released = await cachedSurfaceOf(Build.of(release));
   const surface = await cachedSurfaceOf(build);
   const missing = [...released].filter((line) => !surface.has(line));
-  return [...missing, ...incompatibleDeclarations(Build.of(release), build)];
+  return [
+    ...missing,
+    ...incompatibleDeclarations(Build.of(release), build),
+    ...brokenWrappers(Build.of(release), build),
+  ];
 }
+
+/**
+ * Since 0.2.0, `connect` also takes addresses, a second argument, or nothing. A function that was written for its one
+ * object of options takes none of these, so it cannot have the type `typeof connect`.
+ */
+const LOST_SINCE_0_2 = [
+  "type: a wrapper with inferred parameters for connect of kvraft/server no longer compiles",
+  "type: a wrapper that copies its options for connect of kvraft/server no longer compiles",
+  "type: a wrapper with declared parameters for connect of kvraft/server no longer compiles",
+  "type: a mock for connect of kvraft/server no longer compiles",
+];
 
 // The latest release alone is not enough: it may have lost a name, or marked as internal one that an earlier release offered.
 test.each(COMPATIBLE_RELEASES)("the current build has the whole public surface of $name", async (release) => {
-  expect(await losses(release, current)).toEqual([]);
+  expect(await losses(release, current)).toEqual(release === FORMAT_2 ? LOST_SINCE_0_2 : []);
 });
 
 const CODE = /\.c?js$/;
@@ -58,5 +74,11 @@ describe("the check reports", () => {
   test.each(DAMAGES)("%s", async (line) => {
     reported ??= losses(FORMAT_2, Build.of(FORMAT_2).damaged(...DAMAGES.map(([, damage]) => damage)));
     expect(await reported).toContain(line);
+  });
+
+  test("the wrappers of openStore that 0.7.0 broke", () => {
+    expect(brokenWrappers(Build.of(RELEASE_0_6), Build.of(RELEASE_0_7))).toContain(
+      "type: a wrapper with declared parameters for openStore of kvraft/server no longer compiles",
+    );
   });
 });
