@@ -165,7 +165,10 @@ function forgetVotes({ acks, commitIndex }: PaxosState, acceptor: AcceptorProgre
  * Returns the leadership transfer request once all proposals are chosen, because the successor might miss a value that only
  * a minority has voted for. The successor need not be up to date: phase 1 brings what it lacks.
  */
-export function handOver(state: PaxosState): Request | null {
+export function handOver(state: PaxosState, target: number): Request | null {
   if (state.commitIndex < state.log.lastIndex) return null;
+  // The commit index goes first. Otherwise the successor would ask this server for the last values, and it may have closed by then.
+  const successor = state.followers.find(({ id }) => id === target);
+  if (successor !== undefined && successor.sentCommit < state.commitIndex) sendHeartbeat(state, successor);
   return { type: "takeOver", ballot: state.term, sender: state.me, seq: state.nextSeq() };
 }

@@ -82,6 +82,15 @@ test("a leadership transfer loses no command: all proposals are chosen first", (
   cluster.expectAllCommitted("a", "b", "d");
 });
 
+test("a successor knows all chosen values when it campaigns, so the old leader may close", () => {
+  const cluster = PaxosCluster.led();
+  const index = cluster.propose(0, "a");
+  cluster.act(0, (core) => core.transfer(cluster.now, 1));
+  cluster.deliverAll({ where: ({ message }) => message.type !== "prepare" });
+  expect(cluster.count({ from: 1, type: "prepare" })).toBe(2);
+  expect(cluster.commitIndex(1)).toBe(index);
+});
+
 test("a lost transfer request is retried, and abandoned after an election timeout", () => {
   const cluster = PaxosCluster.led();
   cluster.act(0, (core) => core.transfer(cluster.now, 1));
