@@ -1,6 +1,6 @@
 // Detects that this node is no longer a member. A removed node never gets the entry that removes it, so a member asks
 // the other nodes whenever no leader calls it. An address may lead to another cluster by now, so the node trusts only
-// reports from its own cluster, except in `#checkLoss`.
+// reports from its own cluster, except in `#checkLoss` and `#checkConfigured`.
 //
 // For example, node 3 is removed while it is down. It restarts with a log that still lists it. After a second without a
 // leader's message it asks its peers, finds a newer member list that lacks it, and stops with REMOVED. If that list has
@@ -26,6 +26,8 @@ import { askContacts, type Report } from "../peers/reports.js";
 
 /** How often a member checks whether it is still called. */
 const CHECK_MS = 1000;
+/** The generation of the member list that a restore writes. */
+const RESTORED_GENERATION = 1;
 
 export class Staying {
   readonly #options: JoiningOptions;
@@ -61,6 +63,8 @@ export class Staying {
       const isLeftOut = mayChange && cluster.logs.some((log) => log.leaderHint() === null);
       const unmet = this.#unmet();
       await this.#checkStrangers();
+      await this.#checkConfigured(signal);
+      if (signal.aborted) return;
       await this.#moves.followSelf(cluster.desired(), config.address, identity.incarnation);
       const lacksLists = this.#lists.some(({ generation }) => generation < (addedAt(identity.state) ?? 0));
       const isCalm = !isIdle && !isLeftOut && !lacksLists && admission.rejected === rejected && unmet.length === 0;
@@ -160,7 +164,7 @@ export class Staying {
 
   /**
    * Stops a node that lost its data and then founded a new cluster, while its old cluster still calls it as a member.
-   * It knows none of those callers, and would otherwise serve forever. Only this check trusts another cluster's report.
+   * It knows none of those callers, and would otherwise serve forever. So this check trusts another cluster's report.
    * A single node sees the same if empty nodes that list it have founded a cluster, so its error names both cases.
    * @throws DataLostError
    */
@@ -187,6 +191,30 @@ export class Staying {
     const isSameDisk = (identity.incarnationOf(node.id) ?? incarnation) === incarnation;
     const knowsAnother = known !== null && known !== identity.incarnation;
     return isConfigured && identity.founders.includes(node.id) && isSameDisk && knowsAnother;
+  }
+
+  /**
+   * Stops a single restored node if the others in its `nodes` setting have founded an empty cluster that lists it. It must
+   * poll them, because it refuses their calls before they authenticate. A cluster from before the restore does not stop it.
+   * @throws DataLostError
+   */
+  async #checkConfigured(signal: AbortSignal): Promise<void> {
+    const { identity, config, peers } = this.#options;
+    const isAlone = identity.founders.length === 1 && addedAt(identity.state) === null;
+    if (identity.instanceId === null || !isAlone || newestOf(this.#lists).generation > RESTORED_GENERATION) return;
+    const others = config.nodes.filter(({ id }) => id !== this.#self.id);
+    const standings = await Promise.all(others.map((node) => peers.standingOfStranger(node, signal)));
+    const rival = others.find((_, i) => this.#leadsNewCluster(standings[i] ?? null));
+    if (rival !== undefined && !signal.aborted) throw displace(identity, rival.id, [], true);
+  }
+
+  /** Whether the reporter leads another cluster, which counts this node as a founder but has never met it. */
+  #leadsNewCluster(standing: Standing | null): boolean {
+    const { identity, config } = this.#options;
+    if (standing?.isLeading !== true || standing.callsAt !== addressText(config.address)) return false;
+    const { clusterIdentity = null, instanceId, known, lists } = standing;
+    if (clusterIdentity === null || clusterIdentity === identity.clusterIdentity) return false;
+    return instanceId === null && known === null && lists.every(({ generation }) => generation === 0);
   }
 
   /** Asks the nodes of other clusters why they have called. @throws as `#checkLoss` */

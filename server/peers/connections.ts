@@ -1,5 +1,5 @@
 import { getOrMake, type Clock, type TimerHandle } from "../../runtime/index.js";
-import { connectTo, type ConnectOptions, type NodeEnd } from "../../transport/index.js";
+import { ANY_INSTANCE, connectTo, type ConnectOptions, type NodeEnd } from "../../transport/index.js";
 import type { NodeAddress } from "../config/settings.js";
 
 /** A connection to a node that is not a member closes after one to two times this long without a call. */
@@ -49,6 +49,12 @@ export class PeerConnections {
   /** Opens a connection that shows no identity, which a node of another cluster accepts. The caller must close it. */
   anonymous({ id, host, port }: NodeAddress): NodeEnd {
     return connectTo({ ...this.#options, host, port, expectNodeId: String(id), clusterIdentity: () => null });
+  }
+
+  /** Like `anonymous`, but it also hides this node's address, and the restore that it began from. */
+  probe({ id, host, port }: NodeAddress): NodeEnd {
+    const hidden = { advertised: "", clusterIdentity: (): null => null, instanceId: (): string => ANY_INSTANCE };
+    return connectTo({ ...this.#options, ...hidden, host, port, expectNodeId: String(id) });
   }
 
   /** Redials node `id` without waiting out the backoff. The address is not compared, because this node may use a proxy. */

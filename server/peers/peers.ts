@@ -339,9 +339,10 @@ export class Peers {
   }
 
   /** Asks a node of another cluster for its standing. Resolves to null if it does not answer. */
-  async standingOfStranger(node: NodeAddress): Promise<Standing | null> {
-    const end = this.#connections.anonymous(node);
-    const deadline = { timeoutMs: ADMIN_TIMEOUT_MS };
+  async standingOfStranger(node: NodeAddress, signal?: AbortSignal): Promise<Standing | null> {
+    const isRestored = this.#identity.instanceId !== null;
+    const end = isRestored ? this.#connections.probe(node) : this.#connections.anonymous(node);
+    const deadline = { timeoutMs: ADMIN_TIMEOUT_MS, signal };
     try {
       await end.ready(deadline);
       const sent = groupEnd(end, NODE_GROUP).call<Standing>(`${JOINING_SERVICE}.Standing`, []);

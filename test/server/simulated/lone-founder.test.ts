@@ -148,3 +148,37 @@ describe.each([false, true])("two clusters claim one node (the wrong way is take
     }),
   );
 });
+
+describe("a single node that began from a restore, and whose nodes setting lists two more", () => {
+  const dataDir = "/restored";
+
+  test(
+    "stops if they have begun an empty cluster, and keeps its keys",
+    story(async (pool) => {
+      await pool.found(1);
+      await pool.connect(1).clerk.put("k", "v");
+      const backup = await pool.backup(1);
+      const settings = await stopAll(pool);
+      await Promise.all([2, 3].map((id) => pool.net.start(id, settings)));
+      await pool.named(2, 3);
+      await pool.restore(backup, [1], { dataDir }, () => settings.nodes);
+      await expectBothCases(pool);
+      await keepFounder(pool, dataDir);
+      expect(await valuesOf(pool)).toEqual(["v", "v", "v"]);
+    }),
+  );
+
+  test.for([false, true])("keeps serving if they are from before the restore (trial: %s)", (trial) =>
+    story(async (pool) => {
+      await pool.found(1, 2, 3);
+      await pool.connect(1).clerk.put("k", "v");
+      const backup = await pool.backup(1);
+      pool.net.crash(1);
+      await pool.net.leader("kv", [2, 3]);
+      await pool.restore(backup, [1], { dataDir, trial }, () => pool.nodes(1, 2, 3));
+      await pool.sleep(10_000);
+      expect(pool.net.failures).toEqual([]);
+      expect(await pool.net.node(1).clerk.get("k")).toBe("v");
+    })(),
+  );
+});
