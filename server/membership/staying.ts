@@ -26,7 +26,7 @@ import { askContacts, type Report } from "../peers/reports.js";
 
 /** How often a member checks whether it is still called. */
 const CHECK_MS = 1000;
-/** The generation of the member list that a restore writes. */
+/** The generation of the member list in which a restored cluster logs its addresses. */
 const RESTORED_GENERATION = 1;
 
 export class Staying {
