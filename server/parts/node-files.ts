@@ -11,6 +11,8 @@
 //
 // An outdated directory (../peers/outdated.ts) takes the same path, with all its groups.
 
+import { dirname, resolve } from "node:path";
+
 import { pagingOf } from "../../consensus/index.js";
 import { poll, withDeadline, type CallOptions, type Disk, type Runtime } from "../../runtime/index.js";
 import {
@@ -109,12 +111,17 @@ export class NodeFiles {
     return this.#identity;
   }
 
-  /** A lone node has no peer that would notice that it has returned under another id. */
+  /** A lone node has no peer that would notice that it has returned under another id, or one directory too deep. */
   #warnOfOtherId(): void {
     const { dataDir, join, myid, nodes } = this.#options.config;
     if (nodes.length > 1 || join) return;
     const stores = storesIn(dataDir);
-    if (stores.length === 0 || stores.some((path) => path.endsWith(`node-${myid}`))) return;
+    const path = resolve(dataDir);
+    if (stores.length === 0 && /node-\d+$/.test(path) && storesIn(dirname(path)).includes(path))
+      this.#warn(
+        `node ${myid} starts an empty store inside the data in ${path}; to use that data, set dataDir to ${dirname(path)}`,
+      );
+    if (stores.length === 0 || stores.some((store) => store.endsWith(`node-${myid}`))) return;
     this.#warn(
       `node ${myid} starts an empty store beside the data in ${stores.join(", ")}; ` +
         "to use that data, start a node with the id in that directory's name",
