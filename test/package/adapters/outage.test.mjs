@@ -31,8 +31,8 @@ function applicationOf(clerk, storage, midway) {
   app.get(
     "/session",
     session({ store, secret: "s", resave: false, saveUninitialized: false }),
-    async (request, response, next) => {
-      await midway();
+    (_request, _response, next) => midway().then(next),
+    (request, response, next) => {
       request.session.user = "ada";
       request.session.save((error) => (error ? next(error) : response.end()));
     },
