@@ -65,8 +65,8 @@ export class KeyvKvraft extends EventEmitter {
   }
 
   async get(key: string): Promise<string | undefined> {
-    const entry = await this.#keys.entry(key);
-    return entry === null ? undefined : textOf(entry.value);
+    const value = await this.#keys.value(key);
+    return value === null ? undefined : textOf(value);
   }
 
   async getMany(keys: readonly string[]): Promise<(string | undefined)[]> {
@@ -74,7 +74,7 @@ export class KeyvKvraft extends EventEmitter {
   }
 
   async has(key: string): Promise<boolean> {
-    return (await this.#keys.entry(key)) !== null;
+    return (await this.#keys.value(key)) !== null;
   }
 
   async hasMany(keys: readonly string[]): Promise<boolean[]> {

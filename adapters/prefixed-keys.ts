@@ -4,9 +4,19 @@
 // keys under "rate/" never mix with those under "rate/login/", whatever names the callers choose. And under a prefix without "/",
 // each name is a folder of its own, which spreads the names over the shards of a sharded store.
 
-import { JOBS, LOCKS, MAX_TTL_MS, type Clerk, type Entry, type ListOptions, type Value } from "../kvraft/internal.js";
+import {
+  JOBS,
+  KVClerk,
+  LOCKS,
+  MAX_TTL_MS,
+  type Clerk,
+  type Entry,
+  type ListOptions,
+  type Value,
+} from "../kvraft/internal.js";
 import {
   checkOptions,
+  Internal,
   InvalidArgumentError,
   isBytes,
   KvraftError,
@@ -40,12 +50,14 @@ export class PrefixedKeys {
   readonly prefix: string;
   readonly limits: CallOptions;
   readonly #separator: string;
+  readonly #valueOnly: CallOptions;
 
   constructor(source: ClerkSource, prefix: string, limits: CallOptions) {
     this.source = source;
     this.prefix = prefix;
     this.limits = limits;
     this.#separator = prefix.slice(-1);
+    this.#valueOnly = { ...limits, [Internal.valueOnly]: true } as CallOptions;
   }
 
   /** Returns the keys of a namespace, which are separate from these. */
@@ -71,6 +83,14 @@ export class PrefixedKeys {
 
   async entry(name: string): Promise<Entry | null> {
     return await this.use((clerk) => clerk.entry(this.keyOf(name), this.limits));
+  }
+
+  /** Unlike `entry`, this stays fast among writes of the same key. A program's own Clerk gets a plain `entry`. */
+  async value(name: string): Promise<Value | null> {
+    const entry = await this.use((clerk) =>
+      clerk.entry(this.keyOf(name), clerk instanceof KVClerk ? this.#valueOnly : this.limits),
+    );
+    return entry && entry.value;
   }
 
   /** Sets a value. A TTL that has run out deletes it instead, and one beyond the store's longest never runs out. */

@@ -116,13 +116,13 @@ function driverOf<T>(keys: PrefixedKeys, options: DriverOptions, getInstance: ()
   return {
     name: "kvraft",
     getInstance,
-    hasItem: async (key) => (await keys.entry(key)) !== null,
+    hasItem: async (key) => (await keys.value(key)) !== null,
     getItem: async (key) => {
-      const entry = await keys.entry(key);
-      return entry && textOf(entry.value);
+      const value = await keys.value(key);
+      return value === null ? null : textOf(value);
     },
     getItemRaw: async (key) => {
-      const value = (await keys.entry(key))?.value ?? null;
+      const value = await keys.value(key);
       return isBytes(value) ? Buffer.from(value.buffer, value.byteOffset, value.length) : value;
     },
     getMeta: async (key) => {

@@ -8,6 +8,7 @@ export { type Call, type CallOwner, type CallQueue, type CallRouter, type Claim,
 export { endEarly, fail, settle } from "./client/call.js";
 export type { InternalCallOptions } from "./client/call-options.js";
 export { DISPOSE_TIMEOUT_MS, invalidOptions } from "./client/client.js";
+export type { OrderControl } from "./client/key-order.js";
 export { batchesIn, clusterTag, randomToken } from "./entries.js";
 export { NEVER_OPENED, NO_SESSION } from "./entries.js";
 export { Method, type Denial } from "./messages.js";

@@ -23,7 +23,7 @@ import { Client, DISPOSE_TIMEOUT_MS, VersionError } from "../../service/internal
 import type { BatcherPool, ClientOptions, InternalCallOptions } from "../../service/internal.js";
 import { VERSION_GATE } from "../command-versions.js";
 import { JOBS, LOCKS, OpKind, PutAt, QueryKind, ReadResultAt } from "../commands.js";
-import type { ReadResult, ResultOf, Value, WriteOp } from "../commands.js";
+import type { ReadResult, ResultOf, Value } from "../commands.js";
 import { entryWithLease, type Changes, type Entry } from "../entry.js";
 import { CompactedError } from "../errors.js";
 import { KV_SERVICE } from "../service-name.js";
@@ -43,6 +43,7 @@ import { follow, type Followed, type FollowOptions } from "./follow.js";
 import { deleteRange } from "./delete-range.js";
 import { newLeaseId, newLocalLeaseId, randomName } from "./ids.js";
 import { JobRunner, type EveryOptions, type Job, type JobRun } from "./jobs/every.js";
+import { revisionIn, type KeyWrite } from "./key-state.js";
 import { checkTtl, openLease, type Lease, type LeaseOptions, type LeaseStore } from "./lease.js";
 import {
   LockQueue,
@@ -55,6 +56,7 @@ import {
 } from "./lock.js";
 import { observe, type Holder } from "./observe.js";
 import { list } from "./ranges.js";
+import { forwardReads } from "./read-forwarding.js";
 import { RenewedLeases } from "./renewed-leases.js";
 import { scan } from "./scan.js";
 import { traceCall } from "./tracing.js";
@@ -65,9 +67,6 @@ import { Watches, type WatchOptions } from "./watch.js";
 
 /** The options of a `Clerk`, the client of the key/value store. */
 export type ClerkOptions = Pick<ClientOptions, "runtime" | "maxBytes" | "onWaiting">;
-
-/** A write that begins with its key. Its result is a revision, which may be negated, or begins with one. */
-type KeyWrite = Extract<WriteOp, { readonly 1: string }>;
 
 export class KVClerk implements Clerk {
   readonly #client: StoreClient;
@@ -91,7 +90,16 @@ export class KVClerk implements Clerk {
 
   /** `batchers` and `streams` are shared with other clerks. If they are omitted, the clerk creates its own. */
   constructor(options: ClientOptions, batchers?: BatcherPool, streams?: ClientStreams) {
-    this.#client = new Client({ ...options, sizeOf, gate: VERSION_GATE, [Internal.keepsOrder]: true }, batchers);
+    this.#client = new Client(
+      {
+        ...options,
+        sizeOf,
+        gate: VERSION_GATE,
+        [Internal.keepsOrder]: true,
+        [Internal.forwardReads]: (control) => forwardReads(control, options.runtime),
+      },
+      batchers,
+    );
     this.#runtime = { ...options.runtime, random: forkRandom(options.runtime.random, "clerk") };
     this.#leases = new RenewedLeases(options.runtime);
     this.#watches = new Watches(
@@ -221,7 +229,8 @@ export class KVClerk implements Clerk {
   }
 
   async entry(key: string, options?: KvCallOptions): Promise<Entry | null> {
-    return await this.#entry("entry", key, options);
+    // An adapter that uses only the value need not wait where a get does not.
+    return await this.#entry(options && Internal.valueOnly in options ? "get" : "entry", key, options);
   }
 
   async #entry(name: string, key: string, options?: KvCallOptions): Promise<Entry | null> {
@@ -428,8 +437,6 @@ export class KVClerk implements Clerk {
     return result;
   }
 }
-
-const revisionIn = (result: ResultOf<KeyWrite>): number => (typeof result === "number" ? Math.abs(result) : result[0]);
 
 function leaseCall(options: CallOptions, route: string | undefined): InternalCallOptions {
   return callOf("lease", options, undefined, undefined, route);

@@ -91,6 +91,12 @@ class PrefixTable extends Table {
     return undefined;
   }
 
+  /** Returns the barriers of all prefixes of a key. */
+  over(key: string): Barrier[] {
+    const lengths = [...this.#countByLength.keys()].filter((length) => length <= key.length);
+    return lengths.flatMap((length) => this.barriers.get(key.slice(0, length)) ?? []);
+  }
+
   #count(length: number, change: number): void {
     const count = (this.#countByLength.get(length) ?? 0) + change;
     if (count === 0) this.#countByLength.delete(length);
@@ -126,6 +132,12 @@ export class Barriers {
     if (this.#isEmpty) return undefined;
     if (!this.#lengths.has(name.length)) this.#index(name.length);
     return this.#under.find(name, sequence) ?? this.#prefixes.find(name, sequence);
+  }
+
+  /** Returns the operations that block calls on a key, in any order. */
+  holdersOf(key: string): Holder[] {
+    const barriers = [this.#keys.barriers.get(key) ?? [], ...this.#prefixes.over(key)];
+    return barriers.flatMap((barrier) => Array.from(barrier, ({ ticket }) => ticket));
   }
 
   get #isEmpty(): boolean {

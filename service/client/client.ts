@@ -30,7 +30,7 @@ import {
 import { SERVICE_CALL_OPTIONS, type InternalCallOptions, type ServiceCallOptions } from "./call-options.js";
 import type { CommandBatcher } from "./command-batcher.js";
 import { ClosedError } from "../errors.js";
-import { OrderBarrier, KeyOrder } from "./key-order.js";
+import { OrderBarrier, KeyOrder, type OrderControl } from "./key-order.js";
 import { BatcherPool, type BatcherPoolOptions } from "./batcher-pool.js";
 import { LongPoller, type QueryBatcher } from "./query-batcher.js";
 
@@ -47,6 +47,8 @@ export interface ClientOptions extends BatcherPoolOptions {
   readonly [Internal.readLocally]?: (query: never) => unknown;
   /** @internal Whether a query that the server holds still comes before later commands on its key. */
   readonly [Internal.keepsOrder]?: boolean;
+  /** @internal Is called when a query is first held. Returns a function that sees that call and all later ones. */
+  readonly [Internal.forwardReads]?: (control: OrderControl) => (call: Call) => void;
 }
 
 export const DISPOSE_TIMEOUT_MS = 1000;
@@ -99,6 +101,8 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   readonly #onClosed: ClientOptions["onClosed"];
   readonly #readLocally: ClientOptions[typeof Internal.readLocally];
   readonly #keepsOrder: boolean;
+  readonly #forwardReads: ClientOptions[typeof Internal.forwardReads];
+  #onOrdered: ((call: Call) => void) | undefined;
   readonly #pool: BatcherPool;
   /** The batcher pool, for subclasses. */
   protected readonly lanes: BatcherPool;
@@ -135,6 +139,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     this.#onClosed = options.onClosed;
     this.#readLocally = options[Internal.readLocally];
     this.#keepsOrder = options[Internal.keepsOrder] === true;
+    this.#forwardReads = options[Internal.forwardReads];
     this.#pool = this.lanes = pool ?? new BatcherPool(options, 1);
     this.#ownsPool = pool === undefined;
   }
@@ -369,6 +374,23 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   /** Queues the call in its batcher once earlier calls with the same key allow it. */
   protected begin(call: Call): void {
     if (this.#order.enter(call)) (this.#pool[Internal.router] ?? call.carrier).add(call);
+    else if (!call.isCommand) this.#onOrdered ??= this.#forwardReads?.(this.#orderControl());
+    this.#onOrdered?.(call);
+  }
+
+  #orderControl(): OrderControl {
+    return {
+      commandsOn: (key) => this.#order.commandsOn(key),
+      query: (what, onEnd) =>
+        this.relay(false, what, this.#sizeOf?.(what as never) ?? 0, {}, { resolve: onEnd, reject: onEnd }),
+      submitAt: ({ key, sequence }, what, bytes, onEnd) => {
+        const call = this.#newCall(true, what, bytes, { key, claim: { sequence } as Claim }, onEnd, onEnd);
+        this.#pending++;
+        if (this.#order.enter(call)) this.#sendAll([call]);
+        return call;
+      },
+      detach: (query) => this.#sendAll(this.#order.leave(query)),
+    };
   }
 
   readonly #sendAll = (calls: readonly Call[]): void => {

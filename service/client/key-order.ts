@@ -4,6 +4,7 @@
 // command until earlier queries have ended and earlier commands were sent. Each key has one barrier for commands and one for queries:
 // a call holds the barriers that later calls must wait at. Every wait is for a lower sequence number, so there is no deadlock.
 // A call waits only for calls whose keys or prefixes overlap its own, so in a sharded store it never waits for another group.
+// A Clerk takes reads out of this order if it can answer them otherwise: see kvraft/client/read-forwarding.ts.
 
 import { KeyMap, KeySet, Queue } from "../../runtime/index.js";
 import { Barriers, unhold, waitAt, type Barrier, type Holder, type Link } from "./barriers.js";
@@ -11,6 +12,18 @@ import type { Call, Claim, Span } from "./call.js";
 
 const NONE: readonly Call[] = [];
 const NO_KEYS: readonly string[] = [];
+
+/** What a client needs to answer its held queries itself. */
+export interface OrderControl {
+  /** Returns the pending commands that touch a key, oldest first. */
+  commandsOn(key: string): Call[];
+  /** Sends a query at once. `onEnd` gets its result or its error. */
+  query(what: unknown, onEnd: (outcome: unknown) => void): Call;
+  /** Submits a command at the place of a held query. */
+  submitAt(query: Call, what: unknown, bytes: number, onEnd: (outcome: unknown) => void): Call;
+  /** Lets later commands pass a held query. That query is never sent, so the caller must end it. */
+  detach(query: Call): void;
+}
 
 /** The ordering state of one call or multi-call operation: the barriers that it holds, and the one at which it waits. */
 class Ticket implements Holder {
@@ -76,6 +89,11 @@ export class KeyOrder {
     if (key === undefined || span !== undefined) return true;
     this.#issueDeferred();
     return this.#queries.find(key, false, Infinity) !== undefined;
+  }
+
+  commandsOn(key: string): Call[] {
+    const calls = this.#queries.holdersOf(key).map((ticket) => (ticket as Ticket).call as Call);
+    return calls.sort((a, b) => a.sequence - b.sequence);
   }
 
   /** Removes a call that has ended or needs no ordering any more. Returns the calls that this unblocks, in order. */

@@ -1,0 +1,35 @@
+// What a Clerk knows about a key from the result of one call, for read-forwarding.ts.
+
+import { KeyValueAt, OpKind, PutAt } from "../commands.js";
+import type { ResultOf, TimedKeyValue, Value, WriteOp } from "../commands.js";
+
+/** A write that begins with its key. Its result is a revision, which may be negated, or begins with one. */
+export type KeyWrite = Extract<WriteOp, { readonly 1: string }>;
+
+export const revisionIn = (result: ResultOf<KeyWrite>): number =>
+  typeof result === "number" ? Math.abs(result) : result[0];
+
+/** A key at one revision. A missing field is unknown, and the value null means that the key does not exist. */
+export interface KeyState {
+  readonly revision: number;
+  readonly value?: Value | null;
+  readonly version?: number;
+}
+
+export function stateOfRow(revision: number, row: TimedKeyValue | null): KeyState {
+  return { revision, value: row && row[KeyValueAt.value], version: row?.[KeyValueAt.version] ?? 0 };
+}
+
+/** Whether `stateAfter` knows the value. After other writes it depends on what other clients have written. */
+export function revealsValue([kind]: KeyWrite): boolean {
+  return kind === OpKind.put || kind === OpKind.putFor || kind === OpKind.increment || kind === OpKind.delete;
+}
+
+export function stateAfter(op: KeyWrite, result: ResultOf<KeyWrite>): KeyState {
+  const revision = revisionIn(result);
+  if (op[0] === OpKind.put || op[0] === OpKind.putFor) return { revision, value: op[PutAt.value] };
+  if (op[0] === OpKind.delete) return stateOfRow(revision, null);
+  if (op[0] !== OpKind.increment) return { revision };
+  const [, sum] = result as ResultOf<typeof op>;
+  return { revision, value: String(sum) };
+}

@@ -1,0 +1,216 @@
+// One Clerk overlaps reads and writes of one key. Its writes share their syncs, and each read keeps its place among them.
+
+import { describe, expect, test } from "vitest";
+
+import { KeyvKvraft } from "../../adapters/keyv.js";
+import { kvraftDriver } from "../../adapters/unstorage.js";
+import { makeClerk, OpKind } from "../../kvraft/internal.js";
+import { Status } from "../../service/messages.js";
+import { clerkStory } from "../harness/sim/clerk-story.js";
+import { withNodes } from "../harness/sim/node-story.js";
+import { shardedStory } from "../harness/sim/sharded-nodes.js";
+
+const times = (count, make) => Array.from({ length: count }, (_, i) => make(i + 1));
+const outcomesOf = (calls) => Promise.all(calls.map((call) => call.catch(({ code }) => code)));
+const isLoggedGet = (op) => op?.[0] === OpKind.transaction;
+const LOCAL = { conditions: { delayMs: [0.5, 0.5] }, disk: { syncMs: [5, 5] } };
+
+/** Each makes the write numbered `i` of a key that began as "0", and returns the value after it. */
+const WRITES = {
+  put: (kv, i) => kv.put("k", `${i}`).then(() => `${i}`),
+  "put with a TTL": (kv, i) => kv.put("k", `${i}`, { ttlMs: 60_000 }).then(() => `${i}`),
+  increment: (kv, i) => kv.increment("k").then(() => `${i}`),
+  append: (kv, i) => kv.append("k", " ").then(() => `0${" ".repeat(i)}`),
+  putIf: (kv, i) => kv.putIf("k", `${i}`, i).then(() => `${i}`),
+  touch: (kv) => kv.touch("k", 60_000).then(() => "0"),
+};
+
+/** Makes 50 writes without waiting, each followed by every kind of read. */
+async function overlap(kv, write): Promise<void> {
+  const round = async (i) => {
+    const [value, ...read] = await Promise.all([write(kv, i), kv.get("k"), kv.getJSON("k"), kv.read("k")]);
+    expect(read).toEqual([value, Number(value), { value, version: i + 1 }]);
+  };
+  await Promise.all(times(50, round));
+}
+
+function onNodes(tell, settings = {}) {
+  return withNodes(
+    async (cluster) => {
+      await cluster.startAll();
+      const client = cluster.connect();
+      await client.clerk.put("k", "0");
+      await cluster.runtime.clock.sleep(1500);
+      await tell(client.clerk, cluster.runtime.clock, cluster, client);
+    },
+    { ...LOCAL, settings },
+  );
+}
+
+describe("writes share their syncs", () => {
+  test.each(Object.keys(WRITES))("%s, without a history", (name) =>
+    onNodes(
+      async (kv, clock) => {
+        const began = clock.now();
+        await overlap(kv, WRITES[name]);
+        expect(clock.now() - began).toBeLessThan(25);
+      },
+      { maxHistoryBytes: 0 },
+    ),
+  );
+
+  test(
+    "in a sharded store",
+    shardedStory(async (nodes) => {
+      const { clerk } = await nodes.startStore();
+      const entries = () => nodes.machines.running.reduce((sum, node) => sum + node.status().groups.kv.commitIndex, 0);
+      await clerk.put("k", "");
+      const before = entries();
+      const pairs = await Promise.all(times(50, () => Promise.all([clerk.append("k", "x"), clerk.get("k")])));
+      expect(pairs.map(([, value]) => value.length)).toEqual(times(50, (i) => i));
+      expect(entries() - before).toBeLessThan(10);
+    }),
+  );
+
+  test("of a counter with 600 calls a second, whose median latency is within 15 ms", () =>
+    onNodes(async (kv, clock) => {
+      const timed = async (i) => {
+        await clock.sleep((i * 1000) / 600);
+        const began = clock.now();
+        expect(Number(await (i % 2 === 1 ? kv.increment("k") : kv.get("k")))).toBe(Math.ceil(i / 2));
+        return clock.now() - began;
+      };
+      const latencies = await Promise.all(times(600, timed));
+      expect(latencies.sort((a, b) => a - b)[300]).toBeLessThanOrEqual(15);
+    }));
+
+  test("of Keyv and unstorage, also with large values and bytes", () =>
+    onNodes(async (kv, clock) => {
+      const [keyv, driver] = [new KeyvKvraft(kv), kvraftDriver(kv)];
+      const began = clock.now();
+      const round = async (i) => {
+        const [text, bytes] = [`${i}`.padEnd(5000), Buffer.of(i)];
+        const calls = [
+          keyv.set("k", text, 60_000),
+          keyv.get("k"),
+          driver.setItemRaw("k", bytes),
+          driver.getItemRaw("k"),
+        ];
+        expect(await Promise.all(calls)).toEqual([true, text, undefined, bytes]);
+      };
+      await Promise.all(times(30, round));
+      expect(clock.now() - began).toBeLessThan(50);
+    }));
+});
+
+describe("a read between two writes", () => {
+  test("resolves in its turn, reports a revision and makes none", () =>
+    onNodes(async (kv) => {
+      const seen = [];
+      const noting = (name) => ({ onRevision: (revision) => seen.push(`${name} ${revision}`) });
+      await Promise.all([
+        kv.put("k", "a", noting("put")),
+        kv.read("k", noting("read")),
+        kv.delete("k", noting("delete")),
+      ]);
+      expect(seen).toEqual(["put 2", "read 2", "delete 3"]);
+    }));
+
+  test("sees a delete, a compare and a range delete before it", () =>
+    onNodes(async (kv) => {
+      const between = (write) => outcomesOf([kv.put("k", "a"), write(), kv.get("k"), kv.put("k", "b")]);
+      const writes = [() => kv.deleteRange(""), () => kv.compare([], [["put", "k", "c"]]), () => kv.delete("k")];
+      const found = await Promise.all([...writes, ...writes].map(between));
+      expect(found.map(([, , value]) => value)).toEqual(["", "c", "", "", "c", ""]);
+    }));
+
+  test("sees neither the value nor the error of a write that fails", () =>
+    onNodes(
+      async (kv) => {
+        const refused = () => kv.put("k", "x".repeat(2000));
+        const calls = [refused(), kv.get("k"), kv.put("k", "a"), refused(), kv.get("k"), kv.put("k", "b")];
+        expect(await outcomesOf(calls)).toEqual(["VALUE_TOO_LARGE", "0", undefined, "VALUE_TOO_LARGE", "a", undefined]);
+      },
+      { maxValueBytes: 1024 },
+    ));
+
+  test("needs the right to read, and no other", () =>
+    onNodes(async (_kv, clock, cluster, { users }) => {
+      const outcomesWith = async (name, rights) => {
+        const { clerk } = cluster.connect({ secret: await users.set(name, rights) });
+        await clock.sleep(500);
+        return outcomesOf([clerk.put("k", "a"), clerk.get("k"), clerk.read("k"), clerk.put("k", "b")]);
+      };
+      const no = "NOT_PERMITTED";
+      expect(await outcomesWith("reader", { read: ["k"], write: [] })).toEqual([
+        no,
+        "0",
+        { value: "0", version: 1 },
+        no,
+      ]);
+      expect(await outcomesWith("writer", { read: [], write: ["k"] })).toEqual([undefined, no, no, undefined]);
+    }));
+
+  test("sees another client's write that has ended before it began", () =>
+    clerkStory(1, {}, async ({ clerk, cluster, runtime, tap }) => {
+      const other = makeClerk(cluster.clientEnds(), { runtime });
+      await Promise.all([clerk.put("k", ""), other.put("k", "")]);
+      tap.onReply = (reply, { method }) =>
+        method.endsWith("Request") ? runtime.clock.sleep(400).then(() => reply) : reply;
+      const slow = clerk.put("k", "mine");
+      await runtime.clock.sleep(100);
+      await other.put("k", "theirs");
+      expect(await outcomesOf([slow, clerk.get("k"), clerk.put("k", "later")])).toContain("theirs");
+    }));
+
+  test("does not return a value whose TTL has run out before it began", () =>
+    withNodes(
+      async (cluster) => {
+        await cluster.startAll();
+        const { clerk } = cluster.connect();
+        await clerk.put("k", "0");
+        await cluster.runtime.clock.sleep(30_000);
+        await clerk.put("k", "1");
+        const stalled = clerk.put("k", "overdue", { ttlMs: 100 });
+        await cluster.runtime.clock.sleep(2500);
+        expect(await outcomesOf([stalled, clerk.get("k"), clerk.put("k", "later")])).toEqual([
+          undefined,
+          "",
+          undefined,
+        ]);
+      },
+      { nodes: 1, disk: { syncMs: [3000, 3000] } },
+    ));
+
+  test("stays out of the log if the value is large, or the writes reveal it", () =>
+    clerkStory(1, {}, async ({ clerk, tap }) => {
+      await clerk.put("k", "x".repeat(5000));
+      await Promise.all(times(5, () => Promise.all([clerk.append("k", "x"), clerk.read("k")])));
+      await Promise.all(times(5, () => Promise.all([clerk.put("k", "x"), clerk.get("k")])));
+      expect(tap.requests.flat().filter(isLoggedGet)).toEqual([]);
+    }));
+
+  test("asks the history if its logged get is refused", () =>
+    clerkStory(1, {}, async ({ clerk, tap }) => {
+      await clerk.put("k", "");
+      tap.onCall = ({ method, end }) => {
+        const at = method.endsWith("Request") ? tap.requests.at(-1).findIndex(isLoggedGet) : -1;
+        return at < 0 ? undefined : Promise.resolve([Status.denied, end, [[at, "the disk is full", "DISK_FULL"]]]);
+      };
+      const pairs = await Promise.all(times(5, () => Promise.all([clerk.append("k", "x"), clerk.get("k")])));
+      expect(pairs.map(([, value]) => value.length)).toEqual([1, 2, 3, 4, 5]);
+      expect(tap.requests.flat().some(isLoggedGet)).toBe(true);
+    }));
+
+  test.each(["Ask", "Request"])("keeps its timeout, and leaves no call behind, if no %s is answered", (lost) =>
+    clerkStory(1, {}, async ({ clerk, runtime, tap }) => {
+      await clerk.put("k", "");
+      tap.onCall = ({ method }) => (method.endsWith(lost) ? runtime.clock.sleep(10).then(() => null) : undefined);
+      const write = () => clerk.append("k", "x", { timeoutMs: 2000 });
+      const calls = [write(), clerk.get("k", { timeoutMs: 1000 }), write()];
+      await outcomesOf(calls);
+      await expect(calls[1]).rejects.toMatchObject({ code: "TIMEOUT", maybeApplied: false });
+      await clerk.close({ timeoutMs: 5000 });
+    }),
+  );
+});
