@@ -11,6 +11,8 @@ export const INVARIANTS = {
   valueWhole: "values come back whole",
   /** Violated when one clerk's writes are reordered. */
   clerkOrder: "a client's writes to a key keep their order",
+  /** Violated when a read misses an earlier write of its clerk to that key, or sees a later one. */
+  readOrder: "a client's reads keep their place among its writes",
   /** Violated when a timeout is mistimed, a read reports `maybeApplied`, or a transfer falsely succeeds. */
   errorFate: "errors tell the truth",
   /** Violated when SESSION_EXPIRED occurs below the session limit. */

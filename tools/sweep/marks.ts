@@ -58,6 +58,7 @@ export const MARKS = {
   ttlOutlivedLeader: "a leader was restarted while many TTLs were running",
   waiterCancelled: "a waiter left a long lock queue before it was served",
   watchCancelled: "one of many watches on a clerk was cancelled",
+  readAmongWrites: "a read began behind an uncommitted write of its client",
   wrongClockRead: "a job read a wall clock that was wrong",
   // Clients of etcd's API.
   etcdWriteFailed: "the store refused an etcd command",
@@ -143,6 +144,7 @@ const SHARED = [
   ...(["diskFailed", "allDown", "noMajorityUp"] as const),
   ...(["watchResumed", "watchCompacted", "lockTaken", "lockLost", "lockRefused", "transactionRetried"] as const),
   ...(["ttlOutlivedLeader", "ttlOverOutage", "waiterCancelled", "watchCancelled", "wrongClockRead"] as const),
+  "readAmongWrites",
   ...(["etcdWriteFailed", "etcdReadWaited", "etcdReadCompacted", "etcdWatchMoved", "etcdWatchCompacted"] as const),
   ...(["voterAdded", "voterRemoved", "leaderRemoved", "diskReplaced", "targetReplaced"] as const),
 ] satisfies readonly Mark[];

@@ -3,6 +3,20 @@ import type { Mutant } from "../mutant.js";
 /** Bugs in the order of calls and lock waiters, and in rolling upgrades. */
 export const orderAndVersionMutants: readonly Mutant[] = [
   {
+    name: "read-overtakes-own-write",
+    bug: "a read does not wait for its client's earlier writes of the key",
+    edits: [["service/client/key-order.ts", "this.#queries.find(name, isPrefix, sequence) ??", ""]],
+    scenario: "popular",
+    sweep: 10,
+  },
+  {
+    name: "write-overtakes-own-read",
+    bug: "a write does not wait for its client's earlier reads of the key",
+    edits: [["service/client/key-order.ts", "this.#commands.find(name, isPrefix, sequence)", "undefined"]],
+    scenario: "popular",
+    sweep: 10,
+  },
+  {
     name: "job-runs-periods-before-its-creation",
     bug: "a job that was created by a clock that is behind catches up periods that never existed",
     edits: [["kvraft/client/jobs/every.ts", "pendingMs < beganMs - TOLERANCE_MS", "false"]],

@@ -90,5 +90,6 @@ const SCENARIO_MARKS = [
   ["queued", "waiterCancelled", /\d+ waiters for/],
   ["watched", "watchCancelled", /\d+ late watches of \d+ writes/],
   ["scheduled", "wrongClockRead", /a job on \d machines with \d clock errors/],
+  ["popular", "readAmongWrites", /\d+ overlapping calls of one key/],
   ["etcd", "etcdWatchMoved", /\d+ etcd calls and \d etcd watches/],
 ] as const;

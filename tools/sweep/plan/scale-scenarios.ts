@@ -3,6 +3,8 @@ import { FOLLOWER_READ_FAULTS, generateFaults, type Fault } from "./faults.js";
 import { chance, pick } from "./random.js";
 import {
   MIN_LEADER_MS,
+  POPULAR_READS,
+  POPULAR_WRITES,
   SHARED_KEYS,
   WHOLE_HISTORY_BYTES,
   type EtcdCall,
@@ -10,6 +12,7 @@ import {
   type ClockError,
   type DowntimePlan,
   type LateWatchPlan,
+  type PopularCall,
   type WaiterPlan,
   type WritesPlan,
 } from "./scale.js";
@@ -19,7 +22,7 @@ const KB = 1024;
 const HOUR_MS = 3_600_000;
 
 /** The fraction of the ordinary plans that get a scale load. */
-const SHARE = 0.16;
+const SHARE = 0.2;
 
 /** Each adds one load to an ordinary plan. */
 const SCALE_SCENARIOS = {
@@ -27,6 +30,7 @@ const SCALE_SCENARIOS = {
   queued: addQueueLoad,
   watched: addWatchLoad,
   scheduled: addJobLoad,
+  popular: addPopularLoad,
 } satisfies Readonly<Record<string, (random: Random, plan: Plan) => Plan>>;
 
 export type ScaleScenarioName = keyof typeof SCALE_SCENARIOS;
@@ -50,7 +54,7 @@ export function withShardedScaleLoad(plan: Plan): Plan {
   if (shards === undefined || [plan, ...shards.groups].some((group) => group.kv.limits !== undefined)) return plan;
   const loaded = withScaleLoad(new SeededRandom(seed), plan);
   if (loaded === plan) return plan;
-  const { expiryLoad, jobLoad, queueLoad, watchLoad } = loaded;
+  const { expiryLoad, jobLoad, popularLoad, queueLoad, watchLoad } = loaded;
   const roomy = { maxReplyBytes: 8 * KB };
   return {
     ...plan,
@@ -58,6 +62,7 @@ export function withShardedScaleLoad(plan: Plan): Plan {
     shards: { ...shards, groups: shards.groups.map((group) => ({ ...group, kv: { ...group.kv, ...roomy } })) },
     ...(expiryLoad && { expiryLoad: { bursts: expiryLoad.bursts } }),
     ...(jobLoad && { jobLoad }),
+    ...(popularLoad && { popularLoad }),
     ...(queueLoad && { queueLoad }),
     ...(watchLoad && { watchLoad }),
   };
@@ -210,6 +215,32 @@ export function withEtcdLoad(random: Random, ordinary: Plan): Plan {
     ...(keepsAll && { watchers: [watcher] }),
     etcdLoad: { calls, watches },
   };
+}
+
+function addPopularLoad(random: Random, plan: Plan): Plan {
+  const clerks = random.int(2, 3);
+  const timeoutRate = pick(random, [0, 0, 0.15]);
+  const burst = (): PopularCall[] => {
+    // Most bursts have only a few kinds of calls, because one that has to wait would hide a fast path of the others.
+    const reads = ["get" as const, ...POPULAR_READS.filter(() => chance(random, 0.4))];
+    const mainWrite = pick(random, ["put", "put", "increment", "append"] as const);
+    const writes = [mainWrite, mainWrite, ...POPULAR_WRITES.filter(() => chance(random, 0.3))];
+    const gapMs = pick(random, [0, 3, 20, 100]);
+    let atMs = random.int(0, plan.chaosMs);
+    return Array.from({ length: random.int(8, 24) }, () => {
+      if (chance(random, 0.5)) atMs += random.int(0, gapMs);
+      const isRead = chance(random, 0.5);
+      return {
+        atMs,
+        clerk: chance(random, 0.7) ? 0 : random.int(1, clerks - 1),
+        kind: isRead ? pick(random, reads) : pick(random, writes),
+        ...(chance(random, timeoutRate) && { timeoutMs: random.int(1, 300) }),
+        ...(isRead && chance(random, 0.25) && { asksRevision: true }),
+      };
+    });
+  };
+  const calls = Array.from({ length: random.int(3, 6) }, burst).flat();
+  return { ...plan, popularLoad: { clerks, calls: calls.sort((a, b) => a.atMs - b.atMs) } };
 }
 
 function addJobLoad(random: Random, plan: Plan): Plan {

@@ -1,6 +1,6 @@
-// Small versions of the loads that are hard on a store at scale: many equal TTLs, a long lock queue, many late watches, and a
-// periodic job beside a wrong wall clock. The clients of etcd's API are added in the same way. This file has their part of the
-// plan's format, and scale-scenarios.ts generates them.
+// Small versions of the loads that are hard on a store at scale: many equal TTLs, a long lock queue, many late watches, a popular
+// key, and a periodic job beside a wrong wall clock. The clients of etcd's API are added in the same way. This file has their part
+// of the plan's format, and scale-scenarios.ts generates them.
 
 import { allOf, listOf, number, oneOf, integer, boolean } from "../../../runtime/index.js";
 import { ms, text, type Of } from "./shape.js";
@@ -8,6 +8,8 @@ import { ms, text, type Of } from "./shape.js";
 /** The keys of TTL bursts and of watched writes begin with these. */
 export const EXPIRING = "ttl/";
 export const WATCHED = "w/";
+/** The only key of the popular load. */
+export const POPULAR_KEY = "popular/key";
 /** The keys of the etcd load begin with this. They sort after all others, so a delete without an end touches only them. */
 export const ETCD_KEYS = "~";
 /** The prefix of the keys that both etcd's clients and a Clerk use. */
@@ -114,6 +116,23 @@ const jobLoad = allOf({
 });
 export type JobPlan = Of<typeof jobLoad>;
 
+export const POPULAR_READS = ["get", "getJSON", "read", "entry"] as const;
+export const POPULAR_WRITES = ["put", "putFor", "append", "increment", "delete", "putIf", "touch", "compare"] as const;
+
+const popularCall = allOf(
+  { atMs: ms, clerk: integer(), kind: oneOf([...POPULAR_READS, ...POPULAR_WRITES]) },
+  {
+    timeoutMs: integer(1, 1e6),
+    /** Whether a read passes `onRevision`, as every write does. */
+    asksRevision: boolean,
+  },
+);
+export type PopularCall = Of<typeof popularCall>;
+
+/** Calls of one key, in the order of their times. No clerk waits for its earlier calls. */
+const popularLoad = allOf({ clerks, calls: listOf(popularCall, "calls") });
+export type PopularPlan = Of<typeof popularLoad>;
+
 /** The seed selects the call's server and arguments. */
 const etcdCall = allOf({
   atMs: ms,
@@ -129,7 +148,7 @@ const etcdLoad = allOf({ calls: listOf(etcdCall, "calls"), watches: listOf(etcdW
 export type EtcdPlan = Of<typeof etcdLoad>;
 
 /** The optional fields of a plan. If one is absent, the run has no such load. */
-export const scaleLoads = { expiryLoad, queueLoad, watchLoad, jobLoad, etcdLoad };
+export const scaleLoads = { expiryLoad, queueLoad, watchLoad, jobLoad, popularLoad, etcdLoad };
 type ScaleLoads = { readonly [K in keyof typeof scaleLoads]?: Of<(typeof scaleLoads)[K]> } & {
   readonly servers: number;
 };
@@ -140,11 +159,17 @@ export function scaleClientCount({
   servers,
   expiryLoad: expiry,
   jobLoad: job,
+  popularLoad: popular,
   queueLoad: queue,
   watchLoad: watch,
 }: ScaleLoads): number {
   return (
-    (expiry ? 1 : 0) + (queue?.clerks ?? 0) + (watch ? 2 : 0) + (job?.runners.length ?? 0) + (etcd ? 1 + servers : 0)
+    (expiry ? 1 : 0) +
+    (queue?.clerks ?? 0) +
+    (watch ? 2 : 0) +
+    (popular?.clerks ?? 0) +
+    (job?.runners.length ?? 0) +
+    (etcd ? 1 + servers : 0)
   );
 }
 
@@ -160,6 +185,7 @@ export function describeScaleLoads({
   etcdLoad: etcd,
   expiryLoad: expiry,
   jobLoad: job,
+  popularLoad: popular,
   queueLoad: queue,
   watchLoad: watch,
 }: ScaleLoads): string[] {
@@ -169,6 +195,7 @@ export function describeScaleLoads({
     queue && `${queue.waiters.length} waiters for ${queue.permits === 1 ? "a lock" : `${queue.permits} permits`}`,
     watch && `${watch.watches.length} late watches of ${countOf(watch.writes)} writes`,
     job && `a job on ${job.runners.length} machines with ${job.clockErrors.length} clock errors`,
+    popular && `${popular.calls.length} overlapping calls of one key`,
     etcd && `${etcd.calls.length} etcd calls and ${etcd.watches.length} etcd watches`,
   ].filter((description) => description !== undefined);
 }
@@ -177,12 +204,19 @@ export function describeScaleLoads({
 export function scaleWriteCount({
   etcdLoad: etcd,
   expiryLoad: expiry,
+  popularLoad: popular,
   queueLoad: queue,
   watchLoad: watch,
 }: ScaleLoads): number {
   // An etcd transaction is as large as several writes.
   const steps = 8 * (etcd?.calls.length ?? 0);
-  return steps + countOf(expiry?.bursts ?? []) + 2 * (queue?.waiters.length ?? 0) + countOf(watch?.writes ?? []);
+  return (
+    steps +
+    (popular?.calls.length ?? 0) +
+    countOf(expiry?.bursts ?? []) +
+    2 * (queue?.waiters.length ?? 0) +
+    countOf(watch?.writes ?? [])
+  );
 }
 
 function countOf(bursts: readonly { readonly count: number }[]): number {

@@ -1,6 +1,6 @@
 import type { Plan } from "../index.js";
 
-type LoadName = "expiryLoad" | "queueLoad" | "watchLoad" | "jobLoad" | "etcdLoad" | "clocks";
+type LoadName = "expiryLoad" | "queueLoad" | "watchLoad" | "jobLoad" | "popularLoad" | "etcdLoad" | "clocks";
 
 /** A list in a scale load from which items can be removed. */
 interface ScaleList {
@@ -51,6 +51,7 @@ export const SCALE_LISTS = [
   listIn("watchLoad", "watches"),
   listIn("watchLoad", "writes"),
   listIn("jobLoad", "clockErrors"),
+  listIn("popularLoad", "calls"),
   listIn("etcdLoad", "watches"),
   listIn("etcdLoad", "calls"),
   listIn("clocks", "faults"),
@@ -83,6 +84,7 @@ export const SMALLER_LOADS: readonly ((plan: Plan) => Plan | null)[] = [
   without("queueLoad"),
   without("watchLoad"),
   without("jobLoad"),
+  without("popularLoad"),
   without("etcdLoad"),
   without("clocks"),
   ({ workers, ...rest }) => (workers === undefined || rest.shards === undefined ? null : rest),

@@ -6,6 +6,7 @@ import { ExpiryLoad } from "./expiry-load.js";
 import { JobLoad } from "./job-load.js";
 import type { Mark } from "../marks.js";
 import type { WorkloadContext } from "./context.js";
+import { PopularLoad } from "./popular-load.js";
 import { QueueLoad } from "./queue-load.js";
 import { Resource } from "./resource.js";
 import type { Invariant } from "../invariant-list.js";
@@ -56,7 +57,8 @@ export class Coordination implements WorkloadContext {
   #isCalm = false;
 
   constructor(sim: SimulatedCluster, hurried: Promise<void>, models = plainModels(sim)) {
-    const { clients, etcdLoad, expiryLoad, jobLoad, queueLoad, watchLoad, workers = [], watchers = [] } = sim.plan;
+    const { etcdLoad, expiryLoad, jobLoad, popularLoad, queueLoad, watchLoad } = sim.plan;
+    const { clients, workers = [], watchers = [] } = sim.plan;
     this.#sim = sim;
     this.clock = sim.clock;
     this.#models = models;
@@ -71,6 +73,8 @@ export class Coordination implements WorkloadContext {
     if (queueLoad) this.#loads.push(new QueueLoad(this, queueLoad, Array.from({ length: queueLoad.clerks }, process)));
     if (watchLoad) this.#loads.push(new WatchLoad(this, watchLoad, process(), process()));
     if (jobLoad) this.#loads.push(new JobLoad(this, jobLoad, (wall) => new ClientProcess(sim, host++, 1, wall)));
+    if (popularLoad)
+      this.#loads.push(new PopularLoad(this, popularLoad, Array.from({ length: popularLoad.clerks }, process)));
     if (etcdLoad) this.#loads.push(new EtcdLoad(this, sim, etcdLoad, process(), host));
   }
 
