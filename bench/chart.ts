@@ -14,10 +14,12 @@ const CHART = join(ROOT, "docs/reference/ratios.svg");
  */
 const SECTIONS = [
   { heading: "Puts and gets", title: "The Clerk against etcd's Go client", nameColumns: 2 },
+  { heading: "Mixed loads", title: "YCSB against etcd", nameColumns: 2 },
   { heading: "Locks, transactions and watches", title: "Coordination against etcd", nameColumns: 2 },
   { heading: "Mass expiry", title: "Mass expiry against etcd", nameColumns: 2 },
   { heading: "The etcd port", title: "The etcd port against etcd", nameColumns: 2 },
   { heading: "The embedded store", title: "openStore against SQLite", nameColumns: 1 },
+  { heading: "Mixed loads in one process", title: "YCSB on openStore against SQLite", nameColumns: 2 },
   { heading: "A shared store", title: "A shared store against SQLite", nameColumns: 1, suffix: " / SQLite" },
 ];
 const TICKS = [1 / 30, 1 / 10, 1 / 3, 1, 3, 10, 30];

@@ -5,10 +5,13 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 
-import { buildRelease, RELEASES, type Release } from "../tools/launcher/index.js";
+import { buildRelease, RELEASES } from "../tools/launcher/index.js";
 import { install, IOREDIS, keyOf, KEYS, LMDB, OPEN, VALUE, type Embedded } from "./lib/embedded.js";
+import { compareAdapters, compareWorkloads } from "./lib/embedded-mixes.js";
 import { grouped, markdownTable, percentile, timed } from "./lib/figures.js";
+import { INSTALLED } from "./lib/package.js";
 import { compareShared } from "./lib/shared.js";
+import { isWorkload, mixesOf } from "./lib/ycsb.js";
 
 const START_ONCE = fileURLToPath(new URL("./lib/embedded-start.js", import.meta.url));
 const STORES = "kvraft,sqlite,lmdb";
@@ -20,6 +23,11 @@ const HELP = `npm run bench -- embedded [options]
 It needs Node 22.13 or newer, for node:sqlite, and installs lmdb into the folder on first use.
 
   --stores ${STORES}   the ratios compare the first with the second; "release" is kvraft's latest release
+  --rival VERSION               compare kvraft with that release instead
+  --mixes ycsb                  measure YCSB's workloads: any of A to F, A-uniform and A-one-key, or ycsb for all eight
+  --adapters                    measure each adapter with one popular key and with spread keys
+  --callers 64                  with --mixes or --adapters, the operations in flight
+  --seconds 0.5                 with --mixes or --adapters, the length of a turn
   --shared                      measure a store that several processes share; it needs redis-server
   --guest-only                  with --shared, measure only the gets of a process that is not the owner
   --rounds 7                    turns of each store for each load; the table has the medians
@@ -29,6 +37,11 @@ It needs Node 22.13 or newer, for node:sqlite, and installs lmdb into the folder
 const { values: options } = parseArgs({
   options: {
     stores: { type: "string", default: STORES },
+    rival: { type: "string" },
+    mixes: { type: "string" },
+    adapters: { type: "boolean", default: false },
+    callers: { type: "string", default: "64" },
+    seconds: { type: "string", default: "0.5" },
     shared: { type: "boolean", default: false },
     "guest-only": { type: "boolean", default: false },
     rounds: { type: "string", default: "7" },
@@ -36,8 +49,9 @@ const { values: options } = parseArgs({
     help: { type: "boolean", default: false },
   },
 });
-const names = options.stores.split(",") as (keyof typeof OPEN)[];
+const names = (options.rival === undefined ? options.stores : "kvraft,release").split(",") as (keyof typeof OPEN)[];
 const rounds = Number(options.rounds);
+const mixedTurns = { callers: Number(options.callers), rounds, ms: Number(options.seconds) * 1000 };
 
 const keys = Array.from({ length: KEYS }, (_, i) => keyOf(i));
 const anyKey = (): string => keys[Math.floor(Math.random() * KEYS)] as string;
@@ -80,7 +94,12 @@ function diskBytesOf(dir: string): number {
 }
 
 async function packageOf(name: string): Promise<string> {
-  if (name === "release") return buildRelease(process.cwd(), RELEASES.at(-1) as Release);
+  if (name === "kvraft") return INSTALLED;
+  if (name === "release") {
+    const release = RELEASES.findLast(({ version }) => options.rival === undefined || version === options.rival);
+    if (release === undefined) throw new Error(`--rival ${options.rival} is unknown; name the version of a release`);
+    return buildRelease(process.cwd(), release);
+  }
   return name === "lmdb" ? install(options.dir, LMDB) : "";
 }
 
@@ -99,6 +118,25 @@ async function percentBesideWriter(store: Embedded): Promise<number> {
   const writing = rateOf(store, [1, () => store.put("visits", VALUE)], TURN_MS);
   const [beside] = await Promise.all([cpuPerGet(store), writing]);
   return (100 * beside) / alone;
+}
+
+async function measureWorkloads(folder: string, mixes: readonly string[]): Promise<void> {
+  if (!mixes.every(isWorkload)) throw new Error(`--mixes ${options.mixes} has an unknown workload; see --help`);
+  const stores: Embedded[] = [];
+  for (const name of names) {
+    mkdirSync(join(folder, name));
+    stores.push(await OPEN[name](join(folder, name), await packageOf(name)));
+  }
+  console.log(markdownTable(await compareWorkloads(stores, mixes, mixedTurns)));
+  console.log(`\n${names.join(" / ")}: medians of ${rounds} turns`);
+  for (const store of stores) await store.close();
+}
+
+async function measureAdapters(folder: string): Promise<void> {
+  for (const name of names.filter((one) => one === "kvraft" || one === "release")) {
+    const rows = await compareAdapters(await packageOf(name), join(folder, name), mixedTurns);
+    console.log(`${markdownTable(rows)}\n\n${name}: medians of ${rounds} turns\n`);
+  }
 }
 
 async function main(folder: string): Promise<void> {
@@ -146,5 +184,7 @@ else if (options.shared && spawnSync("redis-server", ["--version"]).status !== 0
     console.log(
       markdownTable(await compareShared(folder, install(options.dir, IOREDIS), rounds, options["guest-only"])),
     );
+  else if (options.adapters) await measureAdapters(folder);
+  else if (options.mixes !== undefined) await measureWorkloads(folder, mixesOf(options.mixes));
   else await main(folder);
 }

@@ -14,6 +14,7 @@ import { INSTALLED, loadPackage, loadRival, RIVAL_VERSIONS } from "./lib/package
 import { measureRegions } from "./lib/regions.js";
 import { etcdSide, kvraftSide, ratioOf, takeTurn, warmUp, watchHost } from "./lib/sides.js";
 import type { Side, SideFigures, SideLoad, Turn } from "./lib/sides.js";
+import { mixesOf } from "./lib/ycsb.js";
 
 const WATCHERS = 1000;
 const WAITERS = 500;
@@ -41,6 +42,7 @@ const HELP = `npm run bench -- etcd [options]
   --scale 1              multiplies the watchers, waiters and keys of the last two parts
   --loads 256,256x256,64,1   clients; with x and how many connections they have, else one for all
   --mixes put,get        gets are linearizable; there are also list (of 100 keys), lock and transaction;
+                         YCSB's A to F, A-uniform and A-one-key, or ycsb for all eight;
                          beside another version also touch and watch (a put with its event);
                          the default is then put,get,list,watch
   --seconds 1            of each turn, after a quarter of that to warm up
@@ -71,7 +73,7 @@ const { values: options } = parseArgs({
   },
 });
 
-const mixes = (options.mixes ?? (options.rival === "etcd" ? "put,get" : "put,get,list,watch")).split(",");
+const mixes = mixesOf(options.mixes ?? (options.rival === "etcd" ? "put,get" : "put,get,list,watch"));
 
 async function measure(sides: readonly [Side, Side], load: SideLoad): Promise<Turn[]> {
   const seconds = Number(options.seconds);

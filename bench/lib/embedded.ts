@@ -27,17 +27,19 @@ export interface Embedded {
   put(key: string, value: string): unknown;
   get(key: string): unknown;
   list(after: string): unknown;
+  /** Reads up to `limit` keys, whatever their prefix. */
+  scan(after: string, limit: number): unknown;
   close(): unknown;
 }
 
 export interface Sqlite {
   exec(sql: string): void;
-  prepare(sql: string): Record<"run" | "get" | "all", (...parameters: string[]) => unknown>;
+  prepare(sql: string): Record<"run" | "get" | "all", (...parameters: (string | number)[]) => unknown>;
   close(): void;
 }
 
 interface Lmdb extends Pick<Embedded, "put" | "get" | "close"> {
-  getRange(range: { start: string; limit: number }): Iterable<unknown>;
+  getRange(range: { start: string; exclusiveStart?: boolean; limit: number }): Iterable<unknown>;
 }
 
 async function putAll(store: Pick<Embedded, "put">, keys: readonly string[]): Promise<void> {
@@ -53,6 +55,7 @@ async function openKvraft(dataDir: string, module: string): Promise<Embedded> {
     put: (key, value) => kv.put(key, value),
     get: (key) => kv.get(key),
     list: (after) => kv.list("session/", { after, limit: LIST_KEYS }),
+    scan: (after, limit) => kv.list("", { after, limit }),
     close: () => kv.close(),
   };
 }
@@ -73,6 +76,7 @@ export const OPEN = {
     const put = db.prepare("INSERT OR REPLACE INTO kv VALUES (?, ?)");
     const get = db.prepare("SELECT value FROM kv WHERE key = ?");
     const list = db.prepare(`SELECT key, value FROM kv WHERE key > ? ORDER BY key LIMIT ${LIST_KEYS}`);
+    const scan = db.prepare("SELECT key, value FROM kv WHERE key > ? ORDER BY key LIMIT ?");
     return {
       fill(keys) {
         db.exec("BEGIN");
@@ -82,6 +86,7 @@ export const OPEN = {
       put: (key, value) => put.run(key, value),
       get: (key) => (get.get(key) as { value: string }).value,
       list: (after) => list.all(after),
+      scan: (after, limit) => scan.all(after, limit),
       close: () => db.close(),
     };
   },
@@ -94,6 +99,7 @@ export const OPEN = {
       put: (key, value) => db.put(key, value),
       get: (key) => db.get(key),
       list: (start) => [...db.getRange({ start, limit: LIST_KEYS })],
+      scan: (after, limit) => [...db.getRange({ start: after, exclusiveStart: true, limit })],
       close: () => db.close(),
     };
   },

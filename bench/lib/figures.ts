@@ -27,7 +27,11 @@ export interface Rate {
  * Measures a closed loop for `ms`: each caller makes a call, waits for it, and makes the next. Throws if a call resolves to
  * null.
  */
-export async function rateOf(callers: number, ms: number, call: (caller: number) => Promise<unknown>): Promise<Rate> {
+export async function closedLoop(
+  callers: number,
+  ms: number,
+  call: (caller: number) => Promise<unknown>,
+): Promise<{ waits: number[]; ms: number }> {
   const waits: number[] = [];
   const started = performance.now();
   const caller = async (_: unknown, i: number): Promise<void> => {
@@ -39,7 +43,13 @@ export async function rateOf(callers: number, ms: number, call: (caller: number)
     }
   };
   await Promise.all(Array.from({ length: callers }, caller));
-  const seconds = (performance.now() - started) / 1000;
+  return { waits, ms: performance.now() - started };
+}
+
+/** Summarizes a `closedLoop`. */
+export async function rateOf(callers: number, ms: number, call: (caller: number) => Promise<unknown>): Promise<Rate> {
+  const { waits, ms: tookMs } = await closedLoop(callers, ms, call);
+  const seconds = tookMs / 1000;
   return { perSecond: waits.length / seconds, p50Ms: percentile(waits, 0.5), p99Ms: percentile(waits, 0.99) };
 }
 

@@ -6,7 +6,7 @@ import { realRuntime } from "../../runtime/index.js";
 import type { Clerk } from "../../kvraft/index.js";
 import { addresses, LocalCluster } from "../../tools/launcher/index.js";
 import { TcpProxy } from "../../test/harness/process/tcp-proxy.js";
-import { compileGo, EtcdCluster } from "./etcd/cluster.js";
+import { compileLoad, EtcdCluster } from "./etcd/cluster.js";
 import { grouped, percentile } from "./figures.js";
 import type { Package } from "./package.js";
 
@@ -59,7 +59,7 @@ function delay({ forward, backward }: TcpProxy, delayMs: number): void {
 }
 
 async function startEtcd(folder: string, proxies: Proxies): Promise<EtcdCluster> {
-  const program = await compileGo("bench/lib/etcd/load.go", folder, ["bench/lib/etcd/coordination.go"]);
+  const program = await compileLoad(folder);
   return EtcdCluster.start(folder, program, undefined, false, {
     // A member sends its messages in a stream that the receiver has requested, so they pass the sender's proxy.
     peer: async (id, port) => (await proxies.open(port, partOf(id))).port,

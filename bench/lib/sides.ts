@@ -5,18 +5,19 @@ import type { Clerk } from "../../kvraft/index.js";
 import { realRuntime } from "../../runtime/index.js";
 import type { KvClient } from "../../server/index.js";
 import { fillKeys, keyOf, runLoad } from "../../tools/cli/cluster/load.js";
-import { compileGo, EtcdCluster } from "./etcd/cluster.js";
+import { compileLoad, EtcdCluster } from "./etcd/cluster.js";
 import { awaitExpiry, putDueTogether, type Expiry } from "./expiry.js";
-import { ownCpuMicros, percentile, rateOf, type Rate } from "./figures.js";
+import { closedLoop, ownCpuMicros, percentile, rateOf, type Rate } from "./figures.js";
 import { numberedKey } from "./fill.js";
 import { countElections } from "./goals.js";
 import { isLeader, Nodes, serving } from "./nodes.js";
 import type { Package } from "./package.js";
 import { LockQueue, Watchers, type Latencies } from "./waiters.js";
+import { isWorkload, RECORD_PREFIX, Records, WORKLOADS, type RecordStore, type WorkloadName } from "./ycsb.js";
 
 export interface SideLoad {
   /** A "range" reads all keys. Only the Go client has it, and it lacks "watch", in which each client watches the key that it puts. */
-  readonly mix: "put" | "get" | "range" | keyof typeof RECIPES | "watch" | "fan-out" | "lock-queue";
+  readonly mix: "put" | "get" | "range" | keyof typeof RECIPES | "watch" | "fan-out" | "lock-queue" | WorkloadName;
   /** The number of closed-loop callers. For "fan-out" it is the number of watchers, and for "lock-queue" that of waiters. */
   readonly clients: number;
   /** The clients share this many connections to the leader. */
@@ -87,6 +88,14 @@ async function runRecipe(
   return run(seconds * 1000);
 }
 
+function recordStoreOf({ clerk }: KvClient): RecordStore {
+  return {
+    put: (key, value) => clerk.put(key, value),
+    get: (key) => clerk.get(key),
+    scan: (after, limit) => clerk.list(RECORD_PREFIX, { after, limit }),
+  };
+}
+
 export type Turn = readonly [own: SideFigures, other: SideFigures];
 
 /** Gives each side one turn with a load. They alternate in going first from round to round. */
@@ -130,6 +139,7 @@ export async function kvraftSide(
   await fillKeys(firstClerks, plan);
   /** The sets of connections, by their size. They stay open, so that each load finds them warm. */
   const connected = new Map<number, readonly KvClient[]>([[1, [first]]]);
+  const records = new Records();
   const cpuMicrosSoFar = (): number => (nodes.cpuMs()?.reduce((sum, ms) => sum + ms) ?? NaN) * 1000 + ownCpuMicros();
   const afterWarmUp = async (run: (ms: number) => Promise<Latencies>, seconds: number): Promise<SideFigures> => {
     await run(seconds * WARM_UP * 1000);
@@ -162,6 +172,13 @@ export async function kvraftSide(
       }
       const connections = connected.get(count) ?? Array.from({ length: count }, () => connect({ nodes: nodes.nodes }));
       connected.set(count, connections);
+      if (isWorkload(mix)) {
+        // The callers of a connection share its Clerk, which keeps the order of their calls of one key.
+        const stores = connections.map(recordStoreOf);
+        await records.fill(recordStoreOf(first));
+        const operate = (i: number): Promise<void> => records.operate(stores[i % count] as RecordStore, WORKLOADS[mix]);
+        return await afterWarmUp((ms) => closedLoop(clients, ms, operate), seconds);
+      }
       const clerks = Array.from({ length: clients }, (_, i) => (connections[i % count] as KvClient).makeClerk());
       const before = cpuMicrosSoFar();
       const warmUpSeconds = seconds * WARM_UP;
@@ -182,7 +199,7 @@ export async function kvraftSide(
 
 /** Three nodes under the Go client of etcd/load.go: etcd itself, or the etcd ports of `kvraft`. */
 export async function etcdSide(folder: string, kvraft?: Package, hasTls = false): Promise<Side> {
-  const program = await compileGo("bench/lib/etcd/load.go", folder, ["bench/lib/etcd/coordination.go"]);
+  const program = await compileLoad(folder);
   const etcd = await EtcdCluster.start(folder, program, kvraft?.script, hasTls);
   const shared = { clients: 256, connections: 1 };
   // Put random keys until nearly all of them exist.
@@ -190,7 +207,8 @@ export async function etcdSide(folder: string, kvraft?: Package, hasTls = false)
     puts += (await etcd.measure({ ...shared, part: "put", seconds: 1 })).perSecond;
   return {
     name: kvraft === undefined ? "etcd" : `etcd port of ${kvraft.name}`,
-    measure: ({ mix, ...load }, seconds) => etcd.measure({ part: mix, ...load, seconds }),
+    measure: ({ mix, ...load }, seconds) =>
+      etcd.measure({ part: mix, ...load, seconds, ...(isWorkload(mix) && { workload: WORKLOADS[mix] }) }),
     expire: (keys, keysPerLease) => etcd.measure({ ...shared, part: "expiry", keys, keysPerLease }),
     [Symbol.asyncDispose]: () => etcd[Symbol.asyncDispose](),
   };

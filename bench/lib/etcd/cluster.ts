@@ -8,6 +8,7 @@ import { promisify } from "node:util";
 
 import { addresses, Child, freePorts, LocalCluster, LOOPBACK } from "../../../tools/launcher/index.js";
 import { cpuMsOf } from "../nodes.js";
+import type { Workload } from "../ycsb.js";
 import { authorityIn, type TlsFiles } from "./certificates.js";
 
 const run = promisify(execFile);
@@ -50,6 +51,11 @@ export async function compileGo(source: string, folder: string, more: readonly s
   return program;
 }
 
+/** Compiles load.go, and returns the path of its binary in `folder`. */
+export function compileLoad(folder: string): Promise<string> {
+  return compileGo("bench/lib/etcd/load.go", folder, ["bench/lib/etcd/coordination.go", "bench/lib/etcd/ycsb.go"]);
+}
+
 /** A request to load.go, which describes the fields. */
 export interface EtcdLoad {
   readonly part: string;
@@ -62,6 +68,7 @@ export interface EtcdLoad {
   readonly intervalMs?: number;
   readonly keys?: number;
   readonly keysPerLease?: number;
+  readonly workload?: Workload;
 }
 
 export interface EtcdFigures {

@@ -44,6 +44,8 @@ type request struct {
 	IntervalMs  int // If it is set, each client begins its calls this far apart.
 	// Only the part "expiry" uses these two.
 	Keys, KeysPerLease int
+	// If it is set, the clients run this workload of YCSB.
+	Workload *workload
 }
 
 type figures struct {
@@ -177,8 +179,16 @@ func operation(c *connection, part string, i int) func(context.Context) error {
 // Each client makes a call, waits for its reply, and makes the next one.
 func calls(ctx context.Context, connections []*connection, r request) figures {
 	operations := make([]func(context.Context) error, r.Clients)
+	if r.Workload != nil {
+		fillRecords(ctx, connections[0])
+	}
 	for i := range operations {
-		operations[i] = operation(connections[i%len(connections)], r.Part, i)
+		c := connections[i%len(connections)]
+		if r.Workload != nil {
+			operations[i] = r.Workload.operation(c)
+		} else {
+			operations[i] = operation(c, r.Part, i)
+		}
 	}
 	// Each client has its own slot, so that they share nothing.
 	waits := make([][]time.Duration, r.Clients)
