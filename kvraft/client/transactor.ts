@@ -8,6 +8,7 @@ import type { TransactionOptions } from "./call-options.js";
 import { accepted, onlyKeyOf, query, submit, type StoreClient } from "./calls.js";
 import { spanOf } from "./compare.js";
 import { Contender, type Contention } from "./contention.js";
+import { StaleReads } from "./stale-reads.js";
 import { transact, type Transaction, type TransactionHost } from "./transaction.js";
 import { TransactionOrder } from "./transaction-order.js";
 
@@ -45,6 +46,7 @@ export function runTransaction<T>(
     const contender = new Contender(contention, order);
     // In a sharded store, all reads and writes must stay within the folder of the first key that the transaction reads.
     let route: string | undefined;
+    let reads = new StaleReads();
     const trackedCall = (key?: string, span?: Span): InternalCallOptions =>
       ({
         name,
@@ -58,7 +60,8 @@ export function runTransaction<T>(
     const host: TransactionHost = {
       read: (key, at) => {
         route ??= key;
-        return query(client, [QueryKind.entry, key, at], trackedCall(key));
+        const read = query(client, [QueryKind.entry, key, at], trackedCall(key));
+        return reads.track(key, at, order.claim.followsWrite(key), read);
       },
       list: (span, limit, keysOnly, at) => {
         route ??= span[0];
@@ -79,7 +82,7 @@ export function runTransaction<T>(
       commit: async (conditions, ops) => {
         const op = [OpKind.transaction, conditions, ops, []] as const;
         checkBytes(op);
-        if (!contender.mayCommit(conditions, ops)) return false;
+        if (reads.isStale || !contender.mayCommit(conditions, ops)) return false;
         // The commit is ordered among the clerk's calls by its written keys only, so that transactions which read a common key
         // do not wait for each other.
         const sent = submit(client, op, trackedCall(undefined, spanOf([], ops)));
@@ -91,6 +94,7 @@ export function runTransaction<T>(
       onReadOnly: (revision) => options.onRevision?.(revision),
       beforeRetry: () => {
         route = undefined;
+        reads = new StaleReads();
         return contender.beforeRetry(callOptions);
       },
       order,

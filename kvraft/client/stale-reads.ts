@@ -1,0 +1,26 @@
+import { KeyMap } from "../../runtime/index.js";
+
+/**
+ * Detects that an attempt of a transaction has fixed its revision before an earlier write of its own clerk ended, and has
+ * read that write's key. Its commit would take a log entry and a sync only to fail.
+ */
+export class StaleReads {
+  isStale = false;
+  /** The revisions that first reads have seen after waiting for a write. A concurrent first read may fix an older one. */
+  #seen: KeyMap<number> | undefined;
+
+  /** Notes the read of a key at revision `at` (0: the latest). `followsWrite` says whether it waits for a write. */
+  track<T extends readonly [revision: number, ...unknown[]]>(
+    key: string,
+    at: number,
+    followsWrite: boolean,
+    read: Promise<T>,
+  ): Promise<T> {
+    if (at !== 0) this.isStale ||= followsWrite || at < (this.#seen?.get(key) ?? 0);
+    if (at !== 0 || !followsWrite) return read;
+    return read.then((found) => {
+      (this.#seen ??= new KeyMap()).set(key, found[0]);
+      return found;
+    });
+  }
+}

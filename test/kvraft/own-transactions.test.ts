@@ -1,0 +1,30 @@
+import { expect, test } from "vitest";
+
+import type { Transaction } from "../../kvraft/index.js";
+import { withSlowSyncs } from "../harness/sim/slow-syncs.js";
+
+const READS: Record<string, (tx: Transaction, item: string) => Promise<unknown>> = {
+  before: (tx, item) => tx.get("count").then(() => tx.get(item)),
+  after: (tx, item) => tx.get(item),
+  "together with": (tx, item) => Promise.all([tx.get(item), tx.get("count")]),
+};
+
+test.each(Object.entries(READS))("a clerk's transactions that read a counter %s another key log once", (when, read) =>
+  withSlowSyncs(async ({ clerk, logEntries, latencies }) => {
+    // With few callers and concurrent reads, a transaction can finish before the one ahead has announced its write.
+    for (const callers of when === "together with" ? [16] : [16, 2]) {
+      await clerk.put("count", "0");
+      const before = logEntries();
+      await latencies(callers, 0, async (caller) => {
+        for (let i = 0; i < 64 / callers; i++) {
+          await clerk.transaction(async (tx) => {
+            await read(tx, `items/${caller}/${i}`);
+            tx.put("count", String(Number(await tx.get("count")) + 1));
+          });
+        }
+      });
+      expect(await clerk.get("count")).toBe("64");
+      expect((logEntries() - before) / 64).toBeLessThanOrEqual(1.1);
+    }
+  }),
+);
