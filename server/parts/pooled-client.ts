@@ -11,6 +11,10 @@ import { BatcherPool, Client, type ClientOptions, type ServiceCallOptions } from
 
 /** With one batcher, all calls that arrive during a round trip share the next request. More batchers cost more CPU time. */
 const BATCHERS = 1;
+/** On a slow disk or a long link, waiting for that round trip costs more than further requests do. */
+const SLOW_WRITE_BATCHERS = 32;
+/** If more commands than that are pending, large batches are faster. The pool then keeps to `BATCHERS` for this long. */
+const HEAVY_LOAD_MS = 1000;
 const MAX_IDLE_CLIENTS = 1024;
 /**
  * Commands of at least this size queue in a few clients. That bounds the bytes on the connection to the leader behind which a
@@ -27,10 +31,13 @@ export class PooledClient extends Client<WriteOp, WriteResult, Query, QueryResul
   readonly #idle: StoreClient[] = [];
   readonly #large: readonly StoreClient[];
   #roundRobin = 0;
+  #borrowed = 0;
+  #heavyUntil = -Infinity;
 
   constructor(servers: readonly ClientEnd[], common: Pick<ClientOptions, "runtime" | "maxBytes" | "onWaiting">) {
     const options = { ...common, name: KV_SERVICE, servers, gate: VERSION_GATE, sizeOf };
-    const pool = new BatcherPool(options, BATCHERS);
+    const slowWriteBatchers = (): number => (this.#clock.now() < this.#heavyUntil ? BATCHERS : SLOW_WRITE_BATCHERS);
+    const pool = new BatcherPool({ ...options, slowWriteBatchers }, BATCHERS);
     super(options, pool);
     this.#clock = common.runtime.clock;
     this.#pool = pool;
@@ -44,9 +51,11 @@ export class PooledClient extends Client<WriteOp, WriteResult, Query, QueryResul
         return (this.#large[this.#roundRobin++ % LARGE_CLIENTS] as StoreClient).submit(command, options);
       }
       const client = this.#idle.pop() ?? this.#make();
+      if (++this.#borrowed > SLOW_WRITE_BATCHERS) this.#heavyUntil = this.#clock.now() + HEAVY_LOAD_MS;
       try {
         return await client.submit(command, options);
       } finally {
+        this.#borrowed--;
         if (this.#idle.length < MAX_IDLE_CLIENTS) this.#idle.push(client);
       }
     });

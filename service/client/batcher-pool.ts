@@ -51,6 +51,11 @@ export interface BatcherPoolOptions {
    */
   readonly splitQueriesAt?: number;
   /**
+   * @internal Returns the target number of command batchers while writes are slow. Behind another client's request, a command
+   * would miss the next sync. Default: the pool's usual target.
+   */
+  readonly slowWriteBatchers?: () => number;
+  /**
    * Called once per request that has had no reply for three seconds (long polls: five), with the reason. The client keeps
    * retrying its calls until their own deadlines end them.
    */
@@ -84,6 +89,7 @@ export class BatcherPool {
   /** The target number of batchers each for commands, queries and urgent queries, not counting slow or full batchers. */
   readonly #targetSize: number;
   readonly #splitQueriesAt: number;
+  readonly #slowWriteBatchers: (() => number) | undefined;
   readonly #commands: CommandBatcher[] = [];
   readonly #queries: QueryBatcher[] = [];
   readonly #urgent: QueryBatcher[] = [];
@@ -102,6 +108,7 @@ export class BatcherPool {
     const clock = realClockOf(runtime.clock);
     this.#targetSize = targetSize;
     this.#splitQueriesAt = options.splitQueriesAt ?? Infinity;
+    this.#slowWriteBatchers = options.slowWriteBatchers;
     const methods = methodsOf(name);
     this.#options = {
       methods,
@@ -131,7 +138,14 @@ export class BatcherPool {
 
   /** Picks a batcher for a client that has no other command in flight. `last` is the batcher of its previous command. */
   forCommand(last: CommandBatcher | undefined, bytes: number): CommandBatcher {
-    return this.#choose(this.#commands, last, bytes, () => new CommandBatcher(this.#options, this.#runtime));
+    const make = (): CommandBatcher => new CommandBatcher(this.#options, this.#runtime);
+    if (this.#slowWriteBatchers === undefined) return this.#choose(this.#commands, last, bytes, make);
+    const targetSize = this.#options.window.isLinkLong ? this.#slowWriteBatchers() : 1;
+    if (targetSize > 1) return this.#choose(this.#commands, last, bytes, make, targetSize);
+    // The clients return to one batcher, because more requests cost more CPU time.
+    const [first] = this.#commands;
+    const mayReturn = bytes < LARGE_BYTES && first !== undefined && !first.isFull && !first.isSlow;
+    return mayReturn ? first : this.#choose(this.#commands, last, bytes, make);
   }
 
   forQuery(last: QueryBatcher | undefined, bytes: number): QueryBatcher {
@@ -239,8 +253,13 @@ export class BatcherPool {
    * Picks a batcher so that the calls of one event-loop tick share a request. A call waits behind another request only if all
    * batchers are busy.
    */
-  #choose<L extends Batcher>(batchers: L[], last: L | undefined, bytes: number, make: () => L): L {
-    const targetSize = this.#targetSize;
+  #choose<L extends Batcher>(
+    batchers: L[],
+    last: L | undefined,
+    bytes: number,
+    make: () => L,
+    targetSize: number = this.#targetSize,
+  ): L {
     if (last !== undefined && targetSize === 1) return last;
     // Fast path: reuse the client's last batcher. A burst fills many batchers, and each call must not scan them all.
     if (last !== undefined && batchers.length > targetSize && bytes < LARGE_BYTES && isGathering(last)) return last;

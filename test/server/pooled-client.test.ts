@@ -5,6 +5,7 @@ import { expect, test } from "vitest";
 import { OpKind, QueryKind, StepKind, type EtcdOp } from "../../kvraft/internal.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { PooledClient } from "../../server/parts/pooled-client.js";
+import { withSlowSyncs } from "../harness/sim/slow-syncs.js";
 import { story } from "../harness/sim/store-story.js";
 
 const put = (key: string, value: string): EtcdOp => [OpKind.etcdTxn, [], [[StepKind.put, key, value, 0, 0]], []];
@@ -43,3 +44,25 @@ test(
     expect(cluster.node(0).status()).toMatchObject({ revision: 78, sessions: 0 });
   }),
 );
+
+test("with slow syncs, a pooled put is about as fast as a clerk's, and a heavy load is still batched", () =>
+  withSlowSyncs(async ({ runtime, clerk, ends, latencies }) => {
+    let requests = 0;
+    const counted = ends().map((end): ClientEnd => ({
+      ...end,
+      call: <Reply>(method: string, args: unknown) => {
+        requests++;
+        return end.call<Reply>(method, args);
+      },
+    }));
+    const client = new PooledClient(counted, { runtime });
+    const pooledPut = (i: number) => client.submit(put(`k${i}`, "v"));
+    const totalMs = async (call: (i: number) => Promise<unknown>) =>
+      (await latencies(150, 7, call)).slice(50).reduce((sum, ms) => sum + ms);
+    const ratio = (await totalMs(pooledPut)) / (await totalMs((i) => clerk.put(`k${i}`, "v")));
+    expect(ratio).toBeLessThanOrEqual(1.15);
+
+    requests = 0;
+    await latencies(2000, 0.05, pooledPut);
+    expect(requests).toBeLessThan(100);
+  }));
