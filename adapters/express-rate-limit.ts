@@ -8,6 +8,7 @@ import { emitWarning, getOrMake } from "../runtime/index.js";
 import { clerkSource } from "./clerk-source.js";
 import { claimDefaultPrefix } from "./default-prefix.js";
 import { hasCode, isOutage, prefixedKeys, wallClock, type AdapterOptions, type PrefixedKeys } from "./prefixed-keys.js";
+import { SharedReads } from "./shared-reads.js";
 
 export type { AdapterOptions };
 
@@ -37,6 +38,8 @@ export class RateLimitStore {
   #windowMs = 60_000;
   /** The reads in flight. A caller's concurrent requests share one, because each read holds up the next writes of its key. */
   readonly #reads = new Map<string, Promise<number>>();
+  /** The reads of `get`. Unlike the window's end, a count must not come from a read that began before the call. */
+  readonly #counts = new SharedReads({ entry: (caller) => this.#root.use(() => this.#keys.entry(caller)) });
 
   /** @throws InvalidArgumentError */
   constructor(clerk: Clerk | PromiseLike<Clerk>, options: AdapterOptions = {}) {
@@ -65,7 +68,7 @@ export class RateLimitStore {
   }
 
   async get(caller: string | number): Promise<Hits | undefined> {
-    const entry = await this.#root.use(() => this.#keys.entry(String(caller)));
+    const entry = await this.#counts.entry(String(caller));
     return entry === null ? undefined : hitsOf(Math.max(0, Number(entry.value)), entry.remainingMs ?? this.#windowMs);
   }
 
@@ -93,6 +96,7 @@ export class RateLimitStore {
   }
 
   async resetKey(caller: string | number): Promise<void> {
+    this.#counts.beforeReplace(String(caller));
     await this.#root.use(() => this.#keys.delete(String(caller)));
   }
 
@@ -102,6 +106,7 @@ export class RateLimitStore {
 
   /** A `keyGenerator` often returns a user's number, so each method converts its caller to text. */
   #add(caller: string | number, by: number): Promise<number> {
+    this.#counts.beforeReplace(String(caller));
     const options = { ...this.#root.limits, ttlMs: this.#windowMs };
     return this.#root.use((clerk) => clerk.increment(this.#keys.keyOf(String(caller)), by, options));
   }

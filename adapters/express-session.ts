@@ -10,6 +10,7 @@ import { integer, InvalidArgumentError, KvraftError } from "../runtime/index.js"
 import { clerkSource } from "./clerk-source.js";
 import { claimDefaultPrefix } from "./default-prefix.js";
 import { ADAPTER_OPTIONS, prefixedKeys, wallClock, type AdapterOptions, type PrefixedKeys } from "./prefixed-keys.js";
+import { SharedReads } from "./shared-reads.js";
 
 export type { AdapterOptions };
 
@@ -17,6 +18,11 @@ export type { AdapterOptions };
 export interface SessionStoreOptions extends AdapterOptions {
   /** How long an unused session lasts if its cookie has no `maxAge`. Default: one day. */
   readonly ttlMs?: number;
+  /**
+   * Skips a renewal that would extend a session by less than this, unless half of its lifetime has passed. An unused
+   * session can end that much earlier. Default: 0, so each request renews its session.
+   */
+  readonly minRenewalMs?: number;
 }
 
 /** The part of a session that the store reads. */
@@ -64,20 +70,31 @@ export function sessionStore<Store extends object>(
       "sessionStore needs the module express-session first; write sessionStore(session, clerk)",
     );
   }
-  const known = [...ADAPTER_OPTIONS, "ttlMs"];
+  const known = [...ADAPTER_OPTIONS, "ttlMs", "minRenewalMs"];
   const source = clerkSource("sessionStore", clerk);
   const keys = prefixedKeys("sessionStore", source, options, { defaultPrefix: "sessions/", known });
-  const { ttlMs = DAY_MS } = options;
+  const { ttlMs = DAY_MS, minRenewalMs = 0 } = options;
   integer(1, MAX_TTL_MS, "milliseconds")(ttlMs, "ttlMs");
+  integer(0, MAX_TTL_MS, "milliseconds")(minRenewalMs, "minRenewalMs");
   if (options.prefix === undefined) claimDefaultPrefix("sessionStore", keys);
 
+  const reads = new SharedReads(keys);
   const get = async (id: string): Promise<StoredSession | null> => {
-    const entry = await keys.entry(id);
+    const entry = await reads.entry(id);
     return entry && sessionOf(entry);
   };
-  const set = async (id: string, session: StoredSession): Promise<void> =>
+  const set = async (id: string, session: StoredSession): Promise<void> => {
+    reads.beforeReplace(id);
     await keys.put(id, JSON.stringify(session), ttlOf(session, ttlMs));
-  const destroy = async (id: string): Promise<void> => void (await keys.delete(id));
+  };
+  const destroy = async (id: string): Promise<void> => {
+    reads.beforeReplace(id);
+    await keys.delete(id);
+  };
+  const renew = async (kv: Clerk, id: string, leftMs: number): Promise<void> => {
+    reads.beforeUpdate(id);
+    await kv.touch(keys.keyOf(id), leftMs, keys.limits);
+  };
   /**
    * Renews only the TTL and the cookie. A slow request therefore cannot undo a later change of the session's data, or a
    * logout.
@@ -85,8 +102,11 @@ export function sessionStore<Store extends object>(
   const touch = async (kv: Clerk, id: string, session: StoredSession): Promise<void> => {
     const leftMs = ttlOf(session, ttlMs);
     if (leftMs <= 0) return await destroy(id);
-    const [entry] = await Promise.all([keys.entry(id), kv.touch(keys.keyOf(id), leftMs, keys.limits)]);
-    if (entry === null || !session.cookie) return;
+    const alwaysRenews = minRenewalMs === 0;
+    const [entry] = await Promise.all([reads.entryUnlessReplaced(id), alwaysRenews && renew(kv, id, leftMs)]);
+    if (entry === null) return;
+    if (!alwaysRenews && needsRenewal(entry, leftMs, minRenewalMs)) await renew(kv, id, leftMs);
+    if (!session.cookie) return;
     const stored = sessionOf(entry);
     if (isDeepStrictEqual(settingsOf(stored), settingsOf(session))) return;
     await kv.transaction(async (tx) => {
@@ -144,6 +164,13 @@ function sessionOf({ key, value, ttlMs, remainingMs }: Entry): StoredSession {
   const outlastsKey = ttlMs === MAX_TTL_MS && lagMs < 0;
   if (outlastsKey || Math.abs(lagMs) <= Math.min(MAX_LAG_MS, remainingMs * MAX_LAG_FRACTION)) return session;
   return { ...session, cookie: { ...session.cookie, expires: expires.toISOString() } };
+}
+
+/** Returns whether a TTL of `leftMs` would extend a session by enough, or would shorten it. */
+function needsRenewal({ remainingMs = Infinity }: Entry, leftMs: number, minRenewalMs: number): boolean {
+  const gainMs = leftMs - remainingMs;
+  const shortens = -gainMs > Math.min(MAX_LAG_MS, leftMs * MAX_LAG_FRACTION);
+  return shortens || gainMs >= Math.min(minRenewalMs, leftMs / 2);
 }
 
 /** Returns a cookie as it is stored, without the date that each request changes. */

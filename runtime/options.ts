@@ -19,7 +19,7 @@ const KVRAFT_OPTIONS = words(
 );
 
 /** Earlier releases lacked these options, and accepted names such as `end`. So those do not count as their abbreviations. */
-const NEVER_ABBREVIATED = words("endAtReturn");
+const NEVER_ABBREVIATED = words("minRenewalMs endAtReturn");
 
 /** Options with which other libraries make a write conditional. */
 const CONDITIONS = "NX XX ifAbsent ifNotExists ifMatch ifVersion version";
