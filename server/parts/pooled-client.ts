@@ -37,7 +37,7 @@ export class PooledClient extends Client<WriteOp, WriteResult, Query, QueryResul
   constructor(servers: readonly ClientEnd[], common: Pick<ClientOptions, "runtime" | "maxBytes" | "onWaiting">) {
     const options = { ...common, name: KV_SERVICE, servers, gate: VERSION_GATE, sizeOf };
     const slowWriteBatchers = (): number => (this.#clock.now() < this.#heavyUntil ? BATCHERS : SLOW_WRITE_BATCHERS);
-    const pool = new BatcherPool({ ...options, slowWriteBatchers }, BATCHERS);
+    const pool = new BatcherPool(options, BATCHERS, slowWriteBatchers);
     super(options, pool);
     this.#clock = common.runtime.clock;
     this.#pool = pool;

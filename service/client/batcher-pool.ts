@@ -51,11 +51,6 @@ export interface BatcherPoolOptions {
    */
   readonly splitQueriesAt?: number;
   /**
-   * @internal Returns the target number of command batchers while writes are slow. Behind another client's request, a command
-   * would miss the next sync. Default: the pool's usual target.
-   */
-  readonly slowWriteBatchers?: () => number;
-  /**
    * Called once per request that has had no reply for three seconds (long polls: five), with the reason. The client keeps
    * retrying its calls until their own deadlines end them.
    */
@@ -99,7 +94,11 @@ export class BatcherPool {
   /** @internal Once it is set, the pool's clients send all calls through it. */
   [Internal.router]: CallRouter | undefined;
 
-  constructor(options: BatcherPoolOptions, targetSize: number) {
+  /**
+   * `slowWriteBatchers` returns the target number of command batchers while writes are slow. Behind another client's
+   * request, a command would miss the next sync.
+   */
+  constructor(options: BatcherPoolOptions, targetSize: number, slowWriteBatchers?: () => number) {
     const { name, servers, runtime, maxBytes = Infinity, isBatching = true, onWaiting, gate } = options;
     if (servers.length === 0) this[Internal.router] = options.makeRouter?.();
     if (servers.length === 0 && !this[Internal.router])
@@ -108,7 +107,7 @@ export class BatcherPool {
     const clock = realClockOf(runtime.clock);
     this.#targetSize = targetSize;
     this.#splitQueriesAt = options.splitQueriesAt ?? Infinity;
-    this.#slowWriteBatchers = options.slowWriteBatchers;
+    this.#slowWriteBatchers = slowWriteBatchers;
     const methods = methodsOf(name);
     this.#options = {
       methods,

@@ -72,7 +72,9 @@ test("calls that are not awaited keep their order", () =>
   }));
 
 test("a failed read fails its waiters, but no later read", async () => {
-  const reads = new SharedReads({ entry: vi.fn().mockRejectedValueOnce(new Error("down")).mockResolvedValue(null) });
+  const reads = new SharedReads({
+    entry: vi.fn<() => Promise<null>>().mockRejectedValueOnce(new Error("down")).mockResolvedValue(null),
+  });
   const first = reads.entry("id");
   reads.beforeUpdate("id");
   await expect(reads.entry("id")).rejects.toThrow("down");

@@ -5,6 +5,7 @@ import type { ClientEnd } from "../../../labrpc/index.js";
 import type { Runtime } from "../../../runtime/index.js";
 import { simulate, startCluster } from "../../../sim/index.js";
 import { openStorage } from "../../../storage/index.js";
+import { SEED } from "../runner/depth.js";
 
 export interface SlowStore {
   readonly runtime: Runtime;
@@ -16,7 +17,7 @@ export interface SlowStore {
 }
 
 export function withSlowSyncs(tell: (store: SlowStore) => Promise<void>): Promise<void> {
-  return simulate({ seed: 1 }, async (runtime) => {
+  return simulate({ seed: SEED }, async (runtime) => {
     const { clock } = runtime;
     const started: ReturnType<typeof startKVServer>[] = [];
     const cluster = startCluster(runtime, {
