@@ -190,6 +190,8 @@ class BusyKey {
   #detach(read: Step, probed: KeyState): void {
     const { control } = this.#host;
     if (needsVersion(read.call) ? this.#isVersionHidden : this.#isValueHidden) {
+      // A logged get would wait for a transaction's function, which a read must not.
+      if (control.followsClaim(read.call)) return;
       // Counting the value as the get's size bounds the results of one request, which are all that a session caches.
       const bytes = Math.max(this.#valueBytes, sizeOf([this.#key, probed.value]));
       if (bytes > MAX_LOGGED_GET_BYTES) return;

@@ -381,6 +381,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   #orderControl(): OrderControl {
     return {
       commandsOn: (key) => this.#order.commandsOn(key),
+      followsClaim: (query) => this.#order.followsClaim(query),
       query: (what, onEnd) =>
         this.relay(false, what, this.#sizeOf?.(what as never) ?? 0, {}, { resolve: onEnd, reject: onEnd }),
       submitAt: ({ key, sequence }, what, bytes, onEnd) => {

@@ -17,6 +17,8 @@ const NO_KEYS: readonly string[] = [];
 export interface OrderControl {
   /** Returns the pending commands that touch a key, oldest first. */
   commandsOn(key: string): Call[];
+  /** Whether a command at the place of a query would wait for a multi-call operation. */
+  followsClaim(query: Call): boolean;
   /** Sends a query at once. `onEnd` gets its result or its error. */
   query(what: unknown, onEnd: (outcome: unknown) => void): Call;
   /** Submits a command at the place of a held query. */
@@ -59,6 +61,8 @@ export class KeyOrder {
    * wait for these keys, because their results would otherwise be stale.
    */
   readonly #claimedWrites = new Barriers();
+  /** All keys and prefixes of those operations. No call waits here. */
+  readonly #claimed = new Barriers();
   /** The sequence numbers of the multi-call operations (claims) in progress. */
   readonly #claims = new Set<number>();
   /** The number of calls and multi-call operations whose per-key order is being tracked. */
@@ -96,6 +100,10 @@ export class KeyOrder {
     return calls.sort((a, b) => a.sequence - b.sequence);
   }
 
+  followsClaim({ key, sequence }: Call): boolean {
+    return this.#claimed.find(key as string, false, sequence) !== undefined;
+  }
+
   /** Removes a call that has ended or needs no ordering any more. Returns the calls that this unblocks, in order. */
   leave(call: Call): readonly Call[] {
     const ticket = call.ticket as Ticket | undefined;
@@ -116,19 +124,23 @@ export class KeyOrder {
     /** For each claimed key, whether it is claimed for writing. */
     const keys = new KeyMap<boolean>();
     let prefixes: KeySet | undefined;
+    const hold = (name: string, isPrefix: boolean): void => {
+      ticket.untilOver = this.#commands.hold(ticket, name, isPrefix, ticket.untilOver);
+      ticket.untilOver = this.#claimed.hold(ticket, name, isPrefix, ticket.untilOver);
+    };
     const claim = {
       sequence: sequence as number | undefined,
       add: (key: string, isWrite: boolean): void => {
         const wasWrite = keys.get(key);
         if (claim.sequence === undefined || wasWrite === true || wasWrite === isWrite) return;
         keys.set(key, isWrite);
-        if (wasWrite === undefined) ticket.untilOver = this.#commands.hold(ticket, key, false, ticket.untilOver);
+        if (wasWrite === undefined) hold(key, false);
         if (isWrite) ticket.untilOver = this.#claimedWrites.hold(ticket, key, false, ticket.untilOver);
       },
       addPrefix: (prefix: string): void => {
         if (claim.sequence === undefined || prefixes?.has(prefix) === true) return;
         (prefixes ??= new KeySet()).add(prefix);
-        ticket.untilOver = this.#commands.hold(ticket, prefix, true, ticket.untilOver);
+        hold(prefix, true);
       },
       isFirst: (key: string): boolean => this.#commands.find(key, false, claim.sequence ?? Infinity) === undefined,
       followsWrite: (key: string, isPrefix = false): boolean =>

@@ -86,10 +86,12 @@ describe("writes share their syncs", () => {
 
   test("of Keyv and unstorage, also with large values and bytes", () =>
     onNodes(async (kv, clock) => {
-      const [keyv, driver] = [new KeyvKvraft(kv), kvraftDriver(kv)];
+      const keyv = new KeyvKvraft(kv);
+      const driver = kvraftDriver(kv);
       const began = clock.now();
       const round = async (i) => {
-        const [text, bytes] = [`${i}`.padEnd(5000), Buffer.of(i)];
+        const text = `${i}`.padEnd(5000);
+        const bytes = Buffer.of(i);
         const calls = [
           keyv.set("k", text, 60_000),
           keyv.get("k"),
@@ -181,6 +183,19 @@ describe("a read between two writes", () => {
       },
       { nodes: 1, disk: { syncMs: [3000, 3000] } },
     ));
+
+  test("does not wait for the function of a transaction", () =>
+    onNodes(async (kv, clock) => {
+      const first = kv.append("k", "a");
+      const slow = kv.transaction((tx) => tx.get("k").then(() => clock.sleep(80)));
+      await clock.sleep(1);
+      const began = clock.now();
+      const read = kv.get("k");
+      const last = kv.put("k", "b");
+      expect(await read).toBe("0a");
+      expect(clock.now() - began).toBeLessThan(25);
+      await Promise.all([first, slow, last]);
+    }));
 
   test("stays out of the log if the value is large, or the writes reveal it", () =>
     clerkStory(1, {}, async ({ clerk, tap }) => {

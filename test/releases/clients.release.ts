@@ -48,6 +48,18 @@ async function checkCallsOfVersion3(client: KvClient): Promise<void> {
   expect((await list()).entries).toMatchObject([{ key: "ttl/b" }, { key: "ttl/a", remainingMs: expect.any(Number) }]);
 }
 
+/** Each read must see the pending writes before it, and no later one. */
+async function checkPopularKey({ clerk }: KvClient): Promise<void> {
+  const key = "popular";
+  const put = () => clerk.put(key, "a", LIMIT);
+  const writes = [put, () => clerk.append(key, "b", LIMIT), () => clerk.delete(key, LIMIT), put];
+  const rounds = await Promise.all(
+    writes.map((write) => Promise.all([write(), clerk.get(key, LIMIT), clerk.read(key, LIMIT)])),
+  );
+  expect(rounds.map(([, value]) => value)).toEqual(["a", "ab", "", "a"]);
+  expect(rounds.map(([, , read]) => read?.value)).toEqual(["a", "ab", undefined, "a"]);
+}
+
 /** Uses the library and the command line of one build against the nodes of another. */
 async function checkClient(clientBuild: Build, nodeBuild: Build, engine: EngineName): Promise<void> {
   const cluster = await MixedCluster.create({ engine, secret: SECRET }, FEW_NODES);
@@ -61,6 +73,7 @@ async function checkClient(clientBuild: Build, nodeBuild: Build, engine: EngineN
   const [older, newer] = clientBuild === current ? [native, client] : [client, native];
   await expectSample(newer.clerk, sample, await readSample(older.clerk, sample));
   await useSample(client.clerk, sample);
+  if (clientBuild === current) await checkPopularKey(client);
   if ("touch" in client.clerk) await checkCallsOfVersion3(client);
   for (const id of cluster.ids) await makeLeader(client, id);
   await takeSnapshots(client, cluster.ids);

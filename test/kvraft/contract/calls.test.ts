@@ -186,3 +186,10 @@ test("while the store is down, the default timeout ends each call that does not 
     },
     { nodes: 1 },
   ));
+
+onEveryClerk("a read sees the earlier pending writes of its key, and no later one", async ({ kv }) => {
+  const writes = [() => kv.put(KEY, "1"), () => kv.append(KEY, "0"), () => kv.increment(KEY), () => kv.delete(KEY)];
+  const rounds = await Promise.all(writes.map((write) => Promise.all([write(), kv.get(KEY), kv.read(KEY)])));
+  expect(rounds.map(([, value]) => value)).toEqual(["1", "10", "11", ""]);
+  expect(rounds.map(([, , read]) => read?.value)).toEqual(["1", "10", "11", undefined]);
+});
