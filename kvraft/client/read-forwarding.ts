@@ -161,7 +161,11 @@ class BusyKey {
       this.#isProbing = false;
     };
     if (!covered.some(({ kind, call }) => kind === "read" && call.isHeld)) return finish();
-    this.#query(0, (found) => finish(isError(found) ? undefined : stateOfRow(found[0], found[1] ?? null)));
+    this.#query(0, (found) => {
+      if (isError(found)) return finish();
+      const [revision, row = null] = found;
+      finish(stateOfRow(revision, row));
+    });
   }
 
   /** Takes the pending steps up to the next fence or the last write. The reads after that write hold nothing up. */
