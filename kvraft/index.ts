@@ -5,6 +5,7 @@
 export { makeClerk, type ClerkOptions } from "./client/clerk.js";
 export type { Clerk } from "./client/contract.js";
 export type {
+  DeleteBounds,
   IncrementOptions,
   KvCallOptions,
   ListOptions,

@@ -102,7 +102,7 @@ export type {
   Lock,
   LockOptions,
 } from "../kvraft/internal.js";
-export type { IncrementOptions, TransactionOptions } from "../kvraft/internal.js";
+export type { DeleteBounds, IncrementOptions, TransactionOptions } from "../kvraft/internal.js";
 export type { PutOptions, Transaction, TxnOp, TxnResult, Value, WatchOptions } from "../kvraft/internal.js";
 export type { HeldLock, Lifetime, RangeOptions } from "../kvraft/internal.js";
 export {

@@ -26,7 +26,7 @@ export function sizeOf(what: unknown): number {
 }
 
 export function checkCount(name: string, count: unknown): void {
-  if (!isCount(count)) throw new InvalidArgumentError(`${name} must be a non-negative integer, not ${String(count)}`);
+  if (!isCount(count)) throw mustBe(name, "a non-negative integer", count);
 }
 
 export function checkFlag(name: string, flag: unknown): void {
@@ -45,7 +45,8 @@ export function checkValue(value: unknown): void {
 
 const KEY = [...CALL_OPTIONS, "onRevision"];
 const LIFETIME = ["ttlMs", "lease", "keepTtl"];
-const RANGE = ["limit", "after", "before", "keysOnly"];
+export const BOUNDS = ["from", "after", "before"] as const;
+const RANGE = ["limit", ...BOUNDS, "reverse", "keysOnly"];
 
 /** The names of the options that each kind of call takes. */
 export const Known = {
@@ -55,10 +56,10 @@ export const Known = {
   putStep: LIFETIME,
   increment: [...KEY, "ttlMs"],
   transaction: [...KEY, "endAtReturn"],
-  list: [...KEY, ...RANGE, "at", "reverse", "withTtl"],
+  list: [...KEY, ...RANGE, "at", "withTtl"],
   listStep: RANGE,
-  deleteRange: [...KEY, "from", "before"],
-  deleteRangeStep: ["from", "before"],
+  deleteRange: [...KEY, ...BOUNDS],
+  deleteRangeStep: BOUNDS,
   lease: [...CALL_OPTIONS, "ttlMs"],
   openLease: [...CALL_OPTIONS, "ttlMs", "folder"],
   tryLock: [...CALL_OPTIONS, "ttlMs", "value"],

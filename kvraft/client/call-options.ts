@@ -12,25 +12,37 @@ export interface KvCallOptions extends CallOptions {
 
 /** Options that narrow a read of the keys with a prefix. Keys are ordered by their UTF-8 bytes (by UTF-16 in cluster version 1). */
 export interface RangeOptions {
-  /** Maximum number of entries. 0 means no limit, which is the default. */
+  /** Maximum number of entries. 0 and `Infinity` mean no limit, which is the default. */
   readonly limit?: number;
-  /** Returns only keys greater than this one. To get the next page, pass the last key of the previous page. */
-  readonly after?: string;
-  /** Returns only keys less than this one. */
-  readonly before?: string;
+  /** Begins at this key. Like every bound, it is a whole key, with the prefix. */
+  readonly from?: string | undefined;
+  /** Begins behind this key. To get the next page, pass the last key of the previous page. */
+  readonly after?: string | undefined;
+  /** Ends ahead of this key. */
+  readonly before?: string | undefined;
+  /**
+   * Returns the keys in descending order. The bounds follow that order: `from` and `after` are then upper bounds, so the last key
+   * of a page still leads to the next page. It needs cluster version 3.
+   */
+  readonly reverse?: boolean;
   /** Omits the values: each entry's `value` is `""`. */
   readonly keysOnly?: boolean;
+}
+
+/** Options that narrow a delete of the keys with a prefix. Each is a whole key, with the prefix. */
+export interface DeleteBounds {
+  /** Deletes only this key and greater ones. */
+  from?: string;
+  /** Deletes only keys greater than this one. It must not be empty, and excludes `from`. */
+  after?: string;
+  /** Deletes only keys less than this one. */
+  before?: string;
 }
 
 /** Options of `Clerk.list` and `Clerk.scan`. */
 export interface ListOptions extends KvCallOptions, RangeOptions {
   /** The revision to read at. Default: the latest. Pass the first page's `revision` to get consistent pages. */
   readonly at?: number;
-  /**
-   * Returns the keys in descending order. `after` and `before` follow that order: `after` is then the upper bound, so the last key
-   * of a page still leads to the next page. It needs cluster version 3.
-   */
-  readonly reverse?: boolean;
   /** Gives each key that expires its `remainingMs`, `ttlMs` and `lease`, as `Clerk.entry` does. It needs cluster version 3. */
   readonly withTtl?: boolean;
 }

@@ -31,7 +31,15 @@ import { sumOf } from "../store/refusals.js";
 import { PROBE_VERSION_AT } from "../stream-protocol.js";
 import { checkSurplus } from "../surplus-arguments.js";
 import { checkCount, checkFlag, checkKey, checkValue, Known, sizeOf } from "./arguments.js";
-import type { IncrementOptions, KvCallOptions, ListOptions, PutOptions, TransactionOptions } from "./call-options.js";
+import { warnOfBounds } from "./bounds.js";
+import type {
+  DeleteBounds,
+  IncrementOptions,
+  KvCallOptions,
+  ListOptions,
+  PutOptions,
+  TransactionOptions,
+} from "./call-options.js";
 import { checkCall, methodsOf, type Dispatch, type Interceptor, type Method } from "./call-table.js";
 import { accepted, callOf, query, remainingOf, submit, textOf, type StoreClient } from "./calls.js";
 import { claimSuffix } from "./claims.js";
@@ -244,14 +252,16 @@ export class KVClerk implements Clerk {
     prefix: string,
     options: ListOptions = {},
   ): Promise<{ entries: Entry[]; revision: number; more: boolean }> {
+    warnOfBounds(this.#runtime, "list", prefix, options);
     return await list(this.#client, this.#runtime.clock, prefix, options);
   }
 
   scan(prefix: string, options: ListOptions = {}): AsyncIterable<Entry> {
+    warnOfBounds(this.#runtime, "scan", prefix, options);
     return scan(this.#client, prefix, options);
   }
 
-  async deleteRange(prefix: string, options: KvCallOptions & { from?: string; before?: string } = {}): Promise<number> {
+  async deleteRange(prefix: string, options: KvCallOptions & DeleteBounds = {}): Promise<number> {
     return await deleteRange(this.#client, this.#runtime, prefix, options);
   }
 
@@ -280,7 +290,7 @@ export class KVClerk implements Clerk {
     otherwise: readonly TxnOp[] = [],
     options: KvCallOptions = {},
   ): Promise<TxnResult> {
-    return await compare(this.#client, this.#newLease, [comparisons, then, otherwise], options);
+    return await compare(this.#client, this.#runtime, [comparisons, then, otherwise], options);
   }
 
   async lease(options: LeaseOptions = {}): Promise<Lease> {

@@ -1,6 +1,6 @@
 // `Clerk.compare`, the primitive transaction: its arguments, their encoding, and its result.
 
-import { InvalidArgumentError } from "../../runtime/index.js";
+import { InvalidArgumentError, type Runtime } from "../../runtime/index.js";
 import type { Span } from "../../service/internal.js";
 import { isWriteOp } from "../command-checks.js";
 import { Field, OpKind } from "../commands.js";
@@ -8,8 +8,10 @@ import type { Condition, KeyValue, RangeCondition, Relation, TransactionOp, Valu
 import { entryOf, type Entry } from "../entry.js";
 import { checkSurplus } from "../surplus-arguments.js";
 import { checkArguments, checkBytes, Known } from "./arguments.js";
-import type { KvCallOptions } from "./call-options.js";
+import { spanToDelete } from "./bounds.js";
+import type { DeleteBounds, KvCallOptions } from "./call-options.js";
 import { accepted, callOf, onlyKeyOf, submit, type StoreClient } from "./calls.js";
+import { newLeaseId } from "./ids.js";
 import { ownOf, putOf, type Lifetime } from "./values.js";
 
 /**
@@ -28,7 +30,7 @@ export type TxnOp =
   | readonly [kind: "put", key: string, value: Value, options?: Lifetime]
   | readonly [kind: "append", key: string, text: string]
   | readonly [kind: "delete", key: string]
-  | readonly [kind: "deleteRange", prefix: string, options?: { readonly from?: string; readonly before?: string }]
+  | readonly [kind: "deleteRange", prefix: string, options?: Readonly<DeleteBounds>]
   /** The `get` operations of one call may read 1 MiB in total. */
   | readonly [kind: "get", key: string];
 
@@ -50,13 +52,13 @@ export interface TxnResult {
 
 export async function compare(
   client: StoreClient,
-  newLease: () => number,
+  runtime: Runtime,
   [comparisons, then, otherwise]: readonly [readonly Comparison[], readonly TxnOp[], readonly TxnOp[]],
   options: KvCallOptions,
 ): Promise<TxnResult> {
   const name = "compare";
   const areLists = [comparisons, then, otherwise].every((list) => Array.isArray(list) && list.every(Array.isArray));
-  const encode = (step: TxnOp): TransactionOp => operationOf(step, newLease);
+  const encode = (step: TxnOp): TransactionOp => operationOf(step, runtime);
   const op = areLists
     ? ([OpKind.transaction, comparisons.map(conditionOf), then.map(encode), otherwise.map(encode)] as const)
     : null;
@@ -81,12 +83,12 @@ function conditionOf(comparison: Comparison): Condition {
   return [key, Field[field], relation, ownOf(operand)];
 }
 
-function operationOf(op: TxnOp, newLease: () => number): TransactionOp {
+function operationOf(op: TxnOp, runtime: Runtime): TransactionOp {
   const call = `the ${op[0]} step of compare`;
   switch (op[0]) {
     case "put":
       checkArguments(call, op[TxnPutAt.options] ?? undefined, Known.putStep, op.slice(4));
-      return putOf(op[TxnPutAt.key], op[TxnPutAt.value], op[TxnPutAt.options] ?? undefined, newLease);
+      return putOf(op[TxnPutAt.key], op[TxnPutAt.value], op[TxnPutAt.options] ?? undefined, () => newLeaseId(runtime));
     case "append":
       checkSurplus(call, op.slice(3));
       return [OpKind.append, op[TxnAppendAt.key], op[TxnAppendAt.text]];
@@ -95,8 +97,8 @@ function operationOf(op: TxnOp, newLease: () => number): TransactionOp {
       return [OpKind.delete, op[TxnDeleteAt.key]];
     case "deleteRange": {
       checkArguments(call, op[TxnDeleteRangeAt.options], Known.deleteRangeStep, op.slice(3));
-      const { from = "", before = "" } = op[TxnDeleteRangeAt.options] ?? {};
-      return [OpKind.deleteRange, op[TxnDeleteRangeAt.prefix], from, before];
+      const span = spanToDelete(runtime, call, op[TxnDeleteRangeAt.prefix], op[TxnDeleteRangeAt.options] ?? {});
+      return [OpKind.deleteRange, ...span];
     }
     case "get":
       checkSurplus(call, op.slice(2));

@@ -1,7 +1,14 @@
 import type { CallOptions } from "../../runtime/index.js";
 import type { Value } from "../commands.js";
 import type { Changes, Entry } from "../entry.js";
-import type { IncrementOptions, KvCallOptions, ListOptions, PutOptions, TransactionOptions } from "./call-options.js";
+import type {
+  DeleteBounds,
+  IncrementOptions,
+  KvCallOptions,
+  ListOptions,
+  PutOptions,
+  TransactionOptions,
+} from "./call-options.js";
 import type { Comparison, TxnOp, TxnResult } from "./compare.js";
 import type { Followed, FollowOptions } from "./follow.js";
 import type { EveryOptions, Job, JobRun } from "./jobs/every.js";
@@ -188,8 +195,8 @@ export interface Clerk {
    */
   scan(prefix: string, options?: ListOptions): AsyncIterable<Entry>;
   /**
-   * Deletes all keys that start with `prefix` in one revision, and returns how many there were. `from` (inclusive) and
-   * `before` (exclusive) narrow the range. If a short prefix such as `""` also deletes locks or jobs, the call warns.
+   * Deletes all keys that start with `prefix` in one revision, and returns how many there were. `from` (inclusive), `after` and
+   * `before` (both exclusive) narrow the range. If a short prefix such as `""` also deletes locks or jobs, the call warns.
    * @throws CrossFolderError in a sharded store, unless `prefix` names a folder, as "users/" does.
    *
    * @example
@@ -198,7 +205,7 @@ export interface Clerk {
    * console.log(`deleted ${count} keys`);
    * ```
    */
-  deleteRange(prefix: string, options?: KvCallOptions & { from?: string; before?: string }): Promise<number>;
+  deleteRange(prefix: string, options?: KvCallOptions & DeleteBounds): Promise<number>;
   /**
    * Runs `body` as an optimistic transaction, and returns its result. All reads see one revision. The writes commit atomically
    * if none of the keys read has changed meanwhile. Otherwise `body` runs again, so it should have no other side effects. If

@@ -5,8 +5,8 @@ import type { Runtime } from "../../runtime/index.js";
 import { JOBS, LOCKS, OpKind } from "../commands.js";
 import { show } from "../errors.js";
 import { prefixEnd } from "../keys.js";
-import { checkKey } from "./arguments.js";
-import type { KvCallOptions } from "./call-options.js";
+import { spanToDelete } from "./bounds.js";
+import type { DeleteBounds, KvCallOptions } from "./call-options.js";
 import { accepted, callOf, submit, type StoreClient } from "./calls.js";
 
 /** The prefixes of the clerk's own keys in ascending order, and the consequence of deleting those. */
@@ -19,11 +19,10 @@ export async function deleteRange(
   client: StoreClient,
   runtime: Runtime,
   prefix: string,
-  options: KvCallOptions & { from?: string; before?: string },
+  options: KvCallOptions & DeleteBounds,
 ): Promise<number> {
   const name = "deleteRange";
-  const { from = "", before = "" } = options;
-  for (const text of [prefix, from, before]) checkKey(text);
+  const [, from, before] = spanToDelete(runtime, name, prefix, options);
   const cuts = [...OWN_KEYS.keys()]
     .flatMap((own) => (own !== prefix && own.startsWith(prefix) ? [own, prefixEnd(own)] : []))
     .filter((cut) => cut > from && (before === "" || cut < before));

@@ -13,7 +13,8 @@ import type { ListQuery, ListResult, Span, TimedKeyValue } from "../commands.js"
 import { entryOf, type Entry } from "../entry.js";
 import { CompactedError, RecalledError } from "../errors.js";
 import { dependsOnOrder } from "../keys.js";
-import { checkCount, checkFlag, checkKey } from "./arguments.js";
+import { checkCount, checkFlag } from "./arguments.js";
+import { keyAfter, spanOfBounds } from "./bounds.js";
 import type { ListOptions } from "./call-options.js";
 import { callOf, query, remainingOf, type StoreClient } from "./calls.js";
 import { RemainingKeys, type KeyPage } from "./remaining-keys.js";
@@ -30,9 +31,15 @@ export interface Range {
   readonly flags: number;
 }
 
-/** Returns the smallest string that is greater than `key`. */
-export function keyAfter(key: string): string {
-  return `${key}\0`;
+export function listQueryOf({ span, limit, keysOnly, flags }: Range, at: number): ListQuery {
+  const [prefix, from, to] = span;
+  const plain = [QueryKind.list, prefix, from, to, limit, keysOnly, at] as const;
+  return flags === 0 ? plain : [...plain, flags];
+}
+
+/** Returns the part of a span that a page with this last key has left. */
+export function restOf([prefix, from, to]: Span, flags: number, last: string): Span {
+  return (flags & ListFlag.reverse) === 0 ? [prefix, keyAfter(last), to] : [prefix, from, last];
 }
 
 /**
@@ -49,15 +56,13 @@ export function hasOrderChanged(previous: ListResult | undefined, page: ListResu
 
 /** @throws InvalidArgumentError */
 export function rangeOf(prefix: string, options: ListOptions): Range {
-  const { limit = 0, after, before = "", keysOnly = false, reverse = false, withTtl = false } = options;
-  for (const text of [prefix, after ?? "", before]) checkKey(text);
+  const { keysOnly = false, reverse = false, withTtl = false } = options;
+  const limit = options.limit === undefined || options.limit === Infinity ? 0 : options.limit;
   checkCount("limit", limit);
   checkFlag("keysOnly", keysOnly);
   checkFlag("reverse", reverse);
   checkFlag("withTtl", withTtl);
-  const span: Span = reverse
-    ? [prefix, before === "" ? "" : keyAfter(before), after ?? ""]
-    : [prefix, after === undefined ? "" : keyAfter(after), before];
+  const span = spanOfBounds(prefix, options, reverse);
   return { span, limit, keysOnly, flags: (reverse ? ListFlag.reverse : 0) | (withTtl ? ListFlag.withTtl : 0) };
 }
 
@@ -138,10 +143,8 @@ export class PageReader {
     // The server's limit would count the keys that were created since, too.
     const limit = wanted === Infinity || this.#compacted !== undefined ? 0 : wanted;
     const keysOnly = this.#range.keysOnly || wanted === 0;
-    const [prefix, from, to] = this.#rest;
-    const plain = [QueryKind.list, prefix, from, to, limit, keysOnly, at] as const;
-    const request: ListQuery = flags === 0 ? plain : [...plain, flags];
-    const result = await query(this.#client, request, call);
+    const [, from, to] = this.#rest;
+    const result = await query(this.#client, listQueryOf({ span: this.#rest, limit, keysOnly, flags }, at), call);
     if (result.length === 1) {
       this.#compacted = new CompactedError(this.#name, at, result[0]);
       if (this.#total === undefined) throw this.#compacted;
@@ -165,7 +168,7 @@ export class PageReader {
     }
     if (more) {
       const [last] = page.at(-1) as TimedKeyValue;
-      this.#rest = (flags & ListFlag.reverse) === 0 ? [prefix, keyAfter(last), to] : [prefix, from, last];
+      this.#rest = restOf(this.#rest, flags, last);
     }
     if (this.#compacted !== undefined) return this.#unchanged(page, wanted, this.#compacted);
     this.#count += page.length;

@@ -3,6 +3,7 @@ import {
   Field,
   keepsLease,
   KeyValueAt,
+  ListFlag,
   ListResultAt,
   MAX_TRANSACTION_OPS,
   MAX_TRANSACTION_RANGES,
@@ -16,7 +17,6 @@ import {
   type ListResult,
   type RangeCondition,
   type SimpleOp,
-  type Span,
   type TimedKeyValue,
   type Value,
 } from "../commands.js";
@@ -24,9 +24,10 @@ import { entryOf, entryWithLease, type Entry } from "../entry.js";
 import { dependsOnOrder, toByteString } from "../keys.js";
 import { checkSurplus, isArrayCallback } from "../surplus-arguments.js";
 import { checkArguments, checkKey, checkValue, Known } from "./arguments.js";
+import { warnOfBounds } from "./bounds.js";
 import type { RangeOptions } from "./call-options.js";
 import { textOf } from "./calls.js";
-import { hasOrderChanged, keyAfter, rangeOf } from "./ranges.js";
+import { hasOrderChanged, rangeOf, restOf, type Range } from "./ranges.js";
 import type { TransactionOrder } from "./transaction-order.js";
 import { fromJson, ownOf, putOf, toJson, type Lifetime } from "./values.js";
 
@@ -65,7 +66,7 @@ export interface TransactionHost {
   /** Reads a key at revision `at`, or at the latest revision if `at` is 0. */
   readonly read: (key: string, at: number) => Promise<EntryResult | Compacted>;
   /** Reads one page of a range at revision `at`, or at the latest revision if `at` is 0. */
-  readonly list: (span: Span, limit: number, keysOnly: boolean, at: number) => Promise<ListResult | Compacted>;
+  readonly list: (range: Range, at: number) => Promise<ListResult | Compacted>;
   readonly newLease: () => number;
   readonly runtime: Runtime;
   readonly endsAtReturn: boolean;
@@ -243,13 +244,16 @@ class Attempt implements Transaction {
   ): Promise<{ entries: Entry[]; more: boolean }> {
     this.#check(prefix);
     checkArguments("tx.list", options, Known.listStep, surplus);
-    const { span, limit, keysOnly } = rangeOf(prefix, options);
+    const range = rangeOf(prefix, options);
+    const { span, limit, keysOnly } = range;
+    const flags = range.flags & ListFlag.reverse;
+    warnOfBounds(this.#host.runtime, "tx.list", prefix, options);
     // A transaction that lists and writes commits only from cluster version 2 on, so its writes are merged in byte order.
     const [start, from, to] = span.map(toByteString) as [string, string, string];
     const isInSpan = (key: string): boolean => key.startsWith(start) && key >= from && (to === "" || key < to);
     const written = [...this.#writes.values()].filter(([, key]) => isInSpan(toByteString(key)));
     // Each buffered write may delete one of the stored keys, and one further key decides `more`.
-    const stored = await this.#readRange(span, limit && limit + written.length + 1, keysOnly);
+    const stored = await this.#readRange({ span, limit: limit && limit + written.length + 1, keysOnly, flags });
     const byKey = new KeyMap(stored.map((row) => [toByteString(row[KeyValueAt.key]), entryOf(row)]));
     for (const op of written) {
       const bytes = toByteString(op[OpAt.key]);
@@ -258,32 +262,36 @@ class Attempt implements Transaction {
       else byKey.delete(bytes);
     }
     const keys = written.length === 0 ? [...byKey.keys()] : [...byKey.keys()].sort();
+    if (written.length > 0 && flags === ListFlag.reverse) keys.reverse();
     const entries = keys.map((key) => byKey.get(key) as Entry);
     const more = limit > 0 && entries.length > limit;
     return { entries: more ? entries.slice(0, limit) : entries, more };
   }
 
   /** Reads up to `limit` stored keys (0 means all), and records the part of the range that this has covered. */
-  async #readRange([prefix, from, to]: Span, limit: number, keysOnly: boolean): Promise<TimedKeyValue[]> {
+  async #readRange({ span, limit, keysOnly, flags }: Range): Promise<TimedKeyValue[]> {
+    const [prefix] = span;
     const rows: TimedKeyValue[] = [];
-    let next = from;
+    let rest = span;
     let more = true;
     let previous: ListResult | undefined;
     let isByteOrder = true;
     while (more && rows.length < (limit || Infinity)) {
-      const span: Span = [prefix, next, to];
-      const page = await this.#read(prefix, true, (at) =>
-        this.#host.list(span, limit && limit - rows.length, keysOnly, at),
-      );
-      if (hasOrderChanged(previous, page, next, to)) throw this.#conflict("the order of keys has changed");
+      const range = { span: rest, limit: limit && limit - rows.length, keysOnly, flags };
+      const [, ...bounds] = rest;
+      const page = await this.#read(prefix, true, (at) => this.#host.list(range, at));
+      if (hasOrderChanged(previous, page, ...bounds)) throw this.#conflict("the order of keys has changed");
       previous = page;
       for (const row of page[ListResultAt.rows]) rows.push(row);
       more = page[ListResultAt.hasMore];
-      const bounds = [next, to];
-      if (more) bounds.push((next = keyAfter((rows.at(-1) as TimedKeyValue)[KeyValueAt.key])));
-      if (page[ListResultAt.isByteOrder] !== true && bounds.some(dependsOnOrder)) isByteOrder = false;
+      if (more) rest = restOf(rest, flags, (rows.at(-1) as TimedKeyValue)[KeyValueAt.key]);
+      if (page[ListResultAt.isByteOrder] !== true && [...bounds, ...rest.slice(1)].some(dependsOnOrder))
+        isByteOrder = false;
     }
-    const end = more ? next : to;
+    let [, from, end] = span;
+    const [, restFrom, restTo] = rest;
+    if (more && flags === ListFlag.reverse) from = restTo;
+    else if (more) end = restFrom;
     // The commit checks the bounds in byte order. If they were read in another, an impossible count makes the transaction run again.
     const count = isByteOrder ? rows.length : Number.MAX_SAFE_INTEGER;
     this.#ranges.set(JSON.stringify([prefix, from, end]), [prefix, RANGE, count, this.#revision as number, from, end]);

@@ -8,21 +8,21 @@ import type { TransactionOptions } from "./call-options.js";
 import { accepted, onlyKeyOf, query, submit, type StoreClient } from "./calls.js";
 import { spanOf } from "./compare.js";
 import { Contender, type Contention } from "./contention.js";
+import { listQueryOf } from "./ranges.js";
 import { StaleReads } from "./stale-reads.js";
 import { transact, type Transaction, type TransactionHost } from "./transaction.js";
 import { TransactionOrder } from "./transaction-order.js";
+import { warnOnce } from "./warn-once.js";
 
 /** The state that the transactions of one clerk share. */
 export interface Transactor {
   readonly client: StoreClient;
   readonly contention: Contention;
   readonly newLease: () => number;
-  hasWarnedOfLateReads?: true;
-  hasWarnedOfLateWrite?: true;
 }
 
 const LATE_ADVICE =
-  "To drop the branches that Promise.race or a caught error has abandoned, pass { endAtReturn: true }. " +
+  "To refuse the late writes of branches that Promise.race or a caught error has abandoned, pass { endAtReturn: true }. " +
   "Await each read that you need; instead of items.forEach(async ...), write await Promise.all(items.map(async ...))";
 
 const LATE_READS = `a transaction's function has returned while reads of tx were pending, so its commit waits for them. ${LATE_ADVICE}`;
@@ -63,22 +63,17 @@ export function runTransaction<T>(
         const read = query(client, [QueryKind.entry, key, at], trackedCall(key));
         return reads.track(key, at, order.claim.followsWrite(key), read);
       },
-      list: (span, limit, keysOnly, at) => {
-        route ??= span[0];
-        const call = trackedCall(undefined, { keys: [], prefixes: [span[0]] });
-        return query(client, [QueryKind.list, ...span, limit, keysOnly, at], call);
+      list: (range, at) => {
+        const [prefix] = range.span;
+        route ??= prefix;
+        const call = trackedCall(undefined, { keys: [], prefixes: [prefix] });
+        return query(client, listQueryOf(range, at), call);
       },
       newLease,
       runtime,
       endsAtReturn: Boolean(options.endAtReturn),
-      onLateReads: () => {
-        if (!transactor.hasWarnedOfLateReads) runtime.warn?.(LATE_READS);
-        transactor.hasWarnedOfLateReads = true;
-      },
-      onLateWrite: (key) => {
-        if (!transactor.hasWarnedOfLateWrite) runtime.warn?.(lateWriteOf(key));
-        transactor.hasWarnedOfLateWrite = true;
-      },
+      onLateReads: () => warnOnce(runtime, "late reads", LATE_READS),
+      onLateWrite: (key) => warnOnce(runtime, "a late write", lateWriteOf(key)),
       commit: async (conditions, ops) => {
         const op = [OpKind.transaction, conditions, ops, []] as const;
         checkBytes(op);

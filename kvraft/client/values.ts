@@ -5,6 +5,7 @@ import { KEEP_LEASE, OpKind, type SimpleOp, type Value } from "../commands.js";
 import { NotJsonError } from "../errors.js";
 import { checkFlag } from "./arguments.js";
 import { checkTtl, type Lease } from "./lease.js";
+import { warnOnce } from "./warn-once.js";
 
 /** Identifies a lease: a {@link Lease}, or any object with its `id`. */
 export type LeaseId = Pick<Lease, "id">;
@@ -63,9 +64,6 @@ export function ownOf<T>(value: T): T | Uint8Array {
   return isBytes(value) ? new Uint8Array(value) : value;
 }
 
-/** The warnings that `toJson` has given to each clerk, so that a busy program gets each of them once. */
-const warned = new WeakMap<object, Set<string>>();
-
 /**
  * Warns of an object whose contents JSON leaves out. Releases have stored those, so they cannot be refused.
  * @throws InvalidArgumentError if JSON cannot represent the value.
@@ -74,9 +72,7 @@ export function toJson(call: string, value: unknown, runtime: Pick<Runtime, "war
   const check = (_key: string, part: unknown): unknown => {
     refuseOpaque(part);
     const loss = lossOf(part);
-    if (loss === undefined || warned.get(runtime)?.has(loss) === true) return part;
-    warned.set(runtime, (warned.get(runtime) ?? new Set<string>()).add(loss));
-    runtime.warn?.(`${call} ${loss}`);
+    if (loss !== undefined) warnOnce(runtime, loss, `${call} ${loss}`);
     return part;
   };
   let why = `it is ${value === undefined ? "undefined" : `a ${typeof value}`}`;

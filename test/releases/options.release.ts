@@ -33,10 +33,9 @@ const LOSES_SOMETHING: Readonly<Record<string, string>> = {
   "Clerk.tryLock": "lease",
   // The call would read or delete other data.
   "Clerk.delete": "value",
-  "Clerk.deleteRange": "limit after at",
+  "Clerk.deleteRange": "limit at",
   "Clerk.entry": "at",
   "Clerk.get": "at",
-  "Clerk.list": "from",
   "Clerk.observe": "timeoutMs at from",
   "Clerk.read": "at",
   "Clerk.watch": "timeoutMs limit after before at",

@@ -86,7 +86,7 @@ onEveryClerk(
   },
   [
     '"t/lamps" that was made after its function had returned. Only a throw cancels a transaction; a return commits it. ' +
-      "To drop the branches that Promise.race or a caught error has abandoned, pass { endAtReturn: true }",
+      "To refuse the late writes of branches that Promise.race or a caught error has abandoned, pass { endAtReturn: true }",
   ],
 );
 

@@ -1,0 +1,62 @@
+// The one meaning of a range's bounds, for every call that reads or deletes one.
+//
+// Bounds are whole keys, and follow the direction of the call: it begins at `from` or behind `after`, and ends ahead of
+// `before`. Among the keys 1 to 5, `{ from: "2", before: "4" }` selects 2 and 3. With `reverse`, `{ from: "4", before: "2" }`
+// selects 4 and 3.
+
+import { InvalidArgumentError, mustBe, type Runtime } from "../../runtime/index.js";
+import type { Span } from "../commands.js";
+import { show } from "../errors.js";
+import { toByteString } from "../keys.js";
+import { BOUNDS, checkKey } from "./arguments.js";
+import type { DeleteBounds, RangeOptions } from "./call-options.js";
+import { warnOnce } from "./warn-once.js";
+
+type Bounds = Pick<RangeOptions, (typeof BOUNDS)[number]>;
+
+/** Returns the smallest string that is greater than `key`. */
+export function keyAfter(key: string): string {
+  return `${key}\0`;
+}
+
+const precedes = (a: string, b: string): boolean => toByteString(a) < toByteString(b);
+
+/** A bound that is null is none, as a missing cursor often is. Of `from` and `after`, the narrower counts. @throws InvalidArgumentError */
+export function spanOfBounds(prefix: string, bounds: Bounds, isReverse = false): Span {
+  const from = bounds.from ?? "";
+  const after = bounds.after ?? undefined;
+  const before = bounds.before ?? "";
+  for (const text of [prefix, from, after ?? "", before]) checkKey(text);
+  if (!isReverse) return [prefix, after === undefined || precedes(after, from) ? from : keyAfter(after), before];
+  const beginsAtFrom = from !== "" && (!after || precedes(from, after));
+  return [prefix, before === "" ? "" : keyAfter(before), beginsAtFrom ? keyAfter(from) : (after ?? "")];
+}
+
+/** Deletes are strict, because a bound that is lost by accident would widen them. @throws InvalidArgumentError */
+export function spanToDelete(runtime: Runtime, call: string, prefix: string, bounds: DeleteBounds): Span {
+  for (const name of BOUNDS) if (bounds[name] === null) throw mustBe(`the option ${name} of ${call}`, "a key", null);
+  if (bounds.after === "")
+    throw new InvalidArgumentError(
+      `${call} takes no empty after; to delete from the first key on, leave it out`,
+      "after",
+    );
+  if (bounds.from !== undefined && bounds.after !== undefined)
+    throw new InvalidArgumentError(
+      `${call} takes either from, which deletes its key too, or after, which keeps it; pass one`,
+      "after",
+    );
+  const span = spanOfBounds(prefix, bounds);
+  warnOfBounds(runtime, call, prefix, bounds);
+  return span;
+}
+
+/** A bound that lacks the prefix lies before all its keys or behind them, which a caller rarely means. */
+export function warnOfBounds(runtime: Runtime, call: string, prefix: string, bounds: Bounds): void {
+  if (typeof prefix !== "string") return;
+  for (const name of BOUNDS) {
+    const bound = bounds[name];
+    if (typeof bound !== "string" || bound === "" || bound.startsWith(prefix)) continue;
+    const problem = `${name} ${show(bound)} lacks the prefix ${show(prefix)}, so it selects all keys or none`;
+    warnOnce(runtime, `a bound of ${call}`, `${call}: ${problem}; pass a whole key, such as ${show(prefix + bound)}`);
+  }
+}
