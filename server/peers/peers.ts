@@ -342,7 +342,7 @@ export class Peers {
   async standingOfStranger(node: NodeAddress, signal?: AbortSignal): Promise<Standing | null> {
     const isRestored = this.#identity.instanceId !== null;
     const end = isRestored ? this.#connections.probe(node) : this.#connections.anonymous(node);
-    const deadline = { timeoutMs: ADMIN_TIMEOUT_MS, signal };
+    const deadline = { timeoutMs: ADMIN_TIMEOUT_MS, ...(signal && { signal }) };
     try {
       await end.ready(deadline);
       const sent = groupEnd(end, NODE_GROUP).call<Standing>(`${JOINING_SERVICE}.Standing`, []);
