@@ -34,6 +34,14 @@ async function overlap(kv, write): Promise<void> {
   await Promise.all(times(50, round));
 }
 
+/** Denies some commands, as a leader with a full disk does. */
+function refuseWhere(tap, isRefused): void {
+  tap.onCall = ({ method, end }) => {
+    const at = method.endsWith("Request") ? tap.requests.at(-1).findIndex(isRefused) : -1;
+    return at < 0 ? undefined : Promise.resolve([Status.denied, end, [[at, "the disk is full", "DISK_FULL"]]]);
+  };
+}
+
 function onNodes(tell, settings = {}) {
   return withNodes(
     async (cluster) => {
@@ -208,13 +216,28 @@ describe("a read between two writes", () => {
   test("asks the history if its logged get is refused", () =>
     clerkStory(1, {}, async ({ clerk, tap }) => {
       await clerk.put("k", "");
-      tap.onCall = ({ method, end }) => {
-        const at = method.endsWith("Request") ? tap.requests.at(-1).findIndex(isLoggedGet) : -1;
-        return at < 0 ? undefined : Promise.resolve([Status.denied, end, [[at, "the disk is full", "DISK_FULL"]]]);
-      };
+      refuseWhere(tap, isLoggedGet);
       const pairs = await Promise.all(times(5, () => Promise.all([clerk.append("k", "x"), clerk.get("k")])));
       expect(pairs.map(([, value]) => value.length)).toEqual([1, 2, 3, 4, 5]);
       expect(tap.requests.flat().some(isLoggedGet)).toBe(true);
+    }));
+
+  test("never shows a later write if both its logged get and the history fail", () =>
+    clerkStory(1, { limits: { historyBytes: 0 } }, async ({ clerk, runtime, tap }) => {
+      await clerk.put("k", "");
+      refuseWhere(tap, (op) => isLoggedGet(op) || op?.includes("refused"));
+      const refuse = tap.onCall;
+      const readBefore = async (later) => {
+        // The first copy of the append is lost, so that the probe comes before it.
+        tap.onCall = (call) => {
+          if (!call.method.endsWith("Request")) return undefined;
+          tap.onCall = refuse;
+          return runtime.clock.sleep(200).then(() => null);
+        };
+        const calls = [clerk.append("k", "x"), clerk.put("other", ""), clerk.get("k"), clerk.put("k", later)];
+        return (await outcomesOf(calls))[2];
+      };
+      expect([await readBefore("refused"), await readBefore("later")]).toEqual(["x", "COMPACTED"]);
     }));
 
   test.each(["Ask", "Request"])("keeps its timeout, and leaves no call behind, if no %s is answered", (lost) =>
