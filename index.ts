@@ -31,6 +31,7 @@ export type { PaxosKV } from "./paxos/index.js";
 export { makeClerk, startKVServer } from "./kvraft/index.js";
 export type { Change, Changes, Clerk, Entry, Holder, KVServer, Lease, Lock, Job, JobRun } from "./kvraft/index.js";
 export type { RaftKV, Transaction } from "./kvraft/index.js";
+export { countKeys } from "./kvraft/index.js";
 export { Client, startService } from "./service/index.js";
 export type { StateMachine } from "./service/index.js";
 export { checkLinearizable, HistoryRecorder, simulate, SimulationDeadlock } from "./sim/index.js";

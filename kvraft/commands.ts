@@ -294,7 +294,8 @@ export type EntryResult = readonly [revision: number, row: TimedKeyValue | null,
 /**
  * One page of a list, and the revision at which it was read. From cluster version 2 on, a full page at the latest revision also has
  * the number of keys in the whole span (0 means unknown). A server of that version sets `isByteOrder` if a bound or the page's last
- * key `dependsOnOrder`, so that a client notices when the order changes between two pages.
+ * key `dependsOnOrder`, so that a client notices when the order changes between two pages. After release 0.7.0, a keys-only
+ * page with a limit of 1 counts as full.
  */
 export type ListResult = readonly [
   revision: number,

@@ -3,6 +3,7 @@
  * @module kvraft/kvraft
  */
 export { makeClerk, type ClerkOptions } from "./client/clerk.js";
+export { countKeys } from "./client/count-keys.js";
 export type { Clerk } from "./client/contract.js";
 export type {
   DeleteBounds,

@@ -31,7 +31,7 @@ import { sumOf } from "../store/refusals.js";
 import { PROBE_VERSION_AT } from "../stream-protocol.js";
 import { checkSurplus } from "../surplus-arguments.js";
 import { checkCount, checkFlag, checkKey, checkValue, Known, sizeOf } from "./arguments.js";
-import { warnOfBounds } from "./bounds.js";
+import { spanOfBounds, warnOfBounds } from "./bounds.js";
 import type {
   DeleteBounds,
   IncrementOptions,
@@ -47,6 +47,7 @@ import { ClientStreams } from "./client-streams.js";
 import { compare, type Comparison, type TxnOp, type TxnResult } from "./compare.js";
 import { Contention } from "./contention.js";
 import type { Clerk } from "./contract.js";
+import { countSpan, ON_COUNT } from "./count.js";
 import { follow, type Followed, type FollowOptions } from "./follow.js";
 import { deleteRange } from "./delete-range.js";
 import { newLeaseId, newLocalLeaseId, randomName } from "./ids.js";
@@ -252,8 +253,11 @@ export class KVClerk implements Clerk {
     prefix: string,
     options: ListOptions = {},
   ): Promise<{ entries: Entry[]; revision: number; more: boolean }> {
-    warnOfBounds(this.#runtime, "list", prefix, options);
-    return await list(this.#client, this.#runtime.clock, prefix, options);
+    const onCount = (options as { [ON_COUNT]?: (count: number) => void })[ON_COUNT];
+    warnOfBounds(this.#runtime, onCount ? "countKeys" : "list", prefix, options);
+    if (onCount === undefined) return await list(this.#client, this.#runtime.clock, prefix, options);
+    onCount(await countSpan(this.#client, this.#runtime.clock, spanOfBounds(prefix, options), options));
+    return { entries: [], revision: 0, more: false };
   }
 
   scan(prefix: string, options: ListOptions = {}): AsyncIterable<Entry> {

@@ -104,6 +104,11 @@ export class PageReader {
     return !this.#isAtEnd || this.#count > this.#limit;
   }
 
+  /** The number of keys in the whole range, once a page has revealed it. */
+  get total(): number | undefined {
+    return this.#isAtEnd ? this.#count : this.#total;
+  }
+
   get isDone(): boolean {
     return this.#isAtEnd || (this.#count >= this.#limit && !this.#mustCountOn);
   }

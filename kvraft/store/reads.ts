@@ -149,7 +149,9 @@ export function list(view: StoreView, query: ListQuery, maxPageBytes = Infinity)
     const keyBytes = row[KeyValueAt.key] === item.key ? item.key.length : utf8Length(row[KeyValueAt.key]);
     const rowBytes = ITEM_BYTES + keyBytes + (keysOnly ? 0 : item.bytes);
     const isFull = isLate || bytes >= pageBytes || (bytes > 0 && bytes + rowBytes > view.maxReplyBytes);
-    if (isFull && revision === view.revision && supports(view.clusterVersion, "streams"))
+    // `countKeys` asks for one key without its value, which is a query that older nodes accept too.
+    const hasTotal = isFull || (keysOnly && limit === 1 && rows.length === 1);
+    if (hasTotal && revision === view.revision && supports(view.clusterVersion, "streams"))
       return [revision, rows, true, view.items.countIn(...bounds)];
     if (isFull || (limit > 0 && rows.length === limit)) return [revision, rows, true];
     rows.push(hasTtl ? withTtl(view, item, row) : row);

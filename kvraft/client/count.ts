@@ -1,0 +1,45 @@
+// Counts a range by the `total` of its first page. A count passes the Clerk's interceptors as a list, so it shares their rules.
+
+import { Internal, type CallOptions, type Clock } from "../../runtime/index.js";
+import type { ServiceCallOptions } from "../../service/internal.js";
+import type { Span } from "../commands.js";
+import { CrossFolderError } from "../errors.js";
+import { callOf, remainingOf, type StoreClient } from "./calls.js";
+import { PageReader } from "./ranges.js";
+
+/** The hidden option of `list` that makes it a count. Its value is a function that receives the number. */
+export const ON_COUNT: unique symbol = Symbol("onCount");
+
+/** `timeoutMs` limits all requests together. */
+export function countSpan(client: StoreClient, clock: Clock, span: Span, options: CallOptions): Promise<number> {
+  const beganAt = clock.now();
+  let requests = 0;
+  const countIn = (shard?: number): Promise<number> =>
+    countPages(client, span, () => {
+      // The first request gets the caller's own limits, so that the client validates them.
+      const limits = requests++ === 0 ? options : remainingOf(clock, beganAt, options);
+      return { ...callOf("countKeys", limits, undefined, undefined, shard), isTracked: true };
+    });
+  return client.track(async () => {
+    try {
+      return await countIn();
+    } catch (error) {
+      if (!(error instanceof CrossFolderError)) throw error;
+    }
+    // A router that has not read the map yet learns the number of shards from shard 0.
+    const first = await countIn(0);
+    const length = (client[Internal.router]?.shardCount ?? 1) - 1;
+    const others = await Promise.all(Array.from({ length }, (_, i) => countIn(i + 1)));
+    return others.reduce((sum, count) => sum + count, first);
+  });
+}
+
+async function countPages(client: StoreClient, span: Span, call: () => ServiceCallOptions): Promise<number> {
+  const range = { span, limit: 1, keysOnly: true, flags: 0 };
+  let reader = new PageReader(client, "list", range, undefined);
+  await reader.next(call());
+  // Up to release 0.7.0 only a full page has the total, and in cluster version 1 no page has it.
+  if (reader.total === undefined) reader = new PageReader(client, "list", { ...range, limit: 0 }, undefined);
+  while (reader.total === undefined) await reader.next(call());
+  return reader.total;
+}
