@@ -19,7 +19,17 @@ const KVRAFT_OPTIONS = words(
 );
 
 /** Earlier releases lacked these options, and accepted names such as `end`. So those do not count as their abbreviations. */
-const NEVER_ABBREVIATED = words("minRenewalMs endAtReturn");
+const NEVER_ABBREVIATED = words("minRenewalMs endAtReturn exact");
+
+/** The options that each call has gained since 0.7.0. That release accepted names close to them, so those only cause a warning. */
+const ADDED_OPTIONS: Readonly<Record<string, readonly string[]>> = {
+  list: ["from"],
+  scan: ["from"],
+  "tx.list": ["from", "reverse"],
+  deleteRange: ["after"],
+  "the deleteRange step of compare": ["after"],
+  watch: ["exact"],
+};
 
 /** Options with which other libraries make a write conditional. */
 const CONDITIONS = "NX XX ifAbsent ifNotExists ifMatch ifVersion version";
@@ -43,13 +53,39 @@ const FOREIGN_OPTIONS: readonly (readonly [names: string, meant: string])[] = [
   [`${CONDITIONS} KEEPTTL prevKv prefix reverse offset consistency`, ""],
 ];
 
+/** The foreign names that mean exactly what an option means, in the same unit. */
+const SYNONYMS: Readonly<Record<string, string>> = {
+  ttlMs: "expireIn PX",
+  timeoutMs: "timeout maxTimeMS requestTimeout",
+  signal: "abortSignal",
+  after: "startAfter",
+  from: "revision rev startRevision fromRevision",
+  at: "revision rev",
+  limit: "take",
+  progress: "progressNotify",
+  dataDir: "dir directory",
+};
+
+/** What an option is, for a caller who has used a name that may mean something else. */
+const DEFINITIONS: Readonly<Record<string, string>> = {
+  ttlMs: "a duration in milliseconds, not seconds or a date",
+  timeoutMs: "the longest that the call may take, in milliseconds, not seconds or a date",
+  signal: "an AbortSignal, such as the signal of an AbortController",
+  lease: "a lease or { id }, not the id alone",
+  from: "the first revision to report (inclusive), not a key or a date",
+  limit: "the most entries that the whole call returns, not the size of a batch",
+  dataDir: "a directory, not a file",
+  secret: "a secret of the cluster or of one of its users",
+  tls: "kvraft's own object of TLS settings",
+};
+
 const KEY_READS = words("get getJSON read entry");
 const VALUE_WRITES = words("put putJSON putIf append increment touch set transaction compare tx.put tx.putJSON").concat(
   "the put step of compare",
 );
 const RANGE_DELETES = ["deleteRange", "the deleteRange step of compare"];
 const WRITES = [...VALUE_WRITES, ...RANGE_DELETES, "delete"];
-const RANGE_CALLS = [...RANGE_DELETES, ...words("list scan tx.list watch")];
+const RANGE_CALLS = [...RANGE_DELETES, ...words("list scan tx.list countKeys watch")];
 const LOCKS = words("lock tryLock withLock semaphore");
 const CLIENTS = words("makeClerk Clerks makeShardClerk ShardController Client makePaxosKV Proposer");
 const SERVERS = words(
@@ -129,8 +165,8 @@ export function checkSettingNames(call: string, options: unknown, known: readonl
 export function checkIsOptions(call: string, options: unknown, known?: readonly string[]): void {
   const found = describeNonOptions(options);
   if (found === undefined) return;
-  const meant =
-    typeof options === "number" ? ["ttlMs", "limit", "from", "timeoutMs"] : isSignal(options) ? ["signal"] : [];
+  const numeric = call === "watch" ? ["from"] : ["ttlMs", "limit", "timeoutMs"];
+  const meant = typeof options === "number" ? numeric : isSignal(options) ? ["signal"] : [];
   const fitting = meant.filter((name) => known?.includes(name)).map((name) => `{ ${name} }`);
   const hint = fitting.length > 0 ? `; did you mean ${fitting.join(" or ")}?` : known ? `; ${listOptions(known)}` : "";
   const field = `the options of ${call}`;
@@ -159,11 +195,13 @@ function listOptions(known: readonly string[]): string {
 function reportUnknown(call: string, name: string, known: readonly string[]): void {
   if (warned.get(call)?.has(name)) return;
   const hint = hintFor(call, name, known);
-  if (hint !== undefined) throw new InvalidArgumentError(`${call} has no option ${name}; ${hint}`, name);
+  const released = known.filter((option) => !ADDED_OPTIONS[call]?.includes(option));
+  if (hintFor(call, name, released) !== undefined)
+    throw new InvalidArgumentError(`${call} has no option ${name}; ${hint}`, name);
   if (warningCount === MAX_WARNINGS) return;
   warned.set(call, (warned.get(call) ?? new Set<string>()).add(name));
   const last = ++warningCount === MAX_WARNINGS ? ". Further unknown options are not reported" : "";
-  emitWarning(`${call} ignores the unknown option ${name}; ${listOptions(known)}${last}`);
+  emitWarning(`${call} ignores the unknown option ${name}; ${hint ?? listOptions(known)}${last}`);
 }
 
 /** Returns what to write instead of `name`, or undefined if the call loses nothing by ignoring it. */
@@ -176,10 +214,29 @@ function hintFor(call: string, name: string, known: readonly string[]): string |
       : (known.find((option) => plain(option) === plain(name)) ??
         candidates.find((option) => known.includes(option)) ??
         similar.find((option) => plain(option).startsWith(plain(name))));
-  if (meant !== undefined) return `did you mean ${meant}${meant.endsWith("Ms") ? " (in milliseconds)" : ""}?`;
+  if (meant !== undefined) return suggest(call, name, meant, known);
   if (candidates === undefined || !isNeverIgnored(call, [name, ...candidates])) return undefined;
   const isCondition = words(CONDITIONS).some((condition) => plain(condition) === plain(name));
   return isCondition ? "for a conditional write, use putIf or a transaction" : listOptions(known);
+}
+
+/** Says "did you mean" only if renaming the option keeps its meaning. Otherwise it says what `meant` is. */
+function suggest(call: string, name: string, meant: string, known: readonly string[]): string {
+  const isDuration = meant.endsWith("Ms");
+  const rename = `did you mean ${meant}${isDuration ? " (in milliseconds)" : ""}?`;
+  if (!MEANINGS.get(plain(name))?.includes(meant)) {
+    const isInSeconds = /([a-z]S|_s|[sS]ecs?|[sS]econds)$/.test(name) && plain(name) !== plain(meant);
+    return isDuration && isInSeconds ? `use ${meant}, which is in milliseconds, not seconds` : rename;
+  }
+  const isSynonym = words(SYNONYMS[meant] ?? "").some((synonym) => plain(synonym) === plain(name));
+  const isBound = known.includes("before") && ["from", "after", "before"].includes(meant);
+  // Outside ranges and watches, `from` names a backup.
+  if (meant === "from" && !isBound && call.startsWith("shards.")) return listOptions(known);
+  if (!isBound) return isSynonym ? rename : `use ${meant}, which is ${DEFINITIONS[meant]}`;
+  // The synonyms of `from` are revisions, as in a watch.
+  if (isSynonym && meant !== "from") return rename;
+  const order = known.includes("reverse") ? "; with reverse, it begins at its greatest key" : "";
+  return `its bounds are keys: a range begins with from (inclusive) or after (exclusive), and ends with before (exclusive)${order}`;
 }
 
 function isNeverIgnored(call: string, meanings: readonly string[]): boolean {

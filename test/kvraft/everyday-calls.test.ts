@@ -26,7 +26,7 @@ test(
     await clerk.put("r/1", "v");
     const loose = clerk as unknown as Record<string, (...args: unknown[]) => unknown>;
     const work = (): void => {};
-    await expect(clerk.deleteRange("r", { to: "r/0" } as never)).rejects.toThrow("did you mean before?");
+    await expect(clerk.deleteRange("r", { to: "r/0" } as never)).rejects.toThrow("before (exclusive)");
     await expect(clerk.lock("l", work as never)).rejects.toThrow("withLock");
     await fails(clerk.withLock("l", work as never, {} as never), "INVALID_ARGUMENT");
     for (const step of [

@@ -19,7 +19,7 @@ const OPTIONS = words(
     "limitMs requestId endAt",
 );
 
-/** The options that each call refuses although a release ignored them. docs/reference/deprecated.md gives the reasons. */
+/** The options that each call refuses although a release ignored them. docs/reference/clerk.md gives the reasons. */
 const LOSES_SOMETHING: Readonly<Record<string, string>> = {
   // The key or the lock would never expire.
   "Clerk.append": "ttlMs lease",

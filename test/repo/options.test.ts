@@ -14,6 +14,15 @@ import { EXEMPT, TABLE, type Call } from "./options-table.js";
 
 const calls = findCallsWithOptions();
 
+/** 0.7.0 lacked these options and accepted their misspellings, which therefore cause a warning. */
+const WARNS: Record<string, string[]> = {
+  "Clerk.list": ["from"],
+  "Clerk.scan": ["from"],
+  "Transaction.list": ["from", "reverse"],
+  "Clerk.deleteRange": ["after"],
+  "Clerk.watch": ["exact"],
+};
+
 beforeAll(() => {
   // A call that drops its options falls back to its defaults, and those must not reach a real address.
   const refuse = (): never => {
@@ -42,6 +51,7 @@ test("the table has a row for each call that takes options, and no other", () =>
 });
 
 test("every call refuses a number, a function and a misspelling of each of its options", async () => {
+  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
   const problems: string[] = [];
   for (const [name, prepare] of Object.entries(TABLE)) {
     const attempts = [
@@ -50,14 +60,16 @@ test("every call refuses a number, a function and a misspelling of each of its o
       // The error must suggest the right name, which also shows that the call knows every option of its type.
       ...(calls.get(name) ?? []).map((option) => ({
         options: { [option + option.at(-1)]: 1 },
-        says: new RegExp(`^refused: .*\\b${option}\\b`),
+        says: new RegExp(`^${WARNS[name]?.includes(option) ? "accepted.*did you mean" : "refused:"} .*\\b${option}\\b`),
       })),
     ];
     await simulate({ seed: SEED }, async (runtime) => {
       const call = await prepare(runtime);
       for (const { options, says } of attempts) {
         const waiting = runtime.clock.sleep(100).then(() => "accepted, and still waiting");
-        const outcome = await Promise.race([outcomeOf(call, options), waiting]);
+        warn.mockClear();
+        const result = await Promise.race([outcomeOf(call, options), waiting]);
+        const outcome = [result, ...warn.mock.calls.map(([message]) => message)].join("; ");
         if (!says.test(outcome)) problems.push(`${name} with ${JSON.stringify(options) ?? "a function"}: ${outcome}`);
       }
     }).catch((error: unknown) => problems.push(`${name} cannot be prepared: ${String(error)}`));

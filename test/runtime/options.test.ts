@@ -2,6 +2,7 @@
 
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 
+import { Known } from "../../kvraft/client/arguments.js";
 import { startKVServer } from "../../kvraft/index.js";
 import { Network } from "../../labrpc/index.js";
 import { Persister } from "../../raft/index.js";
@@ -11,7 +12,7 @@ import { LinkNetwork, simulate, startCluster } from "../../sim/index.js";
 import { SEED } from "../harness/runner/depth.js";
 
 const PUT = [...CALL_OPTIONS, "ttlMs", "lease"];
-const LIST = [...CALL_OPTIONS, "limit", "after", "before", "at"];
+const LIST = Known.list;
 const WATCH = ["signal", "from"];
 
 let warnings: unknown[];
@@ -32,15 +33,15 @@ test("absent options, known names and undefined values pass", () => {
 });
 
 test.each([
-  ["ttl", PUT, "did you mean ttlMs (in milliseconds)?"],
-  ["expireIn", PUT, "did you mean ttlMs"],
-  ["EX", PUT, "did you mean ttlMs"],
+  ["ttl", PUT, "use ttlMs, which is a duration in milliseconds"],
+  ["expireIn", PUT, "did you mean ttlMs (in milliseconds)?"],
+  ["PX", PUT, "did you mean ttlMs"],
   ["ttl_ms", PUT, "did you mean ttlMs"],
   ["timeout", PUT, "did you mean timeoutMs"],
   ["timeotMs", PUT, "did you mean timeoutMs"],
   ["abortSignal", PUT, "did you mean signal?"],
-  ["from", LIST, "did you mean after?"],
-  ["to", LIST, "did you mean before?"],
+  ["startAfter", LIST, "did you mean after?"],
+  ["befor", LIST, "did you mean before?"],
   ["revision", LIST, "did you mean at?"],
   ["revision", WATCH, "did you mean from?"],
   ["timeoutMs", [], "it takes no options"],
@@ -163,4 +164,41 @@ test("a simulated process can be spread into the options of a server", () =>
 
 test("a version is refused where the write would ignore it", () => {
   expect(() => checkOptions("delete", { version: 3 }, ["signal"])).toThrow(/conditional write/);
+});
+
+const FOREIGN_BOUNDS =
+  "to end endKey rangeEnd lt lte until start startKey gt gte cursor since startRevision fromRevision";
+
+test.each([
+  ["put", PUT, "ttlSeconds ttlSec ttlS expire expireAt expires expiresIn expiresAt expiry", /use ttlMs, .*not seconds/],
+  ["put", PUT, "expiration expirationTtl maxAge EX EXAT PXAT", /use ttlMs, .*not seconds or a date/],
+  ["put", PUT, "timeoutSeconds timeoutSec deadline deadlineMs wait waitMs maxWait", /use timeoutMs, .*not seconds/],
+  ["put", PUT, "abort abortController cancel cancelToken cancellationToken", /use signal, which is an AbortSignal/],
+  ["put", PUT, "leaseId", /not the id alone/],
+  ["scan", LIST, "count max pageSize batchSize", /the whole call/],
+  ["list", LIST, FOREIGN_BOUNDS, /bounds are keys.*with reverse/],
+  ["tx.list", Known.listStep, `${FOREIGN_BOUNDS} revision rev`, /bounds are keys.*with reverse/],
+  ["deleteRange", Known.deleteRange, `${FOREIGN_BOUNDS} revision rev`, /bounds are keys.*before \(exclusive\)$/],
+  ["watch", WATCH, "after since start startKey startAfter gt gte cursor", /first revision to report \(inclusive\)/],
+  ["connect", ["dataDir", "secret", "tls"], "path password ssl", /use \w+, which is (?!undefined)/],
+  ["shards.leave", ["from"], "revision since", /valid options/],
+  ["countKeys", CALL_OPTIONS, "limit prefix offset", /valid options/],
+])("%s explains a name that a plain renaming could get wrong (%#)", (call, known, names, says) => {
+  for (const name of names.split(" ")) expect(() => checkOptions(call, { [name]: 1 }, known), name).toThrow(says);
+});
+
+test.each([
+  ["list", "form", LIST],
+  ["tx.list", "reserve", Known.listStep],
+  ["the deleteRange step of compare", "alter", Known.deleteRangeStep],
+  ["watch", "expect", [...WATCH, "exact"]],
+  ["watch", "EX", [...WATCH, "exact"]],
+])("%s only warns of %s, which 0.7.0 accepted", (call, name, known) => {
+  checkOptions(call, { [name]: 1 }, known);
+  expect(warnings).toEqual([expect.stringContaining(`ignores the unknown option ${name}`)]);
+});
+
+test("a number in place of options is not taken for a bound", () => {
+  expect(() => checkOptions("list", 5, LIST)).toThrow("did you mean { limit } or { timeoutMs }?");
+  expect(() => checkOptions("watch", 5, WATCH)).toThrow("did you mean { from }?");
 });

@@ -72,7 +72,7 @@ test("the default timeout keeps the options that an object inherits", async () =
     await kv.put("a", "1", options);
     expect(await kv.entry("a")).toMatchObject({ ttlMs: 60_000 });
   }
-  await expect(kv.put("a", "1", Object.create({ ttl: 60 }))).rejects.toThrow("did you mean ttlMs");
+  await expect(kv.put("a", "1", Object.create({ ttl: 60 }))).rejects.toThrow("use ttlMs");
 });
 
 test.each([0, -1, Number.NaN, "5s", null])("the default timeout %j is refused", async (timeoutMs) => {

@@ -61,3 +61,19 @@ export const simulated: Promise<void> = simulateStore({ seeds: 2, engine: "paxos
   cluster.machine(cluster.leader()).crash();
 });
 export const seedOf = (error: unknown): number | null => (error instanceof SeedFailedError ? error.seed : null);
+export async function passBounds(cursor: string | undefined): Promise<void> {
+  const bounds = { from: cursor, after: cursor, before: cursor };
+  await clerk.list("a/", bounds);
+  clerk.scan("a/", bounds);
+  await clerk.transaction((tx) => tx.list("a/", bounds));
+  // @ts-expect-error -- The types of reads have no null.
+  await clerk.list("a/", { after: null });
+  // @ts-expect-error -- A missing bound would widen the delete.
+  await clerk.deleteRange("a/", { from: cursor });
+  // @ts-expect-error -- A missing bound would widen the delete.
+  await clerk.deleteRange("a/", { after: cursor });
+  // @ts-expect-error -- A missing bound would widen the delete.
+  await clerk.deleteRange("a/", { before: cursor });
+  // @ts-expect-error -- A missing bound would widen the delete.
+  await clerk.compare([], [["deleteRange", "a/", { after: cursor }]]);
+}
