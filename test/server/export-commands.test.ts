@@ -141,6 +141,8 @@ test("an export that is cut off anywhere is refused", async () => {
 
 test.each([
   ["[]", "not an object"],
+  [JSON.stringify([{ key: "a", value: "MQ==" }], null, 2), "it begins an array"],
+  [JSON.stringify([{ key: "a", value: "MQ==" }]), 'rename "value" to "base64"'],
   [JSON.stringify({ entries: [] }, null, 2), "indented object; put each object on one line"],
   ['{"key":"a"}', 'one of "value" and "base64"'],
   ['{"key":"a","value":1}', '"value" is not a string'],

@@ -104,6 +104,10 @@ const shown = (value: unknown): string => JSON.stringify(value).slice(0, 60);
 function objectOf(text: string): Fields {
   if (text === "{")
     throw new InvalidArgumentError('it begins an indented object; put each object on one line, as "jq -c ." does');
+  if (/^\[\s*(\{|$)/.test(text))
+    throw new InvalidArgumentError(
+      `it begins an array; put each object on one line, as "jq -c '.[]'" does. If the values are encoded, rename "value" to "base64"`,
+    );
   let parsed: unknown;
   try {
     parsed = JSON.parse(text);
