@@ -5,8 +5,9 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 
+import type * as Server from "../server/index.js";
 import { buildRelease, RELEASES } from "../tools/launcher/index.js";
-import { install, IOREDIS, keyOf, KEYS, LMDB, OPEN, VALUE, type Embedded } from "./lib/embedded.js";
+import { install, IOREDIS, keyOf, KEYS, KVRAFT, LMDB, OPEN, putAll, VALUE, type Embedded } from "./lib/embedded.js";
 import { compareAdapters, compareWorkloads } from "./lib/embedded-mixes.js";
 import { grouped, markdownTable, percentile, timed } from "./lib/figures.js";
 import { INSTALLED } from "./lib/package.js";
@@ -26,6 +27,7 @@ It needs Node 22.13 or newer, for node:sqlite, and installs lmdb into the folder
   --rival VERSION               compare kvraft with that release instead
   --mixes ycsb                  measure YCSB's workloads: any of A to F, A-uniform and A-one-key, or ycsb for all eight
   --adapters                    measure each adapter with one popular key and with spread keys
+  --count                       measure countKeys beside a keys-only scan
   --callers 64                  with --mixes or --adapters, the operations in flight
   --seconds 0.5                 with --mixes or --adapters, the length of a turn
   --shared                      measure a store that several processes share; it needs redis-server
@@ -40,6 +42,7 @@ const { values: options } = parseArgs({
     rival: { type: "string" },
     mixes: { type: "string" },
     adapters: { type: "boolean", default: false },
+    count: { type: "boolean", default: false },
     callers: { type: "string", default: "64" },
     seconds: { type: "string", default: "0.5" },
     shared: { type: "boolean", default: false },
@@ -139,6 +142,20 @@ async function measureAdapters(folder: string): Promise<void> {
   }
 }
 
+async function measureCount(dataDir: string): Promise<void> {
+  const { countKeys, openStore } = (await import(KVRAFT)) as typeof Server;
+  const kv = await openStore({ dataDir });
+  await putAll(kv, keys);
+  const medianMs = async (clerk: Pick<Server.Clerk, "scan">): Promise<number> =>
+    percentile(await timed(rounds, () => countKeys(clerk, "session/")), 0.5);
+  // An object that has only `scan` is counted by scanning.
+  const scanMs = await medianMs({ scan: (prefix, range) => kv.scan(prefix, range) });
+  const countMs = await medianMs(kv);
+  const row = [`ms to count ${grouped(KEYS)} keys`, countMs.toFixed(2), grouped(scanMs), grouped(scanMs / countMs)];
+  console.log(markdownTable([["", "countKeys", "scan", "scan / countKeys"], row]));
+  await kv.close();
+}
+
 async function main(folder: string): Promise<void> {
   const paths = await Promise.all(names.map(packageOf));
   const dirOf = (store: number): string => join(folder, names[store] as string);
@@ -184,6 +201,7 @@ else if (options.shared && spawnSync("redis-server", ["--version"]).status !== 0
     console.log(
       markdownTable(await compareShared(folder, install(options.dir, IOREDIS), rounds, options["guest-only"])),
     );
+  else if (options.count) await measureCount(folder);
   else if (options.adapters) await measureAdapters(folder);
   else if (options.mixes !== undefined) await measureWorkloads(folder, mixesOf(options.mixes));
   else await main(folder);

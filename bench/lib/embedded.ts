@@ -42,7 +42,7 @@ interface Lmdb extends Pick<Embedded, "put" | "get" | "close"> {
   getRange(range: { start: string; exclusiveStart?: boolean; limit: number }): Iterable<unknown>;
 }
 
-async function putAll(store: Pick<Embedded, "put">, keys: readonly string[]): Promise<void> {
+export async function putAll(store: Pick<Embedded, "put">, keys: readonly string[]): Promise<void> {
   for (let at = 0; at < keys.length; at += FILLED_AT_ONCE)
     await Promise.all(keys.slice(at, at + FILLED_AT_ONCE).map(async (key) => store.put(key, VALUE)));
 }

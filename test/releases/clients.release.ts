@@ -3,7 +3,7 @@ import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
 
 import type { EngineName } from "../../server/config/settings.js";
-import { connect, type KvClient } from "../../server/index.js";
+import { connect, countKeys, type KvClient } from "../../server/index.js";
 import { scratch } from "../harness/process/nodes.js";
 import { until } from "../harness/waiting.js";
 import {
@@ -60,6 +60,17 @@ async function checkPopularKey({ clerk }: KvClient): Promise<void> {
   expect(rounds.map(([, , read]) => read?.value)).toEqual(["a", "ab", undefined, "a"]);
 }
 
+/** The keys fill more than a page. A release's Clerk stands for a program's own. */
+async function checkCount(client: KvClient, native: KvClient): Promise<void> {
+  const keys = Array.from({ length: 1200 }, (_, i) => `count/${1000 + i}/`.padEnd(1000, "k"));
+  await Promise.all(keys.map((key) => client.clerk.put(key, "", LIMIT)));
+  for (const { clerk } of "scan" in native.clerk ? [client, native] : [client]) {
+    expect(await countKeys(clerk, "count/", LIMIT)).toBe(keys.length);
+    expect(await countKeys(clerk, "count/", { ...LIMIT, from: keys[2], before: keys[7] })).toBe(5);
+  }
+  await client.clerk.deleteRange("count/", LIMIT);
+}
+
 /** Uses the library and the command line of one build against the nodes of another. */
 async function checkClient(clientBuild: Build, nodeBuild: Build, engine: EngineName): Promise<void> {
   const cluster = await MixedCluster.create({ engine, secret: SECRET }, FEW_NODES);
@@ -74,6 +85,7 @@ async function checkClient(clientBuild: Build, nodeBuild: Build, engine: EngineN
   await expectSample(newer.clerk, sample, await readSample(older.clerk, sample));
   await useSample(client.clerk, sample);
   if (clientBuild === current) await checkPopularKey(client);
+  if (clientBuild === current) await checkCount(client, native);
   if ("touch" in client.clerk) await checkCallsOfVersion3(client);
   for (const id of cluster.ids) await makeLeader(client, id);
   await takeSnapshots(client, cluster.ids);

@@ -40,6 +40,14 @@ function answerOf(store: KvStore, query: Query): unknown {
   return [revision, [...rows, ...rest[1]], rest[2]];
 }
 
+/** Up to release 0.7.0, a keys-only page with a limit of 1 has no total. */
+function withoutCount(query: Query, answer: unknown[]): unknown {
+  const [kind, , , , limit, keysOnly] = query;
+  if (kind !== QueryKind.list || limit !== 1 || !keysOnly) return answer;
+  const [revision, rows, more, , ...rest] = answer;
+  return [revision, rows, more, ...rest];
+}
+
 /** The title shows the case's own seed, which also chooses its limits. TEST_SEED shifts all of them. */
 const randomOf = (seed: number): SeededRandom => new SeededRandom(SEED - 1 + seed);
 
@@ -72,7 +80,7 @@ test.each([...withSeeds([FORMAT_2], 4, 6), ...withSeeds(COMPATIBLE_RELEASES, 2, 
       // An ended lease shows its terms until the replica has collected it, which each does at its own pace.
       const [kind, key] = query;
       const mayHaveEnded = kind === QueryKind.entry && stores[0].query([kind, key, 0]).length === 2;
-      const compared = (answer) => (mayHaveEnded ? answer.slice(0, 2) : answer);
+      const compared = (answer) => (mayHaveEnded ? answer.slice(0, 2) : withoutCount(query, answer));
       expectEqual(compared(answerOf(stores[1], query)), compared(stores[0].query(query)), query);
       if (random.next() < 0.05) for (const store of stores) store.work?.();
       if (round % (rounds / 3) !== 0) continue;

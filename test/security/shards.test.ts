@@ -2,7 +2,7 @@
 
 import { expect, onTestFinished, test } from "vitest";
 
-import { connect, type KvClient, type KvNode, type NodeOptions } from "../../server/index.js";
+import { connect, countKeys, type KvClient, type KvNode, type NodeOptions } from "../../server/index.js";
 import { StoreRoutes } from "../../server/shards/store-routes.js";
 import { ShardKind } from "../../shards/internal.js";
 import { Groups } from "../../shards/mover/groups.js";
@@ -74,6 +74,8 @@ test(
       await expect(bob.get(key)).rejects.toMatchObject(DENIED);
       await expect(bob.put(key, "x")).rejects.toMatchObject(DENIED);
       await expect(bob.list(`${folder}/`)).rejects.toMatchObject(DENIED);
+      for (const prefix of ["", `${folder}/ann/`]) await expect(countKeys(bob, prefix)).rejects.toMatchObject(DENIED);
+      expect(await countKeys(ann, `${folder}/ann/`)).toBe(group === "west" ? 1 : 2);
       await expect(bob.scan("")[Symbol.asyncIterator]().next()).rejects.toMatchObject(DENIED);
       await expect(bob.watch(`${folder}/ann/`)[Symbol.asyncIterator]().next()).rejects.toMatchObject(DENIED);
       await expect(bob.put(`${folder}/bob/k`, "x", { lease })).rejects.toMatchObject(DENIED);

@@ -126,6 +126,13 @@ describe("commands against a cluster", () => {
       [buy, 1, "no: a comparison does not hold at revision 2\na/1  y\nno   (absent)\n"],
       [["put", "b", "l1\nl2", "--ttl", "60000"], 0, "ok\n"],
       [["ls"], 0, "a/1  y\na/2  two words\nb    l1\\nl2\n"],
+      [["list", "a/", "--count"], 0, "2\n"],
+      [["list", "none/", "--count", "--json"], 0, '{"count":0}\n'],
+      [["list", "--count", "--from", "b"], 0, "1\n"],
+      [["list", "--count", "--from", "b", "--reverse"], 0, "3\n"],
+      [["list", "--count", "--limit", "2"], 0, "2\n"],
+      [["list", "--from", "a/2", "--keys-only"], 0, "a/2\nb\n"],
+      [["list", "a/", "--from", "a/3"], 1, "", 'no key from "a/3" on begins with "a/"\n'],
       [["list", "a/", "--keys-only"], 0, "a/1\na/2\n"],
       [
         ["list", "a/", "--limit", "1", "--json"],

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import { makeClerk } from "../../kvraft/index.js";
+import { countKeys, makeClerk } from "../../kvraft/index.js";
 import { NO_LIMITS } from "../../service/index.js";
 import { joinGroups, leaveGroups, shardOf } from "../../shards/index.js";
 import { SHARDS, shardStory } from "../harness/sim/shard-story.js";
@@ -43,6 +43,18 @@ describe("the clerk of a sharded store", () => {
       await expect(clerk.lease()).rejects.toThrow("lease({ folder");
       await expect(clerk.lease({ folder: "acme/" })).rejects.toThrow("folder must be");
       expect((await scene.leaderOf("a")).status().keys).toBe(0);
+    }),
+  );
+
+  test(
+    "counts one folder or all shards, also as its first call",
+    shardStory(async (scene) => {
+      const clerk = scene.clerk();
+      for (let i = 0; i < 30; i++) await clerk.put(`f${i % 10}/${i}`, "");
+      await scene.move("f1", "b");
+      expect(await countKeys(scene.clerk(), "")).toBe(30);
+      expect(await countKeys(clerk, "f1/")).toBe(3);
+      expect(await countKeys(clerk, "f", { from: "f2", before: "f6" })).toBe(12);
     }),
   );
 

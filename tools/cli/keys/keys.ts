@@ -1,7 +1,7 @@
 import type { Command } from "commander";
 
-import { CrossFolderError, type Change, type Entry, type ListOptions } from "../../../kvraft/internal.js";
-import { InvalidArgumentError, TimeoutError, setting, integer, boolean } from "../../../runtime/index.js";
+import { countKeys, CrossFolderError, type Change, type Entry, type ListOptions } from "../../../kvraft/internal.js";
+import { InvalidArgumentError, TimeoutError, setting, integer, boolean, nonEmpty } from "../../../runtime/index.js";
 import { decodeText } from "../../../server/config/typed-files.js";
 import { addCommand, readFlags, type Texts } from "../command.js";
 import { blame, type CommandResult } from "../options.js";
@@ -17,6 +17,8 @@ import { parseTransaction, type Parsed } from "./txn.js";
 const PAGE_KEYS = 10_000;
 
 const listFlags = {
+  from: setting(nonEmpty, undefined, "<key>", "begin at this key, which includes the prefix"),
+  count: setting(boolean, false, "", "print only the number of keys"),
   limit: setting(integer(1), undefined, "<n>", "maximum number of keys to print (default: all)"),
   keysOnly: setting(boolean, false, "", "omit the values"),
   reverse: setting(boolean, false, "", "print the keys in descending order"),
@@ -52,14 +54,17 @@ export function keyCommands(program: Command, outside: Outside): void {
     [prefix = ""]: readonly string[],
     texts: Texts,
   ): Promise<CommandResult> => {
-    const { limit = Infinity, ...form } = readFlags(listFlags, texts);
+    const { limit = Infinity, count, ...form } = readFlags(listFlags, texts);
+    checkArguments([form.from ?? ""]);
+    if (count) return countList(context, prefix, limit, form);
     const { keysOnly, withTtl } = form;
     const { entries, revision, more } = await listPages(context, prefix, limit, form).catch((error: unknown) => {
       if (!(error instanceof CrossFolderError)) throw error;
       return scanShards(context, prefix, limit, form).catch(blame("list"));
     });
     const json = { revision, entries: entries.map((entry) => jsonOf(entry, keysOnly)), more };
-    if (entries.length === 0) return { json, text: `no key begins with "${prefix}"`, isNo: true };
+    const range = form.from === undefined ? "" : ` from "${form.from}" on`;
+    if (entries.length === 0) return { json, text: `no key${range} begins with "${prefix}"`, isNo: true };
     const rowOf = (entry: Entry): Entry["value"][] => [
       entry.key,
       ...(withTtl ? [timeLeftOf(entry)] : []),
@@ -152,6 +157,18 @@ async function listPages(
     ({ revision, more } = page);
   }
   return { entries, revision, more };
+}
+
+/** Counts the keys that `list` would print with the same flags. */
+async function countList(
+  { client, limits }: StoreContext,
+  prefix: string,
+  limit: number,
+  { from, reverse }: ListOptions,
+): Promise<CommandResult> {
+  const bounds = reverse && from !== undefined ? { before: `${from}\0` } : { from };
+  const count = Math.min(limit, await countKeys(client.clerk, prefix, { ...limits, ...bounds }));
+  return { json: { count }, text: String(count) };
 }
 
 /** Lists a prefix that spans the folders of a sharded store. One key beyond the limit shows whether there are more. */
