@@ -95,3 +95,8 @@ function ofReading(identity: unknown, now: () => number, setTimer: FakeTimers["s
   const advancedMs = (realTimeMs: number): number => Math.max(0, now() < TEN_YEARS_MS ? now() : now() - realTimeMs);
   return { identity, now, advancedMs, setTimer };
 }
+
+/** Whether `process.nextTick` is a fake of Sinon's library, which marks each of its functions with a `clock`. */
+export function isNextTickFaked(): boolean {
+  return "clock" in process.nextTick;
+}

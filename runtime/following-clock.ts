@@ -9,7 +9,7 @@
 import { callbackify } from "node:util";
 
 import * as Internal from "./internal-keys.js";
-import { fakeTimers, MAX_TIMEOUT_MS, type FakeTimers } from "./fake-timers.js";
+import { fakeTimers, isNextTickFaked, MAX_TIMEOUT_MS, type FakeTimers } from "./fake-timers.js";
 import { realImmediate, realRuntime, realTimeOfDay, sleepOn } from "./real.js";
 import type { Clock, FakeTime, Runtime, TimerHandle } from "./types.js";
 
@@ -18,8 +18,21 @@ const MAX_BLOCKING_MS = 50;
 /** Calls and I/O stop waiting for a store that has not settled after this time, as when a job has years to catch up on. */
 const MAX_SETTLING_MS = 3000;
 
-/** Calls back once no microtask is left. It uses Node's own `process.nextTick`, which Jest does not replace. */
-const afterMicrotasks = callbackify(() => Promise.resolve());
+/** Calls back through Node's own `process.nextTick`, which Jest does not replace. */
+const onNextTick = callbackify(() => Promise.resolve());
+
+/** Calls back once no microtask is left. Sinon replaces even Node's own `nextTick`, so a real immediate backs up a faked one. */
+function afterMicrotasks(fn: () => void): void {
+  if (!isNextTickFaked()) return onNextTick(fn);
+  let hasRun = false;
+  const runOnce = (): void => {
+    if (hasRun) return;
+    hasRun = true;
+    fn();
+  };
+  onNextTick(runOnce);
+  realImmediate(runOnce);
+}
 
 interface Timer {
   readonly fn: () => void;
