@@ -63,7 +63,7 @@ export const Known = {
   lease: [...CALL_OPTIONS, "ttlMs"],
   openLease: [...CALL_OPTIONS, "ttlMs", "folder"],
   tryLock: [...CALL_OPTIONS, "ttlMs", "value"],
-  watch: ["from", "progress", "signal"],
+  watch: ["from", "exact", "progress", "signal"],
   follow: ["coalesce", "signal"],
   observe: ["signal"],
   every: ["offsetMs", "ttlMs", "skipMissed", "onError"],

@@ -253,7 +253,7 @@ export interface Clerk {
    * resumes automatically after a failover or a lost connection. It starts at revision `from`, by default the next one.
    * Leaving the loop ends it, and closing the clerk ends the loop without an error.
    * @throws CompactedError from the iterator, if a revision that the watch needs has been compacted.
-   * @throws CrossFolderError from the iterator in a sharded store, unless `prefix` names a folder, as "config/" does.
+   * @throws CrossFolderError from the iterator in a sharded store, unless `prefix` names a folder, as "config/" does, or `exact` is set.
    *
    * @example
    * ```ts

@@ -40,6 +40,11 @@ export interface WatchOptions {
    */
   readonly from?: number;
   /**
+   * Reports only the key that equals the prefix: "users/1", but not "users/10". The client drops the changes to longer keys, so
+   * the traffic and the required rights are those of the whole prefix.
+   */
+  readonly exact?: boolean | undefined;
+  /**
    * Enables progress notifications: every few seconds an idle watch yields an item without changes, whose `revision` says how
    * far the watch has got.
    */
@@ -47,6 +52,9 @@ export interface WatchOptions {
   /** Ends the watch with an AbortError. */
   readonly signal?: AbortSignal;
 }
+
+/** The call name of a watch with `exact`. A sharded store routes such a call by its key, which need not name a folder. */
+export const EXACT_WATCH = "exact watch";
 
 /** A watch may always buffer this many bytes. Beyond that, the limits per watch and per stream apply. */
 const GUARANTEED_BYTES = 1024;
@@ -128,7 +136,7 @@ export interface WatchIterator extends AsyncIterator<Changes> {
 }
 
 class Watch implements StreamListener {
-  readonly name = "watch";
+  readonly name: "watch" | typeof EXACT_WATCH;
   readonly wantsProgress: boolean;
   wasAccepted = false;
   readonly #owner: Watches;
@@ -159,7 +167,8 @@ class Watch implements StreamListener {
   /** Whether the consumer has left its `for await` loop, in which case ending the watch throws no error. */
   #hasReturned = false;
 
-  constructor(owner: Watches, prefix: string, { from, progress = false, signal }: WatchOptions) {
+  constructor(owner: Watches, prefix: string, { from, exact, progress = false, signal }: WatchOptions) {
+    this.name = exact === true ? EXACT_WATCH : "watch";
     this.#owner = owner;
     this.#prefix = prefix;
     this.#stream = owner.streams.of(prefix);
@@ -207,6 +216,14 @@ class Watch implements StreamListener {
   }
 
   // ---- the buffer ---------------------------------------------------------------------------------------------------------
+
+  /** Buffers the changes of a revision that the watch reports, if there are any. */
+  #receive(row: RevisionRow): void {
+    if (this.name !== EXACT_WATCH) return this.#put(row);
+    const [revision, ...changes] = row;
+    const matching = changes.filter(([key]) => key === this.#prefix);
+    if (matching.length > 0) this.#put([revision, ...matching]);
+  }
 
   #put(changes: RevisionRow): void {
     this.#unread.push(changes);
@@ -280,8 +297,8 @@ class Watch implements StreamListener {
       this.#checkStart(next);
       // The server that replied is still behind the revision that the watch needs, so ignore the reply.
       if (next < this.#next) return;
-      for (const changes of revisions) this.#put(changes);
-      if (this.wantsProgress && revisions.length === 0) this.#put([next - 1]);
+      for (const changes of revisions) this.#receive(changes);
+      if (this.wantsProgress && this.#unread.length === 0) this.#put([next - 1]);
       this.#next = next;
     });
   }
@@ -321,7 +338,7 @@ class Watch implements StreamListener {
         this.#next = event[ChangesEventAt.changes][0];
         if (this.#isFull) return this.#unsubscribe();
         this.#next++;
-        return this.#put(event[ChangesEventAt.changes]);
+        return this.#receive(event[ChangesEventAt.changes]);
       case EventKind.synced:
         this.#isSynced = true;
         this.#recall = event[SyncedEventAt.recall] ?? this.#recall;

@@ -7,6 +7,7 @@ import {
   CrossFolderError,
   DeleteRangeAt,
   EntryQueryAt,
+  EXACT_WATCH,
   GrantAt,
   leaseOfPut,
   OpAt,
@@ -89,7 +90,7 @@ export class CallFolders {
   }
 
   #checkPrefix(name: string, prefix: string): void {
-    if (isWithinFolder(prefix)) return;
+    if (name === EXACT_WATCH || isWithinFolder(prefix)) return;
     const what = `the store is sharded by folder, and the prefix ${showKey(prefix)} matches keys of many folders`;
     // A prefix such as "user:" is no folder's name, and "user:/" would silently match nothing.
     const folder = folderOf(prefix);
