@@ -1,4 +1,4 @@
-// A work queue: any process adds tasks, and each task goes to one worker at a time, oldest first.
+// A work queue: any process adds tasks, and each task goes to one worker at a time, in the order in which they are due.
 // A worker claims a task with a key on its lease. If the worker dies, its claims expire and others take the tasks. So a task can
 // start twice, but only the worker that still has the claim can finish it.
 import assert from "node:assert/strict";
@@ -8,38 +8,81 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 
 // All keys are in one folder, so the queue also works in a sharded store.
-const taskKey = (id) => `mail/tasks/${id}`;
-const claimKey = (id) => `mail/claims/${id}`;
+const taskKey = (slot) => `mail/tasks/${slot}`;
+const claimKey = (slot) => `mail/claims/${slot}`;
+const padded = (number) => String(number).padStart(16, "0");
 /** A worker looks for an unclaimed task among this many, so it must exceed the number of workers. */
 const WINDOW = 100;
+const MAX_ATTEMPTS = 3;
+const FIRST_RETRY_MS = 100;
+/** An idle worker reads the wall clock at least this often, because it may have been adjusted. */
+const MAX_WAIT_MS = 60_000;
 
-export async function enqueue(clerk, task) {
-  const id = String(await clerk.increment("mail/last-id")).padStart(16, "0");
-  await clerk.putJSON(taskKey(id), task);
+/** Returns the write that queues a job. Its slot starts with the due time, so delayed tasks sort behind those that are ready. */
+function schedule(job, delayMs) {
+  const dueMs = Math.ceil(Date.now() + delayMs);
+  return ["put", taskKey(`${padded(dueMs)}-${job.id}-${job.attempt}`), JSON.stringify({ ...job, dueMs })];
 }
 
-/** Waits for a task that no other worker has, and claims it. */
+/** Adds a task. Its delay is only as exact as the agreement between the processes' clocks. */
+export async function enqueue(clerk, task, { delayMs = 0 } = {}) {
+  const id = padded(await clerk.increment("mail/last-id"));
+  await clerk.compare([], [schedule({ id, task, attempt: 1 }, delayMs)]);
+}
+
+/** Waits for a task that is due and that no other worker has, and claims it. */
 async function claim(clerk, lease, worker, signal) {
   for (;;) {
     const { entries, revision } = await clerk.list(taskKey(""), { limit: WINDOW, signal });
     const { entries: claims } = await clerk.list(claimKey(""), { keysOnly: true, signal });
     const claimed = new Set(claims.map(({ key }) => key));
-    for (const { key, value, version } of entries) {
-      const id = key.slice(taskKey("").length);
-      if (claimed.has(claimKey(id))) continue;
+    let waitMs = MAX_WAIT_MS;
+    for (const entry of entries) {
+      const slot = entry.key.slice(taskKey("").length);
+      if (claimed.has(claimKey(slot))) continue;
+      const job = JSON.parse(entry.value);
+      const remainingMs = job.dueMs - Date.now();
+      if (remainingMs > 0) {
+        waitMs = Math.min(waitMs, remainingMs);
+        break;
+      }
       const isFree = [
-        [key, "version", "=", version],
-        [claimKey(id), "version", "=", 0],
+        [entry.key, "version", "=", entry.version],
+        [claimKey(slot), "version", "=", 0],
       ];
-      const { ok } = await clerk.compare(isFree, [["put", claimKey(id), worker, { lease }]]);
-      if (ok) return { id, task: JSON.parse(value) };
+      const { ok } = await clerk.compare(isFree, [["put", claimKey(slot), worker, { lease }]]);
+      if (ok) return { slot, job };
     }
-    // A new task, a finished one and an expired claim all change the folder.
-    for await (const _ of clerk.watch("mail/", { from: revision + 1, signal })) break;
+    await waitForChange(clerk, revision, waitMs, signal);
   }
 }
 
-/** Handles tasks until `signal` aborts. A task whose `handle` throws stays in the queue, and the error ends this worker. */
+/** Waits for at most `waitMs`. A new task, a finished one and an expired claim all change the folder. */
+async function waitForChange(clerk, revision, waitMs, signal) {
+  const changes = clerk.watch("mail/", { from: revision + 1, signal })[Symbol.asyncIterator]();
+  const timer = setTimeout(() => changes.return(), waitMs);
+  try {
+    await changes.next();
+  } finally {
+    clearTimeout(timer);
+    await changes.return();
+  }
+}
+
+/** Runs a job, and returns the write that records its outcome: a result, a retry with exponential backoff, or a dead letter. */
+async function run(job, handle, signal) {
+  const { id, task, attempt } = job;
+  try {
+    return ["put", `mail/results/${id}`, await handle(task, signal), { ttlMs: 3_600_000 }];
+  } catch (error) {
+    // A lost lease is not the task's fault, so it costs no attempt.
+    signal.throwIfAborted();
+    if (attempt === MAX_ATTEMPTS) return ["put", `mail/failed/${id}`, JSON.stringify({ task, error: String(error) })];
+    return schedule({ ...job, attempt: attempt + 1 }, FIRST_RETRY_MS * 2 ** (attempt - 1));
+  }
+}
+
+/** Handles tasks until `signal` aborts. If `handle` throws, the task is retried, and after its last attempt moves to `mail/failed/`. */
 export async function work(clerk, handle, signal) {
   while (!signal.aborted) await workUnderLease(clerk, handle, signal);
 }
@@ -50,14 +93,10 @@ async function workUnderLease(clerk, handle, signal) {
   const lease = await clerk.lease({ ttlMs: 10_000, folder: "mail" });
   try {
     for (;;) {
-      const { id, task } = await claim(clerk, lease, worker, signal);
-      const result = await handle(task, lease.signal);
-      const finish = [
-        ["delete", taskKey(id)],
-        ["delete", claimKey(id)],
-        ["put", `mail/results/${id}`, result, { ttlMs: 3_600_000 }],
-      ];
-      await clerk.compare([[claimKey(id), "value", "=", worker]], finish);
+      const { slot, job } = await claim(clerk, lease, worker, signal);
+      const outcome = await run(job, handle, lease.signal);
+      const finish = [["delete", taskKey(slot)], ["delete", claimKey(slot)], outcome];
+      await clerk.compare([[claimKey(slot), "value", "=", worker]], finish);
     }
   } catch (error) {
     // After a pause, the servers may report the end of the lease before its signal does, or have compacted the watch's revision.
@@ -74,16 +113,20 @@ async function main() {
   const clerk = await openStore();
   const stop = new AbortController();
   const TASKS = 20;
-  for (let number = 1; number <= TASKS; number++) await enqueue(clerk, { to: `customer ${number}` });
+  for (let number = 1; number < TASKS; number++) await enqueue(clerk, { to: `customer ${number}` });
+  await enqueue(clerk, { to: "a late customer" }, { delayMs: 200 });
 
-  const failing = work(clerk, ({ to }) => Promise.reject(new Error(`cannot reach ${to}`)), stop.signal);
-  await failing.catch((error) => console.log(`a worker has failed: ${error.message}`));
-  const send = async ({ to }, signal) => sleep(10, `sent to ${to}`, { signal });
+  const busy = new Set(["customer 1"]);
+  async function send({ to }, signal) {
+    if (!busy.delete(to)) return sleep(10, `sent to ${to}`, { signal });
+    console.log(`the first attempt to reach ${to} has failed`);
+    throw new Error(`cannot reach ${to}`);
+  }
   const workers = [1, 2, 3].map(() => work(clerk, send, stop.signal));
 
   for await (const { values } of clerk.follow("mail/results/")) {
     if (values.size < TASKS) continue;
-    console.log(`three others have finished all ${values.size} tasks`);
+    console.log(`three workers have finished all ${values.size} tasks`);
     assert.equal(new Set(values.values()).size, TASKS);
     break;
   }

@@ -10,7 +10,7 @@ import { byDepth } from "../harness/runner/depth.js";
 import { simulateStore } from "../harness/sim/simulate-store.js";
 
 interface WorkQueue {
-  readonly enqueue: (clerk: Clerk, task: number) => Promise<void>;
+  readonly enqueue: (clerk: Clerk, task: number, options?: { delayMs: number }) => Promise<void>;
   readonly work: (
     clerk: Clerk,
     handle: (task: number, signal: AbortSignal) => Promise<string>,
@@ -63,6 +63,26 @@ test.for([
     expect((await clerk.list("mail/claims/")).entries).toEqual([]);
   }),
 );
+
+test("the work queue delays a task without blocking others, and gives up after three attempts", ({ signal }) =>
+  simulateStore({ seeds: 1, signal }, async (cluster) => {
+    const attempts: number[] = [];
+    const handle = (task: number): Promise<string> => {
+      attempts.push(task);
+      return task === 2 ? Promise.reject(new Error("bounced")) : Promise.resolve("done");
+    };
+    cluster.spawn((clerk) => work(clerk, handle, new AbortController().signal));
+    const clerk = cluster.clerk();
+    await enqueue(clerk, 1, { delayMs: 20_000 });
+    await enqueue(clerk, 2);
+    await sleep(15_000);
+    expect(attempts).toEqual([2, 2, 2]);
+    expect((await clerk.list("mail/failed/")).entries).toMatchObject([
+      { value: '{"task":2,"error":"Error: bounced"}' },
+    ]);
+    await sleep(10_000);
+    expect(attempts).toEqual([2, 2, 2, 1]);
+  }));
 
 test("the cron job leaves no period out, and no former holder overwrites a report", ({ signal }) =>
   simulateStore({ seeds: SEEDS, signal }, async (cluster) => {
