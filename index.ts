@@ -30,9 +30,52 @@ export { makePaxos, makePaxosKV, startAcceptor } from "./paxos/index.js";
 export type { PaxosKV } from "./paxos/index.js";
 export { makeClerk, startKVServer } from "./kvraft/index.js";
 export type { Change, Changes, Clerk, Entry, Holder, KVServer, Lease, Lock, Job, JobRun } from "./kvraft/index.js";
-export type { RaftKV, Transaction } from "./kvraft/index.js";
-export { countKeys } from "./kvraft/index.js";
-export { Client, startService } from "./service/index.js";
+export type {
+  Comparison,
+  DeleteBounds,
+  EveryOptions,
+  Followed,
+  FollowOptions,
+  HeldLock,
+  IncrementOptions,
+  KvCallOptions,
+  LeaseId,
+  LeaseOptions,
+  Lifetime,
+  ListOptions,
+  LockOptions,
+  PutOptions,
+  RaftKV,
+  RangeOptions,
+  Transaction,
+  TransactionOptions,
+  TxnOp,
+  TxnResult,
+  Value,
+  WatchOptions,
+} from "./kvraft/index.js";
+export {
+  ClockSkewError,
+  ClosedError,
+  CompactedError,
+  CrossFolderError,
+  LeaseEndedError,
+  LockLostError,
+  NotIntegerError,
+  NotJsonError,
+  NotTextError,
+  OverflowError,
+  ReadTooLargeError,
+  SessionExpiredError,
+  StateMachineError,
+  StoppedError,
+  StoreFullError,
+  TooManyWatchesError,
+  ValueTooLargeError,
+  VersionError,
+} from "./kvraft/index.js";
+export { countKeys, parseJSON } from "./kvraft/index.js";
+export { Client, NotPermittedError, OverloadedError, startService } from "./service/index.js";
 export type { StateMachine } from "./service/index.js";
 export { checkLinearizable, HistoryRecorder, simulate, SimulationDeadlock } from "./sim/index.js";
 export type { HistoryEvent } from "./sim/index.js";

@@ -50,11 +50,11 @@ export class NotTextError extends KvraftError {
   }
 }
 
-/** `getJSON` found a value that is not JSON. Code `NOT_JSON`. */
+/** `getJSON` or `parseJSON` found a value that is not JSON. Code `NOT_JSON`. */
 export class NotJsonError extends KvraftError {
   static override kvraftName = "NotJsonError";
 
-  constructor(call: string, key: string) {
+  constructor(call: string, key: string | undefined) {
     super("NOT_JSON", `${call}: ${valueOf(key)} is not JSON; read it with entry(), or replace it with putJSON()`);
   }
 }

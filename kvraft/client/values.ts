@@ -112,7 +112,7 @@ function refuseOpaque(value: unknown): void {
 }
 
 /** @throws NotJsonError, which does not quote the value, because it may be a secret. */
-export function fromJson(call: string, key: string, value: Value): unknown {
+export function fromJson(call: string, key: string | undefined, value: Value): unknown {
   try {
     if (typeof value === "string") return JSON.parse(value);
   } catch (error) {

@@ -1,0 +1,34 @@
+// Parses JSON that the caller has already read, as `getJSON` does for a key.
+
+import { InvalidArgumentError, isBytes } from "../../runtime/index.js";
+import type { Value } from "../commands.js";
+import type { Entry } from "../entry.js";
+import { fromJson } from "./values.js";
+
+/**
+ * Parses the JSON in an entry of `list`, `scan` or `watch`, or in a value of `follow`. Like `getJSON`, it does not check that the
+ * result is a `T`.
+ * @throws NotJsonError if the value is bytes or is not JSON. An entry that was listed with `keysOnly` has no JSON.
+ *
+ * @example
+ * ```ts
+ * for await (const entry of clerk.scan("users/")) console.log(parseJSON<{ name: string }>(entry).name);
+ * ```
+ */
+// eslint-disable-next-line typescript/no-unnecessary-type-parameters -- the caller names the type, as for getJSON
+export function parseJSON<T = unknown>(source: Pick<Entry, "key" | "value"> | Value): T;
+/** Returns null if the entry or value is absent. */
+// eslint-disable-next-line typescript/no-unnecessary-type-parameters -- the caller names the type, as for getJSON
+export function parseJSON<T = unknown>(source: Pick<Entry, "key" | "value"> | Value | null | undefined): T | null;
+export function parseJSON(source: Pick<Entry, "key" | "value"> | Value | null | undefined): unknown {
+  if (source === null || source === undefined) return null;
+  if (isValue(source)) return fromJson("parseJSON", undefined, source);
+  if (isValue(source.value)) return fromJson("parseJSON", source.key, source.value);
+  throw new InvalidArgumentError(
+    "parseJSON takes an entry or its value; await a promise first, or pass a change's `entry`",
+  );
+}
+
+function isValue(value: unknown): value is Value {
+  return typeof value === "string" || isBytes(value);
+}
