@@ -121,7 +121,8 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "tools/labs",
     "server",
   ],
-  /** Imports only the package's public paths. */
+  /** These two import only the package's public paths. */
+  examples: [],
   "examples/minimal": [],
   /** Starts real processes for the tests and the benchmarks. */
   "tools/launcher": ["server"],
