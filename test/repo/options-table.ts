@@ -149,6 +149,10 @@ export const TABLE: Record<string, Row> = {
     const clerk = await store(runtime);
     return (options) => clerk.withLock("l", options, nothing);
   },
+  countKeys: async (runtime) => {
+    const clerk = await store(runtime);
+    return (options) => kv.countKeys(clerk, "k", options);
+  },
   "Transaction.list": inTransaction((tx, options) => tx.list("k", options)),
   "Transaction.put": inTransaction((tx, options) => tx.put("k", "v", options)),
   "Transaction.putJSON": inTransaction((tx, options) => tx.putJSON("k", 1, options)),
