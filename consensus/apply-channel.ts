@@ -1,3 +1,8 @@
+// applyCh, the way from the log up to the service. It delivers only committed commands, each once and in order, or a
+// snapshot in place of some. The consumer pulls, so a slow service never blocks Raft, as a full Go channel would.
+//
+// The store's consumer is `#applyLoop` in service/server/rsm.ts.
+
 import { assert, concatBytes, decode, KvraftError, MICROTASK, type Runtime } from "../runtime/index.js";
 import { EntryType, isPaged, lengthOf, type CommittedEntries, type Entry, type Snapshot } from "./core/index.js";
 import type { EntryRun } from "./engine.js";

@@ -3,6 +3,8 @@
 // The loop turns timers and completed writes into events for the core, and executes the effects that the core returns. It writes
 // to storage itself, and hands all other effects to its host. An effect that depends on a write is held back until that write is
 // durable. The core makes all decisions. It is never re-entered, and no call into it spans an await.
+//
+// Messages go on to messenger.ts, and commits to apply-channel.ts.
 
 import { InvariantError, MICROTASK, type Runtime, type TimerHandle } from "../runtime/index.js";
 import type { Storage } from "../storage/index.js";

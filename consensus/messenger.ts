@@ -1,3 +1,9 @@
+// Turns a core's messages into RPCs, and back. A core cannot await a reply, so a reply, or its loss, comes back as an
+// event. The handler of an incoming request stays pending until the core's reply is released, which may wait for a
+// sync.
+//
+// An AppendEntries goes from here to raft/core/follower.ts on the other server.
+
 import { assert, InvalidArgumentError, KvraftError, MICROTASK, RingMap } from "../runtime/index.js";
 import { makeService, type Caller, type Service } from "../labrpc/internal.js";
 import { isPaged } from "./core/index.js";

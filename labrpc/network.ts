@@ -1,3 +1,9 @@
+// Carries the labs' RPCs, from Clerks to servers and between servers.
+//
+// A caller that gets null cannot know whether the handler has run, which is why the store needs dedup. Every loss and
+// delay is drawn from the runtime, so a seed repeats them. A call that arrives goes through server.ts to its handler:
+// service/server/handlers.ts for a Clerk's, and consensus/messenger.ts for Raft's.
+
 import {
   argument,
   forkRandom,

@@ -1,3 +1,8 @@
+// Dispatches "Service.Method" to a handler, so that Raft and the store can share one server.
+//
+// Null is reserved for a lost message. A wrong name or a handler that throws therefore gives an error, or its caller
+// would retry forever. The store's handlers are in service/server/handlers.ts.
+
 import { argument, hasMethod, InvalidArgumentError, withArguments } from "../runtime/index.js";
 import { RemoteError } from "./errors.js";
 import type { Handler, Service } from "./types.js";

@@ -1,3 +1,16 @@
+// Raft's entry point, Make() in lab 2. It joins two halves:
+//
+//     raft/core/    decides: the rules of Figure 2, with no clock, disk or network
+//     consensus/    acts: timers, RPCs, writes and applyCh, which Multi-Paxos shares
+//
+// The core never awaits, so no state changes in the middle of a rule, and a test can feed it one message at a time.
+// Together they promise that all servers apply the same commands in the same order, and that a committed command
+// outlasts any minority. `start` promises nothing yet: its entry is lost if the leader is deposed before a majority has
+// it.
+//
+// For the rules, read core/election.ts, core/leader.ts and core/follower.ts. To follow a command, read `start` in
+// consensus/driver.ts.
+
 import {
   makeReplicatedLog,
   type Engine,

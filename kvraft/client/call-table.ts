@@ -2,6 +2,9 @@
 //
 // A call passes a chain of interceptors before its method runs. Every Clerk traces it and checks its options. Whatever
 // creates a Clerk may add more, such as a default timeout. An interceptor decides by this table, and keeps no list of names.
+//
+// An interceptor that delays a call must delay the later ones too, or they would overtake it. The chain ends in
+// clerk.ts.
 
 import { rejectAtCaller, type CallOptions } from "../../runtime/index.js";
 import { isArrayCallback } from "../surplus-arguments.js";

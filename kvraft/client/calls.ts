@@ -1,4 +1,7 @@
 // The helpers with which the parts of the clerk turn a call into requests of the service client.
+//
+// A store refuses a write with a result, because `apply` must not throw. `accepted` turns that result into the caller's
+// error. Read service/client/client.ts next.
 
 import type { CallOptions, Clock } from "../../runtime/index.js";
 import type { Client, InternalCallOptions, Span } from "../../service/internal.js";

@@ -3,6 +3,9 @@
 // It validates arguments, encodes each call as a command or query (commands.ts), and decodes the result. The service `Client`
 // does the batching, retries, sessions and leader discovery. Ranges, transactions, leases, locks, watches and jobs have their own
 // files. A program reaches these methods through the interceptors of call-table.ts, which have checked the options.
+//
+// Invariant: a call takes its place in the order of its key before its first await. So a program can overlap calls and
+// still rely on their order. To follow an Append, read `append` and `#write`, and then service/client/client.ts.
 
 import type { ClientEnd } from "../../labrpc/internal.js";
 import {

@@ -1,4 +1,9 @@
 // Connects the attempts of a transaction (transaction.ts) to the clerk's requests, its call order and its contention locks.
+//
+// An attempt reads at one revision, and commits with one command that checks those reads. The rest only avoids wasted
+// attempts and keeps the order of calls: `TransactionOrder` holds the transaction's place among its own clerk's calls,
+// `Contender` queues it behind other clients after repeated conflicts, and `StaleReads` skips a commit that is certain
+// to fail.
 
 import { within, type CallOptions } from "../../runtime/index.js";
 import type { InternalCallOptions, Span } from "../../service/internal.js";

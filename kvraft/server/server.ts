@@ -2,6 +2,9 @@
 //
 //   Put, Append  RPC "Request" → the steps in handlers.ts → Raft → applyCh (rsm.ts) → dedup (sessions.ts) → `KvStore.apply`
 //   Get          RPC "Ask" → the steps in handlers.ts → read barrier (queries.ts) → `StoreHost.answer` → `KvStore.query`
+//
+// Only applied entries change the store, so all replicas agree. What depends on one server's clock or connections, such
+// as expiry timers and watches, lies outside it in store-host.ts. Read service/server/handlers.ts next.
 
 import { argument, checkOptions, Internal, replicaArguments, withArguments } from "../../runtime/index.js";
 import type { MemberOptions } from "../../consensus/index.js";

@@ -2,6 +2,8 @@
 // undo log feeds the `History` (old revisions) and the `Fanout` (watches). Replicas must agree, so behaviour that differs between
 // cluster versions depends on `context.rules`. Keys are stored as bytes (keys.ts): the Clerk's commands and queries are converted as
 // they enter, and their results as they leave.
+//
+// An Append passes `apply`, and takes effect in writer.ts.
 
 import { allowShadowing, Internal, mustPause, runToEnd, type Steps } from "../../runtime/index.js";
 import { SnapshotChunks, supports, type StateMachine } from "../../service/internal.js";

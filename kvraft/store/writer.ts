@@ -5,6 +5,9 @@
 // servers may differ.
 //
 // A command runs in steps, between which the server may pause it. Those that the command table marks as quick skip that.
+//
+// An Append ends here. Its session caches the result, and on the leader service/server/rsm.ts hands that to the waiting
+// handler, whose reply resolves the Clerk's promise.
 
 import { chargeBytes, mustPause, runToEnd, utf8Length, type Steps } from "../../runtime/index.js";
 import { supports } from "../../service/internal.js";

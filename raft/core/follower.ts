@@ -1,3 +1,15 @@
+// Log replication on a follower (§5.3, §7).
+//
+// A follower takes entries only if its log matches the leader's just before them. By induction, two logs that share an
+// entry's index and term are then equal up to it: the Log Matching Property. It acknowledges only what is durable,
+// because the leader counts that reply toward a commit.
+//
+// Example: the log has the terms 1 1 2 2, and the leader sends an entry of term 3 after index 2 of term 1. That
+// matches, and index 3 conflicts, so the log becomes 1 1 3. The dropped entries cannot have been committed, or this
+// leader would have them (§5.4).
+//
+// The reply goes to `handleAppendEntriesReply` in leader.ts.
+
 import { RefusedMessageError } from "../../consensus/core/index.js";
 import type { RaftState } from "./state.js";
 import type { AppendEntries, AppendEntriesReply, Entry, InstallSnapshot, Snapshot } from "./messages.js";

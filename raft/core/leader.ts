@@ -1,3 +1,17 @@
+// Log replication on the leader (§5.3), in the order in which it happens:
+//
+//     append --> sendAppends --> (follower.ts) --> handleAppendEntriesReply --> maybeCommit
+//
+// A leader only adds to its log. For each follower, nextIndex is a guess that runs ahead of the replies, and matchIndex
+// is what the follower has confirmed. Only matchIndex counts toward a commit, and the leader's own copy only once it is
+// durable.
+//
+// Example: the leader of term 3 has synced index 8, and its followers have confirmed 7 and 5. Two of three have 7. If
+// that entry is of term 3, it is committed with all before it. If it is of term 2, another leader could still replace
+// it (Figure 8), so it waits for an entry of term 3.
+//
+// Committed entries leave through consensus/apply-channel.ts.
+
 import { assert } from "../../runtime/index.js";
 import { chunkAt, lengthOf } from "../../consensus/core/index.js";
 import { ENTRY_OVERHEAD_BYTES } from "./log.js";

@@ -22,7 +22,7 @@ export interface JoiningCluster {
   desired(): MemberList | null;
   /** Passes on the desired members that a peer has applied. */
   hear(desired: MemberList): void;
-  /** Asks `node` what it is, for a leader that has the same id. */
+  /** Fetches the standing of a joining `node` on behalf of the leader, which cannot dial a node that has its own id. */
   probe(node: NodeAddress): Promise<unknown>;
   /** Makes the present incarnation of `node` a desired member, in place of the one with the same id. */
   replace(node: NodeAddress): Promise<unknown>;

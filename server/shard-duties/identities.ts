@@ -5,7 +5,10 @@ import type { GroupReport, ShardController, ShardGroup, ShardMapState } from "..
 import { supports } from "../../service/internal.js";
 import type { Group } from "../group/group.js";
 
-/** Whether the map in this group may record identities. A node of release 0.2.0 would admit a group, and keep its namesake's record. */
+/**
+ * Whether the map in this group may record identities. Release 0.2.0 does not update them. If it let a new cluster join
+ * under a name that was used before, the map would keep the old identity, and clients would refuse the new cluster.
+ */
 export function keepsIdentities({ service }: Group): boolean {
   return supports(service.versions.cluster, "clusterIdentity");
 }

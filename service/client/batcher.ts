@@ -4,6 +4,9 @@
 // attempt sends a copy of the request to the presumed leader. After a refusal or an adaptive timeout the batcher tries
 // the next server (route.ts), with exponential backoff after each full round, until a server replies or every call has
 // been cancelled. Over a long link, later requests with commands are sent meanwhile (pipeline.ts).
+//
+// The batcher never gives up on a silent server by itself, because slow is not dead: only a call's own deadline ends
+// that wait. `send` hands the request to labrpc/network.ts or to TCP, and it arrives in service/server/handlers.ts.
 
 import pRetry from "p-retry";
 

@@ -1,3 +1,12 @@
+// The life of one call of any replicated service: its deadline, its place among the client's calls, and its batcher.
+//
+// A call ends exactly once, by its reply, its timeout or its signal. All pending commands of a client use one batcher,
+// and so one session, because only a session's sequence numbers keep them in order. That includes a command that has
+// timed out: a copy may still be in the network, and must not be applied after a later command.
+//
+// An Append passes `submit`, `#call` and `begin`. It waits in key-order.ts if an earlier read of its key is pending,
+// and then goes to command-batcher.ts.
+
 import {
   allowShadowing,
   CALL_OPTIONS,

@@ -1,3 +1,15 @@
+// The client's half of exactly-once (dissertation §6.3). A session is lab 3's client id, and a sequence number its
+// request id.
+//
+// A client cannot tell a lost request from a lost reply. So a command is numbered once, and every retry has the same
+// session and number, by which the servers recognize it (service/server/dedup.ts). For the same reason, a command that
+// was sent never moves to a new session. If its own has expired, it fails with an unknown outcome.
+//
+// Example: session 7 sends two appends as numbers 4 and 5, and the leader commits them and dies. The retry brings 4 and
+// 5 to the next leader, which applies neither again, and returns their cached results.
+//
+// `attempt` makes one try. The loop around it is in batcher.ts.
+
 import { EncodeError, KvraftError, type Runtime } from "../../runtime/index.js";
 import { RemoteError } from "../../labrpc/internal.js";
 import { decodeResult, type Result } from "../results.js";

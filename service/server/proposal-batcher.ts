@@ -1,3 +1,6 @@
+// Group commit for the requests of different sessions. Each keeps its own sequence numbers and gets its own reply, so
+// sharing an entry changes no result. The entry goes to proposer.ts.
+
 import type { Runtime } from "../../runtime/index.js";
 import { sizeOf } from "../../storage/index.js";
 import { EntryKind, type Batch } from "../entries.js";

@@ -3,6 +3,9 @@
 // `submit` proposes an entry and registers a waiter under its log index. One apply loop consumes the committed entries and
 // snapshots in order, and resolves a waiter if the entry at its index has the waiter's term. The layer also compacts the log
 // (compaction.ts), replaces a state that has diverged (rebuild.ts), and applies backpressure when too many proposed bytes are pending.
+//
+// The index alone would not do, because a new leader can put another entry there. A proposal goes down to `start` in
+// consensus/driver.ts, and a committed entry goes up to sessions.ts.
 
 import {
   allowShadowing,

@@ -2,6 +2,9 @@
 //
 // `Sessions` wraps the service's state machine and interprets every log entry. Each command passes `dedup` (dedup.ts) before it
 // is applied. Idle sessions are evicted in LRU order by the time recorded in the log, so that all replicas evict the same ones.
+//
+// The sessions are part of every snapshot, or a restored server would apply a retry again. A new command goes on to
+// kvraft/store/kv-store.ts.
 
 import {
   allowShadowing,

@@ -29,24 +29,27 @@ const whatever = fc.oneof(value, fc.integer({ min: -1, max: 5 }), fc.constant(nu
 
 /** A write from an untrusted client: often valid, sometimes not. */
 const simple = fc.oneof(
-  { weight: 8, arbitrary: fc.tuple(fc.constantFrom(1, 2), key, value) },
-  { weight: 2, arbitrary: fc.tuple(fc.constant(3), key) },
-  { weight: 3, arbitrary: fc.tuple(fc.constant(4), key, value, fc.nat(4)) },
-  { weight: 2, arbitrary: fc.tuple(fc.constant(5), key, fc.constantFrom("", "b"), fc.constantFrom("", "c")) },
-  { weight: 1, arbitrary: fc.tuple(fc.constant(7), fc.nat(3), fc.nat(9)) },
-  { weight: 1, arbitrary: fc.tuple(fc.constant(8), fc.nat(3)) },
-  { weight: 2, arbitrary: fc.tuple(fc.constant(9), key, value, fc.nat(3), fc.nat(9)) },
-  { weight: 1, arbitrary: fc.tuple(fc.constant(1), key, value, fc.nat(3)) },
+  { weight: 8, arbitrary: fc.tuple(fc.constantFrom(OpKind.put, OpKind.append), key, value) },
+  { weight: 2, arbitrary: fc.tuple(fc.constant(OpKind.delete), key) },
+  { weight: 3, arbitrary: fc.tuple(fc.constant(OpKind.putIf), key, value, fc.nat(4)) },
+  {
+    weight: 2,
+    arbitrary: fc.tuple(fc.constant(OpKind.deleteRange), key, fc.constantFrom("", "b"), fc.constantFrom("", "c")),
+  },
+  { weight: 1, arbitrary: fc.tuple(fc.constant(OpKind.grant), fc.nat(3), fc.nat(9)) },
+  { weight: 1, arbitrary: fc.tuple(fc.constant(OpKind.revoke), fc.nat(3)) },
+  { weight: 2, arbitrary: fc.tuple(fc.constant(OpKind.putFor), key, value, fc.nat(3), fc.nat(9)) },
+  { weight: 1, arbitrary: fc.tuple(fc.constant(OpKind.put), key, value, fc.nat(3)) },
   { weight: 1, arbitrary: fc.array(whatever, { maxLength: 5 }) },
 );
 const condition = fc.tuple(key, fc.nat(3), fc.constantFrom("=", "!=", "<", ">", "~"), whatever);
 const steps = fc.array(
-  fc.oneof({ weight: 5, arbitrary: simple }, { weight: 1, arbitrary: fc.tuple(fc.constant(10), key) }),
+  fc.oneof({ weight: 5, arbitrary: simple }, { weight: 1, arbitrary: fc.tuple(fc.constant(OpKind.get), key) }),
   {
     maxLength: 5,
   },
 );
-const transaction = fc.tuple(fc.constant(6), fc.array(condition, { maxLength: 2 }), steps, steps);
+const transaction = fc.tuple(fc.constant(OpKind.transaction), fc.array(condition, { maxLength: 2 }), steps, steps);
 const command = fc.oneof({ weight: 4, arbitrary: simple }, { weight: 1, arbitrary: transaction });
 
 /** Commands as they come out of the log. What cannot be sent never gets there. */

@@ -1,5 +1,7 @@
-// Derives the format of a solution's messages from its calm run. If the run lacks the evidence for a detail, the
-// solution is incomplete, and the paper's format stands in.
+// The rule tests send messages to a student's Raft, so they need its format, such as whether indexes begin at 0 or 1.
+// This file derives that from the messages of a short recorded run, the *calm run* (calm-run.ts). If the run lacks the
+// evidence for a detail, the solution is incomplete, and the paper's format stands in.
+
 import { isDeepStrictEqual } from "node:util";
 
 import { type CalmRun, type Exchange, FOLLOWER, LAGGARD, LEADER } from "./calm-run.js";

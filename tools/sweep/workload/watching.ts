@@ -54,7 +54,7 @@ export class Watching {
     while (!this.#isOver) await this.#watch();
   }
 
-  /** Stops the watcher once it has caught up. Describes the events that it still lacks, or is null. */
+  /** Describes the events that the watcher still lacks, or is null if it has caught up. */
   get missing(): string | null {
     const { prefix } = this.#plan;
     const next = this.#told < 0 ? undefined : this.#model.store.next(prefix, this.#told);
