@@ -29,6 +29,7 @@ const ADDED_OPTIONS: Readonly<Record<string, readonly string[]>> = {
   deleteRange: ["after"],
   "the deleteRange step of compare": ["after"],
   watch: ["exact"],
+  checkLinearizable: ["missingAsEmpty"],
 };
 
 /** Options with which other libraries make a write conditional. */

@@ -7,12 +7,13 @@ import {
   withArguments,
 } from "../../runtime/index.js";
 import type { HistoryEvent, HistoryFunction, HistoryValue } from "../history.js";
+import { EMPTY_GET_HINT, isEmptyGet, resolveEmptyGets } from "./empty-gets.js";
 import { compile, isDelete, stepOf, type Beginning, type Step } from "./model.js";
 import { pairOperations, type Operation } from "./operations.js";
 import { keysOf } from "./store-model.js";
 import { hasRevisions, verifyRevisions, type Reason } from "./revisions.js";
 import { Search, type Verdict } from "./search.js";
-import { Shrinker } from "./shrink.js";
+import { cut, Shrinker } from "./shrink.js";
 import { explain, milliseconds, type Wording } from "./timeline.js";
 
 export { parseHistory, toJsonLines } from "./json-lines.js";
@@ -29,11 +30,16 @@ export interface CheckOptions {
   othersDelete?: boolean;
   /** The value of every key before the history. Default: null, for absent. It cannot be combined with versions or revisions. */
   initialValue?: string | null;
+  /**
+   * Set this if a get returns "" for a missing key, as the Clerk's does. If a history without revisions also writes "" to
+   * a key, that key's empty gets are checked against its values only, not against versions or the results of deletes.
+   */
+  missingAsEmpty?: boolean;
   /** Formats an event's `time` in the explanation of a history without revisions. Default: as milliseconds. */
   formatTime?: (time: number) => string;
 }
 
-const CHECK_OPTIONS = ["timeoutMs", "maxNodes", "othersDelete", "initialValue", "formatTime"];
+const CHECK_OPTIONS = ["timeoutMs", "maxNodes", "othersDelete", "initialValue", "missingAsEmpty", "formatTime"];
 
 /** An operation of a counterexample. */
 export interface CheckedOperation {
@@ -85,6 +91,8 @@ const wallNow = performance.now.bind(performance);
 interface Partition {
   readonly key: string;
   readonly steps: Step[];
+  /** Replaces the beginning that all keys share. */
+  readonly beginning?: Beginning;
 }
 
 /** Linearizability is local (Herlihy and Wing): a history has it if each key's part has it. Small parts first. */
@@ -176,21 +184,42 @@ function checkHistory(history: readonly HistoryEvent[], options: CheckOptions): 
 
   const operations = pairOperations(history, (index) => `event ${index}`);
   if (initialValue !== null) checkInitialValue(initialValue, operations);
-  if (hasRevisions(operations.filter(isInformative))) return checkRevisions(operations, maxNodes, isExpired);
+  const missingAsEmpty = options.missingAsEmpty === true;
+  if (hasRevisions(operations.filter(isInformative))) {
+    const check = (all: readonly Operation[]): CheckResult => checkRevisions(all, maxNodes, isExpired);
+    if (missingAsEmpty) return check(operations.map(allowMissing));
+    const strict = check(operations);
+    const hasEmptyGet = strict.counterexample?.some(({ f, result }) => f === "get" && result === "");
+    return hasEmptyGet && check(operations.map(allowMissing)).explanation !== strict.explanation
+      ? withHint(strict)
+      : strict;
+  }
   let undecided = partitionByKey(operations);
   const hasDeletes = options.othersDelete === true || undecided.some(({ steps }) => steps.some(isDelete));
   const beginning = { value: initialValue, version: 0, hasDeletes };
   const counts = { operations: operations.length, keys: undecided.length };
+  if (missingAsEmpty) {
+    undecided = undecided.flatMap(({ key, steps }) =>
+      resolveEmptyGets(steps, beginning).map((part) => ({ key, ...part })),
+    );
+  }
   let nodes = 0;
   for (const budget of [...EARLY_BUDGETS.filter((early) => early < maxNodes), maxNodes]) {
     const left: Partition[] = [];
     for (const partition of undecided) {
-      const decision = isExpired?.() ? undefined : decide(partition.steps, beginning, budget, isExpired);
+      const start = partition.beginning ?? beginning;
+      const decision = isExpired?.() ? undefined : decide(partition.steps, start, budget, isExpired);
       nodes += decision?.nodes ?? 0;
       if (decision?.verdict === "not-linearizable") {
-        const shrinker = new Shrinker(beginning, isExpired);
-        const details = refute(partition, decision.stuckAt, shrinker, { initialValue, formatTime });
-        return { verdict: decision.verdict, ...counts, nodes, ...details };
+        const shrinker = new Shrinker(start, isExpired);
+        const { culprit, ...details } = refute(partition, decision.stuckAt, shrinker, { initialValue, formatTime });
+        const result = { verdict: decision.verdict, ...counts, nodes, ...details };
+        if (missingAsEmpty || !isEmptyGet(culprit.operation)) return result;
+        // A lost write causes an empty get too, so the option is suggested only if it explains this one.
+        const isExplained = resolveEmptyGets(cut(partition.steps, culprit.ret), start).every(
+          (part) => decide(part.steps, part.beginning, budget, isExpired).verdict === "linearizable",
+        );
+        return isExplained ? withHint(result) : result;
       }
       if (decision?.verdict !== "linearizable") left.push(partition);
     }
@@ -206,6 +235,14 @@ function checkHistory(history: readonly HistoryEvent[], options: CheckOptions): 
     `Key ${JSON.stringify(hard.key)} with ${hard.steps.length} operations was not decided within ${limit}. ` +
     `Raise ${isExpired?.() ? "timeoutMs" : "maxNodes"}, or make the history shorter.`;
   return { verdict: "unknown", ...counts, nodes, key: hard.key, explanation };
+}
+
+function allowMissing(operation: Operation): Operation {
+  return isEmptyGet(operation) ? { ...operation, mayBeMissing: true } : operation;
+}
+
+function withHint(result: CheckResult): CheckResult {
+  return { ...result, explanation: `${result.explanation}\n${EMPTY_GET_HINT}` };
 }
 
 function checkRevisions(
@@ -229,12 +266,12 @@ function refute(
   stuckAt: number,
   shrinker: Shrinker,
   wording: Wording,
-): Pick<CheckResult, "key" | "window" | "counterexample" | "explanation"> {
+): Pick<CheckResult, "key" | "window" | "counterexample" | "explanation"> & { culprit: Step } {
   const example = shrinker.shrink(steps, stuckAt);
   const counterexample = example.steps.map((step) => toChecked(step.operation));
   const window = {
     from: Math.min(...counterexample.map((operation) => operation.call)),
     to: example.culprit.operation.returnTime as number,
   };
-  return { key, window, counterexample, explanation: explain(key, example, wording) };
+  return { key, window, counterexample, explanation: explain(key, example, wording), culprit: example.culprit };
 }

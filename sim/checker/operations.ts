@@ -18,6 +18,8 @@ export interface Operation {
   hasError: boolean;
   /** The result, if the operation completed with ok. */
   output: HistoryValue | undefined;
+  /** Set for a get whose result "" may stand for a missing key. */
+  readonly mayBeMissing?: true;
   /** The store's revision, if the result includes it. */
   revision: number | undefined;
   /** Times in ns as the history gives them. */

@@ -163,7 +163,7 @@ export class Shrinker {
 }
 
 /** The history as it was known when the return at `end` came in. */
-function cut(steps: readonly Step[], end: number): Step[] {
+export function cut(steps: readonly Step[], end: number): Step[] {
   return steps.flatMap((step) => {
     if (step.call > end) return [];
     if (step.ret <= end) return [step];

@@ -199,7 +199,7 @@ export function differenceOf(operation: Operation, answer: HistoryValue): Differ
   const { f, key, output, outcome } = operation;
   switch (f) {
     case "get":
-      return output === answer ? undefined : { key };
+      return output === answer || (answer === null && operation.mayBeMissing) ? undefined : { key };
     case "cas":
       return (outcome === "ok") === answer ? undefined : { key };
     case "delete":

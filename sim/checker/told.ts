@@ -65,7 +65,7 @@ function toldBy(operation: Operation): (readonly [key: string, Told])[] {
   const { f, key, input, output, outcome } = operation;
   switch (f) {
     case "get":
-      return [[key, output as string | null]];
+      return operation.mayBeMissing ? [] : [[key, output as string | null]];
     case "read":
       return [[key, (output as { value: string } | null)?.value ?? null]];
     case "put":

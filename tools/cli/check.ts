@@ -23,6 +23,7 @@ const checkFlags = {
   format: setting(oneOf(["kvraft", "jepsen"]), undefined, "<format>", "meaning of the events (default: detected)"),
   initial: setting((value) => String(value), undefined, "<value>", "value of every key at the start (default: absent)"),
   ignoreNilReads: setting(boolean, false, "", "accept every read of nil, as Knossos does"),
+  missingAsEmpty: setting(boolean, false, "", 'accept a get of "" for a missing key'),
   timeout: setting(positive(), undefined, "<ms>", "timeout for reading and checking, such as 30s (default: none)"),
   timeoutMs: setting(positive(), undefined, "<ms>", "deprecated name of --timeout"),
   maxNodes: setting(integer(1), DEFAULT_MAX_NODES, "<count>", "maximum search steps per key"),
@@ -63,7 +64,7 @@ async function check(file: string, flags: Flags, json: boolean, outside: Outside
 }
 
 async function readAndJudge(file: string, flags: Flags, outside: Outside): Promise<Judgement> {
-  const { format, initial, ignoreNilReads, maxNodes } = flags;
+  const { format, initial, ignoreNilReads, missingAsEmpty, maxNodes } = flags;
   const timeoutMs = flags.timeout ?? flags.timeoutMs ?? Infinity;
   const deadline = performance.now() + timeoutMs;
   const timedOut = (): Error =>
@@ -74,7 +75,7 @@ async function readAndJudge(file: string, flags: Flags, outside: Outside): Promi
   });
   // If the time is up, the checker still validates and counts the events, and returns "unknown".
   const limits = () => ({ maxNodes, timeoutMs: Math.max(Number.MIN_VALUE, deadline - performance.now()) });
-  const result = judge(history, { format, initial, ignoreNilReads, limits });
+  const result = judge(history, { format, initial, ignoreNilReads, missingAsEmpty, limits });
   if (result.verdict !== "unknown") return result;
   const explanation = result.explanation
     .replace(/within [\d.e-]+ ms/, `within ${timeoutMs} ms`)

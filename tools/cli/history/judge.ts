@@ -10,6 +10,7 @@ export interface JudgeOptions {
   readonly format: "kvraft" | "jepsen" | undefined;
   readonly initial: string | undefined;
   readonly ignoreNilReads: boolean;
+  readonly missingAsEmpty?: boolean;
   /** Returns the limits of the search. It is called when the search starts, because the time before that counts too. */
   readonly limits: () => CheckOptions;
 }
@@ -28,7 +29,10 @@ export function judge(file: HistoryFile, options: JudgeOptions): Judgement {
   return format === "jepsen" ? judgeJepsen(file, options) : judgeOwn(file, options);
 }
 
-function judgeOwn({ entries }: HistoryFile, { initial, ignoreNilReads, limits }: JudgeOptions): Judgement {
+function judgeOwn(
+  { entries }: HistoryFile,
+  { initial, ignoreNilReads, missingAsEmpty = false, limits }: JudgeOptions,
+): Judgement {
   const events = entries.map(({ event }) => {
     const isIgnored = ignoreNilReads && event["f"] === "get" && event["type"] === "ok" && event["value"] === null;
     return (isIgnored ? { ...event, type: "fail", revision: undefined } : event) as unknown as HistoryEvent;
@@ -36,7 +40,7 @@ function judgeOwn({ entries }: HistoryFile, { initial, ignoreNilReads, limits }:
   const parsed = parseValue(initial) ?? null;
   const initialValue = parsed === null || typeof parsed === "string" ? parsed : (initial as string);
   const lines = entries.map(({ line }) => line);
-  const result = check(events, lines, { ...limits(), initialValue });
+  const result = check(events, lines, { ...limits(), missingAsEmpty, initialValue });
   if (result.warning !== undefined) return { ...result, notes: [result.warning] };
   if (!result.counterexample?.some(({ f, type }) => f === "cas" && type === "fail")) return result;
   return {
@@ -45,13 +49,21 @@ function judgeOwn({ entries }: HistoryFile, { initial, ignoreNilReads, limits }:
   };
 }
 
-function judgeJepsen(file: HistoryFile, { initial, ignoreNilReads, limits }: JudgeOptions): Judgement {
+function judgeJepsen(
+  file: HistoryFile,
+  { initial, ignoreNilReads, missingAsEmpty = false, limits }: JudgeOptions,
+): Judgement {
   const { events, lines, initialValue, notes } = fromJepsen(file, { initial: parseValue(initial), ignoreNilReads });
   if (events.length === 0) {
     throw new HistoryError("the history has only nemesis events, which proves nothing; check that the clients ran");
   }
   const lineAt = (position: number): number => lines[position] as number;
-  const result = check(events, lines, { ...limits(), initialValue, formatTime: (time) => `line ${lineAt(time)}` });
+  const result = check(events, lines, {
+    ...limits(),
+    missingAsEmpty,
+    initialValue,
+    formatTime: (time) => `line ${lineAt(time)}`,
+  });
   const { counterexample, window } = result;
   const hints = [`Read as a Jepsen history: ${notes.join(", ")}.`];
   if (result.warning !== undefined) hints.push(result.warning);
@@ -91,7 +103,11 @@ function parseValue(text: string | undefined): unknown {
 /** Runs the checker. Its errors name an event by its index, which is replaced with its line. */
 function check(events: readonly HistoryEvent[], lines: readonly number[], options: CheckOptions): CheckResult {
   try {
-    return checkLinearizable(events, options);
+    const result = checkLinearizable(events, options);
+    return {
+      ...result,
+      explanation: result.explanation.replace("pass { missingAsEmpty: true }", "pass --missing-as-empty"),
+    };
   } catch (cause) {
     if (!(cause instanceof HistoryError)) throw cause;
     const message = cause.message.replace(/^event (\d+)/, (_, index: string) => `line ${lines[Number(index)]}`);

@@ -1,0 +1,45 @@
+// The option `missingAsEmpty`: a get that returns "" has found its key either absent or empty. The search needs one value
+// for each read, so the steps are rewritten before it starts.
+
+import { APPEND, DIFFERS, isPure, READ, READ_VERSION, SWAP, WRITE, type Beginning, type Step } from "./model.js";
+import type { Operation } from "./operations.js";
+
+export const EMPTY_GET_HINT =
+  'If get returns "" for a missing key, as the Clerk\'s does, pass { missingAsEmpty: true }, or record null for a missing key.';
+
+export const isEmptyGet = ({ f, output }: Operation): boolean => f === "get" && output === "";
+
+/**
+ * Returns lists of steps that must each be linearizable. If nothing writes "" to the key, an empty get found it absent.
+ * Otherwise the key is checked twice: with absent and empty as one value, and exactly but without the empty gets.
+ */
+export function resolveEmptyGets(steps: Step[], beginning: Beginning): { steps: Step[]; beginning: Beginning }[] {
+  const others = steps.filter(({ operation }) => !isEmptyGet(operation));
+  if (others.length === steps.length) return [{ steps, beginning }];
+  if (beginning.value !== "" && steps.every(({ value }) => value !== "")) {
+    const resolved = steps.map((step) => (isEmptyGet(step.operation) ? { ...step, expected: null } : step));
+    return [{ steps: resolved, beginning }];
+  }
+  return [
+    { steps: steps.flatMap(mergeEmptyWithAbsent), beginning: { ...beginning, value: beginning.value || null } },
+    { steps: others, beginning },
+  ];
+}
+
+/** Keeps what a step says about the value, and drops what it says about the version or the key's existence. */
+function mergeEmptyWithAbsent(step: Step): Step[] {
+  const merged = { ...step, expected: step.expected || null, value: step.value || null };
+  switch (step.kind) {
+    case READ:
+    case READ_VERSION:
+      return [{ ...merged, kind: READ }];
+    case DIFFERS:
+      return merged.expected === null ? [] : [merged];
+    case APPEND:
+      return merged.value === null ? [] : [merged];
+    case SWAP:
+      return [merged];
+    default:
+      return isPure(step.kind) ? [] : [{ ...merged, kind: WRITE }];
+  }
+}
