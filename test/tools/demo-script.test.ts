@@ -33,7 +33,24 @@ describe("demo: a script", () => {
     expect(optionsOf(STORY, "--servers", "5", "--seed", "9")).toMatchObject({ servers: 5, seed: 9, clients: 1 });
   });
 
+  test("may write a partition and a loss rate as the demo prints them", async () => {
+    expect(parse("partition S0 | S1 S2 c0")).toEqual(parse("S0 is cut off from S1 S2 c0"));
+    const events = ["partition S0 c0 | S1 | S2", "loss of 20%"];
+    const { printed, code } = await playText([...events, "the network heals", "c0 puts x a"].join("\n"));
+    for (const event of events) expect(printed).toContain(`3.00  over: ${event}`);
+    expect(code).toBe(0);
+  });
+
+  test("keeps a loss rate until the next one", () => {
+    expect(parse("100 loss of 50%\n300 loss 2.5 %\n600 loss of 0%").plan.faults).toEqual([
+      { kind: "loss", atMs: 100, forMs: 200, rate: 0.5 },
+      { kind: "loss", atMs: 300, forMs: 300, rate: 0.025 },
+    ]);
+  });
+
   test.each([
+    ["200 loss of 91%", /line 4: .* 90% at most/],
+    ["200 partition S0 | S1 | S1 S2", /line 4: .* S1 is on both sides/],
     ["200 S0 crashed", 'line 4: "S0 crashed" is not understood; did you mean "S0 crashes"?'],
     ["200 S3 crashes", "line 4: there is no S3; the servers of this script are S0 to S2"],
     ["200 c999999999 reads x", "line 4: there is no c999999999"],

@@ -171,7 +171,7 @@ describe("docs/learn/lessons.md", () => {
   test("lists all sentences", () => {
     for (const { form, pattern } of [...SCRIPT_EVENTS, ...MOMENTS]) {
       expect(form).toMatch(pattern);
-      expect(page).toContain(`| \`${form}\``);
+      expect(page).toContain(`| \`${form.replaceAll("|", "\\|")}\``);
     }
   });
   test("has an example that works as it is", async () => {

@@ -9,7 +9,7 @@ type ScriptEvent = (script: Script, atMs: number) => string | undefined | void;
 /** A fault that lasts until the lesson ends it. */
 interface Open {
   readonly fault: Fault;
-  /** The key by which a later event ends the fault: a server's name, or "links". */
+  /** The key by which a later event ends the fault: a server's name, "links" or "loss". */
   readonly by: string;
 }
 
@@ -98,6 +98,8 @@ export class Script {
   }
 }
 
+/** The fault injector never drops a larger share of the messages. */
+const MOST_LOSS = 0.9;
 const ACTORS = `([Sc]\\d+(?:${AND}[Sc]\\d+)*)`;
 const OPERATION_KINDS = { puts: "put", appends: "append", reads: "read", gets: "read", deletes: "delete" } as const;
 
@@ -125,16 +127,7 @@ export const SCRIPT_EVENTS: readonly Sentence<ScriptEvent>[] = [
     (named, other?: string) => (script, atMs) => {
       const one = namesIn(named);
       const rest = other === undefined ? script.othersThan(one) : namesIn(other);
-      const clients: number[] = [];
-      for (const [i, side] of [one, rest].entries()) {
-        for (const name of side) if (name.startsWith("c")) clients[numberOf(name)] = i;
-      }
-      const groups = [one, rest].map(serversAmong);
-      const fault = { kind: "partition", atMs, forMs: 0, groups, clients: Array.from(clients, (side) => side ?? -1) };
-      script.begin("links", fault as Fault);
-      if (rest.length === 0) return script.pointless("there are no others");
-      const twice = one.find((name) => rest.includes(name));
-      return twice === undefined ? undefined : script.pointless(`${twice} is on both sides`);
+      return partition(script, atMs, [one, rest]);
     },
   ),
   sentence(
@@ -147,11 +140,24 @@ export const SCRIPT_EVENTS: readonly Sentence<ScriptEvent>[] = [
       return links.length === 0 ? script.pointless("there are no others") : undefined;
     },
   ),
+  // These two are written as the demo prints them.
   sentence(
-    "the network heals",
-    "the network heals",
-    () => (script, atMs) => (script.end("links", atMs) ? undefined : "no link is cut"),
+    "partition S0 | S1 S2",
+    `partition (${ACTORS}(?: ?\\| ?${ACTORS})+)`,
+    (sides) => (script, atMs) => partition(script, atMs, sides.split("|").map(namesIn)),
   ),
+  sentence("loss of 10%", "loss (?:of )?(\\d+(?:\\.\\d+)?) ?%", (percent) => (script, atMs) => {
+    const rate = Number(percent) / 100;
+    if (rate > MOST_LOSS) return `the loss can be ${MOST_LOSS * 100}% at most; to drop all messages, use a partition`;
+    script.end("loss", atMs);
+    if (rate > 0) script.begin("loss", { kind: "loss", atMs, forMs: 0, rate });
+    return undefined;
+  }),
+  sentence("the network heals", "the network heals", () => (script, atMs) => {
+    const wasCut = script.end("links", atMs);
+    const wasLossy = script.end("loss", atMs);
+    return wasCut || wasLossy ? undefined : "no link is cut";
+  }),
   sentence("S0 takes a snapshot", `${SERVER} takes a snapshot`, (server) => (script, atMs) => {
     script.faults.push({ kind: "snapshot", atMs, forMs: 0, server: numberOf(server) });
     return script.isDown(numberOf(server)) ? script.pointless(`${server} is down`) : undefined;
@@ -187,6 +193,19 @@ export const SCRIPT_EVENTS: readonly Sentence<ScriptEvent>[] = [
     }),
   ),
 ];
+
+/** Begins a partition. Each side lists the names of its servers and clients. */
+function partition(script: Script, atMs: number, sides: readonly (readonly string[])[]): string | undefined {
+  const sideOfClient: number[] = [];
+  for (const [i, side] of sides.entries()) {
+    for (const name of side) if (name.startsWith("c")) sideOfClient[numberOf(name)] = i;
+  }
+  const clients = Array.from(sideOfClient, (side) => side ?? -1);
+  script.begin("links", { kind: "partition", atMs, forMs: 0, groups: sides.map(serversAmong), clients });
+  if (sides.some((side) => side.length === 0)) return script.pointless("there are no others");
+  const twice = sides.flat().find((name) => sides.filter((side) => side.includes(name)).length > 1);
+  return twice === undefined ? undefined : script.pointless(`${twice} is on both sides`);
+}
 
 function numberOf(name: string): number {
   return Number(name.slice(1));
