@@ -10,6 +10,7 @@ import { RaftCore, type Reply, type Request } from "../../../raft/core/index.js"
 import { Oracle } from "../../../tools/sweep/invariants/oracle.js";
 import { PaxosOracle } from "../../../tools/sweep/invariants/paxos-oracle.js";
 import { SEED } from "../runner/depth.js";
+import type { EngineClusterOptions } from "./engine-cluster.js";
 import { EngineStory } from "./engine-story.js";
 
 /** Builds a list from a notation such as "0 1 (2) 3:new": a learner stands in parentheses, and an incarnation after a colon. */
@@ -43,7 +44,13 @@ export function beginChange(
 
 /** A pool of Raft cores, of which the first few are members. The oracle judges each index by its own members. */
 export class MemberCluster extends EngineStory<Request, Reply, RaftCore> {
-  constructor(size: number, first: number, config: Partial<ReplicaConfig> = {}, seed = SEED) {
+  constructor(
+    size: number,
+    first: number,
+    config: Partial<ReplicaConfig> = {},
+    seed = SEED,
+    options: EngineClusterOptions<Request, Reply> = {},
+  ) {
     super(
       size,
       {
@@ -53,7 +60,7 @@ export class MemberCluster extends EngineStory<Request, Reply, RaftCore> {
         events: ["stepped", "released"],
         senderOf: (message) => (message.type === "requestVote" ? message.candidate : message.leader),
       },
-      { seed },
+      { ...options, seed },
     );
     this.restartAll();
   }

@@ -21,16 +21,29 @@ export function messageText(message: Request | Reply): string {
       const { term, prevLogIndex, prevLogTerm, leaderCommit, entries } = message;
       const what = entries.length === 0 ? "nothing" : entriesText(prevLogIndex + 1, entries);
       const after = `after ${position(prevLogIndex, prevLogTerm)}`;
-      return `AppendEntries in term ${term} ${after}: ${what}, commit ${leaderCommit}`;
+      return `AppendEntries in term ${term} ${after}: ${what}, commit ${leaderCommit}${roundText(message.readContext)}`;
     }
     case "appendEntriesReply": {
       const { term, success, index, hintIndex, hintTerm } = message;
       const answer = success ? `matches up to ${index}` : `no match at ${index}, try ${position(hintIndex, hintTerm)}`;
-      return `AppendEntries ${answer}, in term ${term}`;
+      return `AppendEntries ${answer}, in term ${term}${roundText(message.readContext)}`;
     }
-    default:
-      return message.type;
+    case "installSnapshot": {
+      const { term, lastIncludedIndex, lastIncludedTerm, offset, size } = message;
+      const last = position(lastIncludedIndex, lastIncludedTerm);
+      return `InstallSnapshot in term ${term} up to ${last}, from byte ${offset} of ${size}`;
+    }
+    case "installSnapshotReply":
+      return `InstallSnapshot ${message.done ? "done" : `needs byte ${message.offset}`}, in term ${message.term}`;
+    case "timeoutNow":
+      return `TimeoutNow in term ${message.term}`;
+    case "timeoutNowReply":
+      return `TimeoutNow received, in term ${message.term}`;
   }
+}
+
+function roundText(round: number): string {
+  return round === 0 ? "" : `, read round ${round}`;
 }
 
 function position(index: number, term: number): string {
@@ -49,11 +62,12 @@ export function entriesText(firstIndex: number, entries: readonly Entry[]): stri
 /** What a write changes on the disk, where the log reached up to `lastIndex` before. */
 export function writeText(write: PersistEffect, lastIndex: number, name: NameOf): string {
   const parts: string[] = [];
-  const { head, firstIndex, rows } = write;
+  const { head, snapshot, firstIndex, rows } = write;
   if (head !== null) {
     const [term, vote] = head as [number, number | null];
     parts.push(`term ${term}, ${vote === null ? "no vote" : `vote ${name(vote)}`}`);
   }
+  if (snapshot !== null) parts.push(`a snapshot up to entry ${snapshot.index}`);
   if (firstIndex > 0) {
     const old = firstIndex === lastIndex ? `${lastIndex}` : `${firstIndex}-${lastIndex}`;
     const replaced = firstIndex > lastIndex ? "" : ` in place of ${old}`;

@@ -4,6 +4,7 @@ import type { Disk } from "../../harness/core/core-disks.js";
 import { terms } from "../../harness/core/core-messages.js";
 import type { Sight } from "../../harness/core/core-node.js";
 import { fits, isRequest, type Match, type Packet } from "../../harness/core/core-packets.js";
+import { beginChange, listOf, MemberCluster } from "../../harness/core/member-cluster.js";
 import { diskText, logsPicture, messageText, roleText, writeText } from "./format.js";
 import type { Command } from "./transcript.js";
 
@@ -21,7 +22,7 @@ type Voice = "all" | "arrivals" | "states";
  */
 export class Interpreter {
   #names: string[] = [];
-  #cluster = new CoreCluster(1);
+  #cluster: CoreCluster | MemberCluster = new CoreCluster(1);
   readonly #kept = new Map<string, readonly Packet[]>();
   #lines: string[] = [];
   #voice: Voice = "all";
@@ -42,6 +43,11 @@ export class Interpreter {
     elect: ([server, ...voters]) => this.#elect(this.#server(server), voters),
 
     propose: ([server, ...commands]) => this.#propose(this.#server(server), commands),
+    read: ([server]) => this.#read(this.#server(server)),
+    snapshot: ([server]) => void this.#cluster.compact(this.#server(server)),
+    transfer: ([leader, target]) => this.#transfer(this.#server(leader), this.#server(target)),
+    change: ([leader, _to, ...members]) => this.#change(this.#server(leader), members),
+
     deliver: (words) => this.#deliver(words),
     settle: (words) => this.#settle(words),
     drop: (words) => this.#drop(words),
@@ -77,18 +83,22 @@ export class Interpreter {
 
   // ---- the situation
 
-  /** `cluster 3 preVote=off`, or a row for each server: "S1: log 1x3 2, term 4". */
+  /** `cluster 3 preVote=off`, or a row for each server: "S1: log 1x3 2, term 4". With `members=2`, the rest may join. */
   #start(words: readonly string[], rows: readonly string[]): void {
     const settings = words.filter((word) => word.includes("=")).map(setting);
     const size = rows.length > 0 ? rows.length : number(words[0]);
     this.#names =
       rows.length > 0 ? rows.map((row) => row.split(":")[0]!) : Array.from({ length: size }, (_, i) => `S${i + 1}`);
     const disks = rows.map((row) => this.#disk(row.slice(row.indexOf(":") + 1)));
-    const config = Object.fromEntries(settings) as Partial<ReplicaConfig>;
+    const { members, ...config } = Object.fromEntries(settings) as Partial<ReplicaConfig> & { members?: number };
+    const watch = (n: number, sight: Sight): void => this.#see(n, sight);
     this.#kept.clear();
     this.#roles = [];
     this.#lastIndices = [];
-    this.#cluster = new CoreCluster(size, { config, disks, watch: (n, sight) => this.#see(n, sight) });
+    this.#cluster =
+      members === undefined
+        ? new CoreCluster(size, { config, disks, watch })
+        : new MemberCluster(size, members, config, undefined, { watch });
     for (const n of this.#cluster.all) this.#remember(n);
     if (disks.length > 0) this.#logs();
   }
@@ -165,6 +175,25 @@ export class Interpreter {
     const last = index + commands.length - 1;
     const where = index === last ? `entry ${index}` : `entries ${index}-${last}`;
     this.#lines.splice(before, 0, `${this.#name(n)} ${index === 0 ? "refuses" : `takes ${where}`}`);
+  }
+
+  #read(n: number): void {
+    const read = this.#cluster.read(n);
+    this.#lines.unshift(`${this.#name(n)} ${read === 0 ? "refuses" : `takes read ${read}`}`);
+  }
+
+  #transfer(leader: number, target: number): void {
+    const { now } = this.#cluster;
+    this.#cluster.act(leader, (core) => {
+      core.transfer(now, target);
+      core.flush(now);
+    });
+  }
+
+  /** `change S1 to S1 S2 (S3)`: the leader S1 appends this member list, in which S3 is a learner. */
+  #change(leader: number, members: readonly string[]): void {
+    const ids = members.join(" ").replaceAll(/\w+/g, (name) => String(this.#server(name)));
+    beginChange(this.#cluster, leader, listOf(ids));
   }
 
   // ---- the network
@@ -272,6 +301,14 @@ export class Interpreter {
         );
       case "commit":
         return this.#say(`  ${name} commits up to ${effect.index}`);
+      case "restore":
+        return this.#say(`  ${name} restores its service from the snapshot`);
+      case "readReady":
+        return this.#say(`  ${name} may answer read ${effect.reads.join(", ")} once entry ${effect.index} is applied`);
+      case "readLost":
+        return this.#say(`  ${name} fails read ${effect.reads.join(", ")}`);
+      case "transfer":
+        return this.#say(`  ${name} reports that the transfer ${effect.ok ? "succeeded" : "failed"}`);
       case "state": {
         const role = roleText(this.#cluster.core(n), this.#name);
         if (role !== this.#roles[n]) this.#say(`  ${name}: ${role}`);
