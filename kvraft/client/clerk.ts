@@ -86,6 +86,7 @@ export class KVClerk implements Clerk {
   /** The leases that this clerk renews, including one for each lock that it holds or waits for. */
   readonly #leases: RenewedLeases;
   readonly #watches: Watches;
+  readonly #original: Pick<Clerk, "list" | "scan">;
   #cachedStore: (LockStore & LeaseStore) | undefined;
   #transactor: Transactor | undefined;
   #hasLocalLeases = false;
@@ -119,7 +120,13 @@ export class KVClerk implements Clerk {
       streams ?? new ClientStreams(this.#client as never, this.#runtime),
       this.#runtime,
     );
-    Object.assign(this, methodsOf(this.#dispatch, false));
+    this.#original = methodsOf(this.#dispatch, false);
+    Object.assign(this, this.#original);
+  }
+
+  /** Whether a clerk is of this class, and the program has neither wrapped it nor replaced its `list` or `scan`. */
+  static hasOriginalRanges(clerk: object): clerk is KVClerk {
+    return #original in clerk && clerk.list === clerk.#original.list && clerk.scan === clerk.#original.scan;
   }
 
   /** Adds an interceptor to a clerk of this class. It sees each call before those that were added earlier. */

@@ -9,7 +9,7 @@ import { ON_COUNT } from "./count.js";
 
 /**
  * Counts the keys with a prefix, without fetching them. The count is exact at one revision of each shard, and needs the rights of a
- * list. A program's own Clerk is scanned instead, and `timeoutMs` then limits each page.
+ * list. A program's own or wrapped Clerk is scanned instead, and `timeoutMs` then limits each page.
  * @example const orders = await countKeys(kv, "orders/", { from: "orders/2026" });
  */
 export async function countKeys(
@@ -21,11 +21,12 @@ export async function countKeys(
   checkOptions("countKeys", options ?? undefined, [...CALL_OPTIONS, ...BOUNDS]);
   const { from, after, before, signal, timeoutMs } = options ?? {};
   const limits = { signal, timeoutMs } as CallOptions;
-  if (clerk instanceof KVClerk) {
+  // A wrapper must not see this list, whose result is empty: a cache would return that to later lists.
+  if (KVClerk.hasOriginalRanges(clerk)) {
     let total: number | undefined;
     const counting = { ...limits, from, after, before, [ON_COUNT]: (count: number) => (total = count) };
     await clerk.list(prefix, counting);
-    // A test's stub of `list` reports no total.
+    // A stub of the prototype's `list` reports no total.
     if (total !== undefined) return total;
   }
   // The bounds are applied here, because a Clerk that was written for an earlier release does not know all of them.

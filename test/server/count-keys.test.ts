@@ -31,6 +31,20 @@ test("a count fetches one key with one request, for the owner of a shared store 
   }
 });
 
+test.each(["a proxy", "a replaced method"])("a count leaves no empty list in the cache of %s", async (kind) => {
+  await using kv = await openStore();
+  await kv.put("a", "");
+  const original = { ...kv };
+  let cached: ReturnType<typeof kv.list> | undefined;
+  const list: typeof kv.list = (prefix, options) => (cached ??= original.list(prefix, options));
+  const wrapper =
+    kind === "a proxy"
+      ? new Proxy(kv, { get: (_, name) => (name === "list" ? list : Reflect.get(kv, name)) })
+      : Object.assign(kv, { list });
+  expect(await countKeys(wrapper, "")).toBe(1);
+  expect((await wrapper.list("")).entries).toHaveLength(1);
+});
+
 test("a count obeys the default timeout, its own timeout and its signal", async () => {
   await using kv = withDefaultTimeout(await openStore(), 0);
   await expect(countKeys(kv, "")).rejects.toThrow("countKeys did not finish within 0 ms");
