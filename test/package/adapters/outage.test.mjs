@@ -31,7 +31,10 @@ function applicationOf(clerk, storage, midway) {
   app.get(
     "/session",
     session({ store, secret: "s", resave: false, saveUninitialized: false }),
-    (_request, _response, next) => midway().then(next),
+    async (_request, _response, next) => {
+      await midway();
+      next();
+    },
     (request, response, next) => {
       request.session.user = "ada";
       request.session.save((error) => (error ? next(error) : response.end()));
