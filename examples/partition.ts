@@ -8,7 +8,7 @@ import { Persister } from "kvraft/raft";
 import { checkLinearizable, HistoryRecorder, simulate } from "kvraft/sim";
 
 const IDS = [0, 1, 2, 3, 4];
-const seed = Number(process.argv[2] ?? 1);
+const [seed = 1] = process.argv.slice(2).map(Number);
 
 await simulate({ seed }, async (runtime) => {
   const { clock } = runtime;
