@@ -186,5 +186,9 @@ export class Network {
 }
 
 function switchOf(usage: string, on: boolean): boolean {
-  return withArguments(usage, { on: argument(on, "true or false") }, () => on);
+  const isRate = typeof on === "number" && on !== 0 && on !== 1;
+  const expected = isRate
+    ? "true or false, not a number: the network's loss rate and delays are fixed"
+    : "true or false";
+  return withArguments(usage, { on: argument(on, expected, on !== undefined && !isRate) }, () => on);
 }

@@ -28,10 +28,11 @@ export class SimulationDeadlock extends KvraftError {
 export class SimulationTimeout extends KvraftError {
   static override kvraftName = "SimulationTimeout";
 
-  constructor(limitMs: number, waiting: readonly string[]) {
+  constructor(limitMs: number, waiting: readonly string[], refusals: readonly string[] = []) {
     super(
       "SIMULATION_TIMEOUT",
-      `main had not settled after ${limitMs} ms of virtual time${listUnder("; waiting:", waiting)}`,
+      `main had not settled after ${limitMs} ms of virtual time${listUnder("; waiting:", waiting)}` +
+        listRefusals(refusals),
     );
   }
 }
@@ -44,6 +45,10 @@ export function listUnder(heading: string, lines: readonly string[]): string {
   const listed = lines.slice(0, MAX_LISTED).map((line) => `\n  - ${line}`);
   const rest = lines.length > MAX_LISTED ? `\n  - and ${lines.length - MAX_LISTED} more` : "";
   return `${heading}${listed.join("")}${rest}`;
+}
+
+export function listRefusals(refusals: readonly string[]): string {
+  return listUnder("\nThe network's last refusals:", refusals);
 }
 
 /** The simulator's own errors name the seed in their message. */

@@ -41,6 +41,8 @@ export interface SchedulerOptions {
   readonly main: () => Promise<unknown>;
   /** Describes the operations that wait. */
   readonly waiting: () => string[];
+  /** Describes the last calls that a network could not serve. */
+  readonly refusals?: () => string[];
   readonly checkStall: ((nowMs: number) => void) | undefined;
   readonly onEnd: (outcome: Outcome) => void;
 }
@@ -179,7 +181,7 @@ export class Scheduler implements GuardedRun {
     this.#heapWasEmpty = false;
     if (event.time <= limitMs) return this.#run(event);
     this.#checkRejections();
-    this.fail(new SimulationTimeout(limitMs, waiting()));
+    this.fail(new SimulationTimeout(limitMs, waiting(), this.#options.refusals?.()));
   };
 
   #run(event: SimEvent): void {

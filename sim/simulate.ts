@@ -15,7 +15,7 @@ import { nameSeed } from "./errors.js";
 import { Scopes, VIRTUAL_EPOCH_MS } from "./globals/scope.js";
 import { fenceOffRealWorld } from "./guard.js";
 import { Scheduler, type Outcome, type Pace } from "./scheduler.js";
-import { stallCheck } from "./stall.js";
+import { refusalsOf, stallCheck } from "./stall.js";
 import { Trace } from "./trace.js";
 
 /** The runtime of a simulation: a virtual clock and a seeded random source. */
@@ -129,6 +129,7 @@ export function simulate<T>(options: SimulateOptions, main: (runtime: SimRuntime
       signal,
       main: () => main(runtime),
       waiting,
+      refusals: () => refusalsOf(reporters),
       checkStall: options.limitMs === undefined ? stallCheck(seed, reporters) : undefined,
       onEnd,
     }).start();

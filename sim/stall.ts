@@ -2,13 +2,17 @@
 // run never ends in a deadlock. The check sets no timer and draws no random number, so it does not change the run.
 
 import { Internal, warnOutsideRun, type WaitReporter } from "../runtime/index.js";
-import { listUnder } from "./errors.js";
+import { listRefusals, listUnder } from "./errors.js";
 
 const STALL_MS = 600_000;
 const MIN_CHECK_INTERVAL_MS = 1000;
 
 export function longestWaitMs(reporters: Iterable<WaitReporter>): number {
   return [...reporters].reduce((longest, reporter) => Math.max(longest, reporter[Internal.waitedMs]?.() ?? 0), 0);
+}
+
+export function refusalsOf(reporters: Iterable<WaitReporter>): string[] {
+  return [...reporters].flatMap((reporter) => reporter[Internal.refusals]?.() ?? []);
 }
 
 /** Returns a function to call between events. It warns at most once. */
@@ -21,12 +25,11 @@ export function stallCheck(seed: number, reporters: Iterable<WaitReporter>): (no
     if (leftMs > 0) return;
     const oldestFirst = [...reporters].sort((a, b) => longestWaitMs([b]) - longestWaitMs([a]));
     const waiting = oldestFirst.flatMap((reporter) => reporter());
-    const refusals = oldestFirst.flatMap((reporter) => reporter[Internal.refusals]?.() ?? []);
     warnOutsideRun(
       `seed ${seed}: a call has had no answer for ten virtual minutes, so this run may never end. ` +
         "Pass limitMs to simulate to end it, or limitMs: Infinity if the wait is intended." +
         listUnder("\nWaiting:", waiting) +
-        listUnder("\nThe network's last refusals:", refusals),
+        listRefusals(refusalsOf(oldestFirst)),
     );
   };
 }

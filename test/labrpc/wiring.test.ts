@@ -220,3 +220,15 @@ describe("a stuck harness", () => {
     expect(warnings).toEqual([]);
   });
 });
+
+test("a loss rate in place of true or false causes a warning", async () => {
+  await simulate({ seed: SEED }, async (runtime) => new Network(runtime).reliable(0.7 as never));
+  expect(warnings).toEqual([expect.stringContaining("on must be true or false, not a number")]);
+});
+
+test("the error of a time limit names the server that the network could not reach", async () => {
+  const run = simulate({ seed: SEED, limitMs: 1000 }, async (runtime) => {
+    await makeClerk([new Network(runtime).makeEnd("end", "host7")], { runtime }).put("a", "1");
+  });
+  await expect(run).rejects.toThrow(/last refusals:.*host7/s);
+});
