@@ -1,9 +1,10 @@
-// Sits between one clerk and the network. It counts the clerk's requests, and lets a test lose messages or deliver them again. It
-// never looks at a message's name or content, so it works with any RPCs.
+// Sits between one clerk and the network. It counts the clerk's requests, and lets a test lose messages or deliver them again. Only
+// its report looks at a message's name or content, so it works with any RPCs.
 
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { decode, encode, type Clock } from "../../runtime/index.js";
 import { describeData } from "../../sim/internal.js";
+import { namedReply, shownArgs } from "./named-fields.js";
 
 /** What becomes of a call. */
 export type Fate = "deliver" | "loseRequest" | "loseReply";
@@ -64,7 +65,7 @@ export class ClerkLink {
   describe(): string[] {
     const lines = new Map<string, { at: number; count: number }>();
     for (const { at, method, args, outcome } of this.#requests) {
-      const text = `${method} ${describeData(decode(args), LONGEST_MESSAGE)}  ${outcome}`;
+      const text = `${method} ${describeData(shownArgs({ method, request: args }), LONGEST_MESSAGE)}  ${outcome}`;
       lines.set(text, { at: lines.get(text)?.at ?? at, count: (lines.get(text)?.count ?? 0) + 1 });
     }
     const shown = [...lines].slice(-MOST_LINES).map(([text, { at, count }]) => {
@@ -79,8 +80,9 @@ export class ClerkLink {
     this.#requests.push(request);
     const reply = fate === "loseRequest" ? null : await end.call(method, args);
     const isLost = fate !== "deliver" && reply !== null;
+    const shown = namedReply({ method, request: request.args }, reply);
     request.outcome =
-      reply === null ? "⇒ lost" : `⇒ ${describeData(reply, LONGEST_MESSAGE)}${isLost ? ", which was lost" : ""}`;
+      reply === null ? "⇒ lost" : `⇒ ${describeData(shown, LONGEST_MESSAGE)}${isLost ? ", which was lost" : ""}`;
     if (fate === "deliver") return reply;
     await this.#clock.sleep(TIMEOUT_MS);
     return null;

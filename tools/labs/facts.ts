@@ -44,6 +44,6 @@ export function pathOf(call: ObservedCall): { from: number; to: number; isClient
 }
 
 /** "RequestVote" of "Raft.RequestVote". */
-export function nameOf(call: ObservedCall): string {
+export function nameOf(call: Pick<ObservedCall, "method">): string {
   return call.method.slice(call.method.lastIndexOf(".") + 1);
 }

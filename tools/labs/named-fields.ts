@@ -8,23 +8,29 @@ import { decodeResult, Method, NO_SESSION, Status } from "../../service/internal
 import { nameOf } from "./facts.js";
 import { replyOf } from "./recording.js";
 
+type Call = Pick<ObservedCall, "method" | "request">;
+
 /** The method already says the type, and the counters would make equal heartbeats look different. */
 const HIDDEN_FIELDS: ReadonlySet<string> = new Set(["type", "seq", "readContext"]);
 
 /** Returns a call's arguments for display. */
-export function shownArgs(call: ObservedCall): unknown {
+export function shownArgs(call: Call): unknown {
   const args = decode(call.request);
   return clerkRequest(call, args) ?? withNames(call, args, (type) => WIRE.decodeRequest(type, args));
 }
 
 /** Returns a call's reply for display, or the error of its handler. */
-export function shownReply(call: ObservedCall, encoded: Uint8Array | RemoteError): unknown {
-  const reply = replyOf(encoded);
+export function shownReply(call: Call, encoded: Uint8Array | RemoteError): unknown {
+  return namedReply(call, replyOf(encoded));
+}
+
+/** Returns a decoded reply for display. */
+export function namedReply(call: Call, reply: unknown): unknown {
   if (clerkRequest(call, decode(call.request)) !== null) return storeReply(reply);
   return withNames(call, reply, (type) => WIRE.decodeReply(type, reply));
 }
 
-function withNames(call: ObservedCall, value: unknown, parse: (type: Request["type"]) => Request | Reply): unknown {
+function withNames(call: Call, value: unknown, parse: (type: Request["type"]) => Request | Reply): unknown {
   const type = WIRE.methods.get(nameOf(call));
   if (type === undefined || !call.method.startsWith("Raft.") || !Array.isArray(value)) return value;
   try {
@@ -36,7 +42,7 @@ function withNames(call: ObservedCall, value: unknown, parse: (type: Request["ty
 }
 
 /** Names a request of the shipped Clerk in the words of the lab. Returns null for any other, such as a student's. */
-function clerkRequest(call: ObservedCall, args: unknown): object | null {
+function clerkRequest(call: Call, args: unknown): object | null {
   if (!Array.isArray(args)) return null;
   const method = nameOf(call);
   const [first, token, requestId, commands] = args as unknown[];

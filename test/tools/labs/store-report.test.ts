@@ -1,8 +1,9 @@
 import { expect, test } from "vitest";
 
-import { startKVServer } from "../../../kvraft/index.js";
+import { makeClerk as makeShippedClerk, Persister, Network, Server, simulate, startKVServer } from "../../../index.js";
 import { lastApplied } from "../../../tools/inspector/page/applied.js";
 import { Run } from "../../../tools/inspector/page/run.js";
+import { ClerkLink } from "../../../tools/labs/clerk-link.js";
 import { defaultPoints, pointsOf } from "../../../tools/labs/grading/points.js";
 import type { Lab } from "../../../tools/labs/lab.js";
 import { recordOf } from "../../../tools/labs/recording.js";
@@ -52,6 +53,20 @@ test("the report names the rule, the client, the request and the operation", asy
     /\{clientId: \d+, requestId: 2, op: "append", key: "b", value: "undefined2"\} +⇒ \{status: "ok"/,
   );
   expect(report).toContain('{op: "get", key: "b"}  ⇒ {status: "ok", results: [["undefined2", 1]]}');
+});
+
+test("the requests of a scripted clerk have named fields too", async () => {
+  const lines = await simulate({ seed: SEED }, async (runtime) => {
+    const network = new Network(runtime);
+    const servers = [network.makeEnd("end", "server")];
+    const kv = startKVServer({ servers, me: 0, persister: new Persister(), maxRaftState: -1, runtime });
+    network.addServer("server", new Server(kv.raft.service, kv.service));
+    const link = new ClerkLink(runtime.clock);
+    link.script("deliver");
+    await makeShippedClerk(link.wrap(servers), { runtime }).append("a", "1");
+    return link.describe();
+  });
+  expect(lines.join("\n")).toContain('op: "append", key: "a", value: "1"}  ⇒ {status: "ok"');
 });
 
 test("the report claims nothing about an applyCh that it cannot observe", async () => {
