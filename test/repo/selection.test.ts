@@ -3,8 +3,10 @@ import { join } from "node:path";
 
 import { expect, test } from "vitest";
 
+import { ENGINES, titleFor } from "../../tools/labs/subjects.js";
 import { SUITES } from "../../tools/labs/suites/index.js";
 import { bare, readText, ROOT, tableOf } from "../harness/documents.js";
+import { hasLabel, titlePattern } from "../harness/runner/labels.js";
 import { needsBuild, selectionOf } from "../harness/runner/selection.js";
 
 test("the table of docs/learn/labs.md has each lab suite once", () => {
@@ -25,10 +27,43 @@ test("a lab's label selects its files alone, with their slow tests", { tags: "sl
   ]);
 });
 
-test.each([["-t Paxos"], ["-t 2A|2B"], ["test/2b -t 2A"], ["test/system"]])("%s searches all tests", (args) => {
+test.each([["-t Paxos"], ["-t 2A|election"], ["test/2b -t 2A"], ["test/system"]])("%s searches all tests", (args) => {
   const { include, tagsFilter } = selectionOf(["run", ...args.split(" ")]);
   expect(include).toEqual(expect.arrayContaining(["test/2b.test.ts", "test/system/holders.test.ts"]));
   expect(tagsFilter).toEqual([]);
+});
+
+test("a label matches each title of its lab, on each engine", () => {
+  for (const [label, { tests }] of Object.entries(SUITES)) {
+    const titles = ENGINES.flatMap((engine) => tests.map(({ title }) => titleFor(engine, title)));
+    expect(titles.filter((title) => !titlePattern([label]).test(title))).toEqual([]);
+  }
+});
+
+test.each([
+  ["2A", "my own check (2A)", true],
+  ["2A", "a leader's 2A check", true],
+  ["2A", "my own check (2B)", false],
+  ["lock", "my own check (lock)", true],
+  ["lock", "a lock expires", false],
+])("-t %s loads a new file with the title %j: %s", (label, title, isLoaded) => {
+  for (const call of ["test", "mine.test", "describe.only", "it.each([1])"]) {
+    expect(hasLabel("test/raft/mine.test.ts", `${call}(\n"${title}", (lock) => {});`, [label])).toBe(isLoaded);
+  }
+});
+
+test.each(["2A/2B", "2A|2B", "2a,2b"])("-t %s loads both labs", (pattern) => {
+  const { include } = selectionOf(["run", "-t", pattern]);
+  expect(include).toEqual(expect.arrayContaining(["test/2a.test.ts", "test/2b.test.ts"]));
+  expect(include).not.toContain("test/2c.test.ts");
+});
+
+test("a list of labels runs those labs, and each prints one block", { tags: "slow" }, () => {
+  const args = [join(ROOT, "node_modules/vitest/vitest.mjs"), "run", "-t", "2A/2B", "--maxWorkers", "2"];
+  const env = { ...process.env, LAB_SEEDS: undefined };
+  const output = execFileSync(process.execPath, args, { cwd: ROOT, encoding: "utf8", env });
+  const labels = [...output.matchAll(/^Test: .*\((2[AB])/gm)].map(([, label]) => label);
+  expect(labels.filter((label, i) => label !== labels[i - 1]).toSorted()).toEqual(["2A", "2B"]);
 });
 
 test("a lab does not wait for the build", () => {

@@ -1,12 +1,21 @@
 import { relative } from "node:path";
 
-import { test } from "vitest";
+import { afterAll, test } from "vitest";
 
 import { columnHeading } from "../../../tools/labs/run.js";
 import { ENGINES, titleFor, type Subject } from "../../../tools/labs/subjects.js";
 import { concerns, type Suite } from "../../../tools/labs/test.js";
+import { isDebugged } from "../../../tools/timeout/index.js";
 import { adaptedFor } from "../labs/paper-messages.js";
 import { print, runSeeds, settings } from "./lab-seeds.js";
+
+/** Files run in parallel, so each prints its passed tests in one block at its end. A long run shows its progress instead. */
+const showsProgress = settings.time === "real" || settings.seeds.length > 1 || isDebugged();
+const heldLines: string[] = [];
+
+function printHeldLines(): void {
+  if (heldLines.length > 0) print(heldLines.splice(0));
+}
 
 /**
  * Declares the tests of a suite engine by engine; Raft's have the labs' own names. A test runs in a simulation, once
@@ -20,6 +29,7 @@ export function runSuite(
 ): void {
   // Each seed has its own limit, and vitest's would count waits for a core.
   const timeout = Infinity;
+  afterAll(printHeldLines);
   for (const engine of engines) {
     const tests = suite.tests.filter((each) => concerns(each, engine));
     let hasHeading = false;
@@ -30,7 +40,9 @@ export function runSuite(
         const lines = await runSeeds(labTest, adaptedFor(labTest, engine), file);
         // One seed of a rule test prints no figures.
         const hasFigures = labTest.isRule !== true || settings.seeds.length > 1;
-        print(hasFigures && !hasHeading ? ["", columnHeading(engine.name), ...lines] : lines);
+        if (hasFigures && !hasHeading) heldLines.push("", columnHeading(engine.name));
+        heldLines.push(...lines);
+        if (showsProgress) printHeldLines();
         hasHeading ||= hasFigures;
       });
     }
