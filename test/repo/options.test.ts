@@ -21,6 +21,7 @@ const WARNS: Record<string, string[]> = {
   "Transaction.list": ["from", "reverse"],
   "Clerk.deleteRange": ["after"],
   "Clerk.watch": ["exact"],
+  checkLinearizable: ["missingAsEmpty"],
 };
 
 beforeAll(() => {
