@@ -83,6 +83,8 @@ export default defineConfig(({ mode }) => {
       testTimeout: 0,
       hookTimeout: 600_000,
       tags: TAGS,
+      // A test of logging in a simulation needs vitest's real console, which reads the clock.
+      onConsoleLog: (log: string) => !log.startsWith("expected output: "),
       // Later runs reuse the transformed modules.
       experimental: { fsModuleCache: true },
       sequence: { sequencer: ResetsLast },

@@ -153,6 +153,10 @@ same_output() { # WRAPPER COMMAND...
   [ -n "$first" ] && diff <(echo "$first") <(echo "$second")
 }
 
+keeping_output() { # FILE COMMAND...
+  "${@:2}" 2>&1 | tee "$1"
+}
+
 # Unlike `! grep`, this fails if the file is missing.
 lacks() { # TEXT FILE
   grep -nF -- "$1" "$2"

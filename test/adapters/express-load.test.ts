@@ -11,6 +11,7 @@ import { wallClock } from "../../adapters/prefixed-keys.js";
 import { SharedReads } from "../../adapters/shared-reads.js";
 import type { Clerk } from "../../kvraft/index.js";
 import { withSlowSyncs } from "../harness/sim/slow-syncs.js";
+import { expectWarnings } from "../harness/warnings.js";
 
 const SESSION = { cookie: {}, user: "ada" };
 
@@ -90,6 +91,7 @@ test.each([
   [{ minRenewalMs: 60_000, ttlMs: 3000 }, 1],
 ])("with %o, 20 page views in two seconds make %i writes", (options, writes) =>
   withSlowSyncs(async ({ clerk, latencies }) => {
+    expectWarnings(...("touchAfter" in options ? ["option touchAfter", "option minRenewal"] : []));
     const { set, touch } = sessionsOf(clerk, options);
     await set("id", SESSION);
     const renew = vi.spyOn(clerk, "touch");

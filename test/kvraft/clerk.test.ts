@@ -21,6 +21,7 @@ import { clerkStory } from "../harness/sim/clerk-story.js";
 import { forSeeds } from "../harness/sim/seeds.js";
 import { Tap } from "../harness/sim/tapped-end.js";
 import { eventually, track } from "../harness/waiting.js";
+import { expectWarnings } from "../harness/warnings.js";
 
 const others = (cluster: ServiceCluster<KVServer>, i: number): number[] =>
   cluster.nodes.map((_, j) => j).filter((j) => j !== i);
@@ -103,6 +104,7 @@ describe("clerk: operations", () => {
 
   test("a programming error is not retried", () =>
     forSeeds(1, async (runtime) => {
+      expectWarnings('has no service "KVServer"');
       const cluster = new ServiceCluster<KVServer>(runtime, 1, (context) =>
         startKVServer({ ...context, maxRaftState: -1, runtime }),
       );

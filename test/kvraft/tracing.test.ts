@@ -5,6 +5,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 
 import { KVClerk } from "../../kvraft/internal.js";
 import { openStore } from "../../server/index.js";
+import { expectWarnings } from "../harness/warnings.js";
 
 const channel = tracingChannel("kvraft:call");
 
@@ -63,6 +64,7 @@ describe("the tracing channel kvraft:call", () => {
   });
 
   test("has every method of the Clerk but every()", async () => {
+    expectWarnings("putJSON stores an object of type AbortSignal");
     const { kv, begun } = await traced();
     const methods = Object.getOwnPropertyNames(KVClerk.prototype).filter(
       (name) => !/^(constructor|every|close)$/.test(name),

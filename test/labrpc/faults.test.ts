@@ -8,6 +8,7 @@ import { InvalidArgumentError } from "../../runtime/index.js";
 import { simulate } from "../../sim/index.js";
 import { SEED } from "../harness/runner/depth.js";
 import { echo, inLab, makeServer, remoteErrorOf, slowHandler } from "../harness/sim/junk-lab.js";
+import { expectWarnings } from "../harness/warnings.js";
 
 describe("labrpc: disconnections", () => {
   test("one way: a reaches b, b does not reach a", async () => {
@@ -209,6 +210,7 @@ describe("labrpc: programming errors are loud", () => {
   });
 
   test("an unknown service or method, and a name that is not Service.Method", async () => {
+    expectWarnings('has no service "Jnuk"');
     await inLab({ one: () => ({}), two: () => ({}) }, async (lab) => {
       lab.server.addService(makeService("Other", {}));
       const end = lab.end();

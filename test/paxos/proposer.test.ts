@@ -9,6 +9,7 @@ import { NO_CHANGE, Persister } from "../../storage/index.js";
 import { encode } from "../../runtime/index.js";
 import { simulate, type SimRuntime } from "../../sim/index.js";
 import { SEED, seedsOf } from "../harness/runner/depth.js";
+import { expectWarnings } from "../harness/warnings.js";
 import { AcceptorCluster } from "./registers-cluster.js";
 
 const register = { key: "i", version: 0 };
@@ -171,6 +172,7 @@ describe("a proposer", () => {
 
   test("ignores errors of a minority; errors of a majority end the call and are its cause", () =>
     inWorld(async (runtime, cluster) => {
+      expectWarnings('has no service "Acceptor"');
       cluster.network.addServer("acceptor 0", new Server(makeService("Other", {})));
       expect(await proposerOf(runtime, cluster, 1).runPaxos(1)).toEqual({ value: 1, ours: true });
       cluster.network.addServer("acceptor 1", new Server(makeService("Other", {})));

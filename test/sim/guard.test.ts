@@ -121,7 +121,7 @@ describe("sim: the guard", () => {
       clearImmediate(undefined);
       expect([Math.max(1, 2), nodeCrypto.createHash("sha256").update("x").digest("hex").length]).toEqual([2, 64]);
       // vitest reads the clock and sets a timer for this.
-      console.log("written inside a simulation");
+      expect(() => console.log("expected output: written inside a simulation")).not.toThrow();
     });
   });
 

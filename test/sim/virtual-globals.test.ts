@@ -106,7 +106,7 @@ test("every clock follows virtual time", () =>
     expect(new Date().toISOString()).toBe("2030-01-01T01:00:00.000Z");
     expect(new Date().constructor).toBe(Date);
     expect([performance.timeOrigin + performance.now(), runtime.timeOfDay()]).toEqual([Date.now(), Date.now()]);
-    console.log("written under virtual globals");
+    expect(() => console.log("expected output: written under virtual globals")).not.toThrow();
   }));
 
 test.each<[string, () => unknown]>([
