@@ -8,7 +8,7 @@
 //
 // Example: the leader of term 3 has synced index 8, and its followers have confirmed 7 and 5. Two of three have 7. If
 // that entry is of term 3, it is committed with all before it. If it is of term 2, another leader could still replace
-// it (Figure 8), so it waits for an entry of term 3.
+// it, as in Figure 8, so it waits for an entry of term 3.
 //
 // Committed entries leave through consensus/apply-channel.ts.
 
