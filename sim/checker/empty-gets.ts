@@ -1,7 +1,18 @@
 // The option `missingAsEmpty`: a get that returns "" has found its key either absent or empty. The search needs one value
 // for each read, so the steps are rewritten before it starts.
 
-import { APPEND, DIFFERS, isPure, READ, READ_VERSION, SWAP, WRITE, type Beginning, type Step } from "./model.js";
+import {
+  APPEND,
+  DIFFERS,
+  isDelete,
+  isPure,
+  READ,
+  READ_VERSION,
+  SWAP,
+  WRITE,
+  type Beginning,
+  type Step,
+} from "./model.js";
 import type { Operation } from "./operations.js";
 
 export const EMPTY_GET_HINT =
@@ -11,19 +22,25 @@ export const isEmptyGet = ({ f, output }: Operation): boolean => f === "get" && 
 
 /**
  * Returns lists of steps that must each be linearizable. If nothing writes "" to the key, an empty get found it absent.
- * Otherwise the key is checked twice: with absent and empty as one value, and exactly but without the empty gets.
+ * Otherwise the key is checked twice: with absent and empty as one value, and exactly but without the ambiguous gets.
  */
 export function resolveEmptyGets(steps: Step[], beginning: Beginning): { steps: Step[]; beginning: Beginning }[] {
-  const others = steps.filter(({ operation }) => !isEmptyGet(operation));
-  if (others.length === steps.length) return [{ steps, beginning }];
+  if (!steps.some(({ operation }) => isEmptyGet(operation))) return [{ steps, beginning }];
   if (beginning.value !== "" && steps.every(({ value }) => value !== "")) {
     const resolved = steps.map((step) => (isEmptyGet(step.operation) ? { ...step, expected: null } : step));
     return [{ steps: resolved, beginning }];
   }
   return [
     { steps: steps.flatMap(mergeEmptyWithAbsent), beginning: { ...beginning, value: beginning.value || null } },
-    { steps: others, beginning },
+    { steps: withoutAmbiguousGets(steps), beginning },
   ];
+}
+
+/** A key that is never deleted exists once a write has returned, so a later empty get found it empty. */
+function withoutAmbiguousGets(steps: Step[]): Step[] {
+  const lastingWrites = steps.some(isDelete) ? [] : steps.filter(({ kind }) => !isPure(kind));
+  const existsFrom = lastingWrites.reduce((earliest, { ret }) => Math.min(earliest, ret), Infinity);
+  return steps.filter(({ operation, call }) => !isEmptyGet(operation) || call > existsFrom);
 }
 
 /** Keeps what a step says about the value, and drops what it says about the version or the key's existence. */

@@ -32,7 +32,7 @@ export interface CheckOptions {
   initialValue?: string | null;
   /**
    * Set this if a get returns "" for a missing key, as the Clerk's does. If a history without revisions also writes "" to
-   * a key, that key's empty gets are checked against its values only, not against versions or the results of deletes.
+   * a key, that key's empty gets may be checked against its values only, not against versions, cas or delete results.
    */
   missingAsEmpty?: boolean;
   /** Formats an event's `time` in the explanation of a history without revisions. Default: as milliseconds. */

@@ -44,6 +44,20 @@ test.each(
   expect(checkLinearizable(history).explanation).not.toContain("missingAsEmpty");
 });
 
+test("missingAsEmpty does not excuse a stale empty get after a cas has seen the next value", () => {
+  const events: Omit<HistoryEvent, "key" | "time">[] = [
+    ...inSequence(put("")),
+    { process: 1, type: "invoke", f: "put", value: "a" },
+    { process: 0, type: "invoke", f: "cas", value: ["", "b"] },
+    { process: 0, type: "fail", f: "cas", value: ["", "b"] },
+    ...inSequence(get("")),
+    { process: 1, type: "ok", f: "put", value: "a" },
+  ];
+  const history = events.map((event, time) => ({ ...event, key: "x", time }));
+  expect(checkLinearizable(history, { missingAsEmpty: true }).verdict).toBe("not-linearizable");
+  expect(checkLinearizable(history).explanation).not.toContain("missingAsEmpty");
+});
+
 test("missingAsEmpty combines with an empty initial value", () => {
   const history = inSequence(get(""), remove(true), get(""));
   expect(checkLinearizable(history, { initialValue: "", missingAsEmpty: true }).verdict).toBe("linearizable");
