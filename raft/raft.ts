@@ -5,8 +5,8 @@
 //
 // The core never awaits, so no state changes in the middle of a rule, and a test can feed it one message at a time.
 // Together they promise that all servers apply the same commands in the same order, and that a committed command
-// outlasts any minority. `start` promises nothing yet: its entry is lost if the leader is deposed before a majority has
-// it.
+// survives the failure of any minority. `start` promises nothing yet: its entry may be lost if the leader is deposed
+// before it is committed.
 //
 // For the rules, read core/election.ts, core/leader.ts and core/follower.ts. To follow a command, read `start` in
 // consensus/driver.ts.
