@@ -1,7 +1,9 @@
 import { execFileSync } from "node:child_process";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 
 import { ENGINES, titleFor } from "../../tools/labs/subjects.js";
 import { SUITES } from "../../tools/labs/suites/index.js";
@@ -49,6 +51,25 @@ test.each([
 ])("-t %s loads a new file with the title %j: %s", (label, title, isLoaded) => {
   for (const call of ["test", "mine.test", "describe.only", "it.each([1])"]) {
     expect(hasLabel("test/raft/mine.test.ts", `${call}(\n"${title}", (lock) => {});`, [label])).toBe(isLoaded);
+  }
+});
+
+describe("the example of test/README.md", async () => {
+  const [, source = ""] = /```ts\n(.*?)```/s.exec(readText("test/README.md")) ?? [];
+
+  test("is selected by its label", () => {
+    expect(hasLabel("test/mine.test.ts", source, ["2A"])).toBe(true);
+  });
+
+  // The import declares the example's tests. The file lies outside test/, where other runs would find it.
+  const directory = mkdtempSync(join(tmpdir(), "kvraft-example-"));
+  const file = join(directory, "mine.ts");
+  const relocate = (_: string, path: string): string => `from ${JSON.stringify(join(ROOT, "test", path))}`;
+  try {
+    writeFileSync(file, source.replaceAll(/from "(\..*)"/g, relocate));
+    await import(file);
+  } finally {
+    rmSync(directory, { recursive: true });
   }
 });
 
