@@ -319,6 +319,7 @@ export abstract class ServerState<
   }
 
   #endLeadership(isNewTerm: boolean): void {
+    if (this.transfer?.hasToldTarget) this.#voteTiming.onHandover(this.transfer.slowVoteMs());
     this.resetElectionTimer();
     this.followers = this.voters = [];
     this.heartbeatAt = this.nextBatchAt = Infinity;

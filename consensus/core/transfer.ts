@@ -95,6 +95,19 @@ export class Transfer {
     leader.transferDeadline = leader.now + heartbeatMs;
   }
 
+  /** Estimates how long the target waits for a majority's votes. Returns 0 if an election timeout is enough. */
+  slowVoteMs(): number {
+    const { config, transferTarget, voters } = this.#leader;
+    const roundTrips = voters
+      .filter((voter) => voter.id !== transferTarget && this.#leader.isActive(voter))
+      .map((voter) => voter.lastRoundTripMs)
+      .sort((a, b) => a - b);
+    // The target has its own vote and the leader's.
+    const missingVotes = Math.floor((voters.length - 1) / 2);
+    const voteMs = roundTrips[missingVotes - 1] ?? 0;
+    return voteMs > config.electionTimeoutMaxMs ? voteMs : 0;
+  }
+
   #handoverMs(target: Progress): number {
     const { electionTimeoutMaxMs, heartbeatMs } = this.#leader.config;
     const isSlow = this.#leader.isActive(target) && target.lastRoundTripMs > heartbeatMs;

@@ -2,8 +2,8 @@
 // of each voter, so with a fixed timeout that is shorter, no election would ever end.
 //
 // Only evidence of slowness extends the timer: a slow sync of this server's own vote, a vote that arrives after its
-// candidate has given up, or leaders whose terms this server keeps overtaking. Silence does not, so the election after
-// a long partition is as quick as any.
+// candidate has given up, leaders whose terms this server keeps overtaking, or slow voters at a leadership transfer.
+// Silence does not, so the election after a long partition is as quick as any.
 //
 // For example, a candidate asks for votes at 0 s, and gives up at 1 s. The voters' disks are slow, so a vote arrives at
 // 3 s. The allowance becomes 3 s, and the candidate's later elections get at least that much more time. Once it knows a
@@ -65,6 +65,14 @@ export class VoteTiming {
     this.#staleTerm = term;
     this.#staleLeaders++;
     if (this.#staleLeaders > MAX_STALE_LEADERS) this.#allow(2 * this.allowanceMs + timeoutMs);
+  }
+
+  /**
+   * Gives this server's successor time to win among slow voters. The successor learns of them only from late votes, so
+   * it needs a second campaign. A former leader that interrupted it would win back the leadership every time.
+   */
+  onHandover(voteMs: number): void {
+    this.#allow(2 * voteMs);
   }
 
   onLeader(): void {

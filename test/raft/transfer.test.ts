@@ -46,6 +46,40 @@ describe("leadership transfer (dissertation §3.10)", () => {
     expect(cluster.leader()).toBe(2);
   });
 
+  test.each([4, 5])("of %i servers, the former leader lets a target win that needs a slow voter", (size) => {
+    const cluster = serving({ preVote: false }, size);
+    const slow = cluster.all.slice(2);
+    const syncSlowly = (): void => {
+      for (const n of slow) cluster.holdDisk(n);
+      cluster.run(3000);
+      for (const n of slow) cluster.releaseDisk(n);
+      cluster.deliverAll();
+    };
+    cluster.propose(0, "x");
+    syncSlowly();
+    transfer(cluster, 1);
+    cluster.deliver({ type: "timeoutNow" });
+    cluster.carry(1, 0);
+    expect(cluster.core(0).state.electionDeadline - cluster.now).toBeGreaterThan(6000);
+    syncSlowly();
+    expect(cluster.leader()).toBe(1);
+    expect(cluster.count({ from: 0, type: "requestVote" })).toBe(0);
+  });
+
+  test("a slow voter that the target does not need leaves the former leader's timer as it is", () => {
+    const cluster = serving({}, 4);
+    cluster.holdDisk(3);
+    cluster.propose(0, "x");
+    cluster.run(3000);
+    cluster.releaseDisk(3);
+    cluster.deliverAll();
+    transfer(cluster, 1);
+    cluster.deliver({ type: "timeoutNow" });
+    cluster.carry(1, 0);
+    expect(cluster.core(0).state.role).toBe("follower");
+    expect(cluster.core(0).state.electionDeadline - cluster.now).toBeLessThanOrEqual(1000);
+  });
+
   test("without a target the follower with the longest log takes over", () => {
     const cluster = serving();
     cluster.propose(0, "x");

@@ -121,6 +121,12 @@ export const pacingMutants: readonly Mutant[] = [
     scripts: ["test/raft/transfer.test.ts"],
   },
   {
+    name: "former-leader-interrupts-its-successor",
+    bug: "after a transfer among slow voters, the former leader campaigns before its successor can win",
+    edits: [["consensus/core/vote-timing.ts", "this.#allow(2 * voteMs);", "this.#allow(0 * voteMs);"]],
+    scripts: ["test/raft/transfer.test.ts"],
+  },
+  {
     name: "cut-off-server-asks-without-a-pause",
     bug: "a partitioned server requests votes at the heartbeat rate, forever",
     edits: [["consensus/core/server-core.ts", "    state.voteBackoffMs *= 2;\n", ""]],
