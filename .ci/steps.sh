@@ -180,6 +180,21 @@ with_node() { # FOLDER VERSION COMMAND...
   "$@"
 }
 
+# Gives a command a temporary folder in memory, so that no slow sync costs it a deadline. A container's /dev/shm may be
+# too small, or forbid programs. The command then gets the usual folder.
+in_memory() ( # COMMAND...
+  folder=$(mktemp -d -p /dev/shm) || exit
+  trap 'rm -rf "$folder"' EXIT
+  # PostgreSQL runs as another user.
+  chmod 1777 "$folder" && install /dev/null "$folder/program" || exit
+  if [ -x "$folder/program" ] && [ "$(df --output=avail -m "$folder" | tail -n 1)" -ge 4000 ]; then
+    export TMPDIR=$folder
+  else
+    echo "the data stay on disk, because /dev/shm has less than 4 GB free, or is mounted noexec"
+  fi
+  "$@"
+)
+
 # Runs tests in a clone that has what the README's commands leave behind. The files are invalid, so a test that reads one fails.
 with_leftovers() { # COMMAND...
   local file planted=() code

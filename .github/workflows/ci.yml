@@ -37,7 +37,7 @@ jobs:
     container:
       image: node:20-bookworm
       # Without an init process, nothing would reap the orphans of the processes that tests kill.
-      options: --privileged --init
+      options: --privileged --init --tmpfs /dev/shm:exec,size=6g
     timeout-minutes: ${{ (github.event_name == 'push' || github.event_name == 'pull_request') && 45 || 360 }}
     steps:
       - uses: actions/checkout@v7

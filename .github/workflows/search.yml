@@ -25,6 +25,15 @@ jobs:
         with:
           name: failures
           path: kvraft-search
+
+  # In the same job, an advisory that stays open would hide a find of the search.
+  audit:
+    runs-on: ubuntu-latest
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v7
+      - uses: actions/setup-node@v7
+        with:
+          node-version: 26
       # The inlined libraries are development packages, so the audit must not omit those.
       - run: npm audit
-        if: success() || failure()

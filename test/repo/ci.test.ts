@@ -31,6 +31,7 @@ describe("each kind of step can fail", () => {
     ["an empty list of programs", "runs_all /dev/null", "runs_all"],
     ["a program with a timeout", "timeout 60 true", "timeout 60 false"],
     ["a hang", "exits_with 124 'look for a hang' timeout 0.2 sleep 600", "timeout 0.2 sleep 600"],
+    ["a command whose output is kept", "keeping_output log true", "keeping_output log false"],
     ["a Node that is not installed", `with_node ${node} true`, "with_node missing 0.0.1 true"],
   ])("%s", (_, good, bad) => {
     expect(count(`step name ${good}`)).toBe("1/0");
