@@ -4,8 +4,9 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
-import { beforeAll, describe, expect, onTestFinished, test } from "vitest";
+import { beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
 
+import { SeededRandom } from "../../runtime/index.js";
 import {
   checkLesson,
   lessonNames,
@@ -17,10 +18,20 @@ import {
   runStagePlan,
 } from "../../tools/inspector/index.js";
 import type { Lesson } from "../../tools/inspector/index.js";
+import { momentsOf } from "../../tools/inspector/lesson.js";
 import { SCRIPT_EVENTS } from "../../tools/inspector/script-events.js";
 import { MOMENTS } from "../../tools/inspector/moments.js";
 import { Run } from "../../tools/inspector/page/run.js";
 import { CAPTIONS, Picture } from "./lesson-captions.js";
+
+/** Runs a variant of a lesson's plan, and checks that each step still shows what its caption says. */
+async function checkCaptions(name: string, plan: ReturnType<typeof planOfLesson>): Promise<void> {
+  const { record, outcome } = await recordPlan(plan);
+  expect(outcome.violation).toBeNull();
+  const run = new Run(record);
+  for (const [step, event] of momentsOf(readLesson(name), run).entries())
+    CAPTIONS[name]![step]!(new Picture(run, event));
+}
 
 test("every lesson is tested", () => {
   expect(Object.keys(CAPTIONS).sort()).toEqual(lessonNames());
@@ -52,6 +63,31 @@ describe.each(lessonNames())("%s", (name) => {
     if (check === undefined) throw new Error(`write down what step ${number} must show`);
     check(new Picture(rehearsal.run, rehearsal.moments[number - 1] as number));
   });
+
+  test("shows the same if each server discards a random number", async () => {
+    const { fork } = SeededRandom.prototype;
+    let discarded = 0;
+    const spy = vi.spyOn(SeededRandom.prototype, "fork").mockImplementation(function (this: SeededRandom, stream) {
+      const random = fork.call(this, stream);
+      if (/^(raft|paxos) \d+$/.test(stream)) {
+        random.next();
+        discarded++;
+      }
+      return random;
+    });
+    onTestFinished(() => spy.mockRestore());
+    await checkCaptions(name, planOfLesson(lesson));
+    expect(discarded).toBeGreaterThanOrEqual(lesson.servers);
+  });
+});
+
+// In Figure 8, S3 must stay quiet for longer than the shortest timeout. That lesson has a wide range of timeouts instead.
+const FULLY_SCRIPTED = lessonNames().filter((name) => name !== "figure-8");
+
+test.each(FULLY_SCRIPTED)("%s shows the same if every election timeout is the shortest", (name) => {
+  const plan = planOfLesson(readLesson(name));
+  const electionTimeoutMaxMs = plan.raft.electionTimeoutMinMs! + 1;
+  return checkCaptions(name, { ...plan, raft: { ...plan.raft, electionTimeoutMaxMs } });
 });
 
 test("a sharded lesson survives crashes, a snapshot and a move back, and a viewer can intervene", async () => {
