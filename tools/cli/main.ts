@@ -71,6 +71,9 @@ async function runProgram(argv: readonly string[]): Promise<void> {
   const isNode = ["serve", "cluster"].includes(commandFirst(argv)[0] ?? "");
   // A node that has not read its credentials yet has nothing to reload.
   if (commandFirst(argv)[0] === "serve") onHangUp(() => {});
+  // Node 26.15 can abort in a fast call of Buffer.compare, which a sweep makes millions of times. Its threads share the flag.
+  if (commandFirst(argv)[0] === "sweep")
+    process.getBuiltinModule("node:v8").setFlagsFromString("--no-turbo-fast-api-calls");
   let isOutputLost = false;
   handleStreamErrors(({ code }) => {
     isOutputLost = !isNode;

@@ -4,11 +4,12 @@ import { describe, expect, test } from "vitest";
 
 import { pairLines } from "../../../tools/cli/sweep/fleet.js";
 import { parseSeedList } from "../../../tools/cli/sweep/seed-list.js";
-import { checkFleetPlan, FEATURES, generateFleetPlan, pairsOf } from "../../../tools/sweep/fleet/index.js";
+import { checkFleetPlan, FEATURES, generateFleetPlan, pairsOf, runFleet } from "../../../tools/sweep/fleet/index.js";
 import { Ledger } from "../../../tools/sweep/fleet/ledger.js";
 import type { Outcome } from "../../../tools/sweep/index.js";
 import { shrinkFleet, Tally } from "../../../tools/sweep/runner/index.js";
-import { SEED, seedsOf } from "../../harness/runner/depth.js";
+import { FIXED_SEED, SEED, seedsOf } from "../../harness/runner/depth.js";
+import { expectWarnings } from "../../harness/warnings.js";
 
 const PASSED: Outcome = {
   seed: SEED,
@@ -98,3 +99,24 @@ test("a list of seeds keeps those of fleets apart", () => {
   const list = "1 plain\nfleet 2 a stranger\nfleet paxos 3 another\nshards 4 a move\n";
   expect([parseSeedList(list, "raft", "fleet"), parseSeedList(list, "paxos", "fleet")]).toEqual([[2], [3]]);
 });
+
+test(
+  "the warning of a simulated backup is a line of its run, and no warning of the sweep",
+  { tags: "slow" },
+  async () => {
+    expectWarnings();
+    const drawn = generateFleetPlan(FIXED_SEED);
+    const stores = [
+      { ...drawn.stores[0], home: { size: 1, isHeld: false }, shards: 0, isHomeGroup: false, groups: [] },
+    ];
+    // The files stay away for a random time, so several backups try to meet that.
+    const steps = [1, 2, 3].flatMap((choices) => [
+      { kind: "moveFiles", choices, pauseMs: 0, overlaps: true, faults: [] },
+      { kind: "backup", choices, pauseMs: 2000, overlaps: false, faults: [] },
+    ]);
+    const lines = [];
+    const { violation } = await runFleet({ ...drawn, stores, steps }, { onLine: (line) => lines.push(line) });
+    expect(violation).toBeNull();
+    expect(lines.join("\n")).toContain("it is read from the memory of node");
+  },
+);

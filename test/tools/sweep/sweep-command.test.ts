@@ -1,5 +1,6 @@
 // @module-tag slow
 
+import { execFileSync } from "node:child_process";
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -10,6 +11,7 @@ import { keepAsPage, keepResults, readPlan } from "../../../tools/cli/sweep/file
 import { readLesson } from "../../../tools/inspector/lesson-files.js";
 import { planOfLesson } from "../../../tools/inspector/lesson.js";
 import { generatePlan, runPlan, testOfPlan, type Plan } from "../../../tools/sweep/index.js";
+import { ROOT } from "../../harness/documents.js";
 import { isWindows, UNCREATABLE } from "../../harness/platform.js";
 import { kvraft, type Outcome } from "../../harness/process/command-line.js";
 import { runSavedTest } from "./saved-test.js";
@@ -207,4 +209,13 @@ describe("options that would have no effect are refused", () => {
     expect((await command("--replay", "3", "--quiet", "--check-determinism")).code).toBe(0);
     expect((await command("--replay", "3", "--json", "--engine", "paxos")).code).toBe(0);
   });
+});
+
+test.each([
+  ["sweep", true],
+  ["check", false],
+])("the process of %s turns V8's fast calls off: %s", (name, isOff) => {
+  writeFileSync(inFolder("spy.cjs"), 'require("node:v8").setFlagsFromString = console.log;');
+  const args = ["--require", inFolder("spy.cjs"), join(ROOT, "kvraft.cjs"), name, "--help"];
+  expect(execFileSync(process.execPath, args, { encoding: "utf8" }).includes("--no-turbo-fast-api-calls")).toBe(isOff);
 });

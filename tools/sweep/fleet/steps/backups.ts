@@ -17,7 +17,7 @@ export async function takeBackup({ fleet, involved }: StepContext, store: Store)
   return (store.backup = await fleet.command(store.home, "backup", async (client, _, signal) => {
     const beganAtMs = fleet.clock.now();
     const bytes: Uint8Array[] = [];
-    for await (const chunk of client.backup({ signal })) bytes.push(chunk);
+    for await (const chunk of client.backup({ signal, onLoss: (warning) => fleet.note(warning) })) bytes.push(chunk);
     return { bytes, beganAtMs, sites, guests: new Map(store.guests) };
   }));
 }
