@@ -241,10 +241,17 @@ const MISTAKES: Partial<Record<Part, readonly Mistake[]>> = {
       "answers gets from memory",
       "progress in majority",
       /a get in the minority completed/,
-      ["const rsm = makeRsm(options, new Store());", "const store = new Store(); const rsm = makeRsm(options, store);"],
+      [
+        "const rsm = makeRsm(options, new Store());",
+        "const store = new Store(); const rsm = makeRsm(options, store); let hasLed = false;",
+      ],
+      // Only a server that has led does so. A follower's stale answer could fail the test earlier, with another message.
       [
         "=> rsm.submit(op),",
-        '=> op.type === "get" && store.data.size > 0 ? { err: "OK", result: store.doOp(op) } : rsm.submit(op),',
+        `=> {
+          hasLed ||= rsm.raft.getState().isLeader;
+          return op.type === "get" && hasLed ? { err: "OK", result: store.doOp(op) } : rsm.submit(op);
+        },`,
       ],
     ],
     [
