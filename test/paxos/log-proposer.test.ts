@@ -225,6 +225,29 @@ test("a leader that lacks a chosen value asks its first source again before it p
   expect(core.state).toMatchObject({ role: "candidate", term: 200_000 });
 });
 
+test("a new leader gives its connections an election timeout to open before it prepares anew", () => {
+  const proposer = new Proposer(3, false, { heartbeatMs: 50, electionTimeoutMinMs: 500, checkQuorum: false });
+  const { core } = proposer;
+  proposer.persisted();
+  proposer.promise(1, [], { commitIndex: 1 });
+  const electedAt = core.state.now;
+  let failures = 0;
+  // Without an open connection, each request fails at once.
+  for (let elapsedMs = 50; elapsedMs < 500; elapsedMs += 50) {
+    const now = electedAt + elapsedMs;
+    core.step(now, { type: "tick" });
+    for (const effect of core.takeEffects()) {
+      if (effect.type !== "send" || effect.message.type !== "learn") continue;
+      failures++;
+      core.step(now, { type: "unanswered", to: effect.to, seq: effect.message.seq });
+    }
+  }
+  expect(core.state).toMatchObject({ role: "leader", term: 100_000 });
+  expect(failures).toBeGreaterThan(3);
+  core.step(electedAt + 550, { type: "tick" });
+  expect(core.state).toMatchObject({ role: "candidate", term: 200_000 });
+});
+
 test("a leader does not wait a second time for a source that has stalled", () => {
   const proposer = new Proposer(3, false, { lossyNetwork: false, checkQuorum: false });
   const { core } = proposer;

@@ -111,6 +111,25 @@ describe("leadership transfer (dissertation §3.10)", () => {
     expect(cluster.leader()).toBe(1);
   });
 
+  test("a target with a slow disk gets the time for its vote, although its entries were resent during the sync", () => {
+    const syncMs = 3000;
+    const cluster = serving({ lossyNetwork: true });
+    cluster.holdDisk(2);
+    cluster.propose(0, "x");
+    cluster.run(syncMs);
+    cluster.releaseDisk(2);
+    cluster.deliverAll();
+
+    cluster.holdDisk(2);
+    transfer(cluster, 2);
+    cluster.run(syncMs);
+    expect(cluster.transfers).not.toContain(false);
+    cluster.releaseDisk(2);
+    cluster.deliverAll();
+    expect(cluster.core(2).state).toMatchObject({ role: "leader", term: 2 });
+    expect(cluster.transfers).toEqual([true]);
+  });
+
   test("a target that is behind catches up first", () => {
     const cluster = serving();
     cluster.propose(0, "x");

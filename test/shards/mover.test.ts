@@ -110,6 +110,28 @@ describe("the mover", () => {
     }),
   );
 
+  test.each([
+    ["target", "b"],
+    ["source", "a"],
+  ])("moves a shard and drops the old copy if each write of the %s takes 40 s", (_, slowGroup) =>
+    shardStory(
+      async (scene) => {
+        const { clerk, entries } = await fill(scene, 1);
+        const controller = scene.controller(async (group, method, _args, send) => {
+          if (group === slowGroup && method.endsWith("Request")) await scene.runtime.clock.sleep(40_000);
+          return send();
+        });
+        await scene.propose("acme", "b");
+        await controller.resume({ timeoutMs: 600_000 });
+        expect(await scene.shardIn("b", "acme")).toMatchObject({ state: "serving" });
+        expect((await controller.state()).leftovers).toEqual([]);
+        expect((await clerk.list("acme/")).entries).toEqual(entries);
+      },
+      undefined,
+      1,
+    )(),
+  );
+
   test(
     "checks the target's capacity before it freezes",
     shardStory(

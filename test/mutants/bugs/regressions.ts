@@ -1,6 +1,6 @@
 import type { Mutant } from "../mutant.js";
 
-/** Each of these reverts the fix of a stored plan, to show that the plan still exercises its bug. */
+/** Each of these reverts the fix of a stored plan, and names a scripted test, because a plan can drift away from its bug. */
 export const regressionMutants: readonly Mutant[] = [
   {
     name: "reverted-learner-snapshot",
@@ -12,7 +12,7 @@ export const regressionMutants: readonly Mutant[] = [
         "state.persistSnapshot(snapshot, false, false);",
       ],
     ],
-    plan: "bare-paxos-learner-crashes-after-installs-snapshot",
+    scripts: ["test/paxos/acceptor.test.ts"],
   },
   {
     name: "reverted-misdirected-name",
@@ -36,7 +36,7 @@ export const regressionMutants: readonly Mutant[] = [
         "this.#service.snapshot()",
       ],
     ],
-    plan: "shards-raft-replica-trims-history-shards-after-restoring-snapshot",
+    scripts: ["test/tools/sweep/shards.test.ts"],
   },
   {
     name: "reverted-successor-address",
@@ -48,7 +48,7 @@ export const regressionMutants: readonly Mutant[] = [
         "const listed = members.find((member) => member.id === id || mayBe(",
       ],
     ],
-    plan: "fleet-raft-replacement-repeated-old-node-leads",
+    scripts: ["test/server/simulated/member-changes.test.ts"],
   },
   {
     name: "reverted-text-encoder",
@@ -73,7 +73,7 @@ export const regressionMutants: readonly Mutant[] = [
         "server.raft.status().members.length === 0 &&",
       ],
     ],
-    plan: "fleet-paxos-idle-sole-voter-limits-larger-node",
+    scripts: ["test/server/simulated/unequal-memory.test.ts"],
   },
   {
     name: "reverted-slow-disk-pause",
@@ -82,12 +82,56 @@ export const regressionMutants: readonly Mutant[] = [
       ["kvraft/server/term-expiry.ts", "const at = Math.max(now, Math.min(", "const at = Math.max(0, Math.min("],
       ["kvraft/server/term-expiry.ts", "this.#onTimer, at - now)", "this.#onTimer, Math.max(0, at - now))"],
     ],
-    plan: "bare-raft-gets-beside-expiry-on-slow-disks",
+    scripts: ["test/server/simulated/slow-expiry.test.ts"],
   },
   {
     name: "reverted-slow-disk-throttle",
     bug: "a leader takes the commit time of an expiry for a backlog, and throttles the writes with a TTL",
     edits: [["kvraft/server/term-expiry.ts", "this.#hasBacklog && this.lagMs > LATE_MS", "this.lagMs > LATE_MS"]],
-    plan: "bare-raft-ttl-puts-beside-expiry-on-slow-disks",
+    scripts: ["test/server/simulated/slow-expiry.test.ts"],
+  },
+  {
+    name: "reverted-first-copy-timing",
+    bug: "a leader times a follower's sync from the last copy of its entries, and gives a slow successor too little time",
+    edits: [["consensus/core/server-core.ts", "Math.min(follower.firstSentAt, oldestSentAt)", "oldestSentAt"]],
+    scripts: ["test/raft/transfer.test.ts"],
+  },
+  {
+    name: "reverted-snapshot-commit-space",
+    bug: "a blocked log gets no space for the record that commits its snapshot, so it is never freed",
+    edits: [
+      ["server/space/keeper.ts", "bytes) ? 0 : this.#logFloor()", "bytes) ? this.#logFloor() : this.#logFloor()"],
+    ],
+    scripts: ["test/server/space-keeper.test.ts"],
+  },
+  {
+    name: "reverted-timer-spread",
+    bug: "election timeouts stay within one slow sync of each other, so the votes split again and again",
+    edits: [["consensus/core/server-state.ts", "allowance * this.#voteTiming.spreadFactor", "allowance"]],
+    scripts: ["test/raft/election.test.ts"],
+  },
+  {
+    name: "reverted-opening-connections",
+    bug: "a new Paxos leader takes connections that are still opening for dead sources, and prepares again",
+    edits: [
+      [
+        "paxos/core/learner.ts",
+        "if (state.now - state.electedAt < state.config.electionTimeoutMinMs) return false;",
+        "",
+      ],
+    ],
+    scripts: ["test/paxos/log-proposer.test.ts"],
+  },
+  {
+    name: "reverted-slow-move-timeout",
+    bug: "the timeout of a move is capped below the reply time of a slow target",
+    edits: [["shards/mover/move.ts", "const MAX_TIMEOUT_MS = 120_000;", "const MAX_TIMEOUT_MS = 20_000;"]],
+    scripts: ["test/shards/mover.test.ts"],
+  },
+  {
+    name: "reverted-slow-drop-timeout",
+    bug: "the drop of a moved shard times out before a slow source replies",
+    edits: [["shards/mover/mover.ts", "const DROP_TIMEOUT_MS = 60_000;", "const DROP_TIMEOUT_MS = 30_000;"]],
+    scripts: ["test/shards/mover.test.ts"],
   },
 ];

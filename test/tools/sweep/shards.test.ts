@@ -120,6 +120,22 @@ describe("the sharded sweep", () => {
     expect([...recordLines(record)].join("\n")).toContain("shard 0 is serving in g2 at epoch 2");
   });
 
+  test("accepts replicas that keep different parts of a shard's history", async () => {
+    const { trimHistory } = Usage.prototype;
+    let forgetful: Usage | undefined;
+    const limitOf = (usage: Usage, maxBytes: number): number => {
+      if (usage.historyBytes > 0) forgetful ??= usage;
+      return usage === forgetful ? 0 : maxBytes;
+    };
+    vi.spyOn(Usage.prototype, "trimHistory").mockImplementation(function (this: Usage, maxBytes) {
+      trimHistory.call(this, limitOf(this, maxBytes));
+    });
+    const trio = { ...group, servers: 3, core: { servers: [0, 1, 2], others: [] } };
+    const { violation } = await runPlan(moving({ groups: [trio], changes: [] }, { watchers: [], workers: [] }));
+    expect(violation).toBeNull();
+    expect(forgetful?.historyBytes).toBe(0);
+  });
+
   test("finds a shard that is whole in no group", async () => {
     plantIn(ShardKind.freeze, (_, op, apply) => [apply(op), apply(op.with(0, ShardKind.drop))][0]);
     await expectViolation("shardOwner", "no running group has it whole at epoch 1");
