@@ -33,7 +33,6 @@ const SECTIONS = new Map(
 
 const PLAIN = ["When something breaks", "A damaged file", "A full disk", "A node does not start", "A lost majority"];
 const CONFLICT = "A conflict that remains";
-const DAMAGED_TEXT = "Text that an old release has damaged";
 const TWO_CLUSTERS = "Two clusters claim one node";
 const SINGLE = ["A damaged only copy"];
 const SHARDED = ["A move that does not finish", "A lost shard group"];
@@ -77,9 +76,7 @@ function damage(cwd: string, id: number, from: string): void {
 }
 
 test("each section with commands is run below", () => {
-  expect([...SECTIONS.keys()].sort()).toEqual(
-    [...PLAIN, CONFLICT, DAMAGED_TEXT, TWO_CLUSTERS, ...SINGLE, ...SHARDED].sort(),
-  );
+  expect([...SECTIONS.keys()].sort()).toEqual([...PLAIN, CONFLICT, TWO_CLUSTERS, ...SINGLE, ...SHARDED].sort());
 });
 
 test("three nodes: a damaged file, a node that does not start, and a lost majority", async () => {
@@ -189,7 +186,7 @@ test("a conflict: the operator sees the key that differs, and keeps one replica"
 });
 
 test("damaged text: the operator finds each value with a zero byte, also if it has a TTL", async () => {
-  const [find] = SECTIONS.get(DAMAGED_TEXT)!;
+  const [find] = /npx kvraft export .*/.exec(readText("docs/operate/upgrades.md"));
   const [port] = await freePorts(1);
   const { run, serve, client } = terminal(`1=127.0.0.1:${port}`);
   serve(1);
