@@ -14,9 +14,11 @@ import { memberChangeMutants } from "./bugs/member-changes.js";
 import { memberSweepMutants } from "./bugs/member-sweep.js";
 import { nameMutants } from "./bugs/names.js";
 import { orderAndVersionMutants } from "./bugs/order-and-versions.js";
+import { outdatedViewMutants } from "./bugs/outdated-views.js";
 import { pacingMutants } from "./bugs/pacing.js";
 import { paxosMutants } from "./bugs/paxos.js";
 import { registerMutants } from "./bugs/paxos-registers.js";
+import { progressMutants } from "./bugs/progress.js";
 import { regressionMutants } from "./bugs/regressions.js";
 import { logMutants } from "./bugs/replication.js";
 import { revisionMutants } from "./bugs/revisions.js";
@@ -60,6 +62,8 @@ const bugs: readonly Mutant[] = [
   ...regressionMutants,
   ...figure2Mutants,
   ...figure13Mutants,
+  ...progressMutants,
+  ...outdatedViewMutants,
 ];
 
 export const mutants: readonly Mutant[] = bugs.map((mutant) => ({ ...mutant, lab: LAB_CHECKS.get(mutant.name) }));

@@ -5,7 +5,7 @@ import { describe, expect, test } from "vitest";
 import type { AppendEntries, ReplicaConfig } from "../../raft/core/index.js";
 import type { FollowerProgress } from "../../raft/core/progress.js";
 import { CoreCluster, serving } from "../harness/core/core-cluster.js";
-import { appendEntries, appendReply, bytes, entriesFrom } from "../harness/core/core-messages.js";
+import { appendEntries, appendReply, bytes, entriesFrom, terms } from "../harness/core/core-messages.js";
 import type { Packet } from "../harness/core/core-packets.js";
 
 /** Three servers, the first of which leads; nothing is in flight. */
@@ -269,4 +269,20 @@ test("a rejection halves a large window, and acknowledgements widen it again", (
   expect([...new Set(windows)].slice(0, 3)).toEqual([64, 1, 33]);
   expect(windows.slice(windows.indexOf(33))).toContain(64);
   expect(cluster.committed(0)).toHaveLength(400);
+});
+
+test("a lost probe is sent again although the follower has answered a heartbeat since", () => {
+  const cluster = new CoreCluster(2, { config: { lossyNetwork: false, preVote: false }, disks: [{ log: terms("1") }] });
+  cluster.tick(0);
+  cluster.deliver({ type: "requestVote" });
+  cluster.deliver({ type: "requestVoteReply" });
+  cluster.tick(0);
+  const [probe, heartbeat] = cluster.take({ to: 1 });
+  // The leader repeats a lost request at once the first time, and after that only with its next heartbeat.
+  cluster.tellLoss(probe!);
+  expect(cluster.lose({ to: 1 })).toHaveLength(1);
+  cluster.arrive(heartbeat!);
+  cluster.deliverAll();
+  cluster.run(500);
+  expect(cluster.logTerms(1)).toEqual(cluster.logTerms(0));
 });

@@ -364,3 +364,14 @@ test("a cluster's store reports the revision of every result", { tags: "slow" },
     expect(history.events.some(({ revision }) => (revision ?? 0) > 10)).toBe(true);
   }),
 );
+
+test("a search that is stuck among unanswered writes starts over with the unrecorded clients", { tags: "slow" }, () => {
+  const unanswered = Array.from({ length: 14 }, (_, i) => put("1", undefined, `k${i}`));
+  // Only the count at the end shows that none of them has happened.
+  const history = tell([
+    { f: "others", key: "locks/" },
+    ...unanswered,
+    { f: "deleterange", key: "k", out: 0, revision: unanswered.length },
+  ]);
+  expect(checkLinearizable(history, { maxNodes: 25_000 }).verdict).toBe("linearizable");
+});

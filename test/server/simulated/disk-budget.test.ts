@@ -562,3 +562,17 @@ test("files that await their confirmation do not block the log that brings it", 
     isConfirmed.mockRestore();
     await untilAll(net, "ok");
   }));
+
+test("a log of overwritten values is freed while most of the disk is still free for a burst", () =>
+  withNodes(
+    async (net) => {
+      await net.startAll();
+      limit(net, [1], 20e6);
+      const { clerk } = net.connect();
+      await sleep(net, 1000);
+      for (let written = 0; written < 4e6; written += VALUE.length) await clerk.put("key", VALUE);
+      await sleep(net, 2000);
+      expect(kvOf(net, 1).disk!.logBytes).toBeLessThan(3e6);
+    },
+    { nodes: 1, settings: { maxRaftState: 64e6 } },
+  ));

@@ -86,6 +86,8 @@ test(
     for (const link of links) link.cut();
     await pool.net.start(2, { nodes: pool.nodes(2) });
     await pool.named(2);
+    // A handshake that began before the node had its identity must time out first.
+    await pool.sleep(6000);
     for (const link of links) link.heal();
     expect(await clerk.get("k", LIMIT)).toBe("v");
   }),

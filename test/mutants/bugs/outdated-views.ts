@@ -1,0 +1,71 @@
+import type { Mutant } from "../mutant.js";
+
+/** Bugs of clients and nodes that act before they have learned of a change in their cluster. */
+export const outdatedViewMutants: readonly Mutant[] = [
+  {
+    name: "unreached-member-ignored",
+    bug: "a client gives up at a reused address, although a listed member has not refused it",
+    edits: [["server/client/discovery.ts", '!== "cluster")) return null;', '!== "cluster")) return refusal;']],
+    scripts: ["test/server/simulated/outdated-views.test.ts"],
+  },
+  {
+    name: "silent-connection-hides-a-member",
+    bug: "a client takes a silent connection to a removed node as proof that its address has no new member",
+    edits: [["server/client/discovery.ts", "isUnsure = !seed.end.isResponsive", "isUnsure = !seed.isReady"]],
+    scripts: ["test/server/simulated/outdated-views.test.ts"],
+  },
+  {
+    name: "identity-after-restart-distrusted",
+    bug: "a client never trusts a member whose cluster got its identity during a restart",
+    edits: [["server/client/home.ts", "isAtMember(link, listed))", "isAtMember(link, null))"]],
+    scripts: ["test/server/simulated/strangers.test.ts"],
+  },
+  {
+    name: "lagging-node-refuses-a-user",
+    bug: "a node refuses a change of a user for a cluster version that it has not caught up with",
+    edits: [
+      [
+        "server/node.ts",
+        "if (service.versions.cluster < versionOf(removal ?? given))",
+        "if (removal !== null && service.versions.cluster < versionOf(removal))",
+      ],
+    ],
+    scripts: ["test/server/simulated/outdated-views.test.ts"],
+  },
+  {
+    name: "leaving-follower-hides-its-clients",
+    bug: "a follower reports its reconnecting clients only once it knows that it is leaving",
+    edits: [
+      [
+        "server/membership/announcements.ts",
+        "this.followers.mayReconnect",
+        "this.followers.mayReconnect && this.#state.target?.members.every(({ id }) => id !== this.#parts.id) === true",
+      ],
+    ],
+    scripts: ["test/server/simulated/outdated-views.test.ts"],
+  },
+  {
+    name: "group-without-shards-outruns-the-map",
+    bug: "a group without shards changes its members without waiting for the map",
+    edits: [["server/membership/announcements.ts", "this.#mapLacks(address, false)", "this.#mapLacks(address)"]],
+    scripts: ["test/server/simulated/outdated-views.test.ts"],
+  },
+  {
+    name: "silent-peer-displaces-a-founder",
+    bug: "a replaced founder reports lost data if a peer goes silent between two calls",
+    edits: [["server/membership/joining.ts", "reply?.ok !== true || supports(", "reply?.ok === true && !supports("]],
+    scripts: ["test/server/simulated/outdated-views.test.ts"],
+  },
+  {
+    name: "half-confirmed-founder-waits",
+    bug: "a wiped founder asks to be replaced, although the leader takes it for the member already",
+    edits: [["server/membership/joining.ts", "isKnown && silent === 0", "isKnown && silent < 0"]],
+    scripts: ["test/server/simulated/outdated-views.test.ts"],
+  },
+  {
+    name: "former-cluster-believed",
+    bug: "a founder on a reused machine believes any cluster that calls it",
+    edits: [["server/peers/reports.ts", "callsAt === undefined ||", "callsAt !== undefined ||"]],
+    scripts: ["test/server/simulated/outdated-views.test.ts"],
+  },
+];
