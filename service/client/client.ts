@@ -288,6 +288,16 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     options: RoutingOptions,
     ends: Pick<Call, "resolve" | "reject">,
   ): Call {
+    return this.#relay(isCommand, what, bytes, options, ends);
+  }
+
+  #relay(
+    isCommand: boolean,
+    what: unknown,
+    bytes: number,
+    options: RoutingOptions,
+    ends: Pick<Call, "resolve" | "reject">,
+  ): Call {
     const call = this.#newCall(isCommand, what, bytes, options, ends.resolve, ends.reject);
     this.#pending++;
     call.carrier.add(call);
@@ -392,7 +402,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
       commandsOn: (key) => this.#order.commandsOn(key),
       followsClaim: (query) => this.#order.followsClaim(query),
       query: (what, onEnd) =>
-        this.relay(false, what, this.#sizeOf?.(what as never) ?? 0, {}, { resolve: onEnd, reject: onEnd }),
+        this.#relay(false, what, this.#sizeOf?.(what as never) ?? 0, {}, { resolve: onEnd, reject: onEnd }),
       submitAt: ({ key, sequence }, what, bytes, onEnd) => {
         const call = this.#newCall(true, what, bytes, { key, claim: { sequence } as Claim }, onEnd, onEnd);
         this.#pending++;
