@@ -34,6 +34,7 @@ export const revisionMutants: readonly Mutant[] = [
     "kvraft/client/ranges.ts",
     "const [revision, page, more, total] = result;",
     "const [revision, first, more, total] = result;\n" +
+      "    const request = listQueryOf({ span: this.#rest, limit, keysOnly, flags }, at);\n" +
       "    const next = (await query(this.#client, request, call)) as ListResult;\n" +
       "    const page = [...first.slice(0, 1), ...next[1].slice(1)];",
   ]),
