@@ -105,7 +105,7 @@ export class Model {
     const before = this.#now;
     const snapshots = [...before.snapshots, snapshot];
     // On a full disk, the snapshot may overtake the writes that change nothing that it covers.
-    const covered = ({ rows }: State): string => rows.slice(0, snapshot.index + 1).join();
+    const covered = ({ rows }: State): string => Array.from({ length: snapshot.index + 1 }, (_, i) => rows[i]).join();
     for (let at = this.#states.length - 1; at >= this.#acknowledged; at--) {
       const state = this.#states[at] as State;
       if (state.base !== before.base || covered(state) !== covered(before)) break;
