@@ -1,5 +1,5 @@
 // Draws the ratios to etcd and SQLite on a logarithmic axis. It reads them from the tables of the performance page,
-// because a range spans several runs and machines, and so that each figure has one home.
+// so that each figure has one home.
 
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

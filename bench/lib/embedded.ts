@@ -68,11 +68,12 @@ export const OPEN = {
     return openKvraft(dataDir, pathToFileURL(join(path, "dist/bundle/esm/server.js")).href);
   },
 
-  async sqlite(dir: string): Promise<Embedded> {
+  /** A table without row ids is faster for small rows, but gives each row of 1 KB an overflow page. */
+  async sqlite(dir: string, _path?: string, hasLargeRows = false): Promise<Embedded> {
     const { DatabaseSync } = (await import(SQLITE)) as { DatabaseSync: new (path: string) => Sqlite };
     const db = new DatabaseSync(join(dir, "db"));
     db.exec("PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL");
-    db.exec("CREATE TABLE IF NOT EXISTS kv (key TEXT PRIMARY KEY, value TEXT) WITHOUT ROWID");
+    db.exec(`CREATE TABLE IF NOT EXISTS kv (key TEXT PRIMARY KEY, value TEXT) ${hasLargeRows ? "" : "WITHOUT ROWID"}`);
     const put = db.prepare("INSERT OR REPLACE INTO kv VALUES (?, ?)");
     const get = db.prepare("SELECT value FROM kv WHERE key = ?");
     const list = db.prepare(`SELECT key, value FROM kv WHERE key > ? ORDER BY key LIMIT ${LIST_KEYS}`);
