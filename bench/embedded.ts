@@ -128,7 +128,8 @@ async function measureWorkloads(folder: string, mixes: readonly string[]): Promi
   const stores: Embedded[] = [];
   for (const name of names) {
     mkdirSync(join(folder, name));
-    stores.push(await OPEN[name](join(folder, name), await packageOf(name), true));
+    const [dir, path] = [join(folder, name), await packageOf(name)];
+    stores.push(await (name === "sqlite" ? OPEN.sqlite(dir, path, true) : OPEN[name](dir, path)));
   }
   console.log(markdownTable(await compareWorkloads(stores, mixes, mixedTurns)));
   console.log(`\n${names.join(" / ")}: medians of ${rounds} turns`);
