@@ -127,8 +127,9 @@ async function measureWorkloads(folder: string, mixes: readonly string[]): Promi
   if (!mixes.every(isWorkload)) throw new Error(`--mixes ${options.mixes} has an unknown workload; see --help`);
   const stores: Embedded[] = [];
   for (const name of names) {
-    mkdirSync(join(folder, name));
-    const [dir, path] = [join(folder, name), await packageOf(name)];
+    const dir = join(folder, name);
+    mkdirSync(dir);
+    const path = await packageOf(name);
     stores.push(await (name === "sqlite" ? OPEN.sqlite(dir, path, true) : OPEN[name](dir, path)));
   }
   console.log(markdownTable(await compareWorkloads(stores, mixes, mixedTurns)));
