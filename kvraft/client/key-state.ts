@@ -1,4 +1,4 @@
-// What a Clerk knows about a key from the result of one call, for read-forwarding.ts.
+// Derives a key's state from the result of one call, for read-forwarding.ts.
 
 import { KeyValueAt, OpKind, PutAt } from "../commands.js";
 import type { ResultOf, TimedKeyValue, Value, WriteOp } from "../commands.js";

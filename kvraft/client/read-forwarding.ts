@@ -40,8 +40,6 @@ export function forwardReads(control: OrderControl, { atTurnEnd }: Runtime): (ca
     if (busyKeys.size === 0) return;
     if (span === undefined && key !== undefined) return busyKeys.get(key)?.add(call);
     for (const each of span?.keys ?? []) busyKeys.get(each)?.add(call);
-    for (const prefix of span?.prefixes ?? [])
-      for (const [each, busy] of busyKeys) if (each.startsWith(prefix)) busy.add(call);
   };
 }
 
@@ -63,7 +61,7 @@ interface Step {
   readonly kind: "write" | "read" | "fence";
   /** A write's command, which its call drops when it ends. */
   readonly op: KeyWrite;
-  /** What the write, or the read's lookup, has revealed. */
+  /** The state that the write, or the read's lookup, has revealed. */
   state?: KeyState | undefined;
   /** The probe's result, once a read is detached from the order. */
   probed?: KeyState;
@@ -174,6 +172,8 @@ class BusyKey {
     while (this.#unprobedWrites > 0) {
       const step = this.#unprobed.at(0) as Step;
       if (step.kind === "fence" && !step.call.isOver) break;
+      // A range delete acts as a fence too. It is not a step, because it may cover any number of busy keys.
+      if (step.kind === "read" && this.#host.control.followsRange(step.call)) break;
       this.#shiftUnprobed();
       if (!step.call.isOver) taken.push(step);
     }

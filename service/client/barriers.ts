@@ -91,12 +91,6 @@ class PrefixTable extends Table {
     return undefined;
   }
 
-  /** Returns the barriers of all prefixes of a key. */
-  over(key: string): Barrier[] {
-    const lengths = [...this.#countByLength.keys()].filter((length) => length <= key.length);
-    return lengths.flatMap((length) => this.barriers.get(key.slice(0, length)) ?? []);
-  }
-
   #count(length: number, change: number): void {
     const count = (this.#countByLength.get(length) ?? 0) + change;
     if (count === 0) this.#countByLength.delete(length);
@@ -134,10 +128,14 @@ export class Barriers {
     return this.#under.find(name, sequence) ?? this.#prefixes.find(name, sequence);
   }
 
-  /** Returns the operations that block calls on a key, in any order. */
+  /** Returns the operations that hold this very key, in any order. */
   holdersOf(key: string): Holder[] {
-    const barriers = [this.#keys.barriers.get(key) ?? [], ...this.#prefixes.over(key)];
-    return barriers.flatMap((barrier) => Array.from(barrier, ({ ticket }) => ticket));
+    return Array.from(this.#keys.barriers.get(key) ?? [], ({ ticket }) => ticket);
+  }
+
+  /** Whether an operation before `sequence` holds a prefix of this key. */
+  hasPrefixOf(key: string, sequence: number): boolean {
+    return this.#prefixes.find(key, sequence) !== undefined;
   }
 
   get #isEmpty(): boolean {

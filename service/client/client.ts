@@ -400,6 +400,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   #orderControl(): OrderControl {
     return {
       commandsOn: (key) => this.#order.commandsOn(key),
+      followsRange: (query) => this.#order.followsRange(query),
       followsClaim: (query) => this.#order.followsClaim(query),
       query: (what, onEnd) =>
         this.#relay(false, what, this.#sizeOf?.(what as never) ?? 0, {}, { resolve: onEnd, reject: onEnd }),

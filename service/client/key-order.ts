@@ -13,10 +13,12 @@ import type { Call, Claim, Span } from "./call.js";
 const NONE: readonly Call[] = [];
 const NO_KEYS: readonly string[] = [];
 
-/** What a client needs to answer its held queries itself. */
+/** The operations with which a client answers its held queries itself. */
 export interface OrderControl {
-  /** Returns the pending commands that touch a key, oldest first. */
+  /** Returns the pending commands that name a key, oldest first. */
   commandsOn(key: string): Call[];
+  /** Whether a query waits for a command on a prefix of its key. */
+  followsRange(query: Call): boolean;
   /** Whether a command at the place of a query would wait for a multi-call operation. */
   followsClaim(query: Call): boolean;
   /** Sends a query at once. `onEnd` gets its result or its error. */
@@ -98,6 +100,10 @@ export class KeyOrder {
   commandsOn(key: string): Call[] {
     const calls = this.#queries.holdersOf(key).map((ticket) => (ticket as Ticket).call as Call);
     return calls.sort((a, b) => a.sequence - b.sequence);
+  }
+
+  followsRange({ key, sequence }: Call): boolean {
+    return this.#queries.hasPrefixOf(key as string, sequence);
   }
 
   followsClaim({ key, sequence }: Call): boolean {

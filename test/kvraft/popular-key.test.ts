@@ -67,6 +67,14 @@ describe("writes share their syncs", () => {
     ),
   );
 
+  test("after a range delete on a prefix of the key, and beside those of other keys", () =>
+    onNodes(async (kv, clock) => {
+      const began = clock.now();
+      const write = (_kv, i) => Promise.all([kv.deleteRange("other/"), kv.put("k", `${i}`)]).then(() => `${i}`);
+      await Promise.all([kv.deleteRange("", { before: "a" }), overlap(kv, write)]);
+      expect(clock.now() - began).toBeLessThan(40);
+    }));
+
   test(
     "in a sharded store",
     shardedStory(async (nodes) => {
@@ -132,6 +140,11 @@ describe("a read between two writes", () => {
       const writes = [() => kv.deleteRange(""), () => kv.compare([], [["put", "k", "c"]]), () => kv.delete("k")];
       const found = await Promise.all([...writes, ...writes].map(between));
       expect(found.map(([, , value]) => value)).toEqual(["", "c", "", "", "c", ""]);
+    }));
+
+  test("sees a range delete that is its only earlier write", () =>
+    onNodes(async (kv) => {
+      expect(await outcomesOf([kv.deleteRange(""), kv.get("k"), kv.put("k", "b")])).toEqual([1, "", undefined]);
     }));
 
   test("sees neither the value nor the error of a write that fails", () =>
@@ -252,3 +265,11 @@ describe("a read between two writes", () => {
     }),
   );
 });
+
+test("the reads of 20,000 keys can wait for one range delete", { tags: "slow" }, () =>
+  clerkStory(1, {}, async ({ clerk }) => {
+    await clerk.put("cache/1", "stale");
+    const calls = [clerk.deleteRange("cache/"), ...times(20_000, (i) => clerk.get(`cache/${i}`))];
+    expect(new Set(await Promise.all(calls))).toEqual(new Set([1, ""]));
+  }),
+);
