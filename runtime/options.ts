@@ -18,7 +18,7 @@ const KVRAFT_OPTIONS = words(
     "maxWatches maxPendingBytes connectTimeoutMs diskTimeoutMs onWaiting onFailure quorum seed limitMs",
 );
 
-/** Earlier releases lacked these options, and accepted names such as `end`. So those do not count as their abbreviations. */
+/** These options begin with names that mean something else, such as `end` and `EX`, so no hint takes those for abbreviations. */
 const NEVER_ABBREVIATED = words("minRenewalMs endAtReturn exact");
 
 /** The options that each call has gained since 0.7.0. That release accepted names close to them, so those only cause a warning. */
@@ -28,7 +28,9 @@ const ADDED_OPTIONS: Readonly<Record<string, readonly string[]>> = {
   "tx.list": ["from", "reverse"],
   deleteRange: ["after"],
   "the deleteRange step of compare": ["after"],
+  transaction: ["endAtReturn"],
   watch: ["exact"],
+  sessionStore: ["minRenewalMs"],
   checkLinearizable: ["missingAsEmpty"],
 };
 
@@ -67,7 +69,7 @@ const SYNONYMS: Readonly<Record<string, string>> = {
   dataDir: "dir directory",
 };
 
-/** What an option is, for a caller who has used a name that may mean something else. */
+/** The definition of each option, for a caller who has used a name that may mean something else. */
 const DEFINITIONS: Readonly<Record<string, string>> = {
   ttlMs: "a duration in milliseconds, not seconds or a date",
   timeoutMs: "the longest that the call may take, in milliseconds, not seconds or a date",

@@ -419,7 +419,6 @@ export class KVClerk implements Clerk {
   watch(prefix: string, options: WatchOptions = {}): AsyncIterable<Changes> {
     checkKey(prefix);
     checkCount("from", options.from ?? 0);
-    checkFlag("exact", options.exact ?? false);
     checkFlag("progress", options.progress ?? false);
     return this.#watches.watch(prefix, options);
   }

@@ -168,7 +168,7 @@ class Watch implements StreamListener {
   #hasReturned = false;
 
   constructor(owner: Watches, prefix: string, { from, exact, progress = false, signal }: WatchOptions) {
-    this.name = exact === true ? EXACT_WATCH : "watch";
+    this.name = exact ? EXACT_WATCH : "watch";
     this.#owner = owner;
     this.#prefix = prefix;
     this.#stream = owner.streams.of(prefix);

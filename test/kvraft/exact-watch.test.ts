@@ -7,8 +7,8 @@ import { clerkStory } from "../harness/sim/clerk-story.js";
 import { shardStory } from "../harness/sim/shard-story.js";
 import { track } from "../harness/waiting.js";
 
-async function expectOnly(clerk: Clerk, key: string): Promise<void> {
-  const watch = clerk.watch(key, { exact: true })[Symbol.asyncIterator]();
+async function expectOnly(clerk: Clerk, key: string, exact = true): Promise<void> {
+  const watch = clerk.watch(key, { exact })[Symbol.asyncIterator]();
   await clerk.put(`${key}0`, "");
   await clerk.compare(
     [],
@@ -27,6 +27,9 @@ async function expectOnly(clerk: Clerk, key: string): Promise<void> {
 test.each([1, 2])("an exact watch omits longer keys (cluster version %i)", (maxClusterVersion) =>
   clerkStory(1, { maxClusterVersion }, ({ clerk }) => expectOnly(clerk, "users/1")),
 );
+
+test("any truthy value counts, because 0.7.0 accepted all values", () =>
+  clerkStory(1, {}, ({ clerk }) => expectOnly(clerk, "users/1", 1)));
 
 test.each([1, 2])("it reports progress while only longer keys change (cluster version %i)", (maxClusterVersion) =>
   clerkStory(1, { maxClusterVersion }, async ({ clerk, runtime }) => {
