@@ -144,7 +144,9 @@ describe("a read between two writes", () => {
 
   test("sees a range delete that is its only earlier write", () =>
     onNodes(async (kv) => {
-      expect(await outcomesOf([kv.deleteRange(""), kv.get("k"), kv.put("k", "b")])).toEqual([1, "", undefined]);
+      // The first get delays the delete, so a query that did not wait would find the old value.
+      const calls = [kv.get("other"), kv.deleteRange(""), kv.get("k"), kv.put("k", "b")];
+      expect(await outcomesOf(calls)).toEqual(["", 1, "", undefined]);
     }));
 
   test("sees neither the value nor the error of a write that fails", () =>

@@ -17,6 +17,12 @@ export const orderAndVersionMutants: readonly Mutant[] = [
     sweep: 10,
   },
   {
+    name: "read-overtakes-own-range-delete",
+    bug: "a read between two writes is answered before its client's earlier range delete has ended",
+    edits: [["kvraft/client/read-forwarding.ts", "this.#host.control.followsRange(step.call)", "false"]],
+    scripts: ["test/kvraft/popular-key.test.ts"],
+  },
+  {
     name: "job-runs-periods-before-its-creation",
     bug: "a job that was created by a clock that is behind catches up periods that never existed",
     edits: [["kvraft/client/jobs/every.ts", "pendingMs < beganMs - TOLERANCE_MS", "false"]],
