@@ -181,9 +181,9 @@ with_node() { # FOLDER VERSION COMMAND...
 }
 
 # Gives a command a temporary folder in memory, so that no slow sync costs it a deadline. A container's /dev/shm may be
-# too small, or forbid programs. The command then gets the usual folder.
+# missing or too small, or forbid programs. The command then gets the usual folder.
 in_memory() ( # COMMAND...
-  folder=$(mktemp -d -p /dev/shm) || exit
+  folder=$(mktemp -d -p /dev/shm || mktemp -d) || exit
   trap 'rm -rf "$folder"' EXIT
   # PostgreSQL runs as another user.
   chmod 1777 "$folder" && install /dev/null "$folder/program" || exit
