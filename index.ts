@@ -59,6 +59,7 @@ export {
   ClosedError,
   CompactedError,
   CrossFolderError,
+  GroupLeftError,
   LeaseEndedError,
   LockLostError,
   NotIntegerError,

@@ -145,6 +145,18 @@ export class CrossFolderError extends errorOf("CROSS_FOLDER") {
   static kvraftName = "CrossFolderError";
 }
 
+/** A write was sent to a group that has left the store and no longer replies, so its outcome is unknown. Code `GROUP_LEFT`. */
+export class GroupLeftError extends KvraftError {
+  static override kvraftName = "GroupLeftError";
+
+  override maybeApplied = true;
+
+  constructor(call: string, group: string) {
+    const what = `group ${JSON.stringify(group)} left the store before it replied`;
+    super("GROUP_LEFT", `${call}: ${what}; read the key to find out whether this write was applied`);
+  }
+}
+
 /** Converts the store's refusal of a write into an error. `key` is undefined if any of several keys may be the cause. */
 export function errorOfRefusal(call: string, key: string | undefined, [why, wanted, limit]: Refusal): KvraftError {
   switch (why) {

@@ -34,6 +34,7 @@ export type {
 export {
   CompactedError,
   CrossFolderError,
+  GroupLeftError,
   LeaseEndedError,
   LockLostError,
   NotIntegerError,

@@ -1,4 +1,4 @@
-import { errorOf, KvraftError } from "../runtime/index.js";
+import { errorOf } from "../runtime/index.js";
 
 /** The code with which a group of a sharded store denies a call that was not routed. */
 export const SHARDED = "SHARDED";
@@ -26,16 +26,4 @@ export class GroupInUseError extends errorOf("GROUP_IN_USE") {
 /** A shard cannot move, for example because its target has no capacity. The shard is intact. Code `MOVE_BLOCKED`. */
 export class MoveBlockedError extends errorOf("MOVE_BLOCKED") {
   static kvraftName = "MoveBlockedError";
-}
-
-/** A write was sent to a group that has left the store and no longer replies, so its outcome is unknown. Code `GROUP_LEFT`. */
-export class GroupLeftError extends KvraftError {
-  static override kvraftName = "GroupLeftError";
-
-  override maybeApplied = true;
-
-  constructor(call: string, group: string) {
-    const what = `group ${JSON.stringify(group)} left the store before it replied`;
-    super("GROUP_LEFT", `${call}: ${what}; read the key to find out whether this write was applied`);
-  }
 }

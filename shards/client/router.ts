@@ -7,12 +7,13 @@
 // their replies, and the refused ones are then sent again in order. A group that has refused a published epoch refuses it forever, so
 // no later write can have been applied there.
 
+import { GroupLeftError } from "../../kvraft/internal.js";
 import { describeLastReplies, getOrMake, InvalidArgumentError, MICROTASK } from "../../runtime/index.js";
 import type { KvraftError, LastReply, TimerHandle } from "../../runtime/index.js";
 import { ClosedError, endEarly, fail, settle, WAITING_MS } from "../../service/internal.js";
 import type { Call, CallOwner, CallRouter } from "../../service/internal.js";
 import type { ShardGroup } from "../config.js";
-import { GroupLeftError, NotShardedError } from "../errors.js";
+import { NotShardedError } from "../errors.js";
 import { folderOf, hashFolder } from "../folders.js";
 import { groupsOf, type Placement } from "../map.js";
 import { LEAVE_GRACE_MS, type ShardOptions } from "../options.js";
