@@ -134,4 +134,18 @@ export const regressionMutants: readonly Mutant[] = [
     edits: [["shards/mover/mover.ts", "const DROP_TIMEOUT_MS = 60_000;", "const DROP_TIMEOUT_MS = 30_000;"]],
     scripts: ["test/shards/mover.test.ts"],
   },
+  {
+    name: "reverted-single-session-end",
+    bug: "a client that closes while it leaves its session sends a second request, which displaces the first",
+    edits: [["service/client/command-batcher.ts", "if (this.#session === 0) return;", ""]],
+    scripts: ["test/service/session-end.test.ts"],
+  },
+  {
+    name: "reverted-own-replies",
+    bug: "a batcher takes the late reply to one request for the reply to another",
+    edits: [
+      ["service/client/batcher.ts", "(isOk && this.#inFlight?.key === key)", "(isOk && this.#inFlight !== null)"],
+    ],
+    scripts: ["test/service/session-end.test.ts"],
+  },
 ];
