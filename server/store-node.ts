@@ -69,6 +69,7 @@ export function memberError(dataDir: string): WrongDirectoryError {
     `${dataDir} belongs to a cluster, whose data one node cannot serve alone; ` +
       "start the cluster, and reach it by its address: with --nodes or --config, or in code with connect. " +
       'To go back to one process, run "kvraft backup FILE" against the cluster, ' +
-      'then "kvraft restore FILE --data-dir NEW_DIR", and open NEW_DIR',
+      'then "kvraft restore FILE --data-dir NEW_DIR", and open NEW_DIR. ' +
+      'If the store is sharded, save the output of "kvraft export" instead, and run "kvraft import FILE --data-dir NEW_DIR"',
   );
 }

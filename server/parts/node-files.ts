@@ -11,6 +11,7 @@
 //
 // An outdated directory (../peers/outdated.ts) takes the same path, with all its groups.
 
+import { existsSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 
 import { pagingOf } from "../../consensus/index.js";
@@ -29,6 +30,7 @@ import {
 import type { CorruptLogError, StorageStats } from "../../storage/index.js";
 import { reportTo, silentLogger, type Logger } from "../../transport/index.js";
 import type { ResolvedNode } from "../config/config.js";
+import { CLUSTER_FILE } from "../config/find-cluster.js";
 import { engines } from "../group/engines.js";
 import { CloseTimeoutError, groupDirectory, type Group } from "../group/group.js";
 import { GroupStorage, type GroupStorageOptions } from "../group/storage.js";
@@ -111,12 +113,16 @@ export class NodeFiles {
     return this.#identity;
   }
 
-  /** A lone node has no peer that would notice that it has returned under another id, or one directory too deep. */
+  /** A lone node has no peer that would notice that it has returned under another id, or one directory too deep or too high. */
   #warnOfOtherId(): void {
     const { dataDir, join, myid, nodes } = this.#options.config;
     if (nodes.length > 1 || join) return;
     const stores = storesIn(dataDir);
     const path = resolve(dataDir);
+    if (existsSync(resolve(path, "g1", CLUSTER_FILE)))
+      this.#warn(
+        `node ${myid} serves none of the keys of the sharded store in ${path}; start that store with "kvraft cluster", and use connect`,
+      );
     if (stores.length === 0 && /node-\d+$/.test(path) && storesIn(dirname(path)).includes(path))
       this.#warn(
         `node ${myid} starts an empty store inside the data in ${path}; to use that data, set dataDir to ${dirname(path)}`,

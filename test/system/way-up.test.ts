@@ -17,6 +17,7 @@ import { promisify, stripVTControlCharacters } from "node:util";
 
 import { expect, test } from "vitest";
 
+import { realRuntime } from "../../runtime/index.js";
 import { findCluster } from "../../server/config/find-cluster.js";
 import { UNFINISHED } from "../../server/identity/identity-file.js";
 import { connect, openStore } from "../../server/index.js";
@@ -171,6 +172,26 @@ test("kvraft cluster --from says how to copy a sharded store", async () => {
   const source = scratch();
   await prepare(source, 1, 2);
   expect(await refusalOf(scratch(), "--from", source)).toContain("kvraft restore FILE --shard-groups");
+});
+
+test("openStore warns in a sharded store's directory, and an export leads back to one process", async () => {
+  const [dataDir, file, back] = ["cluster", "keys.jsonl", "back"].map((name) => join(scratch(), name));
+  const { program, config } = await startCluster(dataDir, "--shard-groups", "2", "--size", "1");
+  await kvraft(["put", "k", "kept", "--config", config, ...PATIENTLY]);
+  writeFileSync(file, (await kvraft(["export", "--config", config, ...PATIENTLY])).out);
+  await program.kill("SIGINT");
+
+  const warnings: string[] = [];
+  const runtime = { ...realRuntime(), warn: (message: string) => void warnings.push(message) };
+  for (let i = 0; i < 2; i++) await (await openStore({ dataDir, runtime })).close();
+  const warning = expect.stringMatching(/none of the keys of the sharded store.*connect/);
+  expect(warnings).toEqual([warning, warning]);
+
+  const opening = openStore({ dataDir: join(dataDir, "g1"), shared: true });
+  await expect(opening).rejects.toThrow(/sharded.*kvraft export.*kvraft import FILE --data-dir/);
+  await kvraft(["import", file, "--data-dir", back, ...PATIENTLY]);
+  await using store = await openStore({ dataDir: back });
+  expect(await store.get("k")).toBe("kept");
 });
 
 test("kvraft cluster believes the data, and not its own configuration", async () => {
