@@ -1,5 +1,8 @@
-// The checks and preparations before a cluster's group enters the shard map. They run on a node of the map's cluster, with that
-// node's credentials: so they prove that the mover can work with the group, and an operator needs no account at the new cluster yet.
+// Prepares a cluster for `kvraft shards join`: checks its nodes, shards and users, enrolls it in the sharded store, and
+// copies the store's users to it.
+//
+// This runs on a node of the cluster that holds the shard map, with that node's credentials. Shards are later moved with
+// the same credentials, so success proves that they work, and an operator needs no account at the new cluster.
 // Each step can be repeated, and a refused group is left unchanged.
 
 import { InvalidArgumentError, KvraftError, poll, type Clock } from "../../runtime/index.js";
