@@ -9,6 +9,7 @@ import { KeyMap, KeySet, KvraftError, type CallOptions, type Runtime, type Timer
 import { LOCKS, RANGE, type Condition, type RangeCondition, type SimpleOp } from "../commands.js";
 import { show } from "../errors.js";
 import { LOCK_SUFFIX } from "./calls.js";
+import { HeldCommits } from "./held-commits.js";
 import type { Lock, LockOptions } from "./lock.js";
 import type { TransactionOrder } from "./transaction-order.js";
 
@@ -60,6 +61,7 @@ interface Handover {
 /** The state that the transactions of one clerk share. */
 export class Contention {
   readonly store: ContentionStore;
+  readonly heldCommits: HeldCommits = new HeldCommits();
   readonly #recent = new KeyMap<RecentKey>();
   readonly #handovers = new KeyMap<Handover>();
   readonly #warnedOf = new KeySet();

@@ -2,11 +2,11 @@
 //
 // An attempt reads at one revision, and commits with one command that checks those reads. The rest only avoids wasted
 // attempts and keeps the order of calls: `TransactionOrder` holds the transaction's place among its own clerk's calls,
-// `Contender` queues it behind other clients after repeated conflicts, and `StaleReads` skips a commit that is certain
-// to fail.
+// `Contender` queues it behind other clients after repeated conflicts, and `StaleReads` and `HeldCommits` skip a
+// commit that would fail.
 
 import { within, type CallOptions } from "../../runtime/index.js";
-import type { InternalCallOptions, Span } from "../../service/internal.js";
+import type { Call, InternalCallOptions, Span } from "../../service/internal.js";
 import { OpKind, QueryKind } from "../commands.js";
 import { checkBytes } from "./arguments.js";
 import type { TransactionOptions } from "./call-options.js";
@@ -52,7 +52,7 @@ export function runTransaction<T>(
     // In a sharded store, all reads and writes must stay within the folder of the first key that the transaction reads.
     let route: string | undefined;
     let reads = new StaleReads();
-    const trackedCall = (key?: string, span?: Span): InternalCallOptions =>
+    const trackedCall = (key?: string, span?: Span, onBegin?: (call: Call) => void): InternalCallOptions =>
       ({
         name,
         key,
@@ -61,6 +61,7 @@ export function runTransaction<T>(
         claim: order.claim,
         isTracked: true,
         signal: callOptions.signal,
+        onBegin,
       }) as InternalCallOptions;
     const host: TransactionHost = {
       read: (key, at) => {
@@ -83,13 +84,19 @@ export function runTransaction<T>(
         const op = [OpKind.transaction, conditions, ops, []] as const;
         checkBytes(op);
         if (reads.isStale || !contender.mayCommit(conditions, ops)) return false;
+        let call: Call | undefined;
+        const onBegin = (begun: Call): void => void (call = begun);
         // The commit is ordered among the clerk's calls by its written keys only, so that transactions which read a common key
         // do not wait for each other.
-        const sent = submit(client, op, trackedCall(undefined, spanOf([], ops)));
+        const sent = submit(client, op, trackedCall(undefined, spanOf([], ops), onBegin));
         contender.onCommitSent();
-        const [isTrue, revision] = accepted(name, onlyKeyOf(ops), await sent);
-        if (isTrue) options.onRevision?.(revision);
-        return isTrue;
+        const result = await (call?.isHeld === true ? contention.heldCommits.track(call, conditions, sent) : sent);
+        if (result === null) return false;
+        const [isTrue, revision] = accepted(name, onlyKeyOf(ops), result);
+        if (!isTrue) return false;
+        contention.heldCommits.cancelReadersOf(ops);
+        options.onRevision?.(revision);
+        return true;
       },
       onReadOnly: (revision) => options.onRevision?.(revision),
       beforeRetry: () => {

@@ -9,10 +9,9 @@ const READS: Record<string, (tx: Transaction, item: string) => Promise<unknown>>
   "together with": (tx, item) => Promise.all([tx.get(item), tx.get("count")]),
 };
 
-test.each(Object.entries(READS))("a clerk's transactions that read a counter %s another key log once", (when, read) =>
+test.each(Object.entries(READS))("a clerk's transactions that read a counter %s another key log once", (_when, read) =>
   withSlowSyncs(async ({ clerk, logEntries, latencies }) => {
-    // With few callers and concurrent reads, a transaction can finish before the one ahead has announced its write.
-    for (const callers of when === "together with" ? [16] : [16, 2]) {
+    for (const callers of [16, 2]) {
       await clerk.put("count", "0");
       const before = logEntries();
       await latencies(callers, 0, async (caller) => {

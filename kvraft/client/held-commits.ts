@@ -1,0 +1,39 @@
+import { getOrMake, KeyMap } from "../../runtime/index.js";
+import { endEarly, type Call } from "../../service/internal.js";
+import type { Condition, RangeCondition, SimpleOp } from "../commands.js";
+
+/** Ends a cancelled commit. It never reaches a caller. */
+const OUTDATED = new Error("an earlier transaction has written a key that this one has read");
+
+/**
+ * The commits that wait behind earlier calls of their clerk. If an earlier transaction writes a key that one of them has
+ * read, that commit would take a log entry and a sync only to fail. So it is cancelled before it is sent.
+ */
+export class HeldCommits {
+  readonly #byReadKey = new KeyMap<Set<Call>>();
+
+  /** Resolves to the result of a held commit, or to null if it was cancelled. */
+  async track<T>(commit: Call, reads: readonly (Condition | RangeCondition)[], result: Promise<T>): Promise<T | null> {
+    for (const [key] of reads) getOrMake(this.#byReadKey, key, () => new Set()).add(commit);
+    try {
+      return await result;
+    } catch (error) {
+      if (error === OUTDATED) return null;
+      throw error;
+    } finally {
+      for (const [key] of reads) {
+        const commits = this.#byReadKey.get(key);
+        commits?.delete(commit);
+        if (commits?.size === 0) this.#byReadKey.delete(key);
+      }
+    }
+  }
+
+  cancelReadersOf(committed: readonly SimpleOp[]): void {
+    if (this.#byReadKey.size === 0) return;
+    for (const [, key] of committed) {
+      // A commit that is no longer held may be applied, so running its transaction again could apply it twice.
+      for (const commit of this.#byReadKey.get(key) ?? []) if (commit.isHeld) endEarly(commit, () => OUTDATED);
+    }
+  }
+}
