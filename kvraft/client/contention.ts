@@ -176,12 +176,12 @@ export class Contender {
     this.#beganAt = shared.store.runtime.clock.now();
   }
 
-  /** Returns false if the attempt must not commit, because it has to wait for an earlier write or join a key's wait queue. */
-  mayCommit(conditions: readonly (Condition | RangeCondition)[], ops: readonly SimpleOp[]): boolean {
+  /** Returns false if the attempt must not commit, because it is stale, follows an earlier write, or has to join a wait queue. */
+  mayCommit(conditions: readonly (Condition | RangeCondition)[], ops: readonly SimpleOp[], isStale: boolean): boolean {
     this.#written = ops.slice(0, MAX_QUEUES).map(([, key]) => key);
     // An earlier write of this clerk to a key that was read is pending, so the commit would fail. The retry's read waits for it.
     this.#conflict = conditions.find(([key, field]) => this.#order.claim.followsWrite(key, field === RANGE));
-    if (this.#conflict !== undefined) return false;
+    if (isStale || this.#conflict !== undefined) return false;
     if (this.#conditions.length > 0) {
       const before = new KeyMap(this.#conditions.map(([key, , , operand]) => [key, operand]));
       // Any write advances a range's revision, but ranges come last, so one is blamed only if no key has changed.

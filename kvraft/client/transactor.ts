@@ -83,7 +83,7 @@ export function runTransaction<T>(
       commit: async (conditions, ops) => {
         const op = [OpKind.transaction, conditions, ops, []] as const;
         checkBytes(op);
-        if (reads.isStale || !contender.mayCommit(conditions, ops)) return false;
+        if (!contender.mayCommit(conditions, ops, reads.isStale)) return false;
         let call: Call | undefined;
         const onBegin = (begun: Call): void => void (call = begun);
         // The commit is ordered among the clerk's calls by its written keys only, so that transactions which read a common key

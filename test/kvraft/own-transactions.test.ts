@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 
-import type { Transaction } from "../../kvraft/index.js";
+import { makeClerk, type Transaction } from "../../kvraft/index.js";
 import { withSlowSyncs } from "../harness/sim/slow-syncs.js";
 
 const READS: Record<string, (tx: Transaction, item: string) => Promise<unknown>> = {
@@ -27,3 +27,20 @@ test.each(Object.entries(READS))("a clerk's transactions that read a counter %s 
     }
   }),
 );
+
+test("a transaction that skips its commit joins the queue of other clerks without a further attempt", () =>
+  withSlowSyncs(async ({ clerk, ends, latencies, runtime }) => {
+    const clerks = [clerk, makeClerk(ends(), { runtime }), makeClerk(ends(), { runtime })];
+    let attempts = 0;
+    await latencies(12, 0, async (caller) => {
+      for (let i = 0; i < 10; i++) {
+        await clerks[caller % 3].transaction(async (tx) => {
+          attempts++;
+          await tx.get(`items/${caller}`);
+          tx.put("count", String(Number(await tx.get("count")) + 1));
+        });
+      }
+    });
+    expect(await clerk.get("count")).toBe("120");
+    expect(attempts / 120).toBeLessThan(3.2);
+  }));
