@@ -67,6 +67,8 @@ interface Step {
   probed?: KeyState;
   /** A read's logged get, or its query of the history. */
   lookup?: Call;
+  /** A query that races a logged get which has not been sent. */
+  hedge?: Call;
 }
 
 /** The pending calls on one key, from the first read that has to wait until all have ended. */
@@ -124,15 +126,20 @@ class BusyKey {
 
   #watchEnd(step: Step): void {
     const { call, kind, op } = step;
-    const { resolve, release } = call;
+    const { resolve, reject, release } = call;
     call.release = () => {
       release?.();
       this.#count(step, -1);
       if (!this.#isAdvancing) void MICROTASK.then(this.#advance);
     };
     if (kind !== "write") return;
+    call.reject = (error) => {
+      // The batcher is about to resend the rest of a denied request, whose logged gets may be needless now.
+      reject(error);
+      this.#advance();
+    };
     call.resolve = (result: ResultOf<KeyWrite>) => {
-      // Reads are answered at once, so that the calls resolve in their order.
+      // Reads are answered at once, so that none resolves after a later write.
       resolve(result as never);
       if (!isRefusal(result)) step.state = stateAfter(op, result);
       this.#advance();
@@ -203,7 +210,7 @@ class BusyKey {
       read.lookup = this.#call(
         (onEnd) => control.submitAt(read.call, get, bytes, onEnd),
         (outcome) => {
-          read.state = stateOfLoggedGet(outcome);
+          read.state ??= stateOfLoggedGet(outcome);
           if (read.state === undefined) this.#isValueHidden = this.#isVersionHidden = true;
         },
       );
@@ -220,6 +227,7 @@ class BusyKey {
     if (this.#isAdvancing || this.#steps.length === 0) return;
     this.#isAdvancing = true;
     for (let step = this.#steps.at(0); step !== undefined; step = this.#steps.at(0)) {
+      if (step.lookup?.isCommand === true && !step.lookup.isOver) this.#bypass(step, step.lookup);
       if (step.lookup?.isOver === false && this.#pendingReads > 0) break;
       this.#state = step.state ?? this.#state;
       if (step.probed !== undefined && !step.call.isOver) this.#answer(step, step.probed);
@@ -233,9 +241,31 @@ class BusyKey {
     else this.#probeSoon();
   };
 
+  /**
+   * A logged get can wait for disk space, or behind the Clerk's writes of other keys, but its read must not. So once the earlier
+   * writes have ended, this cancels the get if the key's state is known, and otherwise races an unsent one with a query.
+   */
+  #bypass(read: Step, loggedGet: Call): void {
+    const known = read.state ?? this.#newerOf(read.probed as KeyState);
+    if (known.version !== undefined) {
+      read.state = known;
+      endEarly(loggedGet, () => NOT_NEEDED);
+    } else if (!isInFlight(loggedGet)) {
+      read.hedge ??= this.#query(known.revision, (found) => {
+        if (isError(found) || found.length === 1) return;
+        const [revision, row] = found;
+        read.state ??= stateOfRow(revision, row);
+      });
+    }
+  }
+
+  #newerOf(probed: KeyState): KeyState {
+    return this.#state.revision > probed.revision ? this.#state : probed;
+  }
+
   #answer(read: Step, probed: KeyState): void {
     const { call } = read;
-    const { revision, value, version } = this.#state.revision > probed.revision ? this.#state : probed;
+    const { revision, value, version } = this.#newerOf(probed);
     if (value === undefined || (version === undefined && needsVersion(call))) return this.#lookUp(read, revision);
     if (typeof call.what === "string") settle(call, value === null ? null : [ownOf(value), version]);
     else settle(call, [revision, value === null ? null : [this.#key, ownOf(value), version]]);

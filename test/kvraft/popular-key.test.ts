@@ -9,6 +9,7 @@ import { Status } from "../../service/messages.js";
 import { clerkStory } from "../harness/sim/clerk-story.js";
 import { withNodes } from "../harness/sim/node-story.js";
 import { shardedStory } from "../harness/sim/sharded-nodes.js";
+import { fillUp, limit, untilAll } from "../server/simulated/filling.js";
 
 const times = (count, make) => Array.from({ length: count }, (_, i) => make(i + 1));
 const outcomesOf = (calls) => Promise.all(calls.map((call) => call.catch(({ code }) => code)));
@@ -218,6 +219,26 @@ describe("a read between two writes", () => {
       expect(await read).toBe("0a");
       expect(clock.now() - began).toBeLessThan(25);
       await Promise.all([first, slow, last]);
+    }));
+
+  test("does not wait for disk space", () =>
+    onNodes(async (kv, _clock, cluster) => {
+      limit(cluster, cluster.ids, 1e8);
+      for (const id of cluster.ids) await fillUp(cluster, id);
+      await untilAll(cluster, "full");
+      const limits = { timeoutMs: 3000 };
+      const pairs = await Promise.all(times(5, () => outcomesOf([kv.append("k", "x", limits), kv.get("k", limits)])));
+      expect(pairs).toEqual(times(5, () => ["DISK_FULL", "0"]));
+    }));
+
+  test("does not wait for later writes of other keys", () =>
+    onNodes(async (kv, clock) => {
+      const began = clock.now();
+      const calls = [kv.append("k", "a"), kv.get("k"), kv.append("k", "b")];
+      const others = times(300, (i) => kv.put(`other/${i}`, "x".repeat(10_000)));
+      expect(await calls[1]).toBe("0a");
+      expect(clock.now() - began).toBeLessThan(50);
+      await Promise.all([...calls, ...others]);
     }));
 
   test("stays out of the log if the value is large, or the writes reveal it", () =>
