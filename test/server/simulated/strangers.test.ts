@@ -128,8 +128,8 @@ test(
       return meet.call(this, id, incarnation, replace);
     });
     const startNew = await reuseFoundersMachine(pool, { maxClusterVersion: 2 });
-    await Promise.all([1, 4].map(startNew));
-    await pool.net.leader("kv", [1, 4]);
+    const founders = await Promise.all([1, 4].map(startNew));
+    await pool.net.until(() => founders.every((node) => node.leaderOf("kv") !== null));
     asked.mockClear();
     await pool.net.start(2, { nodes: pool.nodes(1, 2, 3) });
     await pool.sleep(2000);
