@@ -11,7 +11,7 @@ import { changedSources } from "./apply.js";
 import type { Mutant } from "./mutant.js";
 
 /** Syntax errors, unknown names and members, a wrong number of arguments, and use before declaration. */
-const FATAL = /error TS(1\d{3}|2304|2305|2339|2448|2551|2552|2554|2724|18004):/;
+const FATAL = /error TS(1\d{3}|2304|2305|2339|2448|2551|2552|2554|2724|18004|18013|18016):/;
 const NOT_SOURCES = /^(\..*|node_modules|build|dist|docs|examples|test|kvraft-.*)$/;
 
 /** Returns the compiler's first complaint about each broken mutant. `scratch` must have the project's node_modules. */

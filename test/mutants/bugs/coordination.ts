@@ -135,8 +135,8 @@ const transactionMutants: readonly Mutant[] = [
   ]),
   seen("pages-of-several-revisions", "each page of a list shows the newest revision", 1500, [
     "kvraft/client/ranges.ts",
-    "keysOnly, at] as const",
-    "keysOnly, this.#at === undefined ? at : 0] as const",
+    "keysOnly, flags }, at)",
+    "keysOnly, flags }, this.#at === undefined ? at : 0)",
   ]),
   seen("past-without-what-is-gone", "a list of an earlier revision lacks keys that were deleted since", 1500, [
     READS,
