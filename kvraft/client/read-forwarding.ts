@@ -15,7 +15,7 @@
 // the writes. Sessions cache its result, so with a large value the read keeps waiting instead.
 
 import { KeyMap, MICROTASK, Queue, type Runtime } from "../../runtime/index.js";
-import { endEarly, fail, settle, type Call, type OrderControl } from "../../service/internal.js";
+import { endEarly, fail, SessionExpiredError, settle, type Call, type OrderControl } from "../../service/internal.js";
 import { setsTtl } from "../command-table.js";
 import { AppendAt, isRefusal, KeyValueAt, OpKind, QueryKind } from "../commands.js";
 import type { Compacted, EntryResult, KeyValue, ResultOf, TransactionResult } from "../commands.js";
@@ -63,6 +63,8 @@ interface Step {
   readonly op: KeyWrite;
   /** The state that the write, or the read's lookup, has revealed. */
   state?: KeyState | undefined;
+  /** Whether a write's result was lost with its session, although it may have been applied. */
+  isInDoubt?: boolean;
   /** The probe's result, once a read is detached from the order. */
   probed?: KeyState;
   /** A read's logged get, or its query of the history. */
@@ -84,6 +86,8 @@ class BusyKey {
   readonly #ownCalls = new Set<Call>();
   /** The newest state that the steps before `#steps` have revealed. */
   #state: KeyState = { revision: 0 };
+  /** Whether a write in doubt has followed that state. Only a logged get can then tell what the write has left. */
+  #isStateInDoubt = false;
   #lastTtlWrite: Call | undefined;
   /** Whether a write since the last logged get leaves the version, or the value, unknown. */
   #isVersionHidden = false;
@@ -134,8 +138,9 @@ class BusyKey {
     };
     if (kind !== "write") return;
     call.reject = (error) => {
+      step.isInDoubt = error instanceof SessionExpiredError;
+      reject(error, call);
       // The batcher is about to resend the rest of a denied request, whose logged gets may be needless now.
-      reject(error);
       this.#advance();
     };
     call.resolve = (result: ResultOf<KeyWrite>) => {
@@ -230,6 +235,8 @@ class BusyKey {
       if (step.lookup?.isCommand === true && !step.lookup.isOver) this.#bypass(step, step.lookup);
       if (step.lookup?.isOver === false && this.#pendingReads > 0) break;
       this.#state = step.state ?? this.#state;
+      if (step.state !== undefined) this.#isStateInDoubt = false;
+      else if (step.isInDoubt === true) this.#isStateInDoubt = true;
       if (step.probed !== undefined && !step.call.isOver) this.#answer(step, step.probed);
       if (!step.call.isOver) break;
       if (this.#steps.shift() === this.#unprobed.at(0)) this.#shiftUnprobed();
@@ -246,6 +253,7 @@ class BusyKey {
    * writes have ended, this cancels the get if the key's state is known, and otherwise races an unsent one with a query.
    */
   #bypass(read: Step, loggedGet: Call): void {
+    if (this.#isStateInDoubt) return;
     const known = read.state ?? this.#newerOf(read.probed as KeyState);
     if (known.version !== undefined) {
       read.state = known;
