@@ -70,7 +70,7 @@ export interface TransactionHost {
   readonly newLease: () => number;
   readonly runtime: Runtime;
   readonly endsAtReturn: boolean;
-  /** Called if the function has returned while reads were pending, and no write has followed them. */
+  /** Called if the function has returned while reads were pending, and they lead to no write, keep going or are aborted. */
   readonly onLateReads: () => void;
   /** Called after a commit that includes a write which was made after the function had returned. */
   readonly onLateWrite: (key: string) => void;
@@ -179,12 +179,16 @@ class Attempt implements Transaction {
 
   /** As in IndexedDB, the transaction stays open for the code that directly follows a read, which may read again. */
   async #awaitLateReads(): Promise<void> {
+    const { signal, onLateReads } = this.#host;
+    // These reads may be the cause of a timeout, so the warning must come before the caller gets that error.
+    const release = signal && onAbort(signal, onLateReads);
     for (let round = 0; this.#pendingReads > 0; round++) {
-      if (round === MAX_SILENT_ROUNDS) this.#host.onLateReads();
+      if (round === MAX_SILENT_ROUNDS) onLateReads();
       await new Promise<void>((resolve) => (this.#onReadsEnded = resolve));
       await afterMicrotasks(this.#host.runtime);
     }
-    if (this.#lateKey === undefined && !this.hasConflict) this.#host.onLateReads();
+    release?.();
+    if (this.#lateKey === undefined && !this.hasConflict) onLateReads();
   }
 
   #endRead(): void {

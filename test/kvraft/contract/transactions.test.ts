@@ -130,6 +130,31 @@ onEveryClerk(
   [MISSING_AWAIT],
 );
 
+onEveryClerk(
+  "a transaction that is aborted during that wait warns, also after a late write",
+  async ({ kv }) => {
+    const stop = new AbortController();
+    const branch = async (tx) => {
+      await takeOne(tx, "t/lamps");
+      stop.abort();
+      await takeOne(tx, "t/desks");
+    };
+    const aborted = kv.transaction((tx) => void branch(tx), { signal: stop.signal });
+    await expect(aborted).rejects.toMatchObject({ code: "ABORTED", maybeApplied: false });
+    expect(await kv.read("t/lamps")).toBeNull();
+  },
+  [MISSING_AWAIT],
+);
+
+test("that warning comes before the transaction rejects", async () => {
+  using warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+  await using kv = await openStore();
+  const stop = new AbortController();
+  const aborted = kv.transaction((tx) => void tx.get("t/lamps").then(() => stop.abort()), { signal: stop.signal });
+  await expect(aborted).rejects.toMatchObject({ code: "ABORTED" });
+  expect(warn.mock.calls.map(([text]) => text)).toEqual([expect.stringContaining(MISSING_AWAIT)]);
+});
+
 test.each(["in memory", "on disk"])("fake timers do not hold up that wait: %s", async (kind) => {
   using _ = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
   vi.useFakeTimers();
