@@ -75,7 +75,7 @@ export {
   ValueTooLargeError,
   VersionError,
 } from "./kvraft/index.js";
-export { countKeys, parseJSON } from "./kvraft/index.js";
+export { countKeys, listOptions, parseJSON, type ReadBounds } from "./kvraft/index.js";
 export { Client, NotPermittedError, OverloadedError, startService } from "./service/index.js";
 export type { StateMachine } from "./service/index.js";
 export { checkLinearizable, HistoryRecorder, simulate, SimulationDeadlock } from "./sim/index.js";

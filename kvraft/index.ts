@@ -4,6 +4,7 @@
  */
 export { makeClerk, type ClerkOptions } from "./client/clerk.js";
 export { countKeys } from "./client/count-keys.js";
+export { listOptions, type ReadBounds } from "./client/bounds.js";
 export { parseJSON } from "./client/parse-json.js";
 export type { Clerk } from "./client/contract.js";
 export type {

@@ -104,7 +104,7 @@ export type {
 } from "../kvraft/internal.js";
 export type { DeleteBounds, IncrementOptions, TransactionOptions } from "../kvraft/internal.js";
 export type { PutOptions, Transaction, TxnOp, TxnResult, Value, WatchOptions } from "../kvraft/internal.js";
-export { countKeys, parseJSON } from "../kvraft/internal.js";
+export { countKeys, listOptions, parseJSON, type ReadBounds } from "../kvraft/internal.js";
 export type { HeldLock, Lifetime, RangeOptions } from "../kvraft/internal.js";
 export {
   ClockSkewError,

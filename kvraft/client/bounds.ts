@@ -9,10 +9,30 @@ import type { Span } from "../commands.js";
 import { show } from "../errors.js";
 import { toByteString } from "../keys.js";
 import { BOUNDS, checkKey } from "./arguments.js";
-import type { DeleteBounds, RangeOptions } from "./call-options.js";
+import type { DeleteBounds, ListOptions } from "./call-options.js";
 import { warnOnce } from "./warn-once.js";
 
-type Bounds = Pick<RangeOptions, (typeof BOUNDS)[number]>;
+/** The bounds of a read, as in `RangeOptions`. One that is undefined is no bound. */
+export interface ReadBounds {
+  readonly from?: string | undefined;
+  readonly after?: string | undefined;
+  readonly before?: string | undefined;
+}
+
+/**
+ * Copies the options of a list or scan, without the bounds that are undefined. A program needs this only under
+ * `exactOptionalPropertyTypes`. `ListOptions` itself allows no such bound there, so that it also fits `deleteRange`.
+ *
+ * @example
+ * ```ts
+ * const pageAfter = (cursor?: string) => clerk.list("users/", listOptions({ limit: 20, after: cursor }));
+ * ```
+ */
+export function listOptions(options: Omit<ListOptions, keyof ReadBounds> & ReadBounds): ListOptions {
+  const copy = { ...options };
+  for (const name of BOUNDS) if (copy[name] === undefined) delete copy[name];
+  return copy as ListOptions;
+}
 
 /** Returns the smallest string that is greater than `key`. */
 export function keyAfter(key: string): string {
@@ -22,7 +42,7 @@ export function keyAfter(key: string): string {
 const precedes = (a: string, b: string): boolean => toByteString(a) < toByteString(b);
 
 /** A bound that is null is none, as a missing cursor often is. Of `from` and `after`, the narrower counts. @throws InvalidArgumentError */
-export function spanOfBounds(prefix: string, bounds: Bounds, isReverse = false): Span {
+export function spanOfBounds(prefix: string, bounds: ReadBounds, isReverse = false): Span {
   const from = bounds.from ?? "";
   const after = bounds.after ?? undefined;
   const before = bounds.before ?? "";
@@ -51,7 +71,7 @@ export function spanToDelete(runtime: Runtime, call: string, prefix: string, bou
 }
 
 /** A bound that lacks the prefix lies before all its keys or behind them, which a caller rarely means. */
-export function warnOfBounds(runtime: Runtime, call: string, prefix: string, bounds: Bounds): void {
+export function warnOfBounds(runtime: Runtime, call: string, prefix: string, bounds: ReadBounds): void {
   if (typeof prefix !== "string") return;
   for (const name of BOUNDS) {
     const bound = bounds[name];

@@ -15,11 +15,11 @@ export interface RangeOptions {
   /** Maximum number of entries. 0 and `Infinity` mean no limit, which is the default. */
   readonly limit?: number;
   /** Begins at this key. Like every bound, it is a whole key, with the prefix. */
-  readonly from?: string | undefined;
+  readonly from?: string;
   /** Begins behind this key. To get the next page, pass the last key of the previous page. */
-  readonly after?: string | undefined;
+  readonly after?: string;
   /** Ends ahead of this key. */
-  readonly before?: string | undefined;
+  readonly before?: string;
   /**
    * Returns the keys in descending order. The bounds follow that order: `from` and `after` are then upper bounds, so the last key
    * of a page still leads to the next page. It needs cluster version 3.

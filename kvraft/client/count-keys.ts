@@ -1,8 +1,7 @@
 import { CALL_OPTIONS, checkOptions, mustBe, type CallOptions } from "../../runtime/index.js";
 import { toByteString } from "../keys.js";
 import { BOUNDS } from "./arguments.js";
-import { spanOfBounds } from "./bounds.js";
-import type { RangeOptions } from "./call-options.js";
+import { listOptions, spanOfBounds, type ReadBounds } from "./bounds.js";
 import { KVClerk } from "./clerk.js";
 import type { Clerk } from "./contract.js";
 import { ON_COUNT } from "./count.js";
@@ -15,7 +14,7 @@ import { ON_COUNT } from "./count.js";
 export async function countKeys(
   clerk: Pick<Clerk, "scan">,
   prefix: string,
-  options?: CallOptions & Pick<RangeOptions, "from" | "after" | "before">,
+  options?: CallOptions & ReadBounds,
 ): Promise<number> {
   if (typeof clerk?.scan !== "function") throw mustBe("the first argument of countKeys", "a Clerk", clerk);
   checkOptions("countKeys", options ?? undefined, [...CALL_OPTIONS, ...BOUNDS]);
@@ -25,7 +24,7 @@ export async function countKeys(
   if (KVClerk.hasOriginalRanges(clerk)) {
     let total: number | undefined;
     const counting = { ...limits, from, after, before, [ON_COUNT]: (count: number) => (total = count) };
-    await clerk.list(prefix, counting);
+    await clerk.list(prefix, listOptions(counting));
     // A stub of the prototype's `list` reports no total.
     if (total !== undefined) return total;
   }

@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 import { Known } from "../../kvraft/client/arguments.js";
 import { CALLS } from "../../kvraft/client/call-table.js";
 import type { Clerk } from "../../kvraft/index.js";
-import { openStore } from "../../server/index.js";
+import { listOptions, openStore } from "../../server/index.js";
 import { simulate } from "../../sim/index.js";
 import { SEED } from "../harness/runner/depth.js";
 
@@ -66,4 +66,14 @@ test.each(ROWS)("%s gives null and undefined no accidental meaning", async (name
     }
     expect(allowed, option).toContain(await outcomeOf(use, { [option]: null }));
   }
+});
+
+test("listOptions leaves out only the bounds that are undefined", () => {
+  const options = Object.freeze({ from: undefined, after: "", before: null, limit: 2 });
+  expect(listOptions(options)).toStrictEqual({ after: "", before: null, limit: 2 });
+});
+
+test("a list still refuses a typo that has passed through listOptions", async () => {
+  await using kv = await openStore();
+  await expect(kv.list("a/", listOptions({ limt: 2 }))).rejects.toThrow("did you mean limit");
 });

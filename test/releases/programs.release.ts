@@ -153,6 +153,29 @@ test.each([
   for (const build of [Build.of(release), current]) expect(await project.typeErrors(build)).toBe("");
 });
 
+test("the options of a read still fit a delete and a program's own types, also in a wrapper", async () => {
+  const project = new Project(`
+    import type { Clerk, ListOptions, RangeOptions, Transaction } from "kvraft/server";
+    declare const kv: Clerk;
+    declare function ownRead(prefix: string, options?: { after?: string; before?: string }): never;
+    export const purge = (range: RangeOptions) => kv.list("a/", range).then(() => kv.deleteRange("a/", range));
+    export const declared: Clerk = { ...kv, list: (prefix: string, options?: ListOptions) => ownRead(prefix, options) };
+    export const inferred: Clerk = {
+      ...kv,
+      list: (prefix, options) => ownRead(prefix, options),
+      scan: (prefix, options = {}) => ownRead(prefix, { ...options }),
+    };
+    export const inTransaction: Transaction["list"] = (prefix, options) => ownRead(prefix, options);
+    export const forwarding = (...args: Parameters<Clerk["list"]>) => ownRead(...args);
+    export const onEither = (reader: Clerk | Transaction) => reader.list("a/", { after: "a/1" });
+    // If list had a type parameter, the type of this page would depend on itself.
+    for (let after: string | null = null; ; ) {
+      const page = await kv.list("a/", after ? { after } : {});
+      after = page.entries.at(-1)?.key ?? null;
+    }`);
+  for (const build of [Build.of(RELEASE_0_7), current]) expect(await project.typeErrors(build)).toBe("");
+});
+
 for (const release of RELEASES) {
   test.each(ENGINE_NAMES)(`a user's state machine keeps the data of ${release.name} (%s)`, async (engine) => {
     const project = fixture("state-machine", engine, release === FORMAT_1 ? "bytes" : "chunks", await nodesJson(3));

@@ -308,6 +308,8 @@ export const EXEMPT: readonly string[] = [
   "SimulatedCluster.run",
   "SimulatedService.exited",
   "SimulatedService.listening",
+  // It copies the options for a call that checks them, as test/kvraft/null-options.test.ts shows.
+  "listOptions",
   // Only a node calls these.
   "KvNode.transferOnce",
   "ShardController.readdress",

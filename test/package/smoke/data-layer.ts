@@ -1,5 +1,5 @@
 // The range and JSON calls of docs/use/node.md compile in strict TypeScript without a cast, from the main import alone.
-import { CompactedError, countKeys, parseJSON, type Clerk, type TxnOp, type Value } from "kvraft";
+import { CompactedError, countKeys, listOptions, parseJSON, type Clerk, type TxnOp, type Value } from "kvraft";
 
 interface Post {
   readonly id: string;
@@ -7,7 +7,7 @@ interface Post {
 
 export async function pageOfPosts(kv: Clerk, url: URL): Promise<{ posts: Post[]; cursor: string | undefined }> {
   const after = url.searchParams.get("cursor") ?? undefined;
-  const { entries, more } = await kv.list("posts/", { reverse: true, limit: 2, after });
+  const { entries, more } = await kv.list("posts/", listOptions({ reverse: true, limit: 2, after }));
   return { posts: entries.map((entry) => parseJSON<Post>(entry)), cursor: more ? entries.at(-1)?.key : undefined };
 }
 

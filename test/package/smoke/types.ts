@@ -1,5 +1,5 @@
 // A user's code must type-check against the declarations that the package ships.
-import { realRuntime, type Clock, type Random, type Runtime } from "kvraft";
+import { countKeys, listOptions, realRuntime, type Clock, type Random, type Runtime } from "kvraft";
 import { makeClerk, startKVServer, type Clerk, type KVServer } from "kvraft/kvraft";
 import { makeService, Network, Server, type ClientEnd } from "kvraft/labrpc";
 import { makePaxos, makePaxosKV, startAcceptor, type PaxosKV } from "kvraft/paxos";
@@ -62,7 +62,8 @@ export const simulated: Promise<void> = simulateStore({ seeds: 2, engine: "paxos
 });
 export const seedOf = (error: unknown): number | null => (error instanceof SeedFailedError ? error.seed : null);
 export async function passBounds(cursor: string | undefined): Promise<void> {
-  const bounds = { from: cursor, after: cursor, before: cursor };
+  await countKeys(clerk, "a/", { from: cursor, after: cursor, before: cursor });
+  const bounds = listOptions({ from: cursor, after: cursor, before: cursor });
   await clerk.list("a/", bounds);
   clerk.scan("a/", bounds);
   await clerk.transaction((tx) => tx.list("a/", bounds));

@@ -1,6 +1,13 @@
 import type { Command } from "commander";
 
-import { countKeys, CrossFolderError, type Change, type Entry, type ListOptions } from "../../../kvraft/internal.js";
+import {
+  countKeys,
+  CrossFolderError,
+  listOptions,
+  type Change,
+  type Entry,
+  type ListOptions,
+} from "../../../kvraft/internal.js";
 import { InvalidArgumentError, TimeoutError, setting, integer, boolean, nonEmpty } from "../../../runtime/index.js";
 import { decodeText } from "../../../server/config/typed-files.js";
 import { addCommand, readFlags, type Texts } from "../command.js";
@@ -54,10 +61,11 @@ export function keyCommands(program: Command, outside: Outside): void {
     [prefix = ""]: readonly string[],
     texts: Texts,
   ): Promise<CommandResult> => {
-    const { limit = Infinity, count, ...form } = readFlags(listFlags, texts);
+    const { limit = Infinity, count, ...flags } = readFlags(listFlags, texts);
+    const form = listOptions(flags);
     checkArguments([form.from ?? ""]);
     if (count) return countList(context, prefix, limit, form);
-    const { keysOnly, withTtl } = form;
+    const { keysOnly, withTtl } = flags;
     const { entries, revision, more } = await listPages(context, prefix, limit, form).catch((error: unknown) => {
       if (!(error instanceof CrossFolderError)) throw error;
       return scanShards(context, prefix, limit, form).catch(blame("list"));
