@@ -4,11 +4,11 @@
 // `before`. Among the keys 1 to 5, `{ from: "2", before: "4" }` selects 2 and 3. With `reverse`, `{ from: "4", before: "2" }`
 // selects 4 and 3.
 
-import { InvalidArgumentError, mustBe, type Runtime } from "../../runtime/index.js";
+import { checkOptions, InvalidArgumentError, mustBe, type Runtime } from "../../runtime/index.js";
 import type { Span } from "../commands.js";
 import { show } from "../errors.js";
 import { toByteString } from "../keys.js";
-import { BOUNDS, checkKey } from "./arguments.js";
+import { BOUNDS, checkKey, Known } from "./arguments.js";
 import type { DeleteBounds, ListOptions } from "./call-options.js";
 import { warnOnce } from "./warn-once.js";
 
@@ -20,8 +20,8 @@ export interface ReadBounds {
 }
 
 /**
- * Copies the options of a list or scan, without the bounds that are undefined. A program needs this only under
- * `exactOptionalPropertyTypes`. `ListOptions` itself allows no such bound there, so that it also fits `deleteRange`.
+ * Lets the bounds of a list or scan be `undefined` under `exactOptionalPropertyTypes`. It changes only the type of `options`.
+ * Never use it for a delete, which removes more keys if a bound is missing.
  *
  * @example
  * ```ts
@@ -29,9 +29,9 @@ export interface ReadBounds {
  * ```
  */
 export function listOptions(options: Omit<ListOptions, keyof ReadBounds> & ReadBounds): ListOptions {
-  const copy = { ...options };
-  for (const name of BOUNDS) if (copy[name] === undefined) delete copy[name];
-  return copy as ListOptions;
+  checkOptions("listOptions", options, Known.list);
+  // If `ListOptions` itself allowed undefined, programs that pass it on to their own functions would not compile.
+  return options as ListOptions;
 }
 
 /** Returns the smallest string that is greater than `key`. */

@@ -68,12 +68,10 @@ test.each(ROWS)("%s gives null and undefined no accidental meaning", async (name
   }
 });
 
-test("listOptions leaves out only the bounds that are undefined", () => {
-  const options = Object.freeze({ from: undefined, after: "", before: null, limit: 2 });
-  expect(listOptions(options)).toStrictEqual({ after: "", before: null, limit: 2 });
-});
-
-test("a list still refuses a typo that has passed through listOptions", async () => {
+test("listOptions takes an undefined bound, and keeps the options that an object inherits", async () => {
   await using kv = await openStore();
-  await expect(kv.list("a/", listOptions({ limt: 2 }))).rejects.toThrow("did you mean limit");
+  for (const key of ["a/1", "a/2", "a/3"]) await kv.put(key, "");
+  const page = Object.assign(Object.create({ reverse: true, limit: 2 }), { after: undefined });
+  const { entries } = await kv.list("a/", listOptions(page));
+  expect(entries.map(({ key }) => key)).toEqual(["a/3", "a/2"]);
 });

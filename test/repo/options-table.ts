@@ -153,6 +153,7 @@ export const TABLE: Record<string, Row> = {
     const clerk = await store(runtime);
     return (options) => kv.countKeys(clerk, "k", options);
   },
+  listOptions: () => kv.listOptions,
   "Transaction.list": inTransaction((tx, options) => tx.list("k", options)),
   "Transaction.put": inTransaction((tx, options) => tx.put("k", "v", options)),
   "Transaction.putJSON": inTransaction((tx, options) => tx.putJSON("k", 1, options)),
@@ -308,8 +309,6 @@ export const EXEMPT: readonly string[] = [
   "SimulatedCluster.run",
   "SimulatedService.exited",
   "SimulatedService.listening",
-  // It copies the options for a call that checks them, as test/kvraft/null-options.test.ts shows.
-  "listOptions",
   // Only a node calls these.
   "KvNode.transferOnce",
   "ShardController.readdress",
