@@ -99,8 +99,17 @@ export class Build {
 
 export const current = new Build(CURRENT_DIRECTORY);
 
-export const [FORMAT_1, FORMAT_2, RELEASE_0_2, RELEASE_0_3, RELEASE_0_4, RELEASE_0_5, RELEASE_0_6, RELEASE_0_7] =
-  RELEASES;
+export const [
+  FORMAT_1,
+  FORMAT_2,
+  RELEASE_0_2,
+  RELEASE_0_3,
+  RELEASE_0_4,
+  RELEASE_0_5,
+  RELEASE_0_6,
+  RELEASE_0_7,
+  RELEASE_0_8,
+] = RELEASES;
 /** The releases that have shards and online backups. */
 export const SINCE_0_2 = RELEASES.slice(RELEASES.indexOf(RELEASE_0_2));
 export const LATEST = RELEASES.at(-1)!;

@@ -18,6 +18,7 @@ import {
   RELEASE_0_5,
   RELEASE_0_6,
   RELEASE_0_7,
+  RELEASE_0_8,
 } from "./build.js";
 import {
   awaitClusterVersion,
@@ -110,6 +111,7 @@ test.each([
   [RELEASE_0_5.name, "raft", RELEASE_0_5],
   [RELEASE_0_6.name, "paxos", RELEASE_0_6],
   [RELEASE_0_7.name, "raft", RELEASE_0_7],
+  [RELEASE_0_8.name, "paxos", RELEASE_0_8],
 ] as const)("a client of %s works with current nodes (%s)", (_, engine, release) =>
   checkClient(Build.of(release), current, engine),
 );
@@ -122,6 +124,7 @@ test.each([
   [RELEASE_0_5.name, "paxos", RELEASE_0_5],
   [RELEASE_0_6.name, "raft", RELEASE_0_6],
   [RELEASE_0_7.name, "paxos", RELEASE_0_7],
+  [RELEASE_0_8.name, "raft", RELEASE_0_8],
 ] as const)("the current client works with nodes of %s (%s)", (_, engine, release) =>
   checkClient(current, Build.of(release), engine),
 );

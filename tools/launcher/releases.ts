@@ -76,6 +76,13 @@ export const RELEASES: readonly Release[] = [
     dataFormat: 2,
     clusterVersion: 4,
   },
+  {
+    name: "0.8.0",
+    version: "0.8.0",
+    commit: "5ea2f4b15d5b97e29621fede3c6405f3770d3bb1",
+    dataFormat: 2,
+    clusterVersion: 4,
+  },
 ];
 
 /** The releases that share a protocol with the current code. Their versions are distinct. */
