@@ -75,7 +75,7 @@ export class Roles {
     const standing = term === before.term ? { ...before } : follower(term);
     // A vote is a fact of its term, whether or not the server has persisted it.
     const crashed = this.#beforeCrash.get(server);
-    if (crashed?.term === term) standing.votedFor ??= crashed.votedFor;
+    if (crashed !== undefined && crashed.term === term) standing.votedFor ??= crashed.votedFor;
     const isCampaign = this.#campaigns.some(
       (each) => each.candidate === server && each.term === term && each.at === at,
     );

@@ -125,6 +125,12 @@ export class SafetyMonitor {
   #checkRestored(server: number): LabError | null {
     const { term, durableTerm, isUp } = this.#member(server);
     if (!isUp || term >= durableTerm) return null;
+    // The comparison also fails for a value such as undefined or NaN, which says nothing about a restart.
+    if (!Number.isInteger(term)) {
+      return new LabError(`the term of S${server} is not an integer`, undefined, {
+        hint: "Check what getState() returns, and each assignment to currentTerm.",
+      });
+    }
     return new LabError(`S${server} was in term ${durableTerm}, and restarted in term ${term}`, "termsGrow", {
       hint: "Persist currentTerm whenever it changes, before you reply or request votes, and restore it in makeRaft.",
     });

@@ -14,6 +14,7 @@ import { link, placesOf } from "./evaluate.js";
 import { behindFacades } from "./facades.js";
 import { replayOf, reportOf, type Failure } from "./failure.js";
 import { MESSAGE_FD, type Message, type Order } from "./job.js";
+import { malformedError, watchingResults } from "./malformed.js";
 import { solves, watchedLabs } from "./shipped.js";
 import { subjectOf } from "./subject.js";
 import { openBudget, PRICE, spend } from "./work.js";
@@ -26,6 +27,8 @@ class Tester {
   readonly #order: Order;
   /** The errors of this run that no test has awaited, in the order in which they came. */
   #errors: unknown[] = [];
+  /** Describes the first malformed value that the code has returned in this run. */
+  #malformed: string | undefined;
   #lab: Lab | undefined;
   /** The source of Math.random() while the student's file loads. */
   #random = new SeededRandom(0);
@@ -102,6 +105,7 @@ class Tester {
   #load(evaluate: () => Record<string, unknown>, seed: number): Subject {
     const { program, part, file } = this.#order;
     this.#errors = [];
+    this.#malformed = undefined;
     this.#lab = undefined;
     this.#random = new SeededRandom(seed);
     openBudget({
@@ -109,7 +113,8 @@ class Tester {
       isOwn: (path) => path in program.files,
       onExceeded: (error) => this.#fail(error),
     });
-    return subjectOf(behindFacades(evaluate()), file || program.entry, part);
+    const exports = watchingResults(behindFacades(evaluate()), (message) => void (this.#malformed ??= message));
+    return subjectOf(exports, file || program.entry, part);
   }
 
   async #runOnce(test: LabTest, subject: Subject, seed: number): Promise<Outcome | Failure> {
@@ -125,7 +130,10 @@ class Tester {
     await new Promise((resolve) => realSetImmediate(resolve));
     if (outcome !== undefined && this.#errors.length === 0) return outcome;
     const [error = thrown] = this.#errors;
-    return { title: test.title, seed, error, journal: this.#lab?.journal ?? null };
+    const { title } = test;
+    if (this.#malformed === undefined) return { title, seed, error, journal: this.#lab?.journal ?? null };
+    // The journal is built from what the code has returned, so its hints and its page would mislead.
+    return { title, seed, error: malformedError(this.#malformed, error), journal: null };
   }
 
   #fail(error: unknown): void {
