@@ -22,6 +22,9 @@ const REAL_LIMIT_MS = settings.time === "virtual" ? 60_000 : LIMIT_MS + 30_000;
 /** The extra time after which the watchdog thread kills a process whose own timers cannot fire. */
 const WATCHDOG_GRACE_MS = 10_000;
 
+/** The files whose first failure has been explained. Their other tests and seeds often fail for the same reason. */
+const explainedFiles = new Set<string>();
+
 /** Prints a test's lines in one write that bypasses vitest, so that concurrent files do not interleave them. */
 export function print(lines: readonly string[]): void {
   process.stdout.write(`${lines.join("\n")}\n`);
@@ -35,6 +38,7 @@ export async function runSeeds(labTest: LabTest, subject: Subject, file: string)
   const recordsAtOnce = time === "real" || isDebugged();
   const outcomes: Outcome[] = [];
   const failures: { seed: number; error: unknown }[] = [];
+  const followsFailure = explainedFiles.has(file);
   const started = performance.now();
   for (const seed of seeds) {
     const replay = replayCommand(file, name, seed, time);
@@ -52,21 +56,24 @@ export async function runSeeds(labTest: LabTest, subject: Subject, file: string)
       outcomes.push(outcome);
     } catch (error) {
       failures.push({ seed, error });
-      print([`Test: ${name} ...`, `  ... FAILED with seed ${seed}: ${messageOf(error)}`]);
-      // Further seeds often fail for the same reason.
-      if (failures.length > 1) print([`  again: ${replay}`]);
-      else {
-        if (!recordsAtOnce) await Promise.allSettled([run(true)]);
-        unwatch();
-        if (recorded?.journal) ensurePageIsBuilt();
-        print(reportOf({ title: name, seed, error, journal: recorded?.journal ?? null }, replay, PAGE_FOLDER));
+      const heading = [`Test: ${name} ...`, `  ... FAILED with seed ${seed}: ${messageOf(error)}`];
+      if (explainedFiles.has(file)) {
+        print([...heading, `  Explain it: ${replay}`]);
+        continue;
       }
+      explainedFiles.add(file);
+      if (!recordsAtOnce) await Promise.allSettled([run(true)]);
+      unwatch();
+      if (recorded?.journal) ensurePageIsBuilt();
+      const report = reportOf({ title: name, seed, error, journal: recorded?.journal ?? null }, replay, PAGE_FOLDER);
+      print([...heading, ...report]);
     } finally {
       unwatch();
     }
   }
   const [first] = failures;
   if (first) {
+    if (followsFailure) throw laterFailure(file);
     const list = failures.map(({ seed }) => seed).join(", ");
     const which = seeds.length === 1 ? `seed ${first.seed}` : `seeds ${list} of ${seeds.length}`;
     throw new LabError(
@@ -76,6 +83,13 @@ export async function runSeeds(labTest: LabTest, subject: Subject, file: string)
     );
   }
   return seeds.length === 1 ? outcomes[0]!.lines : summary(name, outcomes, performance.now() - started);
+}
+
+/** vitest prints equal errors only once, and without a stack it shows no excerpt of this runner. */
+function laterFailure(file: string): LabError {
+  const error = new LabError(`fix the first failure of ${file} first; the output above has each test's message`);
+  error.stack = `${error.name}: ${error.message}`;
+  return error;
 }
 
 function messageOf(error: unknown): string {

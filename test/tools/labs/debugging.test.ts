@@ -8,6 +8,8 @@ import { dirname, join } from "node:path";
 
 import { expect, onTestFinished, test, vi } from "vitest";
 
+import { LabError } from "../../../tools/labs/lab.js";
+import { runTest } from "../../../tools/labs/run.js";
 import { RAFT } from "../../../tools/labs/subjects.js";
 import { SUITES } from "../../../tools/labs/suites/index.js";
 import { readText, ROOT } from "../../harness/documents.js";
@@ -80,6 +82,42 @@ test("a failure under vitest shows the servers, the last messages and a page", a
   const [, page] = /in a browser: (.*)/.exec(output);
   expect(readFileSync(page, "utf8")).toContain("</script>");
   rmSync(page);
+});
+
+test("under vitest, a title and its report are one write, and only a file's first failure has a report", async () => {
+  const write = vi.spyOn(process.stdout, "write").mockReturnValue(true);
+  onTestFinished(() => write.mockRestore());
+  const body = async () => {
+    throw new LabError("no leader", "elects");
+  };
+  const fail = (title, file) => runSeeds({ title, body }, RAFT, file).catch((error) => error);
+  const first = await fail("first", "test/one.test.ts");
+  const later = [await fail("second", "test/one.test.ts"), await fail("third", "test/one.test.ts")];
+  await fail("other", "test/other.test.ts");
+  expect(write.mock.calls.map(([text]) => text)).toEqual([
+    expect.stringMatching(/^Test: first [^]*no leader[^]*Promise broken/),
+    expect.stringMatching(/^Test: second .*\n.*no leader\n {2}Explain it: .*second.*\n$/),
+    expect.stringMatching(/^Test: third .*\n.*no leader\n {2}Explain it: .*third.*\n$/),
+    expect.stringMatching(/^Test: other [^]*no leader[^]*Promise broken/),
+  ]);
+  expect(first.cause.message).toBe("no leader");
+  // vitest merges errors with equal stacks.
+  expect(later[0].stack).toBe(later[1].stack);
+  expect(later[0].cause).toBeUndefined();
+});
+
+test("under vitest, a term that is undefined is not blamed on a restart, and the run has a page", async () => {
+  const election = SUITES["2A"].tests.find(({ title }) => title.startsWith("initial election"));
+  const make = (options) => Object.assign(RAFT.make(options), { getState: () => ({ isLeader: false }) });
+  const write = vi.spyOn(process.stdout, "write").mockReturnValue(true);
+  onTestFinished(() => write.mockRestore());
+  const failing = runSeeds({ ...election, title: "no term" }, { ...RAFT, make }, "test/no-term.test.ts");
+  await expect(failing).rejects.toThrow("expected one leader");
+  const monitored = runTest(election, { ...RAFT, make }, { seed: 1, time: "virtual", onLab() {} });
+  await expect(monitored).rejects.toThrow(/the term of S\d is not an integer/);
+  const output = write.mock.calls.join("");
+  expect(output).not.toMatch(/restart|Persist|TypeError/);
+  rmSync(/in a browser: (.*)/.exec(output)[1]);
 });
 
 test("without the development packages, the build says what to run", () => {
