@@ -15,6 +15,7 @@ import { SUITES } from "../../../tools/labs/suites/index.js";
 import { readText, ROOT } from "../../harness/documents.js";
 import { freePorts, scratch } from "../../harness/process/nodes.js";
 import { PROGRAM } from "../../harness/process/processes.js";
+import { SEED } from "../../harness/runner/depth.js";
 import { runSeeds } from "../../harness/runner/lab-seeds.js";
 import { withinRunLimit } from "../../harness/runner/run-limit.js";
 
@@ -113,7 +114,7 @@ test("under vitest, a term that is undefined is not blamed on a restart, and the
   onTestFinished(() => write.mockRestore());
   const failing = runSeeds({ ...election, title: "no term" }, { ...RAFT, make }, "test/no-term.test.ts");
   await expect(failing).rejects.toThrow("expected one leader");
-  const monitored = runTest(election, { ...RAFT, make }, { seed: 1, time: "virtual", onLab() {} });
+  const monitored = runTest(election, { ...RAFT, make }, { seed: SEED, time: "virtual", onLab() {} });
   await expect(monitored).rejects.toThrow(/the term of S\d is not an integer/);
   const output = write.mock.calls.join("");
   expect(output).not.toMatch(/restart|Persist|TypeError/);

@@ -10,6 +10,7 @@ import { RAFT } from "../../../tools/labs/subjects.js";
 import { SUITES } from "../../../tools/labs/suites/index.js";
 import { readText } from "../../harness/documents.js";
 import { scratch } from "../../harness/process/nodes.js";
+import { SEED } from "../../harness/runner/depth.js";
 import { labIn } from "./project-folder.js";
 
 /** Returns what the tester gets if the function `name` returns `result`, and the list of malformed values. */
@@ -70,7 +71,7 @@ test.each(["2B", "3A", "4A", "4B", "kvsrv", "lock", "rsm", "kv", "5A"])(
     const shipped = { ...RAFT, ...RAFT.solutions, makeRaft: RAFT.make };
     const exports = watchingResults(shipped, (message) => messages.push(message));
     const first = SUITES[part].tests.find(({ isRule }) => !isRule);
-    await runTest(first, subjectOf(exports, "shipped.ts", part), { seed: 1, time: "virtual", onLab() {} });
+    await runTest(first, subjectOf(exports, "shipped.ts", part), { seed: SEED, time: "virtual", onLab() {} });
     expect(messages).toEqual([]);
   },
 );
