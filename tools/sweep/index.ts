@@ -23,7 +23,7 @@ export type {
 } from "./observer.js";
 export { ENGINES } from "./cluster/engine.js";
 export { MARKS, PAXOS_MARKS, SHARD_MARKS } from "./marks.js";
-export { generateShow } from "./plan/show.js";
+export { generateShow, NETWORK_FAULTS } from "./plan/show.js";
 export type { MakeProgram, MemberCommands, MembersReport, Program } from "./cluster/program.js";
 export { INVARIANTS, type Invariant } from "./invariant-list.js";
 export { WrittenEntries } from "./invariants/logs.js";

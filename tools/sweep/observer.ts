@@ -120,6 +120,8 @@ export interface ServerView {
   /** Null while the server is down, as is `store`. */
   readonly log: ReplicaStatus | null;
   readonly store: KVServerStatus | null;
+  /** The value of the key given to `look` in this server's own store, if the key is there. */
+  readonly value?: string | Uint8Array | undefined;
   readonly isPaused: boolean;
   /** By server: whether messages sent there now get through. */
   readonly reaches: readonly boolean[];
@@ -127,7 +129,7 @@ export interface ServerView {
 
 /** The servers of a run. They may be inspected during an event callback, and while the run's `pace` pauses it. */
 export interface ClusterState {
-  look(): readonly ServerView[];
+  look(key?: string): readonly ServerView[];
 }
 
 /** The state of a server's core, whichever engine it has. It is live. */

@@ -1,5 +1,5 @@
 import type { Clock, Runtime } from "../../../runtime/index.js";
-import type { KVServer, KVServerOptions } from "../../../kvraft/internal.js";
+import { ReadResultAt, type KVServer, type KVServerOptions } from "../../../kvraft/internal.js";
 import type { Link } from "../../../sim/internal.js";
 import { Cluster, LinkNetwork, type LinkConditions, type NetMessage, type SimRuntime } from "../../../sim/internal.js";
 import { startDns } from "./dns.js";
@@ -182,11 +182,12 @@ export class SimulatedCluster implements ClusterState {
     return best;
   }
 
-  look(): ServerView[] {
+  look(key?: string): ServerView[] {
     const { machines } = this.cluster;
     return machines.map(({ kv, isPaused, number }) => ({
       log: kv?.raft.status() ?? null,
       store: kv?.status() ?? null,
+      ...(key !== undefined && { value: kv?.store.query(key)?.[ReadResultAt.value] }),
       isPaused,
       reaches: machines.map((to) => to.number === number || !this.cluster.link(number, to.number).isCut),
     }));

@@ -52,6 +52,8 @@ const operation = allOf(
     pipelined: boolean,
   },
   {
+    /** The pause before the operation lasts at least until this time. */
+    notBeforeMs: ms,
     /** The value is padded to this length. */
     bytes: integer(1, MOST_BYTES),
     /** For putFor. */

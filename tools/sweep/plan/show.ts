@@ -30,7 +30,8 @@ const LEAST_FAULT_MS = 1000;
 /** The total operations per second of all clients, assuming zero latency. */
 const LOAD = 100;
 
-const NETWORK_FAULTS: readonly FaultKind[] = ["loss", "delay", "late", "duplicate"];
+/** The faults that degrade all links. They may overlap with a fault of another kind. */
+export const NETWORK_FAULTS: readonly FaultKind[] = ["loss", "delay", "late", "duplicate"];
 const LINKS: readonly FaultKind[] = ["partition", "isolateLeader", "cut", "flap"];
 const PROCESSES: readonly FaultKind[] = ["crashLeader", "crash", "pauseLeader", "pause", "hook"];
 const OTHERS = PASSING_FAULTS.filter((kind) => ![...NETWORK_FAULTS, ...LINKS, ...PROCESSES].includes(kind));

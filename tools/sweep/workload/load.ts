@@ -181,7 +181,8 @@ class Client {
     const { clock } = load.sim;
     const { operations, untilMs = Infinity } = this.#plan;
     for (const operation of operations) {
-      if (operation.thinkMs > 0) await Promise.race([load.hurried, clock.sleep(operation.thinkMs)]);
+      const pauseMs = Math.max(operation.thinkMs, (operation.notBeforeMs ?? 0) - clock.now());
+      if (pauseMs > 0) await Promise.race([load.hurried, clock.sleep(pauseMs)]);
       if (clock.now() > untilMs) break;
       if (operation.kind === "renew") {
         this.#renew();
