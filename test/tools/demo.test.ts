@@ -3,11 +3,11 @@ import { describe, expect, test } from "vitest";
 import type { ReplicaStatus, Role } from "../../consensus/index.js";
 import { checkLinearizable, type HistoryEvent } from "../../sim/index.js";
 import { type ActiveFault, EventLog } from "../../tools/demo/event-log.js";
-import { type DemoOptions, parseOptions, UsageExit } from "../../tools/demo/options.js";
+import { DEFAULT_FAULTS, type DemoOptions, parseOptions, UsageExit } from "../../tools/demo/options.js";
 import { planOf } from "../../tools/demo/plan.js";
 import { runDemo } from "../../tools/demo/run.js";
 import { summarize } from "../../tools/demo/summary.js";
-import { type Frame, renderFrame, statusLine } from "../../tools/demo/view.js";
+import { type Frame, renderFrame } from "../../tools/demo/view.js";
 import {
   checkPlan,
   generateShow,
@@ -83,7 +83,9 @@ describe("demo: the live view", () => {
     [1, 1],
   ])("fits a terminal of %i x %i", (width, height) => {
     for (const servers of [three, nine, nine.slice(0, 1)]) {
-      const lines = renderFrame(frameOf(servers), { width, height, color: false });
+      const frame = frameOf(servers.map((each) => ({ ...each, value: "abcd" })));
+      frame.eventLog.follow(0);
+      const lines = renderFrame(frame, { width, height, color: false });
       expect(lines.length).toBeLessThanOrEqual(Math.max(1, height - 1));
       for (const line of lines) expect(line.length).toBeLessThanOrEqual(Math.min(width, 80));
     }
@@ -123,7 +125,6 @@ describe("demo: the live view", () => {
   test("renders a cluster with no running servers, operations or faults", () => {
     const frame = frameOf([down([true])], { eventLog: new EventLog(), nowMs: 0 });
     expect(renderFrame(frame, { width: 80, height: 24, color: false }).join("\n")).toContain("faults  none");
-    expect(statusLine(frame)).toBe("   0.00  no leader, 0 ops/s, 0 done");
   });
 });
 
@@ -142,7 +143,7 @@ describe("demo: options", () => {
 
   test("have defaults; the seed is a new one each time", () => {
     const numbers = { seed: 5000, servers: 5, clients: 5, seconds: 30 };
-    expect(parse()).toEqual({ ...numbers, faults: PASSING_FAULTS, fast: false, keys: [] });
+    expect(parse()).toEqual({ ...numbers, faults: DEFAULT_FAULTS, fast: false, keys: [] });
   });
 
   test("are parsed", () => {
@@ -158,6 +159,9 @@ describe("demo: options", () => {
       { key: "h", atMs: 14_000 },
     ]);
     expect(parse("--faults", "all").faults).toEqual(PASSING_FAULTS);
+    // A replay command names the kinds as the demo spells them.
+    for (const kind of PASSING_FAULTS) expect(parse("--faults", kind).faults).toEqual([kind]);
+    expect(parse("--faults", DEFAULT_FAULTS.join()).faults).toEqual(DEFAULT_FAULTS);
   });
 
   test.each([
@@ -204,6 +208,9 @@ describe("demo: a run", () => {
   test("has a partition and a crash by default, whatever the seed", () => {
     for (const seed of seedsOf(100)) {
       const { faults } = planOf({ ...parseOptions([], () => 0), seed, clients: 0 });
+      expect(
+        faults.filter(({ kind }) => !/^(loss|delay|late|duplicate|partition|cut|isolate|flap|crash|pause)/.test(kind)),
+      ).toEqual([]);
       const lasting = faults.filter(({ forMs }) => forMs >= 1000);
       expect(
         lasting.some((fault) => fault.kind === "partition" && fault.groups.length > 1),
@@ -234,10 +241,10 @@ describe("demo: a run", () => {
     const { printed } = await play({});
     expect(printed).toMatch(/^operations +\d{3,} answered/m);
     expect(printed).toMatch(/^elections +\d+, the last one won by S\d in term \d+$/m);
-    expect(printed).toMatch(/^faults +1\d: [1-9] loss/m);
+    expect(printed).toMatch(/^faults +\d+: .*\d partition/m);
     expect(printed).toMatch(/^slowest recovery +\d+\.\d\d s, from .+ at \d+\.\d s$/m);
     expect(printed).toMatch(/^in the end +5 servers, the same on each: \d keys at revision \d+$/m);
-    expect(printed).toMatch(/^linearizable +yes: \d{3,} operations on 4 keys$/m);
+    expect(printed).toMatch(/^linearizable +yes: \d{3,} operations on 5 keys$/m);
   });
 
   test.each(PASSING_FAULTS.map((kind) => [kind]))(
@@ -259,10 +266,11 @@ describe("demo: a run", () => {
   test("Ctrl-C ends it with the summary so far", { tags: "slow" }, async () => {
     for (const isTerminal of [false, true]) {
       const outside = new FakeOutside(isTerminal);
-      outside.interruptAt = 12_000;
+      // Calls are in flight then, because the first partition has just cut off the leader.
+      outside.interruptAt = 3200;
       const { printed, code } = await play({ fast: false }, outside);
       expect(code).toBe(0);
-      expect(printed).toContain("seed 1: interrupted after 1");
+      expect(printed).toContain("seed 1: interrupted after 3");
       expect(printed).toMatch(/^operations +\d{3,} answered, \d+ with an unknown outcome/m);
       expect(printed).toMatch(/^linearizable +yes: /m);
     }

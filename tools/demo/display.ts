@@ -2,7 +2,7 @@ import type { Pace, RunRecord } from "../../sim/internal.js";
 import type { EventLog } from "./event-log.js";
 import { isKeyAction, STEP_MS, type KeyControls } from "./key-controls.js";
 import type { DemoOptions } from "./options.js";
-import { plainLine, renderFrame, statusLine, type Frame } from "./view.js";
+import { plainLine, renderFrame, titleLine, type Frame } from "./view.js";
 
 /** The terminal or stream to which the demo prints. */
 export interface Output {
@@ -35,7 +35,6 @@ export interface Outside {
 
 /** The real time between two frames of the live view. */
 const FRAME_MS = 100;
-const STATUS_EVERY_MS = 5000;
 /** A pause costs as much as 100 events, so a fast run without keys pauses only to print. */
 const FAST_STEP_MS = 1000;
 /** The interval at which a paused simulation polls the keyboard. */
@@ -69,6 +68,7 @@ export class Display implements Pace {
   #keys: string[] = [];
   #isPaused = false;
   #speed = 1;
+  #hasTitle = false;
   #printed = 0;
   #drawnAt = -Infinity;
   /** A real time and the simulated time that corresponds to it. Pacing is measured from this pair. */
@@ -89,10 +89,7 @@ export class Display implements Pace {
       if (press.atMs === nowMs) this.#controls.press(press, this.#eventLog.servers);
     }
     if (this.#isLive) await this.#show(nowMs);
-    else {
-      this.#printEvents();
-      if (nowMs % STATUS_EVERY_MS === 0 && !this.#eventLog.isScripted) this.print([statusLine(this.#frame(nowMs))]);
-    }
+    else this.#printEvents();
     if (!this.#options.fast) await this.#keepPace(nowMs);
   };
 
@@ -103,6 +100,8 @@ export class Display implements Pace {
 
   #printEvents(): void {
     const { events } = this.#eventLog;
+    if (!this.#hasTitle) this.print([titleLine(this.#options), ""]);
+    this.#hasTitle = true;
     this.print(events.slice(this.#printed).map(plainLine));
     this.#printed = events.length;
   }

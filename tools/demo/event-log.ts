@@ -11,11 +11,13 @@ import {
   type ClusterObserver,
   type ClusterState,
 } from "../sweep/index.js";
+import { CLERK_KEY, FollowedClerk } from "./followed-clerk.js";
+import { count } from "./text.js";
 
 /** An event that the demo shows to the user. */
 export interface DemoEvent {
   readonly atMs: number;
-  readonly kind: "fault" | "healed" | "election" | "note";
+  readonly kind: "fault" | "healed" | "election" | "call" | "note";
   readonly text: string;
 }
 
@@ -70,8 +72,12 @@ export class EventLog implements ClusterObserver {
   readonly #ownPartitions: ActiveFault[] = [];
   /** The faults that have not ended, by their number in the plan. */
   readonly #open = new Map<number, ActiveFault>();
+  /** For each open fault that targets one server, by its number: how often that server has stopped because of its disk. */
+  readonly #stops = new Map<number, { readonly server: number; times: number }>();
   readonly #awake = new Set<number>();
   readonly #leads = new Map<number, number>();
+  /** The Clerk whose calls are shown, unless the run follows a script. It must be an observer of the run too. */
+  clerk: FollowedClerk | undefined;
   /** Whether the run follows the user's script. */
   readonly isScripted: boolean;
   /** The steps of the script's calls that are still to come, the next one last. */
@@ -83,13 +89,18 @@ export class EventLog implements ClusterObserver {
     this.#steps = steps?.toReversed() ?? [];
   }
 
+  /** Shows the calls of the client with this number. */
+  follow(client: number): void {
+    this.clerk = new FollowedClerk(client, (atMs, text) => this.events.push({ atMs, kind: "call", text }));
+  }
+
   /** The number of operations in flight. */
   get waiting(): number {
     return this.#begun.size;
   }
 
   get servers(): readonly ServerView[] {
-    return this.#cluster.look();
+    return this.#cluster.look(CLERK_KEY);
   }
 
   begins(cluster: ClusterState): void {
@@ -106,7 +117,7 @@ export class EventLog implements ClusterObserver {
   // ---- servers ------------------------------------------------------------------------------------------------------------
 
   started({ atMs, server, boot }: ClusterEventOf<"started">): void {
-    if (boot > 1) this.#add(atMs, "healed", `S${server} is back`);
+    if (boot > 1 && !this.#stopsOf(server)?.times) this.#add(atMs, "healed", `S${server} is back`);
     const crash = this.#ownCrashes.get(server);
     if (crash !== undefined) crash.untilMs = atMs;
     this.#ownCrashes.delete(server);
@@ -127,7 +138,14 @@ export class EventLog implements ClusterObserver {
   }
 
   failed({ atMs, server }: ClusterEventOf<"failed">): void {
-    this.#add(atMs, "fault", `S${server} ends itself: its disk failed`);
+    // A server may stop after every restart while its disk is faulty. The end of the fault tells how often it did.
+    const stops = this.#stopsOf(server) ?? { times: 0 };
+    if (stops.times++ > 0) return;
+    this.#add(atMs, "fault", `S${server} stops on a disk error, and is restarted until its disk works`);
+  }
+
+  #stopsOf(server: number): { times: number } | undefined {
+    return [...this.#stops.values()].find((stops) => stops.server === server);
   }
 
   stepped({ atMs, server, state }: ClusterEventOf<"stepped"> | ClusterEventOf<"paxosStepped">): void {
@@ -152,15 +170,19 @@ export class EventLog implements ClusterObserver {
     const text = this.isScripted && fault.kind === "partition" ? describeSides(fault) : describeFault(fault, servers);
     this.#add(atMs, "fault", text);
     this.#open.set(number, this.#beginFault(atMs, fault.kind, text));
+    if ("server" in fault && fault.server !== null) this.#stops.set(number, { server: fault.server, times: 0 });
   }
 
   faultEnded({ atMs, number, fault }: ClusterEventOf<"faultEnded">): void {
     const activeFault = this.#open.get(number) as ActiveFault;
     this.#open.delete(number);
     activeFault.untilMs = atMs;
+    const stops = this.#stops.get(number);
+    this.#stops.delete(number);
+    const loop = stops?.times ? `; S${stops.server} stopped ${count(stops.times, "time")}` : "";
     // A restart has its own event, and an operator's command takes no time, so neither needs an event for its end.
     if (!/crash|hook/.test(fault.kind) && activeFault.fromMs < atMs)
-      this.#add(atMs, "healed", `over: ${activeFault.text}`);
+      this.#add(atMs, "healed", `over: ${activeFault.text}${loop}`);
     this.#checkMajority(atMs);
   }
 
@@ -247,6 +269,7 @@ export class EventLog implements ClusterObserver {
   }
 
   #add(atMs: number, kind: DemoEvent["kind"], text: string): void {
+    this.clerk?.announce();
     this.events.push({ atMs, kind, text });
   }
 }

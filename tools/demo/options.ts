@@ -10,6 +10,7 @@ import { KEY_ACTIONS, isKeyAction, STEP_MS, type KeyPress } from "./key-controls
 export interface DemoOptions {
   readonly seed: number;
   readonly servers: number;
+  /** The clients of the background load, or of the script. */
   readonly clients: number;
   /** The simulated seconds during which faults are injected. A short recovery phase follows. */
   readonly seconds: number;
@@ -40,6 +41,12 @@ export class UsageExit extends Error {
 
 export const DEFAULTS = { servers: 5, clients: 5, seconds: 30 } as const;
 
+/** The network faults, crashes and pauses, in the order of `PASSING_FAULTS`. */
+export const DEFAULT_FAULTS: readonly FaultKind[] = [
+  ...(["loss", "delay", "late", "duplicate", "partition", "cut", "isolateLeader", "flap"] as const),
+  ...(["crash", "crashLeader", "pause", "pauseLeader"] as const),
+];
+
 const LARGEST_RANDOM_SEED = 9999;
 
 /** Alternative names that `--faults` accepts. */
@@ -65,12 +72,12 @@ export function parseOptions(args: readonly string[], random: () => number): Dem
       integerIn(0, Number.MAX_SAFE_INTEGER),
     )
     .option("--servers <number>", "number of servers", integerIn(1, 9), DEFAULTS.servers)
-    .option("--clients <number>", "number of clients", integerIn(1, 50), DEFAULTS.clients)
+    .option("--clients <number>", "number of clients in the background", integerIn(1, 50), DEFAULTS.clients)
     .option("--seconds <seconds>", "duration of fault injection, such as 30 or 2m", parseSeconds, DEFAULTS.seconds)
     .addOption(
       new Option("--faults <list>", `"all", "none", or some of ${PASSING_FAULTS.join(",")}`)
         .argParser(parseFaults)
-        .default(PASSING_FAULTS, "all"),
+        .default(DEFAULT_FAULTS, "network faults, crashes and pauses"),
     )
     .addOption(
       new Option("--script <file>", "play your own partitions, crashes and calls; see examples/scripts/lost-reply.txt")
@@ -153,10 +160,10 @@ function parseFaults(typed: string): readonly FaultKind[] {
   if (text === "all") return PASSING_FAULTS;
   if (text === "none") return [];
   const names = itemsOf(text).map((name) => ALIASES.get(name) ?? name);
-  const unknown = names.filter((name) => !PASSING_FAULTS.some((kind) => kind === name));
+  const unknown = names.filter((name) => !PASSING_FAULTS.some((kind) => kind.toLowerCase() === name));
   if (unknown.length > 0) {
     const named = unknown.map((name) => `"${name}"`).join(", ");
     throw new InvalidArgumentError(`Unknown: ${named}. Known are ${PASSING_FAULTS.join(", ")}, all and none.`);
   }
-  return PASSING_FAULTS.filter((kind) => names.includes(kind));
+  return PASSING_FAULTS.filter((kind) => names.includes(kind.toLowerCase()));
 }

@@ -5,21 +5,22 @@ import { PASSING_FAULTS, runPlan, type Plan } from "../sweep/index.js";
 import { EventLog } from "./event-log.js";
 import { Display, type Outside } from "./display.js";
 import { formatKeys, KeyControls, type KeyPress } from "./key-controls.js";
-import { DEFAULTS, UsageExit, type DemoOptions } from "./options.js";
-import { planOf } from "./plan.js";
+import { DEFAULT_FAULTS, DEFAULTS, UsageExit, type DemoOptions } from "./options.js";
+import { aimPartition, planOf } from "./plan.js";
 import { summarize } from "./summary.js";
 
 /** Runs the demo and prints its summary. Resolves to the exit code: 0, or 1 if an invariant was violated. */
 export async function runDemo(options: DemoOptions, outside: Outside): Promise<number> {
   const { seed, script, history: historyFile, inspect } = options;
-  const plan = script === undefined ? planOf(options) : await scriptedPlan(script, seed);
+  const plan = script === undefined ? await aimPartition(planOf(options)) : await scriptedPlan(script, seed);
   // A plan always gives the same run, so a rehearsal tells what will become of each call.
   const eventLog = new EventLog(script && narrateCalls((await recordPlan(plan)).record, script.clients));
+  if (script === undefined) eventLog.follow(options.clients);
   const controls = new KeyControls();
   const display = new Display(options, outside, eventLog, controls);
   let history: readonly HistoryEvent[] = [];
   const play = {
-    observers: [eventLog],
+    observers: eventLog.clerk ? [eventLog, eventLog.clerk] : [eventLog],
     pace: display,
     signal: outside.stop,
     onSteering: (act: KeyControls["act"]) => {
@@ -84,11 +85,12 @@ function replayCommand(options: DemoOptions, pressed: readonly KeyPress[]): stri
   // PowerShell would pick npm.ps1, and swallow the "--".
   const npm = process.platform === "win32" ? "npm.cmd" : "npm";
   if (script) return `${npm} start -- --script ${shellWord(script.file)} --servers ${servers} --seed ${seed}`;
+  const kinds = faults.length === PASSING_FAULTS.length ? "all" : faults.join() || "none";
   const numbers = (["servers", "clients", "seconds"] as const).filter((name) => options[name] !== DEFAULTS[name]);
   return [
     `${npm} start -- --seed ${seed}`,
     ...numbers.map((name) => `--${name} ${options[name]}`),
-    ...(faults.length === PASSING_FAULTS.length ? [] : [`--faults ${faults.join() || "none"}`]),
+    ...(kinds === DEFAULT_FAULTS.join() ? [] : [`--faults ${kinds}`]),
     ...(pressed.length === 0 ? [] : [`--keys ${formatKeys(pressed)}`]),
   ].join(" ");
 }

@@ -22,6 +22,7 @@ export function summarize(outcome: Outcome, eventLog: EventLog, history: readonl
     `seed ${seed}: ${isStopped ? "interrupted after" : "ran for"} ${seconds(simulatedMs)} of the cluster's time`,
     "",
     ...describeOperations(eventLog),
+    ...describeClerk(eventLog),
     row("elections", describeElections(eventLog)),
     row("faults", describeFaults(eventLog.activeFaults)),
     // Only a steady load shows when the cluster has recovered.
@@ -48,6 +49,16 @@ function describeOperations(eventLog: EventLog): string[] {
   if (undone > 0) counts.push(`${undone} given up`);
   const total = row("operations", counts.join(", "));
   return kinds.length === 0 ? [total] : [total, row("", kinds.join(", "))];
+}
+
+function describeClerk({ clerk }: EventLog): string[] {
+  if (clerk === undefined) return [];
+  const retried = clerk.retries.filter((n) => n > 0);
+  const total = retried.reduce((sum, n) => sum + n, 0);
+  return [
+    row("retries", `${total}, in ${retried.length} of the Clerk's ${count(clerk.retries.length, "call")}`),
+    row("duplicates", `${clerk.duplicates} of the Clerk's writes, recognized and not applied again`),
+  ];
 }
 
 function describeElections(eventLog: EventLog): string {

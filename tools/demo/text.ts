@@ -24,6 +24,6 @@ export function seconds(ms: number, digits = 1): string {
 }
 
 /** Formats a count with its noun, such as "1 election" or "3 elections". */
-export function count(n: number, noun: string): string {
-  return `${n} ${noun}${n === 1 ? "" : "s"}`;
+export function count(n: number, noun: string, plural = `${noun}s`): string {
+  return `${n} ${n === 1 ? noun : plural}`;
 }

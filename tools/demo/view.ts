@@ -1,7 +1,8 @@
-import { leaderOf } from "../inspector/index.js";
 import type { ServerView } from "../sweep/index.js";
 import { BUCKET_MS, countDone, type EventLog, type DemoEvent } from "./event-log.js";
+import { CLERK_KEY } from "./followed-clerk.js";
 import { isKeyAction } from "./key-controls.js";
+import type { DemoOptions } from "./options.js";
 import { count, layOut, seconds, type Piece, type Style } from "./text.js";
 
 const MAX_WIDTH = 80;
@@ -32,13 +33,14 @@ export interface Frame {
 /** Renders the live view as at most `height` lines of at most `width` columns. */
 export function renderFrame(frame: Frame, canvas: Canvas): string[] {
   const width = Math.min(canvas.width, MAX_WIDTH);
+  const { clerk } = frame.eventLog;
   const top: Piece[][] = [
     headline(frame),
     progress(frame, width),
     keyLine(frame, width),
-    [],
     ...servers(frame, width),
     [],
+    ...(clerk ? [["Clerk   ", [clerk.latest, "bold"]] satisfies Piece[]] : []),
     ...faults(frame),
     ...operations(frame, width),
     elections(frame),
@@ -88,26 +90,31 @@ function progress({ nowMs, seconds: length }: Frame, width: number): Piece[] {
 const ROLE_STYLES: Readonly<Record<string, Style>> = { leader: "green", candidate: "yellow", precandidate: "yellow" };
 const ROLE_NAMES: Readonly<Record<string, string>> = { precandidate: "pre-vote" };
 
+/** The width of the column with each server's value of the Clerk's key. */
+const VALUE_WIDTH = 8;
+
 function servers(frame: Frame, width: number): Piece[][] {
   const ids = frame.servers.map((_, id) => String(id)).join(" ");
   const matrixWidth = Math.max(7, ids.length);
-  const barWidth = Math.max(4, width - 46 - matrixWidth);
+  const valueWidth = frame.eventLog.clerk ? VALUE_WIDTH : 0;
+  const barWidth = Math.max(4, width - 46 - valueWidth - matrixWidth);
   const last = Math.max(1, ...frame.servers.map(({ log }) => log?.lastIndex ?? 0));
   const titles = [
     `    role       term  commit applied  `,
+    valueWidth > 0 ? `key ${CLERK_KEY}`.padEnd(valueWidth) : "",
     logTitle(barWidth + 9),
     `reaches ${"".padEnd(Math.max(0, matrixWidth - 7))}`,
   ];
-  const rows = frame.servers.map((_, id) => serverRow(frame.servers, id, last, barWidth));
-  return [[[titles.join(""), "dim"]], [[`${" ".repeat(46 + barWidth)}${ids}`, "dim"]], ...rows];
+  const rows = frame.servers.map((_, id) => serverRow(frame, id, last, barWidth));
+  return [[[titles.join(""), "dim"]], [[`${" ".repeat(46 + valueWidth + barWidth)}${ids}`, "dim"]], ...rows];
 }
 
 function logTitle(width: number): string {
-  const legend = "log: ░ in snapshot, ▒ uncommitted";
-  return (legend.length < width ? legend : "log").padEnd(width);
+  const legends = ["log: ░ in snapshot, ▒ uncommitted", "log: ░ snapshot ▒ pending"];
+  return (legends.find((legend) => legend.length < width) ?? "log").padEnd(width);
 }
 
-function serverRow(all: readonly ServerView[], id: number, last: number, barWidth: number): Piece[] {
+function serverRow({ servers: all, eventLog }: Frame, id: number, last: number, barWidth: number): Piece[] {
   const { log, isPaused, reaches } = all[id] as ServerView;
   const name: Piece = [`S${id}  `, "bold"];
   if (log === null) return [name, ["crashed", "red"]];
@@ -117,10 +124,20 @@ function serverRow(all: readonly ServerView[], id: number, last: number, barWidt
     name,
     style === undefined ? role : [isPaused ? "asleep   " : role, style],
     `${number(log.term, 6)} ${number(log.commitIndex, 7)} ${number(log.appliedIndex, 7)}  `,
+    eventLog.clerk ? valueCell(all, id) : "",
     ...logBar(log, last, barWidth),
     `${number(log.lastIndex, 7)}  `,
     ...reaches.flatMap((isOpen, to) => [link(isOpen, to === id, all[to]?.log !== null), " "]),
   ];
+}
+
+/** Shows a server's value of the Clerk's key. It is red if a server that has applied more entries has another value. */
+function valueCell(all: readonly ServerView[], id: number): Piece {
+  const { value } = all[id] as ServerView;
+  const applied = ({ log }: ServerView): number => log?.appliedIndex ?? -1;
+  const newest = all.reduce((a, b) => (applied(b) > applied(a) ? b : a));
+  const text = value === undefined ? "-" : `"${String(value)}"`;
+  return [text.padEnd(VALUE_WIDTH), value === newest.value ? "bold" : "red"];
 }
 
 function number(value: number, width: number): string {
@@ -201,6 +218,7 @@ const EVENT_STYLES: Readonly<Partial<Record<DemoEvent["kind"], Style>>> = {
   fault: "red",
   healed: "green",
   election: "yellow",
+  call: "bold",
 };
 
 function describe(event: DemoEvent): Piece[] {
@@ -216,10 +234,9 @@ export function plainLine(event: DemoEvent): string {
   return layOut(describe(event), Infinity, false);
 }
 
-/** Formats the cluster's current state as one line. */
-export function statusLine(frame: Frame): string {
-  const leader = leaderOf(frame.servers);
-  const led = leader ? `S${leader.id} leads term ${leader.term}, commit ${leader.commitIndex}` : "no leader";
-  const text = `${led}, ${operationsPerSecond(frame)} ops/s, ${countDone(frame.eventLog)} done`;
-  return plainLine({ atMs: frame.nowMs, kind: "note", text });
+/** Returns the first line of a run that is printed as lines. */
+export function titleLine({ servers: size, clients, seed, script }: DemoOptions): string {
+  const title = `kvraft: ${count(size, "server")}, seed ${seed}`;
+  if (script !== undefined) return `${title}, playing ${script.file}`;
+  return `${title}, following one Clerk beside ${count(clients, "other client")}`;
 }

@@ -104,7 +104,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "tools/sweep",
     "tools/sweep/nodes",
   ],
-  "tools/demo": ["runtime", "sim", "tools/sweep", "tools/inspector"],
+  "tools/demo": ["runtime", "service", "sim", "tools/sweep", "tools/inspector"],
   "tools/cli": [
     "runtime",
     "labrpc",

@@ -51,8 +51,8 @@ describe("the page of the inspector", () => {
     const record: unknown = JSON.parse(json);
     checkRecord(record);
     const { title, servers, clients, outcome, plan, hash } = record;
-    // One more client reads every key in the end.
-    expect({ title, servers, clients }).toEqual({ title: "Demo, seed 1", servers: 5, clients: 6 });
+    // Beside the load, there are the followed Clerk and a client that reads every key in the end.
+    expect({ title, servers, clients }).toEqual({ title: "Demo, seed 1", servers: 5, clients: 7 });
     expect(checkPlan(plan)).toEqual(plan);
     expect(outcome).toEqual({ ok: true, text: "all rules held, and the history is linearizable" });
     expect(hash).toMatch(/^[0-9a-f]{16}$/);
