@@ -202,3 +202,40 @@ describe("kvraft check: limits", () => {
     expect(clockReads).toBeLessThan(10);
   });
 });
+
+describe("kvraft check: a write whose invocation has no value", () => {
+  const lostWrite = (f: string, invocation: object = {}): object[] => [
+    { process: 1, type: "invoke", f: "get", key: "city", time: 1 },
+    { process: 0, type: "invoke", f, key: "city", time: 2, ...invocation },
+    { process: 0, type: "ok", f, key: "city", value: f === "cas" ? [null, "Oslo"] : "Oslo", time: 3 },
+    { process: 1, type: "ok", f: "get", key: "city", value: null, time: 4 },
+  ];
+
+  test.each(["put", "write"])("a %s causes a warning with its line, also in JSON", async (f) => {
+    const history = jsonLines(lostWrite(f));
+    const warning = expect.stringContaining("Warning: line 2: a write's invocation has no value");
+    expect(await check(history)).toMatchObject({ code: 0, out: warning });
+    expect(JSON.parse((await check(history, "--json")).out).notes).toContainEqual(warning);
+  });
+
+  test.each([
+    ["append", []],
+    ["cas", []],
+    ["cas", ["--format", "jepsen"]],
+    ["put", ["--format", "kvraft"]],
+  ])("%s %j is refused with its line", async (f, flags) => {
+    expect(await check(jsonLines(lostWrite(f)), ...flags)).toMatchObject({
+      code: 2,
+      err: expect.stringMatching(/line 2\b.*value/),
+    });
+  });
+
+  test("many such writes share one warning, also in EDN", async () => {
+    const write = "{:process 0, :type :invoke, :f :write}\n" + edn("0 ok write 1");
+    expect((await check(write.repeat(3))).out.match(/Warning.*?: a/g)).toEqual(["Warning: line 1 (and 2 more): a"]);
+  });
+
+  test("an explicit nil causes no warning", async () => {
+    expect((await check(jsonLines(lostWrite("write", { value: null })))).out).not.toContain("Warning");
+  });
+});

@@ -99,6 +99,22 @@ export function fromJepsen({ isJson, entries }: HistoryFile, { initial, ignoreNi
   return { events: translated, lines: events.map(({ line }) => line), initialValue, notes };
 }
 
+/** Returns a warning if the invocation of a write has no value. It counts as nil, which can hide a lost write. */
+export function missingValueWarning({ entries }: HistoryFile): string | undefined {
+  const bare = entries.filter((entry) => {
+    if (entry.event["value"] !== undefined) return false;
+    const event = clientEvent(entry);
+    return event?.type === "invoke" && event.f !== "get";
+  });
+  const [first] = bare;
+  if (first === undefined) return undefined;
+  const others = bare.length > 1 ? ` (and ${bare.length - 1} more)` : "";
+  return (
+    `Warning: line ${first.line}${others}: a write's invocation has no value, so it counts as a write of nil, and the ` +
+    "verdict may be wrong. Record the value in the invocation, not only in the result."
+  );
+}
+
 /** Validates an event. Returns undefined if it is not a client's. */
 function clientEvent({ line, event }: Entry): ClientEvent | undefined {
   const { process, key, value = null, time } = event;

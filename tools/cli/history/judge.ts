@@ -3,7 +3,7 @@
 import { checkLinearizable, HistoryError } from "../../../sim/internal.js";
 import type { CheckOptions, CheckResult, HistoryEvent } from "../../../sim/internal.js";
 import type { HistoryFile } from "./entries.js";
-import { fromJepsen, isJepsen } from "./jepsen.js";
+import { fromJepsen, isJepsen, missingValueWarning } from "./jepsen.js";
 
 /** The flags of `kvraft check` that affect the verdict. */
 export interface JudgeOptions {
@@ -66,7 +66,7 @@ function judgeJepsen(
   });
   const { counterexample, window } = result;
   const hints = [`Read as a Jepsen history: ${notes.join(", ")}.`];
-  if (result.warning !== undefined) hints.push(result.warning);
+  hints.push(...[missingValueWarning(file), result.warning].filter((warning) => warning !== undefined));
   if (!counterexample || !window) return { ...result, notes: hints };
   if (
     !ignoreNilReads &&
