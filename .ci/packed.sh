@@ -124,6 +124,14 @@ unpack_promtool() {
 # The image has the newest Node.
 deployed() { on_newest node test/deploy/check.mjs "$1" "$scratch/deployment"; }
 
+# Runs a copy of the partition script in the current folder, with the manual's command. EDIT is a script for sed.
+run_partition_copy() ( # EXAMPLES [EDIT]
+  trap 'rm -f faults.mts' EXIT
+  command=$(node "$top/.ci/readme-block.mjs" "Partitions and restarts" sh docs/use/layers.md) || exit
+  sed "${2:-}" "$1/partition.ts" >faults.mts || exit
+  npm_config_yes=true npm_config_before=$PUBLISHED_BEFORE timeout 300 bash -c "$command"
+)
+
 # Each example checks its own result.
 run_examples() {
   local examples=("$top"/examples/*.mjs)

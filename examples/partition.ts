@@ -2,15 +2,17 @@
 // heals, and the next leader crashes and restarts. A checker then verifies everything that the Clerks saw.
 //
 //   npm run partition -- 7      The same seed gives the same run. docs/use/layers.md explains the faults.
+//   npx tsx faults.mts 7        Runs your copy, named faults.mts.
 import { makeClerk, startKVServer, type RaftKV } from "kvraft/kvraft";
 import { Network, Server, type ClientEnd } from "kvraft/labrpc";
 import { Persister } from "kvraft/raft";
-import { checkLinearizable, HistoryRecorder, simulate } from "kvraft/sim";
+import { checkLinearizable, HistoryRecorder, simulate, SimulationTimeout } from "kvraft/sim";
 
 const IDS = [0, 1, 2, 3, 4];
 const [seed = 1] = process.argv.slice(2).map(Number);
 
-await simulate({ seed }, async (runtime) => {
+// Without a majority the Clerks retry forever. The limit, in virtual time, then ends the run and lists the unanswered calls.
+await simulate({ seed, limitMs: 120_000 }, async (runtime) => {
   const { clock } = runtime;
   const network = new Network(runtime);
   const history = new HistoryRecorder(clock);
@@ -90,4 +92,10 @@ await simulate({ seed }, async (runtime) => {
   const { verdict, explanation } = checkLinearizable(history.events);
   tell(`the history is ${verdict}`);
   if (verdict !== "linearizable") throw new Error(explanation);
+}).catch((error: unknown) => {
+  if (!(error instanceof SimulationTimeout)) throw error;
+  console.error(error.message);
+  console.error("Calls are answered only while a majority of the servers is up and connected.");
+  console.error("Heal the faults before you await a call, or raise limitMs if your run needs more time.");
+  process.exitCode = 1;
 });

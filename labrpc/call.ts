@@ -245,6 +245,6 @@ export class LabCall {
 
   /** Describes this call for the deadlock report of a simulation. */
   describe(): string {
-    return `a call of "${this.method}" through end "${this.end.name}": the handler on server "${this.slot.name}" has not returned for ${this.waitedMs} ms`;
+    return `a call of "${this.method}" through end "${this.end.name}": the handler on server "${this.slot.name}" has not returned for ${Math.round(this.waitedMs)} ms`;
   }
 }

@@ -18,7 +18,7 @@ export class SimulationDeadlock extends KvraftError {
   constructor(virtualMs: number, waiting: readonly string[]) {
     super(
       "SIMULATION_DEADLOCK",
-      `at ${virtualMs} ms main still waits, but no timer is left that could ever wake it (a simulation cannot wait ` +
+      `at ${Math.round(virtualMs)} ms main still waits, but no timer is left that could ever wake it (a simulation cannot wait ` +
         `for real timers or real input and output)${listUnder("; waiting:", waiting)}`,
     );
   }

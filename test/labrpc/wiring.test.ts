@@ -177,6 +177,15 @@ describe("a stuck harness", () => {
     expect(warnings).toEqual([expect.stringContaining(reason)]);
   });
 
+  test("a waiting call's time is rounded", async () => {
+    const run = simulate({ seed: SEED }, async (runtime) => {
+      const network = new Network(runtime);
+      network.addServer("server", new Server(makeService("Test", { Hang: () => new Promise(() => {}) })));
+      await Promise.all([network.makeEnd("end", "server").call("Test.Hang", {}), runtime.clock.sleep(100.25)]);
+    });
+    await expect(run).rejects.toThrow(/^at \d+ ms .*has not returned for \d+ ms/s);
+  });
+
   test.each([
     ["failed calls that are an hour apart", "absent", 60],
     ["calls that a handler answers with an error", "server", 1],
