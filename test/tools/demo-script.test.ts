@@ -104,7 +104,7 @@ describe("demo: a script", () => {
   });
 
   test.each([
-    ["10 the leader crashes", /script.txt: line 1: .* no server leads then/],
+    ["10 the leader crashes", /script.txt: line 1: .* no server leads then.* another seed/],
     ["the old leader restarts", /line 1: .* no earlier event names "the leader"/],
   ])("says why there is no leader for %j", async (text, message) => {
     await expect(playText(text)).rejects.toMatchObject({ exitCode: 2, message: expect.stringMatching(message) });
@@ -115,10 +115,16 @@ describe("demo: a script", () => {
     ["S0, c0 are cut off from the others", "S0 c0 are cut off from S1 S2"],
     ["S0,S1, S0 crash", "S0 S1 crash"],
     ["c0 puts x 1// a comment", "c0 puts x 1"],
-    ["c0 gets /S9//x", "c0 reads /S9//x"],
+    ["c0 gets /S9//x // a comment", "c0 gets /S9//x"],
     ["S1 no longer hears", "S1 no longer hears S0 S2"],
   ])("%j means %j", (short, long) => {
     expect(parse(`c0 reads x\n${short}`)).toEqual(parse(`c0 reads x\n${long}`));
+  });
+
+  test("gets is printed as a get", async () => {
+    const { printed, code } = await playText("c0 puts /S9//x a\nc0 gets /S9//x");
+    expect(printed).toMatch(/c0 calls get \/S9\/\/x[^]*c0 returns get \/S9\/\/x → "a"/);
+    expect(code).toBe(0);
   });
 
   test("a key may have slashes, and names no server or client", async () => {

@@ -101,7 +101,7 @@ export class Script {
 /** The fault injector never drops a larger share of the messages. */
 const MOST_LOSS = 0.9;
 const ACTORS = `([Sc]\\d+(?:${AND}[Sc]\\d+)*)`;
-const OPERATION_KINDS = { puts: "put", appends: "append", reads: "read", gets: "read", deletes: "delete" } as const;
+const OPERATION_KINDS = { puts: "put", appends: "append", reads: "read", gets: "get", deletes: "delete" } as const;
 
 /** The events that a lesson can script. */
 export const SCRIPT_EVENTS: readonly Sentence<ScriptEvent>[] = [

@@ -44,7 +44,7 @@ export async function nameLeaders(
       if (server !== undefined) return `S${server}`;
       const why = isOld(mention)
         ? 'no earlier event names "the leader"'
-        : "no server leads then; choose a later time, or let a server time out first";
+        : "no server leads then; choose a later time, let a server time out first, or try another seed";
       throw new InvalidArgumentError(`${placeOf(index)}: "${what}" at ${atMs} ms, but ${why}`);
     };
     named[index] = [atMs, what.replaceAll(MENTION, nameOf)];

@@ -126,6 +126,16 @@ describe("the live visualizer", () => {
     await server(page, /^S1, down/).waitFor();
   });
 
+  test("the service's own log entries have another colour than writes", async () => {
+    const { page } = await chromium.open(html, "#servers=3&seed=3&ms=2200");
+    const fillOf = (label: string) =>
+      page
+        .locator(".entry.committed", { hasText: label })
+        .first()
+        .evaluate((entry) => getComputedStyle(entry).backgroundColor);
+    expect(await fillOf("join")).not.toBe(await fillOf("x=1"));
+  });
+
   test("the user submits an operation, and the checker verifies the result", async () => {
     const { page } = await chromium.open(html, "#servers=3&seed=3&engine=paxos&ms=2000");
     await server(page, /leader, ballot 1\./).waitFor();
@@ -135,7 +145,7 @@ describe("the live visualizer", () => {
     await rewind(page, 2);
     await stepTo(page, /You have the answer/);
     await expect.poll(() => page.locator("#stage-stores").innerText()).toContain("mine");
-    await page.getByRole("button", { name: /all correct/ }).click();
+    await page.getByRole("button", { name: /✓ Linearizable: \d+ call/ }).click();
     await page
       .locator("#stage-verdict-text")
       .getByText(/can be put in order/)

@@ -87,12 +87,12 @@ function rowOf(run: Run, server: ServerState, id: number, indices: readonly numb
     const text = run.entryText(entry);
     const isCommitted = index <= server.commit;
     const state = isCommitted ? "committed" : "not committed";
+    const { isOwn, label } = entryLabel(text);
     const attributes = {
-      class: `entry ${isCommitted ? "committed" : "open"}`,
+      class: `entry ${isCommitted ? "committed" : "open"}${isOwn ? " internal" : ""}`,
       style: `--paint: ${termPaint(term)}`,
       title: `${termText(plan, term)}, ${state}: ${text}`,
     };
-    const { isOwn, label } = entryLabel(text);
     const hidden = el("span", { class: "hidden" }, `, ${state}`);
     const name = el(isOwn ? "span" : "b", { class: "label" }, label);
     return el("td", {}, el("i", attributes, name, el("span", {}, termSign(plan, term)), hidden));

@@ -89,11 +89,11 @@ export class Recording {
 }
 
 function judge(past: readonly HistoryEvent[]): Verdict {
-  const answers = past.filter(({ type }) => type === "ok").length;
+  const answered = past.filter(({ type }) => type === "ok").length;
   const { explanation, verdict } = checkLinearizable([...past], { maxNodes: MOST_NODES });
-  const count = answers === 1 ? "1 answer" : `${answers} answers`;
-  if (verdict === "not-linearizable") return { isGood: false, short: "Wrong answer", long: explanation };
+  const count = answered === 1 ? "1 call" : `${answered} calls`;
+  if (verdict === "not-linearizable") return { isGood: false, short: "Not linearizable", long: explanation };
   const short =
-    verdict === "unknown" ? `${count}, not judged` : answers === 0 ? "No answers yet" : `${count}, all correct`;
+    verdict === "unknown" ? `${count}, not judged` : answered === 0 ? "No call done yet" : `Linearizable: ${count}`;
   return { isGood: true, short, long: explanation };
 }
