@@ -6,10 +6,9 @@
 // the resulting work before it takes further calls. All that happens within one macrotask, which is what a runner grants between two
 // fake timers. A single fake timer, the alarm, makes the runner stop at the next moment that the program can observe.
 
-import { callbackify } from "node:util";
-
 import * as Internal from "./internal-keys.js";
-import { fakeTimers, isNextTickFaked, MAX_TIMEOUT_MS, type FakeTimers } from "./fake-timers.js";
+import { afterMicrotasks } from "./after-microtasks.js";
+import { fakeTimers, MAX_TIMEOUT_MS, type FakeTimers } from "./fake-timers.js";
 import { realImmediate, realRuntime, realTimeOfDay, sleepOn } from "./real.js";
 import type { Clock, FakeTime, Runtime, TimerHandle } from "./types.js";
 
@@ -17,22 +16,6 @@ import type { Clock, FakeTime, Runtime, TimerHandle } from "./types.js";
 const MAX_BLOCKING_MS = 50;
 /** Calls and I/O stop waiting for a store that has not settled after this time, as when a job has years to catch up on. */
 const MAX_SETTLING_MS = 3000;
-
-/** Calls back through Node's own `process.nextTick`, which Jest does not replace. */
-const onNextTick = callbackify(() => Promise.resolve());
-
-/** Calls back once no microtask is left. Sinon replaces even Node's own `nextTick`, so a real immediate backs up a faked one. */
-function afterMicrotasks(fn: () => void): void {
-  if (!isNextTickFaked()) return onNextTick(fn);
-  let hasRun = false;
-  const runOnce = (): void => {
-    if (hasRun) return;
-    hasRun = true;
-    fn();
-  };
-  onNextTick(runOnce);
-  realImmediate(runOnce);
-}
 
 interface Timer {
   readonly fn: () => void;
@@ -48,6 +31,8 @@ class FollowingClock implements Clock, FakeTime {
   readonly #alarms = new Set<() => number>();
   readonly #skipListeners = new Set<() => void>();
   #turnEnd: (() => void)[] = [];
+  /** The number of callbacks that wait for the microtasks to finish. The store has not settled until they have run. */
+  #waitingCallbacks = 0;
   #followed: FakeTimers | null = null;
   #hasFollowed = false;
   /** The last reading of the fake time, and this clock's time at that reading. */
@@ -105,6 +90,14 @@ class FollowingClock implements Clock, FakeTime {
     this.#observe();
     if (this.#followed !== null) this.#settle();
     else if (isFirst) this.#atRealTurnEnd(this.#endTurn);
+  }
+
+  [Internal.afterMicrotasks](fn: () => void): void {
+    this.#waitingCallbacks++;
+    afterMicrotasks(this.realClock, () => {
+      this.#waitingCallbacks--;
+      fn();
+    });
   }
 
   addAlarm(timeOf: () => number): () => void {
@@ -202,7 +195,7 @@ class FollowingClock implements Clock, FakeTime {
     this.#isSettling = true;
     this.#settlingSince = this.realClock.now();
     if (this.#blockingMs() > MAX_BLOCKING_MS) realImmediate(this.#step);
-    else afterMicrotasks(this.#step);
+    else afterMicrotasks(this.realClock, this.#step);
   }
 
   #blockingMs(): number {
@@ -223,13 +216,14 @@ class FollowingClock implements Clock, FakeTime {
     } finally {
       if (this.realClock.now() - this.#gatedSince > MAX_SETTLING_MS) this.#openGates();
       if (this.realClock.now() - this.#settlingSince > MAX_SETTLING_MS) realImmediate(this.#step);
-      else afterMicrotasks(this.#step);
+      else afterMicrotasks(this.realClock, this.#step);
     }
   };
 
   /** Work in progress goes first, so that it does not time out. Leases are renewed before the timer that would expire them. */
   #nextWork(): (() => void) | undefined {
     const nowMs = this.now();
+    if (this.#waitingCallbacks > 0) return () => {};
     if (this.#turnEnd.length > 0) return this.#endTurn;
     if (this.#hasSkipped) {
       this.#hasSkipped = false;

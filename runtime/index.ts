@@ -16,6 +16,7 @@ export { abortingOnReturn, interruptible } from "./iterators.js";
 export { KeyMap, KeySet, MAX_HASHED_LENGTH } from "./key-map.js";
 export type { Disk, DiskFile, DiskLock, FileInspector, FileProbe, FileStamp } from "./disk.js";
 export type { Listener, Resolver, Socket, Sockets } from "./sockets.js";
+export { afterMicrotasks } from "./after-microtasks.js";
 export { followingRuntime } from "./following-clock.js";
 export type {
   CallOptions,

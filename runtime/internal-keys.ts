@@ -17,6 +17,7 @@ export const basis = Symbol.for("kvraft.key.basis");
 
 // Runtimes and clocks
 export const fake = Symbol.for("kvraft.key.fake");
+export const afterMicrotasks = Symbol.for("kvraft.key.afterMicrotasks");
 export const runningJobs = Symbol.for("kvraft.key.runningJobs");
 export const guardHeap = Symbol.for("kvraft.key.guardHeap");
 export const collectGarbage = Symbol.for("kvraft.key.collectGarbage");

@@ -15,6 +15,8 @@ export interface Clock {
   clearTimeout(handle: TimerHandle): void;
   /** @internal Only the clock of a store in memory has this. */
   readonly [Internal.fake]?: FakeTime;
+  /** @internal See after-microtasks.ts. A virtual clock needs none. */
+  [Internal.afterMicrotasks]?(fn: () => void): void;
 }
 
 /** @internal The part of a clock that follows a test runner's fake timers. Such a clock stands still, and then skips ahead. */

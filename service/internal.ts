@@ -5,10 +5,13 @@ export { extendChecksum } from "../storage/index.js";
 export { BatcherPool, type ChangingServers } from "./client/batcher-pool.js";
 export { WAITING_MS } from "./client/batcher.js";
 export { type Call, type CallOwner, type CallQueue, type CallRouter, type Claim, type Span } from "./client/call.js";
-export { endEarly, fail, settle } from "./client/call.js";
+export { endEarly, fail, settle, type Reads } from "./client/call.js";
 export type { InternalCallOptions } from "./client/call-options.js";
 export { DISPOSE_TIMEOUT_MS, invalidOptions } from "./client/client.js";
-export type { OrderControl } from "./client/key-order.js";
+/** @internal */
+export type { Ending } from "./client/call.js";
+export type { OrderControl, QueryForwarder } from "./client/key-order.js";
+export { SequenceQueue, type Sequenced } from "./client/sequence-queue.js";
 export { batchesIn, clusterTag, randomToken } from "./entries.js";
 export { NEVER_OPENED, NO_SESSION } from "./entries.js";
 export { Method, type Denial } from "./messages.js";

@@ -4,7 +4,7 @@
 // error. Read service/client/client.ts next.
 
 import type { CallOptions, Clock } from "../../runtime/index.js";
-import type { Client, InternalCallOptions, Span } from "../../service/internal.js";
+import type { Client, InternalCallOptions, Reads, Span } from "../../service/internal.js";
 import { isRefusal, LOCKS, OpAt } from "../commands.js";
 import type { Query, QueryResult, QueryResultOf, Refusal, ResultOf, Value, WriteOp, WriteResult } from "../commands.js";
 import { errorOfRefusal, NotTextError } from "../errors.js";
@@ -50,6 +50,7 @@ export function callOf(
   key?: string,
   span?: Span,
   route?: string | number,
+  reads?: Reads,
 ): InternalCallOptions {
   // The locks on which contending transactions queue bypass the clerk's per-key call order. A transaction waits for its lock, so
   // the lock must not wait behind a later deleteRange, which waits for the transaction.
@@ -61,7 +62,18 @@ export function callOf(
     route,
     signal: callOptions?.signal,
     timeoutMs: callOptions?.timeoutMs,
+    reads,
   } as InternalCallOptions;
+}
+
+/** Builds the options of a read of one key. With `reads`, the Clerk may forward it (forwarding/read-forwarding.ts). */
+export function readOf(
+  name: string,
+  options: CallOptions | undefined,
+  key: string,
+  reads?: Reads,
+): InternalCallOptions {
+  return callOf(name, options, key, undefined, undefined, reads);
 }
 
 /** Returns the limits for a further request of a call that began at `beganAt`. */

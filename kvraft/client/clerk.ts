@@ -23,7 +23,7 @@ import {
 } from "../../runtime/index.js";
 import type { CallOptions, Runtime } from "../../runtime/index.js";
 import { Client, DISPOSE_TIMEOUT_MS, VersionError } from "../../service/internal.js";
-import type { BatcherPool, ClientOptions, InternalCallOptions } from "../../service/internal.js";
+import type { BatcherPool, ClientOptions, InternalCallOptions, Reads } from "../../service/internal.js";
 import { VERSION_GATE } from "../command-versions.js";
 import { JOBS, LOCKS, OpKind, PutAt, QueryKind, ReadResultAt } from "../commands.js";
 import type { ReadResult, ResultOf, Value } from "../commands.js";
@@ -44,7 +44,7 @@ import type {
   TransactionOptions,
 } from "./call-options.js";
 import { checkCall, methodsOf, type Dispatch, type Interceptor, type Method } from "./call-table.js";
-import { accepted, callOf, query, remainingOf, submit, textOf, type StoreClient } from "./calls.js";
+import { accepted, callOf, query, readOf, remainingOf, submit, textOf, type StoreClient } from "./calls.js";
 import { claimSuffix } from "./claims.js";
 import { ClientStreams } from "./client-streams.js";
 import { compare, type Comparison, type TxnOp, type TxnResult } from "./compare.js";
@@ -52,10 +52,11 @@ import { Contention } from "./contention.js";
 import type { Clerk } from "./contract.js";
 import { countSpan, ON_COUNT } from "./count.js";
 import { follow, type Followed, type FollowOptions } from "./follow.js";
+import { revisionIn, type KeyWrite } from "./forwarding/key-state.js";
+import { ReadForwarder } from "./forwarding/read-forwarding.js";
 import { deleteRange } from "./delete-range.js";
 import { newLeaseId, newLocalLeaseId, randomName } from "./ids.js";
 import { JobRunner, type EveryOptions, type Job, type JobRun } from "./jobs/every.js";
-import { revisionIn, type KeyWrite } from "./key-state.js";
 import { checkTtl, openLease, type Lease, type LeaseOptions, type LeaseStore } from "./lease.js";
 import {
   LockQueue,
@@ -68,7 +69,6 @@ import {
 } from "./lock.js";
 import { observe, type Holder } from "./observe.js";
 import { list } from "./ranges.js";
-import { forwardReads } from "./read-forwarding.js";
 import { RenewedLeases } from "./renewed-leases.js";
 import { scan } from "./scan.js";
 import { traceCall } from "./tracing.js";
@@ -109,7 +109,7 @@ export class KVClerk implements Clerk {
         sizeOf,
         gate: VERSION_GATE,
         [Internal.keepsOrder]: true,
-        [Internal.forwardReads]: (control) => forwardReads(control, options.runtime),
+        [Internal.forwardReads]: (control) => new ReadForwarder(control, options.runtime),
       },
       batchers,
     );
@@ -163,12 +163,12 @@ export class KVClerk implements Clerk {
   }
 
   async get(key: string, options?: KvCallOptions): Promise<string> {
-    const item = await this.#read("get", key, options);
+    const item = await this.#read("get", key, options, "value");
     return item === null ? "" : textOf("get", key, item[ReadResultAt.value]);
   }
 
   async getJSON<T>(key: string, options?: KvCallOptions): Promise<T | null> {
-    const item = await this.#read("getJSON", key, options);
+    const item = await this.#read("getJSON", key, options, "value");
     return item && (fromJson("getJSON", key, item[ReadResultAt.value]) as T);
   }
 
@@ -222,7 +222,7 @@ export class KVClerk implements Clerk {
   }
 
   async read(key: string, options?: KvCallOptions): Promise<{ value: string; version: number } | null> {
-    const item = await this.#read("read", key, options);
+    const item = await this.#read("read", key, options, "version");
     return item && { value: textOf("read", key, item[ReadResultAt.value]), version: item[ReadResultAt.version] };
   }
 
@@ -249,12 +249,12 @@ export class KVClerk implements Clerk {
 
   async entry(key: string, options?: KvCallOptions): Promise<Entry | null> {
     // An adapter that uses only the value need not wait where a get does not.
-    return await this.#entry(options && Internal.valueOnly in options ? "get" : "entry", key, options);
+    return await this.#entry("entry", key, options, options && Internal.valueOnly in options ? "value" : undefined);
   }
 
-  async #entry(name: string, key: string, options?: KvCallOptions): Promise<Entry | null> {
+  async #entry(name: string, key: string, options: KvCallOptions | undefined, reads?: Reads): Promise<Entry | null> {
     checkKey(key);
-    const result = await query(this.#client, [QueryKind.entry, key, 0], callOf(name, options, key));
+    const result = await query(this.#client, [QueryKind.entry, key, 0], readOf(name, options, key, reads));
     options?.onRevision?.(result[0]);
     return entryWithLease(result);
   }
@@ -447,10 +447,10 @@ export class KVClerk implements Clerk {
     clerk.#watches.close();
   }
 
-  #read(name: string, key: string, options?: KvCallOptions): Promise<ReadResult> {
+  #read(name: string, key: string, options: KvCallOptions | undefined, reads: Reads): Promise<ReadResult> {
     checkKey(key);
-    if (options?.onRevision === undefined) return query(this.#client, key, callOf(name, options, key));
-    return this.#entry(name, key, options).then((entry) => entry && [entry.value, entry.version]);
+    if (options?.onRevision === undefined) return query(this.#client, key, readOf(name, options, key, reads));
+    return this.#entry(name, key, options, reads).then((entry) => entry && [entry.value, entry.version]);
   }
 
   async #write<const Op extends KeyWrite>(name: string, op: Op, options?: KvCallOptions): Promise<ResultOf<Op>> {

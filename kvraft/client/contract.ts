@@ -43,6 +43,9 @@ export interface Clerk {
   /**
    * Returns the key's value, or `""` if the key does not exist.
    * @throws NotTextError if the key holds bytes. Read those with {@link Clerk.entry}.
+   * @throws CompactedError only if the call was made between overlapping writes of the key by this Clerk, and the store has
+   * lost both its logged result and that revision of the history. The result is lost if the Clerk's session expires during
+   * an outage, or if another client grows the value beyond 1 MiB meanwhile. Read the key again.
    *
    * @example
    * ```ts
@@ -64,6 +67,7 @@ export interface Clerk {
   /**
    * Returns the key's value parsed as JSON, or `null` if the key does not exist. `T` is not checked.
    * @throws NotJsonError if the value is not JSON.
+   * @throws CompactedError as {@link Clerk.get} does.
    *
    * @example
    * ```ts
@@ -119,6 +123,8 @@ export interface Clerk {
   /**
    * Returns the key's value and version, or `null` if the key does not exist. The version is for {@link Clerk.putIf}.
    * @throws NotTextError if the key holds bytes.
+   * @throws CompactedError as {@link Clerk.get} does: between overlapping writes of the key, if the history lacks the value,
+   * and either the session has expired or another client has grown the value beyond 1 MiB. Read the key again.
    *
    * @example
    * ```ts

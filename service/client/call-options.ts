@@ -1,7 +1,7 @@
 import type { CallOptions } from "../../runtime/index.js";
-import type { Call, Claim, Span } from "./call.js";
+import type { Call, Claim, Reads, Span } from "./call.js";
 
-/** The options of one `submit` or `query` call of a `Client`. The names `claim`, `onBegin`, `route` and `span` are reserved. */
+/** The options of one `submit` or `query` call of a `Client`. The names `claim`, `onBegin`, `reads`, `route` and `span` are reserved. */
 export interface ServiceCallOptions extends CallOptions {
   /** The name of the call in error messages. Default: "the call". */
   readonly name?: string;
@@ -34,10 +34,11 @@ export interface InternalCallOptions extends ServiceCallOptions {
   readonly claim?: Claim | undefined;
   /** See `RoutingOptions`. */
   readonly route?: string | number | undefined;
+  readonly reads?: Reads | undefined;
 }
 
 type Names = readonly (keyof InternalCallOptions)[];
-const IN_EVERY_CLERK_CALL: Names = ["name", "key", "span", "route", "signal", "timeoutMs"];
+const IN_EVERY_CLERK_CALL: Names = ["name", "key", "span", "route", "signal", "timeoutMs", "reads"];
 const OCCASIONAL: Names = ["claim", "isTracked", "longPoll", "onBegin", "isUrgent", "goesFirst"];
 const DEPRECATED: Names = ["waits", "isPart"];
 

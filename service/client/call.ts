@@ -1,4 +1,4 @@
-import type { LastReply } from "../../runtime/index.js";
+import type { CallOptions, LastReply } from "../../runtime/index.js";
 
 /** A queue that sends calls of one kind to the servers. */
 export interface CallQueue {
@@ -25,9 +25,14 @@ export interface CallRouter extends CallQueue {
   close(): Promise<void>;
 }
 
-/** @internal The options of a call that a `CallRouter` reads. */
-export interface RoutingOptions {
+/** What the caller of a query needs of its key: only the value, or the version too. See `QueryForwarder`. */
+export type Reads = "value" | "version";
+
+/** @internal The options of a call that a `CallRouter` or a `QueryForwarder` reads. */
+export interface RoutingOptions extends CallOptions {
+  /** The name of the call in error messages. It selects no behaviour. */
   readonly name?: string;
+  readonly reads?: Reads | undefined;
   /** The number of the call's shard, or a key whose folder the call must stay within. Default: the call's first key. */
   readonly route?: string | number | undefined;
   readonly longPoll?: boolean;
@@ -75,6 +80,14 @@ export interface Claim {
   release(): void;
 }
 
+/** @internal How a call has ended: with a result, or with an error. */
+export interface Ending {
+  readonly result: unknown;
+  readonly error: Error | undefined;
+  /** Settles the caller's promise. */
+  readonly deliver: () => void;
+}
+
 /** One pending command or query of a client. */
 export interface Call {
   carrier: CallQueue;
@@ -98,6 +111,8 @@ export interface Call {
   reject: (error: Error, call?: Call) => void;
   /** Stops watching the call's deadline and abort signal. */
   release: (() => void) | undefined;
+  /** @internal Learns of the call's end before the caller does, and must deliver the ending, at once or later. */
+  onEnd: ((call: Call, ending: Ending) => void) | undefined;
   /** Whether a server may receive the call, now or later. The network can deliver a duplicate even after a refusal. */
   wasSent: boolean;
   /** Whether the call is held back by earlier calls on the same key, or by a query that must precede later commands. */
@@ -114,13 +129,17 @@ export function slotsToSend(calls: readonly Call[]): unknown[] {
 }
 
 export function settle(call: Call, result: unknown): void {
-  const { resolve } = call;
-  if (end(call)) resolve(result as never, call);
+  const { resolve, onEnd } = call;
+  if (!end(call)) return;
+  if (onEnd === undefined) resolve(result as never, call);
+  else onEnd(call, { result, error: undefined, deliver: () => resolve(result as never, call) });
 }
 
 export function fail(call: Call, error: Error): void {
-  const { reject } = call;
-  if (end(call, error)) reject(error, call);
+  const { reject, onEnd } = call;
+  if (!end(call, error)) return;
+  if (onEnd === undefined) reject(error, call);
+  else onEnd(call, { result: undefined, error, deliver: () => reject(error, call) });
 }
 
 /** Cancels a pending call with the error that `errorOf` returns, and notifies its batcher. */

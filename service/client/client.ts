@@ -39,7 +39,7 @@ import {
 import { SERVICE_CALL_OPTIONS, type InternalCallOptions, type ServiceCallOptions } from "./call-options.js";
 import type { CommandBatcher } from "./command-batcher.js";
 import { ClosedError } from "../errors.js";
-import { OrderBarrier, KeyOrder, type OrderControl } from "./key-order.js";
+import { OrderBarrier, KeyOrder, type OrderControl, type QueryForwarder } from "./key-order.js";
 import { BatcherPool, type BatcherPoolOptions } from "./batcher-pool.js";
 import { LongPoller, type QueryBatcher } from "./query-batcher.js";
 
@@ -56,8 +56,8 @@ export interface ClientOptions extends BatcherPoolOptions {
   readonly [Internal.readLocally]?: (query: never) => unknown;
   /** @internal Whether a query that the server holds still comes before later commands on its key. */
   readonly [Internal.keepsOrder]?: boolean;
-  /** @internal Is called when a query is first held. Returns a function that sees that call and all later ones. */
-  readonly [Internal.forwardReads]?: (control: OrderControl) => (call: Call) => void;
+  /** @internal Creates the part of the client that answers held queries. */
+  readonly [Internal.forwardReads]?: (control: OrderControl) => QueryForwarder;
 }
 
 export const DISPOSE_TIMEOUT_MS = 1000;
@@ -110,8 +110,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   readonly #onClosed: ClientOptions["onClosed"];
   readonly #readLocally: ClientOptions[typeof Internal.readLocally];
   readonly #keepsOrder: boolean;
-  readonly #forwardReads: ClientOptions[typeof Internal.forwardReads];
-  #onOrdered: ((call: Call) => void) | undefined;
+  readonly #forwarder: QueryForwarder | undefined;
   readonly #pool: BatcherPool;
   /** The batcher pool, for subclasses. */
   protected readonly lanes: BatcherPool;
@@ -148,7 +147,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     this.#onClosed = options.onClosed;
     this.#readLocally = options[Internal.readLocally];
     this.#keepsOrder = options[Internal.keepsOrder] === true;
-    this.#forwardReads = options[Internal.forwardReads];
+    this.#forwarder = options[Internal.forwardReads]?.(this.#orderControl());
     this.#pool = this.lanes = pool ?? new BatcherPool(options, 1);
     this.#ownsPool = pool === undefined;
   }
@@ -179,6 +178,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   #mayReadLocally(options: InternalCallOptions): boolean {
     if (this.#readLocally === undefined || this.#closing !== undefined) return false;
     if (this.#commands > 0 && this.#order.mayFollowCommand(options)) return false;
+    if (this.#forwarder?.isBusy(options.key) === true) return false;
     return options.claim === undefined && this.#barrier?.isOpen !== false && refusal("query", options) === undefined;
   }
 
@@ -237,6 +237,8 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   async #end(): Promise<void> {
     for (const call of this.#longPolls) endEarly(call, () => new ClosedError());
     await this.idle();
+    const delivering = this.#forwarder?.delivered();
+    if (delivering !== undefined) await delivering;
     this.#onClosed?.();
     if (this.#ownsPool) await this.#pool.close();
   }
@@ -327,6 +329,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
       resolve,
       reject,
       release: undefined,
+      onEnd: undefined,
       wasSent: false,
       isHeld: false,
       isOver: false,
@@ -393,8 +396,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   /** Queues the call in its batcher once earlier calls with the same key allow it. */
   protected begin(call: Call): void {
     if (this.#order.enter(call)) (this.#pool[Internal.router] ?? call.carrier).add(call);
-    else if (!call.isCommand) this.#onOrdered ??= this.#forwardReads?.(this.#orderControl());
-    this.#onOrdered?.(call);
+    this.#forwarder?.add(call);
   }
 
   #orderControl(): OrderControl {

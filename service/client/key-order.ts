@@ -4,7 +4,7 @@
 // command until earlier queries have ended and earlier commands were sent. Each key has one barrier for commands and one for queries:
 // a call holds the barriers that later calls must wait at. Every wait is for a lower sequence number, so there is no deadlock.
 // A call waits only for calls whose keys or prefixes overlap its own, so in a sharded store it never waits for another group.
-// A Clerk takes reads out of this order if it can answer them otherwise: see kvraft/client/read-forwarding.ts.
+// A Clerk takes reads out of this order if it can answer them otherwise: see kvraft/client/forwarding/read-forwarding.ts.
 
 import { KeyMap, KeySet, Queue } from "../../runtime/index.js";
 import { Barriers, unhold, waitAt, type Barrier, type Holder, type Link } from "./barriers.js";
@@ -13,7 +13,17 @@ import type { Call, Claim, Span } from "./call.js";
 const NONE: readonly Call[] = [];
 const NO_KEYS: readonly string[] = [];
 
-/** The operations with which a client answers its held queries itself. */
+/** The part of a client that answers held queries itself, from the results of the commands before them. */
+export interface QueryForwarder {
+  /** Sees each call as it takes its place in the order. It may set the call's `onEnd`. */
+  add(call: Call): void;
+  /** Whether a caller may still be waiting for a result on this key, or on any key if `key` is undefined. */
+  isBusy(key: string | undefined): boolean;
+  /** Returns a promise if some calls have ended, but their callers do not have the results yet. */
+  delivered(): Promise<void> | undefined;
+}
+
+/** The operations that a client offers to its `QueryForwarder`. */
 export interface OrderControl {
   /** Returns the pending commands that name a key, oldest first. */
   commandsOn(key: string): Call[];

@@ -6,6 +6,8 @@ import { KeyvKvraft } from "../../adapters/keyv.js";
 import { kvraftDriver } from "../../adapters/unstorage.js";
 import { makeClerk, OpKind } from "../../kvraft/internal.js";
 import { Status } from "../../service/messages.js";
+import { simulate } from "../../sim/index.js";
+import { NodeCluster } from "../../tools/sweep/nodes/index.js";
 import { clerkStory } from "../harness/sim/clerk-story.js";
 import { withNodes } from "../harness/sim/node-story.js";
 import { shardedStory } from "../harness/sim/sharded-nodes.js";
@@ -101,6 +103,30 @@ describe("writes share their syncs", () => {
       expect(latencies.sort((a, b) => a - b)[300]).toBeLessThanOrEqual(15);
     }));
 
+  test("of appends, however many bytes they add in all, while another Clerk keeps the value small", () =>
+    onNodes(async (kv, clock, cluster) => {
+      const consumer = cluster.connect().clerk;
+      await consumer.put("k", "");
+      const timed = async (i) => {
+        await clock.sleep(2 * i);
+        const began = clock.now();
+        if (i % 10 === 0) void consumer.put("k", "");
+        await Promise.all([kv.append("k", "x".repeat(100)), kv.get("k")]);
+        return clock.now() - began;
+      };
+      expect(Math.max(...(await Promise.all(times(150, timed))))).toBeLessThan(40);
+    }));
+
+  test("again, as soon as a large value has become small", () =>
+    onNodes(async (kv, clock) => {
+      await kv.put("k", "x".repeat(5000));
+      await Promise.all(times(3, () => Promise.all([kv.append("k", "x"), kv.get("k")])));
+      await kv.put("k", "");
+      const began = clock.now();
+      await Promise.all(times(50, () => Promise.all([kv.append("k", "x"), kv.get("k")])));
+      expect(clock.now() - began).toBeLessThan(40);
+    }));
+
   test("of Keyv and unstorage, also with large values and bytes", () =>
     onNodes(async (kv, clock) => {
       const keyv = new KeyvKvraft(kv);
@@ -189,24 +215,26 @@ describe("a read between two writes", () => {
       expect(await outcomesOf([slow, clerk.get("k"), clerk.put("k", "later")])).toContain("theirs");
     }));
 
-  test("does not return a value whose TTL has run out before it began", () =>
-    withNodes(
-      async (cluster) => {
+  // Only with virtual globals do the servers have wall clocks, as real ones do.
+  test.each([false, true])(
+    "does not return a key that is long overdue (a later TTL times out unsent: %s)",
+    (hasLater) =>
+      simulate({ seed: 1, globals: "virtual", limitMs: 600_000 }, async (runtime) => {
+        const { clock } = runtime;
+        const cluster = new NodeCluster(runtime, LOCAL);
         await cluster.startAll();
         const { clerk } = cluster.connect();
-        await clerk.put("k", "0");
-        await cluster.runtime.clock.sleep(30_000);
-        await clerk.put("k", "1");
-        const stalled = clerk.put("k", "overdue", { ttlMs: 100 });
-        await cluster.runtime.clock.sleep(2500);
-        expect(await outcomesOf([stalled, clerk.get("k"), clerk.put("k", "later")])).toEqual([
-          undefined,
-          "",
-          undefined,
-        ]);
-      },
-      { nodes: 1, disk: { syncMs: [3000, 3000] } },
-    ));
+        await clerk.put("k", "");
+        await clock.sleep(5000);
+        for (let i = 0; i < 30; i++) await clerk.put("k", "", { ttlMs: 60_000 });
+        for (const id of cluster.ids) cluster.machine(id).timing.hungUntil = clock.now() + 5000;
+        const calls = [clerk.put("k", "overdue", { ttlMs: 100 })];
+        await clock.sleep(4000);
+        if (hasLater) calls.push(clerk.put("k", "newer", { ttlMs: 100, timeoutMs: 200 }));
+        const outcomes = await outcomesOf([...calls, clerk.get("k"), clerk.put("k", "later")]);
+        expect(outcomes).toEqual([undefined, ...(hasLater ? ["TIMEOUT"] : []), "", undefined]);
+      }),
+  );
 
   test("does not wait for the function of a transaction", () =>
     onNodes(async (kv, clock) => {
@@ -247,6 +275,16 @@ describe("a read between two writes", () => {
       await Promise.all(times(5, () => Promise.all([clerk.append("k", "x"), clerk.read("k")])));
       await Promise.all(times(5, () => Promise.all([clerk.put("k", "x"), clerk.get("k")])));
       expect(tap.requests.flat().filter(isLoggedGet)).toEqual([]);
+    }));
+
+  test("fetches a large value once", () =>
+    clerkStory(1, {}, async ({ clerk, tap }) => {
+      await clerk.put("k", "x".repeat(5000));
+      for (let i = 0; i < 10; i++)
+        await Promise.all(times(2, () => Promise.all([clerk.append("k", "x"), clerk.get("k")])));
+      const queries = tap.calls.filter(({ method }) => method.endsWith("Ask")).flatMap(({ args }) => args[0]);
+      // Only the first probe is in vain.
+      expect(queries).toHaveLength(21);
     }));
 
   test("asks the history if its logged get is refused", () =>

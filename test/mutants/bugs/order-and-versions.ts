@@ -19,7 +19,7 @@ export const orderAndVersionMutants: readonly Mutant[] = [
   {
     name: "read-overtakes-own-range-delete",
     bug: "a read between two writes is answered before its client's earlier range delete has ended",
-    edits: [["kvraft/client/read-forwarding.ts", "this.#host.control.followsRange(step.call)", "false"]],
+    edits: [["kvraft/client/forwarding/prober.ts", "this.#host.control.followsRange(read.call)", "false"]],
     scripts: ["test/kvraft/popular-key.test.ts"],
   },
   {

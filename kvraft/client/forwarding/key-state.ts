@@ -1,7 +1,7 @@
 // Derives a key's state from the result of one call, for read-forwarding.ts.
 
-import { KeyValueAt, OpKind, PutAt } from "../commands.js";
-import type { ResultOf, TimedKeyValue, Value, WriteOp } from "../commands.js";
+import { KeyValueAt, OpKind, PutAt } from "../../commands.js";
+import type { ResultOf, TimedKeyValue, Value, WriteOp } from "../../commands.js";
 
 /** A write that begins with its key. Its result is a revision, which may be negated, or begins with one. */
 export type KeyWrite = Extract<WriteOp, { readonly 1: string }>;
@@ -18,6 +18,11 @@ export interface KeyState {
 
 export function stateOfRow(revision: number, row: TimedKeyValue | null): KeyState {
   return { revision, value: row && row[KeyValueAt.value], version: row?.[KeyValueAt.version] ?? 0 };
+}
+
+/** Returns the state at the higher revision. At the same revision, it returns `second`. */
+export function newerOf(first: KeyState, second: KeyState | undefined): KeyState {
+  return second === undefined || first.revision > second.revision ? first : second;
 }
 
 /** Whether `stateAfter` knows the value. After other writes it depends on what other clients have written. */

@@ -1,0 +1,116 @@
+import { watchDeadline } from "../../../runtime/index.js";
+import { fail, SequenceQueue, SessionExpiredError, settle, type Call, type Ending } from "../../../service/internal.js";
+import { isRefusal, KeyValueAt, QueryKind, type Compacted, type EntryResult, type ResultOf } from "../../commands.js";
+import { CompactedError } from "../../errors.js";
+import { remainingOf } from "../calls.js";
+import { ownOf } from "../values.js";
+import { newerOf, stateAfter, stateOfRow, type KeyState, type KeyWrite } from "./key-state.js";
+import { isError, isInFlight, type Forwarded, type Host, type Step } from "./step.js";
+
+/**
+ * Answers the forwarded reads of one busy key, and delivers the results of all its calls in order (step 3 in
+ * read-forwarding.ts). A program that fills a cache after a read, and clears it after a write, depends on that order.
+ */
+export class Answerer {
+  readonly #host: Host;
+  readonly #key: string;
+  readonly #deliver: (step: Step) => void;
+  /** The calls that a probe has covered or that have ended, until it is their turn. */
+  readonly #steps = new SequenceQueue<Step>();
+  /** The newest state that the calls before `#steps` have revealed. */
+  #state: KeyState = { revision: 0 };
+  /** Whether a later write has lost its result with its session. Only a logged get can then tell what it has left. */
+  #isStateInDoubt = false;
+  #isAdvancing = false;
+
+  constructor(host: Host, key: string, deliver: (step: Step) => void) {
+    this.#host = host;
+    this.#key = key;
+    this.#deliver = deliver;
+  }
+
+  get isEmpty(): boolean {
+    return this.#steps.first === undefined;
+  }
+
+  add(step: Step): void {
+    step.isCovered = true;
+    this.#steps.add(step);
+  }
+
+  /** Removes a call that was cancelled. */
+  remove(step: Step): void {
+    if (step.isCovered) this.#steps.remove(step);
+    this.advance();
+  }
+
+  /** Takes a call that has its `ending`. It waits for the earlier calls, but only until its own timeout or abort. */
+  end(step: Step): void {
+    if (!step.isCovered) this.add(step);
+    if (step !== this.#steps.first) {
+      const { clock } = this.#host;
+      const limits = remainingOf(clock, step.beganAt, step.call.options);
+      step.unwatch = watchDeadline(clock, "the call", limits, () => this.#deliver(step));
+    }
+    this.advance();
+  }
+
+  /** Delivers the oldest calls that have ended, and answers each forwarded read that this brings to the front. */
+  advance(): void {
+    // Answering a read ends its call, which calls this method again.
+    if (this.#isAdvancing) return;
+    this.#isAdvancing = true;
+    for (let step = this.#steps.first; step !== undefined; step = this.#steps.first) {
+      if (!step.call.isOver && step.forwarded !== undefined) this.#answer(step.call, step.forwarded);
+      if (step.ending === undefined) break;
+      if (step.kind === "write") this.#noteWrite(step.op, step.ending);
+      this.#steps.remove(step);
+      step.unwatch?.();
+      this.#deliver(step);
+    }
+    this.#isAdvancing = false;
+  }
+
+  #noteWrite(op: KeyWrite, { result, error }: Ending): void {
+    if (error !== undefined) this.#isStateInDoubt ||= error instanceof SessionExpiredError;
+    else if (!isRefusal(result)) {
+      this.#state = stateAfter(op, result as ResultOf<KeyWrite>);
+      this.#isStateInDoubt = false;
+    }
+  }
+
+  /** Ends a read whose earlier writes have all ended, unless it has to wait for its logged get or for a lookup. */
+  #answer(read: Call, sources: Forwarded): void {
+    const { loggedGet, probed } = sources;
+    const awaited = loggedGet?.call.isOver === false ? loggedGet.call : undefined;
+    if (awaited !== undefined && this.#isStateInDoubt) return;
+    const { revision, value, version } = newerOf(newerOf(this.#state, loggedGet?.state), probed);
+    if (value !== undefined && (version !== undefined || read.options.reads === "value")) {
+      // The query of a plain get is its bare key. A caller that wants the revision sends the query of an entry.
+      if (typeof read.what === "string") settle(read, value === null ? null : [ownOf(value), version]);
+      else settle(read, [revision, value === null ? null : [this.#key, ownOf(value), version]]);
+    } else if (sources.lookupError !== undefined) {
+      if (awaited === undefined) fail(read, sources.lookupError);
+    } else if (sources.lookup === undefined && (awaited === undefined || !isInFlight(awaited))) {
+      // An unsent logged get can wait for disk space, or behind the writes of other keys, but its read must not.
+      this.#lookUp(read, sources, revision);
+    }
+  }
+
+  /** Reads the key at a revision. If the history lacks that revision, a key that has not changed since will do. */
+  #lookUp(read: Call, sources: Forwarded, revision: number, oldest?: number): void {
+    const query = [QueryKind.entry, this.#key, oldest === undefined ? revision : 0];
+    sources.lookup = this.#host.control.query(query, (outcome) => {
+      if (read.isOver) return;
+      const found = outcome as EntryResult | Compacted | Error;
+      if (isError(found)) sources.lookupError = found;
+      else if (found.length === 1) return this.#lookUp(read, sources, revision, found[0]);
+      else {
+        const [foundAt, row] = found;
+        if ((row?.[KeyValueAt.modified] ?? foundAt) <= revision) this.#state = stateOfRow(revision, row);
+        else sources.lookupError = new CompactedError(read.options.name as string, revision, oldest as number);
+      }
+      this.advance();
+    });
+  }
+}

@@ -1,0 +1,76 @@
+import type { Call, Ending } from "../../../service/internal.js";
+import { Answerer } from "./answerer.js";
+import { LoggedGets } from "./logged-gets.js";
+import { Prober } from "./prober.js";
+import { abandon, Step, type Host } from "./step.js";
+
+/**
+ * The calls of one Clerk on one key, from the first read that has to wait until every caller has its result. It
+ * connects the three parts that read-forwarding.ts describes.
+ */
+export class BusyKey {
+  readonly #host: Host;
+  readonly #key: string;
+  /** The calls whose callers are still waiting. */
+  readonly #steps = new Map<Call, Step>();
+  readonly #prober: Prober;
+  readonly #loggedGets: LoggedGets;
+  readonly #answerer: Answerer;
+
+  constructor(host: Host, key: string) {
+    this.#host = host;
+    this.#key = key;
+    this.#answerer = new Answerer(host, key, (step) => this.#deliver(step));
+    this.#loggedGets = new LoggedGets(host, key, () => this.#answerer.advance());
+    this.#prober = new Prober(host, key, this.#loggedGets, this.#answerer);
+    for (const command of host.control.commandsOn(key)) this.add(command);
+  }
+
+  has(call: Call): boolean {
+    return this.#steps.has(call);
+  }
+
+  add(call: Call): void {
+    const step = new Step(call, this.#host.clock);
+    this.#steps.set(call, step);
+    this.#prober.add(step);
+  }
+
+  /** Takes a call's result or error, which the caller gets in its turn. */
+  end(call: Call, ending: Ending): void {
+    const step = this.#steps.get(call) as Step;
+    step.ending = ending;
+    this.#loggedGets.noteResult(step);
+    this.#prober.remove(step);
+    this.#answerer.end(step);
+    this.#abandonQueriesOf(step);
+  }
+
+  /** Forgets a call that has timed out or was aborted. Its caller does not wait for a turn. */
+  cancel(call: Call): void {
+    const step = this.#steps.get(call) as Step;
+    this.#prober.remove(step);
+    this.#answerer.remove(step);
+    this.#abandonQueriesOf(step);
+    this.#forget(step);
+  }
+
+  #abandonQueriesOf({ forwarded }: Step): void {
+    abandon(forwarded?.lookup);
+    if (forwarded?.loggedGet !== undefined && --forwarded.loggedGet.readers === 0) abandon(forwarded.loggedGet.call);
+  }
+
+  #deliver(step: Step): void {
+    this.#host.inTurn(() => {
+      // A call whose deadline has cut its wait short is delivered again in its turn.
+      if (!this.#steps.has(step.call)) return;
+      step.ending?.deliver();
+      this.#forget(step);
+    });
+  }
+
+  #forget({ call }: Step): void {
+    this.#steps.delete(call);
+    if (this.#steps.size === 0) this.#host.onIdle(this.#key);
+  }
+}

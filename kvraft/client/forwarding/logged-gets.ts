@@ -1,0 +1,127 @@
+import type { Call } from "../../../service/internal.js";
+import { AppendAt, isRefusal, KeyValueAt, OpKind, ReadResultAt } from "../../commands.js";
+import type { EntryResult, KeyValue, ReadResult, TransactionResult, Value } from "../../commands.js";
+import { sizeOf } from "../arguments.js";
+import { revealsValue, stateOfRow, type KeyState } from "./key-state.js";
+import { isError, type Host, type LoggedGet, type Step } from "./step.js";
+
+/** Sessions cache the result of a logged get. So the read of a larger value is sent in its turn instead. */
+const MAX_LOGGED_GET_BYTES = 4096;
+/** A Clerk remembers this many keys with large values, so that it does not fetch them for probes that cannot help. */
+const MAX_LARGE_KEYS = 256;
+
+/** What a read needs from a logged get. */
+export interface Need {
+  /** The sequence number of the last earlier write whose result does not reveal what the read returns, or 0. */
+  readonly after: number;
+  /** An estimate of the value's size. */
+  readonly bytes: number;
+}
+
+/**
+ * Puts gets into the log between the writes of one busy key (step 2 in read-forwarding.ts). In the calls append, get,
+ * get, append, one logged get between the appends answers both reads.
+ */
+export class LoggedGets {
+  readonly #host: Host;
+  readonly #key: string;
+  readonly #onResult: () => void;
+  /** The sequence numbers of the last covered write, and of the last one that does not reveal the value. */
+  #lastWrite = 0;
+  #lastHidingWrite = 0;
+  /** An estimate of the value's size after the covered writes. */
+  #valueBytes = 0;
+  #latest: LoggedGet | undefined;
+
+  constructor(host: Host, key: string, onResult: () => void) {
+    this.#host = host;
+    this.#key = key;
+    this.#onResult = onResult;
+  }
+
+  /** Notes a write that a probe covers. */
+  noteWrite({ call, op }: Step): void {
+    this.#lastWrite = call.sequence;
+    if (!revealsValue(op)) this.#lastHidingWrite = call.sequence;
+    if (op[0] === OpKind.append) this.#valueBytes += sizeOf(op[AppendAt.text]);
+    else this.#valueBytes = Math.max(call.bytes, revealsValue(op) ? 0 : this.#valueBytes);
+  }
+
+  /** Starts afresh once all covered writes have ended, because the next probe will see what they have left. */
+  forgetWrites(): void {
+    this.#lastWrite = this.#lastHidingWrite = this.#valueBytes = 0;
+    this.#latest = undefined;
+  }
+
+  /** Notes the size of the value that a read has fetched in its turn. */
+  noteResult({ kind, forwarded, ending }: Step): void {
+    if (kind !== "read" || forwarded !== undefined || ending?.error !== undefined) return;
+    this.noteValue(valueIn(ending?.result as ReadResult | EntryResult));
+  }
+
+  /** Notes whether the key's value is large, and returns its size. */
+  noteValue(value: Value | null | undefined): number {
+    const { largeKeys } = this.#host;
+    const bytes = sizeOf([this.#key, value]);
+    if (bytes <= MAX_LOGGED_GET_BYTES) largeKeys.delete(this.#key);
+    else {
+      if (largeKeys.size >= MAX_LARGE_KEYS) largeKeys.clear();
+      largeKeys.add(this.#key);
+    }
+    return bytes;
+  }
+
+  /** Returns the need of a read that follows the writes noted so far. */
+  needOf({ call }: Step): Need {
+    const after = call.options.reads === "version" ? this.#lastWrite : this.#lastHidingWrite;
+    return { after, bytes: this.#valueBytes };
+  }
+
+  /** Whether a read needs a new logged get, but the value is too large for one. */
+  isTooLarge(need: Need): boolean {
+    return !this.#meets(need) && (need.bytes > MAX_LOGGED_GET_BYTES || this.#host.largeKeys.has(this.#key));
+  }
+
+  /** Submits a logged get at the place of a read that needs one. Returns false if the read must be sent instead. */
+  provide({ call }: Step, need: Need): boolean {
+    if (this.#meets(need)) return true;
+    // A logged get would wait for a transaction's function, which a read must not.
+    if (this.isTooLarge(need) || this.#host.control.followsClaim(call)) return false;
+    this.#latest = this.#submit(call, need.bytes);
+    return true;
+  }
+
+  /** Returns the latest logged get for one more read. A read needs it if the writes between the two fail. */
+  share(): LoggedGet | undefined {
+    if (this.#latest !== undefined) this.#latest.readers++;
+    return this.#latest;
+  }
+
+  #meets({ after }: Need): boolean {
+    return after <= (this.#latest?.call.sequence ?? 0);
+  }
+
+  /** The value counts as the get's size. That bounds the results of one request, which are all that a session caches. */
+  #submit(read: Call, bytes: number): LoggedGet {
+    const get = [OpKind.transaction, [], [[OpKind.get, this.#key]], []];
+    const call = this.#host.control.submitAt(read, get, bytes, (outcome) => {
+      loggedGet.state = stateOfLoggedGet(outcome);
+      if (loggedGet.state === undefined && this.#latest === loggedGet) this.#latest = undefined;
+      this.#onResult();
+    });
+    const loggedGet: LoggedGet = { call, readers: 0, state: undefined };
+    return loggedGet;
+  }
+}
+
+/** The result of a plain get begins with the value, and that of an entry's query with the revision. */
+function valueIn(result: ReadResult | EntryResult): Value | null | undefined {
+  if (typeof result?.[0] === "number") return (result as EntryResult)[1]?.[KeyValueAt.value];
+  return (result as ReadResult)?.[ReadResultAt.value];
+}
+
+function stateOfLoggedGet(outcome: unknown): KeyState | undefined {
+  if (isError(outcome) || isRefusal(outcome)) return undefined;
+  const [, revision, [row]] = outcome as TransactionResult;
+  return stateOfRow(revision, row as KeyValue | null);
+}

@@ -1,0 +1,96 @@
+// Read forwarding (a CPU's store-to-load forwarding), which keeps a popular key fast.
+//
+// A read waits for its Clerk's earlier writes of the key, and later writes wait for the read
+// (service/client/key-order.ts). So each pair of a write and a read would cost a sync. Instead, once a write waits behind
+// a waiting read:
+//
+// 1. One query, the *probe*, reads the key for all such reads. It waits for no sync, and cannot see their later writes.
+//    When it has its result, the later writes are sent. If it fails, each read is sent in its turn (prober.ts).
+// 2. A write's result reveals neither a version nor the value after an append. A read that needs one of them puts a
+//    *logged get* between the writes (logged-gets.ts).
+// 3. When a read's earlier writes have ended, it returns what the last successful one has left, unless the probe is
+//    newer. The callers get their results in the order of their calls (answerer.ts).
+//
+// For example, the calls are put "a", get, put "b", and the probe finds "x" at revision 7. If the first put makes
+// revision 8, the get returns "a". If that put fails, or made revision 6, it returns "x". The key had either value at a
+// moment after the probe was sent, so the get is linearizable. The probe also checks the right to read, and waits for an
+// overdue key.
+//
+// This file finds the keys on which a read waits, and passes each call and each call's end on to them (busy-key.ts).
+
+import { afterMicrotasks, KeyMap, KeySet, MICROTASK, type Runtime } from "../../../runtime/index.js";
+import type { Call, Ending, OrderControl, QueryForwarder } from "../../../service/internal.js";
+import { BusyKey } from "./busy-key.js";
+import { isCancelled, type Host } from "./step.js";
+
+export class ReadForwarder implements QueryForwarder {
+  readonly #host: Host;
+  readonly #busyKeys = new KeyMap<BusyKey>();
+  /** The number of callbacks that wait in `#inTurn`. */
+  #waitingTurns = 0;
+
+  constructor(control: OrderControl, { atTurnEnd, clock }: Runtime) {
+    this.#host = {
+      control,
+      clock,
+      largeKeys: new KeySet(),
+      defer: atTurnEnd ?? ((run) => void MICROTASK.then(run)),
+      inTurn: (run) => this.#inTurn(run),
+      onIdle: (key) => void this.#busyKeys.delete(key),
+    };
+  }
+
+  add(call: Call): void {
+    call.onEnd = this.#onEnd;
+    const { key } = call;
+    if (key !== undefined && call.isHeld && call.options.reads !== undefined && !this.#busyKeys.has(key))
+      this.#busyKeys.set(key, new BusyKey(this.#host, key));
+    if (this.#busyKeys.size > 0) for (const busyKey of this.#busyKeysOf(call)) busyKey.add(call);
+  }
+
+  isBusy(key: string | undefined): boolean {
+    return this.#busyKeys.size > 0 && (key === undefined || this.#busyKeys.has(key));
+  }
+
+  delivered(): Promise<void> | undefined {
+    return this.#waitingTurns === 0 ? undefined : new Promise((resolve) => this.#inTurn(resolve));
+  }
+
+  readonly #onEnd = (call: Call, ending: Ending): void => {
+    if (this.#busyKeys.size === 0 && this.#waitingTurns === 0) return ending.deliver();
+    const busyKeys = this.#busyKeysOf(call).filter((busyKey) => busyKey.has(call));
+    if (isCancelled(ending)) {
+      ending.deliver();
+      for (const busyKey of busyKeys) busyKey.cancel(call);
+    } else if (busyKeys.length > 0) {
+      const shared = busyKeys.length === 1 ? ending : deliveredByLast(ending, busyKeys.length);
+      for (const busyKey of busyKeys) busyKey.end(call, shared);
+    } else if (this.#waitingTurns > 0) {
+      // A write of another key must not overtake the earlier writes that wait for their turns.
+      this.#inTurn(ending.deliver);
+    } else ending.deliver();
+  };
+
+  #busyKeysOf({ key, span }: Call): BusyKey[] {
+    if (span !== undefined) return [...new Set(span.keys.flatMap((each) => this.#busyKeys.get(each) ?? []))];
+    const busyKey = key === undefined ? undefined : this.#busyKeys.get(key);
+    return busyKey === undefined ? [] : [busyKey];
+  }
+
+  #inTurn(run: () => void): void {
+    this.#waitingTurns++;
+    afterMicrotasks(this.#host.clock, () => {
+      this.#waitingTurns--;
+      run();
+    });
+  }
+}
+
+/** Returns the ending of a call on several busy keys. The caller gets it once each key has delivered it. */
+function deliveredByLast(ending: Ending, keys: number): Ending {
+  let left = keys;
+  const deliver = (): void => {
+    if (--left === 0) ending.deliver();
+  };
+  return { ...ending, deliver };
+}

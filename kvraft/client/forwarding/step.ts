@@ -1,0 +1,88 @@
+// The types that the parts of read forwarding share. read-forwarding.ts explains the whole.
+
+import { AbortError, TimeoutError, type Clock, type KeySet } from "../../../runtime/index.js";
+import { endEarly, type Call, type Ending, type OrderControl, type Sequenced } from "../../../service/internal.js";
+import type { KeyState, KeyWrite } from "./key-state.js";
+
+/** What all busy keys of one Clerk use. */
+export interface Host {
+  readonly control: OrderControl;
+  readonly clock: Clock;
+  /** The keys whose values were too large for a logged get when they were last read. */
+  readonly largeKeys: KeySet;
+  /** Runs a function after the other calls of this tick. */
+  readonly defer: (run: () => void) => void;
+  /** Runs a function that settles a caller's promise, once the microtasks of the earlier callers have finished. */
+  readonly inTurn: (run: () => void) => void;
+  /** Forgets a key whose callers all have their results. */
+  readonly onIdle: (key: string) => void;
+}
+
+/** One of the program's calls on a busy key. It waits in the `Prober` first, and then in the `Answerer`. */
+export class Step implements Sequenced {
+  previous: this | undefined;
+  next: this | undefined;
+  heapIndex = -1;
+  readonly sequence: number;
+  readonly call: Call;
+  /** A fence is any other call on the key, such as a commit or an `entry`. No probe passes a pending fence. */
+  readonly kind: "write" | "read" | "fence";
+  /** The command of a write, which its call drops when it ends. */
+  readonly op: KeyWrite;
+  /** When the call began, if it has a timeout. */
+  readonly beganAt: number;
+  /** Whether the step has moved on to the `Answerer`. */
+  isCovered = false;
+  /** Set if the call is a write that sets the key's TTL. */
+  ttlWrite: TtlWrite | undefined;
+  /** Whether a read began while a write that sets the key's TTL was in flight. */
+  mayBeOverdue = false;
+  /** Set once a read is forwarded. Such a read is never sent. */
+  forwarded: Forwarded | undefined;
+  ending: Ending | undefined;
+  /** Stops watching the deadline of a call that has ended, but has to wait for its turn. */
+  unwatch: (() => void) | undefined;
+
+  constructor(call: Call, clock: Clock) {
+    this.sequence = call.sequence;
+    this.call = call;
+    if (call.isCommand) this.kind = call.span === undefined ? "write" : "fence";
+    else this.kind = call.options.reads === undefined ? "fence" : "read";
+    this.op = call.what as KeyWrite;
+    this.beganAt = call.options.timeoutMs === undefined ? 0 : clock.now();
+  }
+}
+
+/** A write's place in the `Prober`'s second queue. */
+export interface TtlWrite extends Sequenced {
+  readonly call: Call;
+}
+
+/** The sources of a forwarded read's result, apart from its earlier writes. */
+export interface Forwarded {
+  readonly probed: KeyState;
+  /** The last logged get before the read, if there is one. */
+  readonly loggedGet: LoggedGet | undefined;
+  /** The query of the store's history, which replaces a logged get that has failed or is stuck. */
+  lookup?: Call;
+  lookupError?: Error;
+}
+
+export interface LoggedGet {
+  readonly call: Call;
+  /** The number of pending reads that may need its result. */
+  readers: number;
+  state: KeyState | undefined;
+}
+
+export const isError = (outcome: unknown): outcome is Error => !Array.isArray(outcome);
+export const isInFlight = (call: Call): boolean => !call.isOver && (call.carrier.hasSent?.() ?? call.wasSent);
+export const isCancelled = ({ error }: Ending): boolean => error instanceof TimeoutError || error instanceof AbortError;
+
+/** This error never reaches a caller. */
+const NOT_NEEDED = new Error("no read needs this call any more");
+
+/** Cancels a probe, logged get or lookup. These have no timeout, and would keep a closing Clerk waiting in an outage. */
+export function abandon(call: Call | undefined): void {
+  if (call?.isOver === false) endEarly(call, () => NOT_NEEDED);
+}
