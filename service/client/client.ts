@@ -171,14 +171,15 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   /** Runs a linearizable query: the result reflects every command that completed before the call. */
   query(query: Q, options: ServiceCallOptions = {}): Promise<A> {
     const result = this.#mayReadLocally(options) ? this.#readLocally?.(query as never) : undefined;
-    return result === undefined ? this.#call(false, query, options) : Promise.resolve(result as A);
+    if (result === undefined) return this.#call(false, query, options);
+    return this.#forwarder?.delivered(options.key)?.then(() => result as A) ?? Promise.resolve(result as A);
   }
 
   /** A query that may have to follow an earlier call of this client, or that must fail, takes the usual way. */
   #mayReadLocally(options: InternalCallOptions): boolean {
     if (this.#readLocally === undefined || this.#closing !== undefined) return false;
     if (this.#commands > 0 && this.#order.mayFollowCommand(options)) return false;
-    if (this.#forwarder?.isBusy(options.key) === true) return false;
+    if (this.#forwarder?.isAnswering(options.key) === true) return false;
     return options.claim === undefined && this.#barrier?.isOpen !== false && refusal("query", options) === undefined;
   }
 

@@ -17,10 +17,13 @@ const NO_KEYS: readonly string[] = [];
 export interface QueryForwarder {
   /** Sees each call as it takes its place in the order. It may set the call's `onEnd`. */
   add(call: Call): void;
-  /** Whether a caller may still be waiting for a result on this key, or on any key if `key` is undefined. */
-  isBusy(key: string | undefined): boolean;
-  /** Returns a promise if some calls have ended, but their callers do not have the results yet. */
-  delivered(): Promise<void> | undefined;
+  /** Whether it has yet to answer a query of this key. */
+  isAnswering(key: string | undefined): boolean;
+  /**
+   * Returns a promise if calls have ended, but their callers may not have the results yet. With `key`, only the calls
+   * of that key count.
+   */
+  delivered(key?: string): Promise<void> | undefined;
 }
 
 /** The operations that a client offers to its `QueryForwarder`. */

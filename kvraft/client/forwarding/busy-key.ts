@@ -26,6 +26,10 @@ export class BusyKey {
     for (const command of host.control.commandsOn(key)) this.add(command);
   }
 
+  get isAnswering(): boolean {
+    return !this.#answerer.isEmpty;
+  }
+
   has(call: Call): boolean {
     return this.#steps.has(call);
   }

@@ -48,12 +48,13 @@ export class ReadForwarder implements QueryForwarder {
     if (this.#busyKeys.size > 0) for (const busyKey of this.#busyKeysOf(call)) busyKey.add(call);
   }
 
-  isBusy(key: string | undefined): boolean {
-    return this.#busyKeys.size > 0 && (key === undefined || this.#busyKeys.has(key));
+  isAnswering(key: string | undefined): boolean {
+    return this.#busyKeys.size > 0 && key !== undefined && this.#busyKeys.get(key)?.isAnswering === true;
   }
 
-  delivered(): Promise<void> | undefined {
-    return this.#waitingTurns === 0 ? undefined : new Promise((resolve) => this.#inTurn(resolve));
+  delivered(key?: string): Promise<void> | undefined {
+    if (this.#waitingTurns === 0 || (key !== undefined && !this.#busyKeys.has(key))) return undefined;
+    return new Promise((resolve) => this.#inTurn(resolve));
   }
 
   readonly #onEnd = (call: Call, ending: Ending): void => {
