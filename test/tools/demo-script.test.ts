@@ -127,6 +127,16 @@ describe("demo: a script", () => {
     expect(code).toBe(0);
   });
 
+  test("a request names its gets and reads as the script does", async () => {
+    const { printed } = await playText("1500 c0 reads y\n2500 c0 gets x\n2500 c0 reads x\n2500 c0 gets y");
+    expect(printed).toMatch(/c0 → S\d {2}read y\n[^]*c0 → S\d {2}get x; read x; get y\n/);
+  });
+
+  test("a Paxos leader has a ballot, written as in the inspector", async () => {
+    const { printed } = await playText("engine paxos\nc0 puts x a");
+    expect(printed).toMatch(/S(\d) leads ballot \d\.\1\n[^]*won by S\d in ballot \d\.\d\n/);
+  });
+
   test("a key may have slashes, and names no server or client", async () => {
     const { printed, code } = await playText("c0 appends /S9//c7.json a\nc0 reads /S9//c7.json");
     expect([code, printed]).toEqual([0, expect.stringContaining('read /S9//c7.json → "a"')]);

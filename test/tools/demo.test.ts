@@ -52,7 +52,7 @@ function frameOf(servers: readonly ServerView[], rest: Partial<Frame> = {}): Fra
     buckets: Array.from({ length: 24 }, (_, i) => i * 10),
     done: new Map([["get", 1234]]),
     unknown: 5,
-    elections: [3, 7, 12].map((term) => ({ server: 0, term, atMs: term * 1000 })),
+    elections: [3, 7, 12].map((term) => ({ server: 0, term: `term ${term}`, atMs: term * 1000 })),
     events: Array.from({ length: 40 }, (_, i) => ({ atMs: i * 300, kind: "fault" as const, text: texts[i % 3]! })),
   };
   const setting = { seed: 123_456_789, nowMs: 12_345, seconds: 30, clients: 50 };

@@ -1,4 +1,4 @@
-import type { CallStep } from "../inspector/index.js";
+import { termNumber, type CallStep } from "../inspector/index.js";
 import {
   describeAction,
   describeChange,
@@ -24,7 +24,8 @@ export interface DemoEvent {
 export interface Election {
   readonly atMs: number;
   readonly server: number;
-  readonly term: number;
+  /** Such as "term 3", or "ballot 3.1" under Paxos. */
+  readonly term: string;
 }
 
 /** A fault that was injected, with the time that the cluster took to recover from it. */
@@ -148,12 +149,13 @@ export class EventLog implements ClusterObserver {
     return [...this.#stops.values()].find((stops) => stops.server === server);
   }
 
-  stepped({ atMs, server, state }: ClusterEventOf<"stepped"> | ClusterEventOf<"paxosStepped">): void {
+  stepped({ type, atMs, server, state }: ClusterEventOf<"stepped"> | ClusterEventOf<"paxosStepped">): void {
     const { role, term } = state;
     if (role !== "leader" || this.#leads.get(server) === term) return;
     this.#leads.set(server, term);
-    this.elections.push({ atMs, server, term });
-    this.#add(atMs, "election", `S${server} leads term ${term}`);
+    const name = type === "paxosStepped" ? `ballot ${termNumber(term)}` : `term ${term}`;
+    this.elections.push({ atMs, server, term: name });
+    this.#add(atMs, "election", `S${server} leads ${name}`);
   }
 
   paxosStepped(event: ClusterEventOf<"paxosStepped">): void {

@@ -64,7 +64,7 @@ function describeClerk({ clerk }: EventLog): string[] {
 function describeElections(eventLog: EventLog): string {
   const last = eventLog.elections.at(-1);
   if (last === undefined) return "none";
-  return `${eventLog.elections.length}, the last one won by S${last.server} in term ${last.term}`;
+  return `${eventLog.elections.length}, the last one won by S${last.server} in ${last.term}`;
 }
 
 function describeFaults(faults: readonly ActiveFault[]): string {

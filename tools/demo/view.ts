@@ -1,3 +1,4 @@
+import { termNumber } from "../inspector/index.js";
 import type { ServerView } from "../sweep/index.js";
 import { BUCKET_MS, countDone, type EventLog, type DemoEvent } from "./event-log.js";
 import { CLERK_KEY } from "./followed-clerk.js";
@@ -123,7 +124,7 @@ function serverRow({ servers: all, eventLog }: Frame, id: number, last: number, 
   return [
     name,
     style === undefined ? role : [isPaused ? "asleep   " : role, style],
-    `${number(log.term, 6)} ${number(log.commitIndex, 7)} ${number(log.appliedIndex, 7)}  `,
+    `${termNumber(log.term).padStart(6)} ${number(log.commitIndex, 7)} ${number(log.appliedIndex, 7)}  `,
     eventLog.clerk ? valueCell(all, id) : "",
     ...logBar(log, last, barWidth),
     `${number(log.lastIndex, 7)}  `,
@@ -204,7 +205,7 @@ const MAX_ELECTIONS = 3;
 
 function elections(frame: Frame): Piece[] {
   const last = frame.eventLog.elections.slice(-MAX_ELECTIONS).toReversed();
-  const words = last.map(({ server, term, atMs }) => `S${server} for term ${term} at ${seconds(atMs)}`);
+  const words = last.map(({ server, term, atMs }) => `S${server} for ${term} at ${seconds(atMs)}`);
   return [`elected `, [words.join(", ") || "nobody yet", "yellow"]];
 }
 

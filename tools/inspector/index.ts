@@ -2,6 +2,7 @@ import { inspectorHtml, pageWith, type RunRecord } from "../../sim/internal.js";
 import { writeText } from "../../sim/output/index.js";
 import type { Lesson } from "./lesson.js";
 
+export { termNumber } from "./page/format.js";
 export { checkWritable, makeFolders, notWritable, writeText } from "../../sim/output/index.js";
 export { inspectorHtml, InspectorMissingError } from "../../sim/internal.js";
 export { checkLesson, planOfLesson, type Lesson } from "./lesson.js";

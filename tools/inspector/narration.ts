@@ -1,6 +1,6 @@
 import { clientActor, EventKind, MESSAGE_KINDS, type RunRecord, type StoreChange } from "../../sim/internal.js";
 import { actorName, eventText, messageGist, operationGist } from "./page/format.js";
-import { Run, type Message } from "./page/run.js";
+import { Run, type Message, type Operation } from "./page/run.js";
 import { States, type ServerState } from "./page/state.js";
 
 /** One step on the way of a client's call, in words. */
@@ -31,6 +31,8 @@ class Narrator {
   /** The committed requests. Each text includes the session and the sequence number. */
   readonly #committed = new Set<string>();
   #committedIndex = 0;
+  /** The calls in flight, in the order in which they began. */
+  readonly #calls = new Set<Operation>();
 
   constructor(run: Run, clients: number) {
     this.#run = run;
@@ -46,6 +48,8 @@ class Narrator {
     if (message !== null) return this.#message(event, message);
     const operation = run.operationOf(event);
     if (operation === null) return null;
+    if (event === operation.invoked) this.#calls.add(operation);
+    if (event === operation.returned) this.#calls.delete(operation);
     if (this.#clients.has(operation.client)) return eventText(run, event).replace("  ", " ");
     return event === operation.returned ? `check: ${operationGist(operation)}` : null;
   }
@@ -55,7 +59,7 @@ class Narrator {
     // A waiting Clerk probes the servers with these. They are no attempts of a call.
     if (MESSAGE_KINDS[message.kind]?.startsWith("EndSession")) return null;
     const run = this.#run;
-    const gist = messageGist(run, message)
+    const gist = this.#nameGets(message.from, messageGist(run, message))
       .replace(/^\w+ reply/, "reply")
       .replace(/^Register$/, "open a session");
     const text = `  ${actorName(message.from)} → ${actorName(message.to)}  ${gist}`;
@@ -63,6 +67,17 @@ class Narrator {
     // A message that a cut link drops at once needs only the line of its loss.
     const isLostAtOnce = message.isLost && run.endAt(message.ends[0]) === run.timeAt(event);
     return run.kind[event] === EventKind.send && !isLostAtOnce ? text : null;
+  }
+
+  /** A get and a read are the same query on the wire, so this names each query after the sender's call. */
+  #nameGets(sender: number, gist: string): string {
+    const reads = [...this.#calls].filter(({ client, f }) => client === sender && (f === "get" || f === "read"));
+    const named = gist.split("; ").map((query) => {
+      const index = reads.findIndex(({ key }) => query === `read ${key}`);
+      const [call] = index < 0 ? [] : reads.splice(index, 1);
+      return call === undefined ? query : `${call.f} ${call.key}`;
+    });
+    return named.join("; ");
   }
 
   /** Describes a client's write when the first server applies it. */
