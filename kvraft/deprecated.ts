@@ -15,10 +15,11 @@ export type ApplyContext = service.LogPosition;
 export const LeadershipLostError = service.LeadershipLostError;
 /** @deprecated Import it from "kvraft/service". */
 export type LeadershipLostError = service.LeadershipLostError;
-/** @deprecated Import it from "kvraft/service". */
-export const OverloadedError = service.OverloadedError;
-/** @deprecated Import it from "kvraft/service". */
-export type OverloadedError = service.OverloadedError;
+// "kvraft" exports this class too. A module with `export *` from both keeps the name only if they share the binding.
+export {
+  /** @deprecated Import it from "kvraft/service". */
+  OverloadedError,
+} from "../service/internal.js";
 
 /** @deprecated Import it from "kvraft/service". */
 export const Status = service.Status;

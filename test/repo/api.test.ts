@@ -8,7 +8,16 @@ import ts from "@typescript/typescript6";
 import { describe, expect, test } from "vitest";
 
 import { ROOT } from "../harness/documents.js";
-import { checker, ENTRY_POINTS, examplesOf, exportsOf, isDeprecated, isValue, options } from "./entry-points.js";
+import {
+  aliasChainOf,
+  checker,
+  ENTRY_POINTS,
+  examplesOf,
+  exportsOf,
+  isDeprecated,
+  isValue,
+  options,
+} from "./entry-points.js";
 import { reachableClasses } from "./reachable-classes.js";
 
 describe("exports", () => {
@@ -23,6 +32,71 @@ describe("exports", () => {
 
   test("they lead to exactly the unexported classes in reachable-classes.txt, which a release freezes", async () => {
     await expect(`${reachableClasses().join("\n")}\n`).toMatchFileSnapshot("reachable-classes.txt");
+  });
+
+  // `export *` from two import paths drops a name that they bind differently, so no name may join this list.
+  test("any two import paths that export a name share its binding, apart from these", () => {
+    const bindings = ENTRY_POINTS.flatMap(({ name: path, file }) =>
+      exportsOf(file).map((symbol) => ({ path, name: symbol.name, declared: aliasChainOf(symbol).at(-1) })),
+    );
+    const clashes = bindings.flatMap((a, i) =>
+      bindings
+        .slice(i + 1)
+        .filter((b) => a.name === b.name && a.declared !== b.declared && a.name !== "default")
+        .map((b) => `${a.name}: ${a.path} and ${b.path}`),
+    );
+    expect(clashes.sort()).toMatchInlineSnapshot(`
+      [
+        "Answer: kvraft/service and kvraft/kvraft",
+        "ApplyContext: kvraft/service and kvraft/kvraft",
+        "Clerk: kvraft and kvraft/labs",
+        "Clerk: kvraft/kvraft and kvraft/labs",
+        "Clerk: kvraft/labs and kvraft/server",
+        "ClerkOptions: kvraft/kvraft and kvraft/labs",
+        "ClientOptions: kvraft/service and kvraft/server",
+        "Entry: kvraft and kvraft/raft",
+        "Entry: kvraft and kvraft/service",
+        "Entry: kvraft/raft and kvraft/kvraft",
+        "Entry: kvraft/raft and kvraft/server",
+        "Entry: kvraft/raft and kvraft/service",
+        "Entry: kvraft/service and kvraft/kvraft",
+        "Entry: kvraft/service and kvraft/server",
+        "KVServer: kvraft and kvraft/labs",
+        "KVServer: kvraft/kvraft and kvraft/labs",
+        "KVServerOptions: kvraft/kvraft and kvraft/labs",
+        "LeadershipLostError: kvraft/service and kvraft/kvraft",
+        "Lock: kvraft and kvraft/labs",
+        "Lock: kvraft/kvraft and kvraft/labs",
+        "Lock: kvraft/labs and kvraft/server",
+        "Member: kvraft/raft and kvraft/shards",
+        "Outcome: kvraft/paxos and kvraft/kvraft",
+        "Persister: kvraft and kvraft/labs",
+        "Persister: kvraft/raft and kvraft/labs",
+        "Raft: kvraft and kvraft/labs",
+        "Raft: kvraft/raft and kvraft/labs",
+        "RaftOptions: kvraft/raft and kvraft/labs",
+        "ReplicatedLog: kvraft/raft and kvraft/kvraft",
+        "RequestArgs: kvraft/service and kvraft/kvraft",
+        "Results: kvraft/service and kvraft/kvraft",
+        "Rsm: kvraft and kvraft/labs",
+        "Rsm: kvraft and kvraft/service",
+        "Rsm: kvraft/kvraft and kvraft/labs",
+        "Rsm: kvraft/service and kvraft/kvraft",
+        "Rsm: kvraft/service and kvraft/labs",
+        "ShardServerOptions: kvraft/shards and kvraft/labs",
+        "Slot: kvraft/service and kvraft/kvraft",
+        "StateMachine: kvraft and kvraft/kvraft",
+        "StateMachine: kvraft and kvraft/labs",
+        "StateMachine: kvraft/kvraft and kvraft/labs",
+        "StateMachine: kvraft/service and kvraft/kvraft",
+        "StateMachine: kvraft/service and kvraft/labs",
+        "Status: kvraft/service and kvraft/kvraft",
+        "Verdict: kvraft/sim and kvraft/server",
+        "makeRaft: kvraft and kvraft/labs",
+        "makeRaft: kvraft/raft and kvraft/labs",
+        "makeRsm: kvraft/kvraft and kvraft/labs",
+      ]
+    `);
   });
 
   test("every name in a deprecated.ts is marked @deprecated", () => {
