@@ -36,10 +36,13 @@ export class RateLimitStore {
   #isInitialized = false;
   #hasWarnedOfOutage = false;
   #windowMs = 60_000;
-  /** The reads in flight. A caller's concurrent requests share one, because each read holds up the next writes of its key. */
+  /**
+   * The reads in flight. A caller's concurrent requests share one, because each read holds up the next writes of its key.
+   * Only a request that began before the read can join it, so the read's timeout never ends a request early.
+   */
   readonly #reads = new Map<string, Promise<number>>();
   /** The reads of `get`. Unlike the window's end, a count must not come from a read that began before the call. */
-  readonly #counts = new SharedReads({ entry: (caller) => this.#root.use(() => this.#keys.entry(caller)) });
+  readonly #counts = new SharedReads();
 
   /** @throws InvalidArgumentError */
   constructor(clerk: Clerk | PromiseLike<Clerk>, options: AdapterOptions = {}) {
@@ -68,21 +71,25 @@ export class RateLimitStore {
   }
 
   async get(caller: string | number): Promise<Hits | undefined> {
-    const entry = await this.#counts.entry(String(caller));
+    const entry = await this.#keepOpen((keys) => this.#counts.entry(keys, String(caller)));
     return entry === null ? undefined : hitsOf(Math.max(0, Number(entry.value)), entry.remainingMs ?? this.#windowMs);
   }
 
   async increment(caller: string | number): Promise<Hits> {
-    const count = await this.#add(caller, 1);
-    // Even a count of 1 may belong to an older window, whose requests were taken back.
-    return hitsOf(Math.max(1, count), await this.#remainingMs(String(caller)));
+    return await this.#keepOpen(async (keys) => {
+      const count = await this.#add(keys, caller, 1);
+      // Even a count of 1 may belong to an older window, whose requests were taken back.
+      return hitsOf(Math.max(1, count), await this.#remainingMs(keys, String(caller)));
+    });
   }
 
   /** After `init`, an outage or a closed store causes only a warning, because older limiters do not catch this call's error. */
   async decrement(caller: string | number): Promise<void> {
     try {
-      // If the request's window has ended, this has begun a new one, which must not start with a credit.
-      if ((await this.#add(caller, -1)) < 0) await this.#add(caller, 1);
+      await this.#keepOpen(async (keys) => {
+        // If the request's window has ended, this has begun a new one, which must not start with a credit.
+        if ((await this.#add(keys, caller, -1)) < 0) await this.#add(keys, caller, 1);
+      });
       this.#hasWarnedOfOutage = false;
     } catch (error) {
       const isDown = isOutage(error) || hasCode(error, "CLOSED", "STOPPED", "REFUSED");
@@ -96,31 +103,39 @@ export class RateLimitStore {
   }
 
   async resetKey(caller: string | number): Promise<void> {
-    this.#counts.beforeReplace(String(caller));
-    await this.#root.use(() => this.#keys.delete(String(caller)));
+    await this.#root.use(() => {
+      this.#counts.beforeReplace(String(caller));
+      return this.#keys.delete(String(caller));
+    });
   }
 
   async resetAll(): Promise<void> {
     await this.#root.use(() => this.#keys.clear());
   }
 
-  /** A `keyGenerator` often returns a user's number, so each method converts its caller to text. */
-  #add(caller: string | number, by: number): Promise<number> {
-    this.#counts.beforeReplace(String(caller));
-    const options = { ...this.#root.limits, ttlMs: this.#windowMs };
-    return this.#root.use((clerk) => clerk.increment(this.#keys.keyOf(String(caller)), by, options));
+  #keepOpen<T>(work: (keys: PrefixedKeys) => Promise<T>): Promise<T> {
+    return this.#root.use(() => this.#keys.keepOpen(work));
   }
 
-  #remainingMs(caller: string): Promise<number> {
-    return getOrMake(this.#reads, caller, () => this.#readWindow(caller).finally(() => this.#reads.delete(caller)));
+  /** A `keyGenerator` often returns a user's number, so each method converts its caller to text. */
+  #add(keys: PrefixedKeys, caller: string | number, by: number): Promise<number> {
+    this.#counts.beforeReplace(String(caller));
+    const options = { ...keys.limits, ttlMs: this.#windowMs };
+    return keys.use((clerk) => clerk.increment(keys.keyOf(String(caller)), by, options));
+  }
+
+  #remainingMs(keys: PrefixedKeys, caller: string): Promise<number> {
+    return getOrMake(this.#reads, caller, () =>
+      this.#readWindow(keys, caller).finally(() => this.#reads.delete(caller)),
+    );
   }
 
   /** Returns the time left. A counter that other code has written without a TTL gets one, or it would block its caller forever. */
-  async #readWindow(caller: string): Promise<number> {
-    const entry = await this.#keys.entry(caller);
+  async #readWindow(keys: PrefixedKeys, caller: string): Promise<number> {
+    const entry = await keys.entry(caller);
     if (entry === null) return 0;
     if (entry.remainingMs !== undefined) return entry.remainingMs;
-    await this.#keys.use((clerk) => clerk.touch(entry.key, this.#windowMs, this.#keys.limits));
+    await keys.use((clerk) => clerk.touch(entry.key, this.#windowMs, keys.limits));
     return this.#windowMs;
   }
 }

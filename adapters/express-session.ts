@@ -5,7 +5,7 @@
 
 import { callbackify, isDeepStrictEqual } from "node:util";
 
-import { fromJson, MAX_TTL_MS, type Clerk, type Entry } from "../kvraft/internal.js";
+import { fromJson, MAX_TTL_MS, type Clerk, type Entry, type Transaction } from "../kvraft/internal.js";
 import { integer, InvalidArgumentError, KvraftError } from "../runtime/index.js";
 import { clerkSource } from "./clerk-source.js";
 import { claimDefaultPrefix } from "./default-prefix.js";
@@ -78,53 +78,60 @@ export function sessionStore<Store extends object>(
   integer(0, MAX_TTL_MS, "milliseconds")(minRenewalMs, "minRenewalMs");
   if (options.prefix === undefined) claimDefaultPrefix("sessionStore", keys);
 
-  const reads = new SharedReads(keys);
+  const reads = new SharedReads();
   const get = async (id: string): Promise<StoredSession | null> => {
-    const entry = await reads.entry(id);
+    const entry = await keys.keepOpen((open) => reads.entry(open, id));
     return entry && sessionOf(entry);
   };
+  /** Announces the write only once the Clerk is there, because the earlier reads begin only then. */
+  const replace = <T>(id: string, write: () => Promise<T>): Promise<T> =>
+    keys.use(() => {
+      reads.beforeReplace(id);
+      return write();
+    });
   const set = async (id: string, session: StoredSession): Promise<void> => {
-    reads.beforeReplace(id);
-    await keys.put(id, JSON.stringify(session), ttlOf(session, ttlMs));
+    const text = JSON.stringify(session);
+    const leftMs = ttlOf(session, ttlMs);
+    await replace(id, () => keys.put(id, text, leftMs));
   };
   const destroy = async (id: string): Promise<void> => {
-    reads.beforeReplace(id);
-    await keys.delete(id);
+    await replace(id, () => keys.delete(id));
   };
-  const renew = async (kv: Clerk, id: string, leftMs: number): Promise<void> => {
+  const renew = async (open: PrefixedKeys, id: string, leftMs: number): Promise<void> => {
     reads.beforeUpdate(id);
-    await kv.touch(keys.keyOf(id), leftMs, keys.limits);
+    await open.use((kv) => kv.touch(keys.keyOf(id), leftMs, keys.limits));
   };
   /**
    * Renews only the TTL and the cookie. A slow request therefore cannot undo a later change of the session's data, or a
    * logout.
    */
-  const touch = async (kv: Clerk, id: string, session: StoredSession): Promise<void> => {
+  const touch = async (open: PrefixedKeys, id: string, session: StoredSession): Promise<void> => {
     const leftMs = ttlOf(session, ttlMs);
     if (leftMs <= 0) return await destroy(id);
     const alwaysRenews = minRenewalMs === 0;
-    const [entry] = await Promise.all([reads.entryUnlessReplaced(id), alwaysRenews && renew(kv, id, leftMs)]);
+    const [entry] = await Promise.all([reads.entryUnlessReplaced(open, id), alwaysRenews && renew(open, id, leftMs)]);
     if (entry === null) return;
-    if (!alwaysRenews && needsRenewal(entry, leftMs, minRenewalMs)) await renew(kv, id, leftMs);
+    if (!alwaysRenews && needsRenewal(entry, leftMs, minRenewalMs)) await renew(open, id, leftMs);
     if (!session.cookie) return;
     const stored = sessionOf(entry);
     if (isDeepStrictEqual(settingsOf(stored), settingsOf(session))) return;
-    await kv.transaction(async (tx) => {
+    const putCookie = async (tx: Transaction): Promise<void> => {
       if ((await tx.get(entry.key)) !== entry.value) return;
       tx.put(entry.key, JSON.stringify({ ...stored, cookie: session.cookie }), { ttlMs: leftMs });
-    }, keys.limits);
+    };
+    await open.use((kv) => kv.transaction(putCookie, keys.limits));
   };
   return Object.assign(new Base(), {
     get: (id: string, done: Callback<StoredSession | null>) => reply(get(id), done),
     set: (id: string, session: StoredSession, done?: Callback<void>) => reply(set(id, session), done),
     touch: (id: string, session: StoredSession, done?: Callback<void>) =>
       reply(
-        keys.use((kv) => touch(kv, id, session)),
+        keys.keepOpen((open) => touch(open, id, session)),
         done,
       ),
     destroy: (id: string, done?: Callback<void>) => reply(destroy(id), done),
-    length: (done: Callback<number>) => reply(countSessions(keys), done),
-    all: (done: Callback<Record<string, StoredSession>>) => reply(allSessions(keys), done),
+    length: (done: Callback<number>) => reply(keys.keepOpen(countSessions), done),
+    all: (done: Callback<Record<string, StoredSession>>) => reply(keys.keepOpen(allSessions), done),
     clear: (done?: Callback<void>) => reply(keys.clear(), done),
   });
 }

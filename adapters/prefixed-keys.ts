@@ -12,11 +12,11 @@ import {
   type Clerk,
   type Entry,
   type ListOptions,
+  type Shortcuts,
   type Value,
 } from "../kvraft/internal.js";
 import {
   checkOptions,
-  Internal,
   InvalidArgumentError,
   isBytes,
   KvraftError,
@@ -49,15 +49,16 @@ export class PrefixedKeys {
   readonly source: ClerkSource;
   readonly prefix: string;
   readonly limits: CallOptions;
+  /** Set if these keys may wait for another call's read: within `keepOpen`, and if the Clerk has its original `entry`. */
+  readonly sharing: Pick<Shortcuts, "awaitEntry"> | undefined;
   readonly #separator: string;
-  readonly #valueOnly: CallOptions;
 
-  constructor(source: ClerkSource, prefix: string, limits: CallOptions) {
+  constructor(source: ClerkSource, prefix: string, limits: CallOptions, sharing?: Shortcuts) {
     this.source = source;
     this.prefix = prefix;
     this.limits = limits;
+    this.sharing = sharing;
     this.#separator = prefix.slice(-1);
-    this.#valueOnly = { ...limits, [Internal.valueOnly]: true } as CallOptions;
   }
 
   /** Returns the keys of a namespace, which are separate from these. */
@@ -67,6 +68,18 @@ export class PrefixedKeys {
 
   use<T>(work: (clerk: Clerk) => Promise<T>): Promise<T> {
     return this.source.use(work, this.limits);
+  }
+
+  /** Runs an adapter call of several steps. If `work` uses the keys that it is given, the Clerk's `close` lets it finish. */
+  keepOpen<T>(work: (keys: PrefixedKeys) => Promise<T>): Promise<T> {
+    return this.use((clerk) => {
+      const shortcuts = KVClerk.shortcutsOf(clerk);
+      if (shortcuts === undefined) return work(this);
+      return shortcuts.keepOpen((admitted) => {
+        const source: ClerkSource = { clerk: admitted, use: (step) => step(admitted) };
+        return work(new PrefixedKeys(source, this.prefix, this.limits, KVClerk.shortcutsOf(clerk, "entry")));
+      });
+    });
   }
 
   keyOf(name: string): string {
@@ -85,11 +98,12 @@ export class PrefixedKeys {
     return await this.use((clerk) => clerk.entry(this.keyOf(name), this.limits));
   }
 
-  /** Unlike `entry`, this stays fast among writes of the same key. A program's own Clerk gets a plain `entry`. */
+  /** Unlike `entry`, this stays fast among writes of the same key. A program's own or wrapped Clerk gets a plain `entry`. */
   async value(name: string): Promise<Value | null> {
-    const entry = await this.use((clerk) =>
-      clerk.entry(this.keyOf(name), clerk instanceof KVClerk ? this.#valueOnly : this.limits),
-    );
+    const entry = await this.use((clerk) => {
+      const key = this.keyOf(name);
+      return KVClerk.shortcutsOf(clerk, "entry")?.value(key, this.limits) ?? clerk.entry(key, this.limits);
+    });
     return entry && entry.value;
   }
 
@@ -127,7 +141,11 @@ export class PrefixedKeys {
   }
 
   /** Deletes the names that begin with `start`. It deletes them one by one, because a range would include longer prefixes. */
-  async clear(start = ""): Promise<void> {
+  clear(start = ""): Promise<void> {
+    return this.keepOpen((keys) => keys.#clear(start));
+  }
+
+  async #clear(start: string): Promise<void> {
     const names: string[] = [];
     const flush = (): Promise<unknown> => Promise.all(names.splice(0).map((name) => this.delete(name)));
     for await (const [name] of this.scan({ start, keysOnly: true })) {

@@ -3,12 +3,20 @@
 // A Clerk's `entry` waits for its earlier writes of the key, and holds up its later ones. If reads and writes alternate,
 // each pair therefore costs a sync. So once a write waits behind a read, further reads wait here and share the next one.
 // No caller joins a read that has begun, because that could miss another process's write, such as a logout.
+// Each waiter has its own timeout. The reads of a wrapped Clerk are not shared, because its timeout and its `close` are
+// out of reach.
 
 import type { Entry } from "../kvraft/internal.js";
 import { getOrMake } from "../runtime/index.js";
 import type { PrefixedKeys } from "./prefixed-keys.js";
 
 type Read = Promise<Entry | null>;
+
+interface Waiter {
+  /** The keys of the waiter's call, which the Clerk admits while it closes. */
+  readonly keys: PrefixedKeys;
+  readonly resolve: (read: Read) => void;
+}
 
 /** The reads of one name. The state exists only while one is in flight. */
 interface State {
@@ -19,32 +27,34 @@ interface State {
   replacements: number;
   /** Whether a caller has begun to wait during the current synchronous run of the program. */
   hasNewWaiter: boolean;
-  readonly waiters: ((read: Read) => void)[];
+  readonly waiters: Set<Waiter>;
 }
 
 export class SharedReads {
-  readonly #keys: Pick<PrefixedKeys, "entry">;
   readonly #states = new Map<string, State>();
 
-  constructor(keys: Pick<PrefixedKeys, "entry">) {
-    this.#keys = keys;
-  }
-
-  /** Returns the entry as it was at some moment during this call. Other callers may get the same object. */
-  entry(name: string): Read {
+  /**
+   * Returns the entry as it was at some moment during this call. Other callers may get the same object. `keys` come from
+   * `PrefixedKeys.keepOpen`.
+   */
+  entry(keys: PrefixedKeys, name: string): Read {
+    if (keys.sharing === undefined) return keys.entry(name);
     const state = this.#stateOf(name);
-    if (!state.blocksWrite) return this.#send(name, state);
+    if (!state.blocksWrite) return this.#send(keys, name, state);
     if (!state.hasNewWaiter) void Promise.resolve().then(() => (state.hasNewWaiter = false));
     state.hasNewWaiter = true;
-    return new Promise((resolve) => state.waiters.push(resolve));
+    let waiter: Waiter;
+    const read: Read = new Promise((resolve) => state.waiters.add((waiter = { keys, resolve })));
+    return keys.sharing.awaitEntry(read, keys.limits).finally(() => state.waiters.delete(waiter));
   }
 
-  /** Like `entry`, but returns null if the adapter replaces or deletes the value during the call. */
-  async entryUnlessReplaced(name: string): Read {
-    const state = this.#stateOf(name);
-    const { replacements } = state;
-    const entry = await this.entry(name);
-    return state.replacements === replacements ? entry : null;
+  /** Like `entry`, but returns null if the read may have followed a later call that replaces or deletes the value. */
+  async entryUnlessReplaced(keys: PrefixedKeys, name: string): Read {
+    const read = this.entry(keys, name);
+    const state = this.#states.get(name);
+    const replacements = state?.replacements;
+    const entry = await read;
+    return state?.replacements === replacements ? entry : null;
   }
 
   /** Announces a write that a waiting read may see, such as a renewal. */
@@ -57,7 +67,7 @@ export class SharedReads {
   beforeReplace(name: string): void {
     const state = this.#states.get(name);
     if (state === undefined) return;
-    if (state.hasNewWaiter && state.waiters.length > 0) void this.#send(name, state);
+    if (state.hasNewWaiter) this.#sendForWaiters(name, state);
     state.replacements++;
     state.blocksWrite = true;
   }
@@ -68,27 +78,27 @@ export class SharedReads {
       blocksWrite: false,
       replacements: 0,
       hasNewWaiter: false,
-      waiters: [],
+      waiters: new Set<Waiter>(),
     }));
   }
 
-  #send(name: string, state: State): Read {
-    const read = this.#keys.entry(name);
-    const share = (): void => state.waiters.splice(0).forEach((resolve) => resolve(read));
-    const end = (hasFailed: boolean): void => {
-      if (--state.inFlight > 0) return;
-      // In an outage, another read would make the waiters exceed their timeout.
-      if (hasFailed) share();
-      if (state.waiters.length > 0) void this.#send(name, state);
-      else this.#states.delete(name);
+  #sendForWaiters(name: string, state: State): void {
+    const [first] = state.waiters;
+    if (first !== undefined) void this.#send(first.keys, name, state);
+  }
+
+  /** The read has a whole timeout, so it outlasts the waiters that it answers. */
+  #send(keys: PrefixedKeys, name: string, state: State): Read {
+    const read = keys.entry(name);
+    const end = (): void => {
+      if (--state.inFlight === 0) this.#sendForWaiters(name, state);
+      if (state.inFlight === 0) this.#states.delete(name);
     };
     state.inFlight++;
     state.blocksWrite = false;
-    share();
-    read.then(
-      () => end(false),
-      () => end(true),
-    );
+    for (const { resolve } of state.waiters) resolve(read);
+    state.waiters.clear();
+    read.then(end, end);
     return read;
   }
 }

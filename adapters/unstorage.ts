@@ -105,7 +105,7 @@ function keysOf(name: string, source: ClerkSource, options: DriverOptions): Pref
   return prefixedKeys(name, source, options, { defaultPrefix: "unstorage/", known: DRIVER_OPTIONS });
 }
 
-/** An operation of several calls runs inside one `keys.use`, so that the Clerk does not count as idle meanwhile. */
+/** An operation of several calls runs inside one `keys.keepOpen`, so that the Clerk does not count as idle meanwhile. */
 function driverOf<T>(keys: PrefixedKeys, options: DriverOptions, getInstance: () => T): KvraftDriver<T> {
   const defaultTtl = defaultTtlOf(options);
   const watches = new Set<ItemWatch>();
@@ -132,8 +132,8 @@ function driverOf<T>(keys: PrefixedKeys, options: DriverOptions, getInstance: ()
     setItem: put,
     setItemRaw: put,
     removeItem: async (key) => void (await keys.delete(key)),
-    getKeys: (base = "") => keys.use(() => namesOf(keys, base)),
-    clear: (base) => keys.use(() => keys.clear(base)),
+    getKeys: (base = "") => keys.keepOpen((open) => namesOf(open, base)),
+    clear: (base) => keys.clear(base),
     watch: async (listener) => {
       const watch = new ItemWatch(keys, listener, () => watches.delete(watch));
       watches.add(watch);

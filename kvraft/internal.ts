@@ -42,7 +42,7 @@ export { KVClerk } from "./client/clerk.js";
 export { Surveyor } from "./client/surveyor.js";
 export { isQuery, isWriteOp } from "./command-checks.js";
 export { KEEP_LEASE, leaseOfPut, ListFlag, LOCKS, RANGE, ttlOfPut } from "./commands.js";
-export { EXACT_WATCH } from "./client/watch.js";
+export type { Shortcuts } from "./client/shortcuts.js";
 export { fromJson } from "./client/values.js";
 export { show as showKey } from "./errors.js";
 export { withLeases, withOwners } from "./server/lease-guard.js";

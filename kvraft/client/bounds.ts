@@ -9,7 +9,7 @@ import type { Span } from "../commands.js";
 import { show } from "../errors.js";
 import { toByteString } from "../keys.js";
 import { BOUNDS, checkKey, Known } from "./arguments.js";
-import type { DeleteBounds, ListOptions } from "./call-options.js";
+import type { DeleteBounds, ListOptions, RangeOptions } from "./call-options.js";
 import { warnOnce } from "./warn-once.js";
 
 /** The bounds of a read, as in `RangeOptions`. One that is undefined is no bound. */
@@ -41,6 +41,11 @@ export function keyAfter(key: string): string {
 
 const precedes = (a: string, b: string): boolean => toByteString(a) < toByteString(b);
 
+/** Returns the bounds of a list or scan. Its options may be a program's own object, whose `from` is no key. */
+export function boundsOfRead({ from, after, before }: RangeOptions): ReadBounds {
+  return { from: typeof from === "string" ? from : undefined, after, before };
+}
+
 /** A bound that is null is none, as a missing cursor often is. Of `from` and `after`, the narrower counts. @throws InvalidArgumentError */
 export function spanOfBounds(prefix: string, bounds: ReadBounds, isReverse = false): Span {
   const from = bounds.from ?? "";
@@ -53,7 +58,10 @@ export function spanOfBounds(prefix: string, bounds: ReadBounds, isReverse = fal
 }
 
 /** Deletes are strict, because a bound that is lost by accident would widen them. @throws InvalidArgumentError */
-export function spanToDelete(runtime: Runtime, call: string, prefix: string, bounds: DeleteBounds): Span {
+export function spanToDelete(runtime: Runtime, call: string, prefix: string, given: DeleteBounds): Span {
+  // A program's own class of options may have a method `after`.
+  const hasMethod = typeof given.after === "function" && !Object.hasOwn(given, "after");
+  const bounds: ReadBounds = { from: given.from, after: hasMethod ? undefined : given.after, before: given.before };
   for (const name of BOUNDS) if (bounds[name] === null) throw mustBe(`the option ${name} of ${call}`, "a key", null);
   if (bounds.after === "")
     throw new InvalidArgumentError(
@@ -73,6 +81,14 @@ export function spanToDelete(runtime: Runtime, call: string, prefix: string, bou
 /** A bound that lacks the prefix lies before all its keys or behind them, which a caller rarely means. */
 export function warnOfBounds(runtime: Runtime, call: string, prefix: string, bounds: ReadBounds): void {
   if (typeof prefix !== "string") return;
+  const type = typeof (bounds.from ?? "");
+  // A query builder may have a method of this name.
+  if (type !== "string" && type !== "function")
+    warnOnce(
+      runtime,
+      `the from of ${call}`,
+      `${call} ignores a from of the type ${type}; pass a whole key, as a string`,
+    );
   for (const name of BOUNDS) {
     const bound = bounds[name];
     if (typeof bound !== "string" || bound === "" || bound.startsWith(prefix)) continue;

@@ -14,17 +14,19 @@ export interface KvCallOptions extends CallOptions {
 export interface RangeOptions {
   /** Maximum number of entries. 0 and `Infinity` mean no limit, which is the default. */
   readonly limit?: number;
-  /** Begins at this key. Like every bound, it is a whole key, with the prefix. */
-  readonly from?: string;
+  /**
+   * Begins at this key, a string. Like every bound, it is a whole key, with the prefix. A program's own options may use the
+   * name for another type, which is then no bound. `listOptions` checks the type.
+   */
+  // oxlint-disable-next-line typescript/no-explicit-any -- types that extend this one had the name first
+  readonly from?: any;
   /** Begins behind this key. To get the next page, pass the last key of the previous page. */
   readonly after?: string;
   /** Ends ahead of this key. */
   readonly before?: string;
-  /**
-   * Returns the keys in descending order. The bounds follow that order: `from` and `after` are then upper bounds, so the last key
-   * of a page still leads to the next page. It needs cluster version 3.
-   */
-  readonly reverse?: boolean;
+  /** A boolean, as in `ListOptions`. */
+  // oxlint-disable-next-line typescript/no-explicit-any -- types that extend this one had the name first
+  readonly reverse?: any;
   /** Omits the values: each entry's `value` is `""`. */
   readonly keysOnly?: boolean;
 }
@@ -43,6 +45,11 @@ export interface DeleteBounds {
 export interface ListOptions extends KvCallOptions, RangeOptions {
   /** The revision to read at. Default: the latest. Pass the first page's `revision` to get consistent pages. */
   readonly at?: number;
+  /**
+   * Returns the keys in descending order. The bounds follow that order: `from` and `after` are then upper bounds, so the last key
+   * of a page still leads to the next page. It needs cluster version 3.
+   */
+  readonly reverse?: boolean;
   /** Gives each key that expires its `remainingMs`, `ttlMs` and `lease`, as `Clerk.entry` does. It needs cluster version 3. */
   readonly withTtl?: boolean;
 }

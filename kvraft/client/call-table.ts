@@ -73,6 +73,10 @@ export interface Call {
   readonly args: unknown[];
   /** Whether a lock, a job or another part of the Clerk makes the call, instead of the program. */
   readonly isInternal: boolean;
+  /** Whether the call belongs to an operation that `close` waits for. See `Shortcuts.keepOpen`. */
+  readonly isAdmitted?: true;
+  /** The shortcut that runs in place of the method. */
+  readonly run?: Method;
 }
 
 export type Dispatch = (call: Call) => unknown;

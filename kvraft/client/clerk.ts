@@ -34,7 +34,7 @@ import { sumOf } from "../store/refusals.js";
 import { PROBE_VERSION_AT } from "../stream-protocol.js";
 import { checkSurplus } from "../surplus-arguments.js";
 import { checkCount, checkFlag, checkKey, checkValue, Known, sizeOf } from "./arguments.js";
-import { spanOfBounds, warnOfBounds } from "./bounds.js";
+import { warnOfBounds } from "./bounds.js";
 import type {
   DeleteBounds,
   IncrementOptions,
@@ -50,7 +50,6 @@ import { ClientStreams } from "./client-streams.js";
 import { compare, type Comparison, type TxnOp, type TxnResult } from "./compare.js";
 import { Contention } from "./contention.js";
 import type { Clerk } from "./contract.js";
-import { countSpan, ON_COUNT } from "./count.js";
 import { follow, type Followed, type FollowOptions } from "./follow.js";
 import { revisionIn, type KeyWrite } from "./forwarding/key-state.js";
 import { ReadForwarder } from "./forwarding/read-forwarding.js";
@@ -71,6 +70,7 @@ import { observe, type Holder } from "./observe.js";
 import { list } from "./ranges.js";
 import { RenewedLeases } from "./renewed-leases.js";
 import { scan } from "./scan.js";
+import { Shortcuts } from "./shortcuts.js";
 import { traceCall } from "./tracing.js";
 import type { Transaction } from "./transaction.js";
 import { runTransaction, type Transactor } from "./transactor.js";
@@ -86,14 +86,16 @@ export class KVClerk implements Clerk {
   /** The leases that this clerk renews, including one for each lock that it holds or waits for. */
   readonly #leases: RenewedLeases;
   readonly #watches: Watches;
-  readonly #original: Pick<Clerk, "list" | "scan">;
+  readonly #original: Clerk;
+  readonly #shortcuts: Shortcuts;
   #cachedStore: (LockStore & LeaseStore) | undefined;
   #transactor: Transactor | undefined;
   #hasLocalLeases = false;
   #cachedInternal: Clerk | undefined;
+  #defaultTimeoutMs = Infinity;
   /** Runs a call that is checked. It looks the method up each time, so that a spy on the prototype sees the call. */
-  #intercepted: Dispatch = ({ name, args }) =>
-    ((Object.getPrototypeOf(this) as Clerk)[name] as Method).apply(this, args);
+  #intercepted: Dispatch = (call) =>
+    this.#shortcuts.refuse(call) ?? (call.run ?? this.#inherited(call.name)).apply(this, call.args);
 
   readonly #dispatch: Dispatch = (call) => {
     const { tracer } = this.#runtime;
@@ -109,6 +111,7 @@ export class KVClerk implements Clerk {
         sizeOf,
         gate: VERSION_GATE,
         [Internal.keepsOrder]: true,
+        [Internal.isDraining]: () => this.#shortcuts.isDraining,
         [Internal.forwardReads]: (control) => new ReadForwarder(control, options.runtime),
       },
       batchers,
@@ -120,13 +123,38 @@ export class KVClerk implements Clerk {
       streams ?? new ClientStreams(this.#client as never, this.#runtime),
       this.#runtime,
     );
+    this.#shortcuts = new Shortcuts({
+      clerk: this,
+      client: this.#client,
+      runtime: this.#runtime,
+      dispatch: this.#dispatch,
+      isOriginal: (name) => this.#isOriginal(name),
+      defaultTimeoutMs: () => this.#defaultTimeoutMs,
+    });
     this.#original = methodsOf(this.#dispatch, false);
     Object.assign(this, this.#original);
   }
 
-  /** Whether a clerk is of this class, and the program has neither wrapped it nor replaced its `list` or `scan`. */
-  static hasOriginalRanges(clerk: object): clerk is KVClerk {
-    return #original in clerk && clerk.list === clerk.#original.list && clerk.scan === clerk.#original.scan;
+  /**
+   * Returns a clerk's shortcuts, which stand in for `methods`. Returns undefined if the program has wrapped the clerk or
+   * replaced one of those methods, or if the clerk is closing. The caller must then use the public methods.
+   */
+  static shortcutsOf(clerk: object, ...methods: (keyof Clerk)[]): Shortcuts | undefined {
+    if (!(#shortcuts in clerk) || clerk.#client[Internal.isClosing]) return undefined;
+    return methods.every((name) => clerk.#isOriginal(name)) ? clerk.#shortcuts : undefined;
+  }
+
+  #isOriginal(name: keyof Clerk): boolean {
+    return this[name] === this.#original[name] && this.#inherited(name) === ORIGINAL_PROTOTYPE[name]?.value;
+  }
+
+  #inherited(name: keyof Clerk): Method {
+    return (Object.getPrototypeOf(this) as Clerk)[name] as Method;
+  }
+
+  /** Records the timeout that an interceptor gives to calls without one, for the waits of `Shortcuts`. */
+  static noteDefaultTimeout(clerk: Clerk, timeoutMs: number): void {
+    (clerk as KVClerk).#defaultTimeoutMs = timeoutMs;
   }
 
   /** Adds an interceptor to a clerk of this class. It sees each call before those that were added earlier. */
@@ -248,8 +276,7 @@ export class KVClerk implements Clerk {
   }
 
   async entry(key: string, options?: KvCallOptions): Promise<Entry | null> {
-    // An adapter that uses only the value need not wait where a get does not.
-    return await this.#entry("entry", key, options, options && Internal.valueOnly in options ? "value" : undefined);
+    return await this.#entry("entry", key, options);
   }
 
   async #entry(name: string, key: string, options: KvCallOptions | undefined, reads?: Reads): Promise<Entry | null> {
@@ -263,11 +290,8 @@ export class KVClerk implements Clerk {
     prefix: string,
     options: ListOptions = {},
   ): Promise<{ entries: Entry[]; revision: number; more: boolean }> {
-    const onCount = (options as { [ON_COUNT]?: (count: number) => void })[ON_COUNT];
-    warnOfBounds(this.#runtime, onCount ? "countKeys" : "list", prefix, options);
-    if (onCount === undefined) return await list(this.#client, this.#runtime.clock, prefix, options);
-    onCount(await countSpan(this.#client, this.#runtime.clock, spanOfBounds(prefix, options), options));
-    return { entries: [], revision: 0, more: false };
+    warnOfBounds(this.#runtime, "list", prefix, options);
+    return await list(this.#client, this.#runtime.clock, prefix, options);
   }
 
   scan(prefix: string, options: ListOptions = {}): AsyncIterable<Entry> {
@@ -461,6 +485,8 @@ export class KVClerk implements Clerk {
     return result;
   }
 }
+
+const ORIGINAL_PROTOTYPE: PropertyDescriptorMap = Object.getOwnPropertyDescriptors(KVClerk.prototype);
 
 function leaseCall(options: CallOptions, route: string | undefined): InternalCallOptions {
   return callOf("lease", options, undefined, undefined, route);

@@ -12,7 +12,7 @@ import {
   type Call,
   type Client,
 } from "../../service/internal.js";
-import type { InternalCallOptions, ServiceCallOptions } from "../../service/internal.js";
+import type { InternalCallOptions } from "../../service/internal.js";
 import type { RevisionRow } from "../commands.js";
 import { TooManyWatchesError } from "../errors.js";
 import {
@@ -32,6 +32,8 @@ import type { PollResult, StreamEvent, StreamQuery, SubscribeQuery, SubscribeRes
 export interface StreamListener {
   /** The call's name in error messages. */
   readonly name: string;
+  /** See `RoutingOptions`. */
+  readonly isExact?: boolean;
   /** Whether the subscription is sent ahead of the watches that wait to be sent. */
   readonly isWaiter?: boolean;
   /** Whether a leader has accepted this subscription before. */
@@ -168,7 +170,7 @@ export class ClientStream {
   #send(
     session: Session,
     query: StreamQuery,
-    options: ServiceCallOptions,
+    options: InternalCallOptions,
     onResult: (result: never) => void,
     onError: (error: Error) => void,
   ): void {
@@ -206,7 +208,7 @@ export class ClientStream {
       this.#send(
         session,
         listener.query(session.token, id, listener.wasAccepted),
-        { name: listener.name },
+        { name: listener.name, isExact: listener.isExact },
         then((result: SubscribeResult) => this.#onSubscribed(session, id, listener, result)),
         then((error: Error) => this.#fail(id, error)),
       );

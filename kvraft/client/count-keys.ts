@@ -1,10 +1,9 @@
 import { CALL_OPTIONS, checkOptions, mustBe, type CallOptions } from "../../runtime/index.js";
 import { toByteString } from "../keys.js";
 import { BOUNDS } from "./arguments.js";
-import { listOptions, spanOfBounds, type ReadBounds } from "./bounds.js";
+import { spanOfBounds, type ReadBounds } from "./bounds.js";
 import { KVClerk } from "./clerk.js";
 import type { Clerk } from "./contract.js";
-import { ON_COUNT } from "./count.js";
 
 /**
  * Counts the keys with a prefix, without fetching them. The count is exact at one revision of each shard, and needs the rights of a
@@ -20,14 +19,8 @@ export async function countKeys(
   checkOptions("countKeys", options ?? undefined, [...CALL_OPTIONS, ...BOUNDS]);
   const { from, after, before, signal, timeoutMs } = options ?? {};
   const limits = { signal, timeoutMs } as CallOptions;
-  // A wrapper must not see this list, whose result is empty: a cache would return that to later lists.
-  if (KVClerk.hasOriginalRanges(clerk)) {
-    let total: number | undefined;
-    const counting = { ...limits, from, after, before, [ON_COUNT]: (count: number) => (total = count) };
-    await clerk.list(prefix, listOptions(counting));
-    // A stub of the prototype's `list` reports no total.
-    if (total !== undefined) return total;
-  }
+  const shortcuts = KVClerk.shortcutsOf(clerk, "list", "scan");
+  if (shortcuts !== undefined) return await shortcuts.countKeys(prefix, { ...limits, from, after, before });
   // The bounds are applied here, because a Clerk that was written for an earlier release does not know all of them.
   const [, start = "", end = ""] = spanOfBounds(prefix, { from, after, before }).map(toByteString);
   let count = 0;

@@ -1,14 +1,11 @@
-// Counts a range by the `total` of its first page. A count passes the Clerk's interceptors as a list, so it shares their rules.
+// Counts a range by the `total` of its first page.
 
 import { Internal, type CallOptions, type Clock } from "../../runtime/index.js";
 import type { ServiceCallOptions } from "../../service/internal.js";
 import type { Span } from "../commands.js";
 import { CrossFolderError } from "../errors.js";
 import { callOf, remainingOf, type StoreClient } from "./calls.js";
-import { PageReader } from "./ranges.js";
-
-/** The hidden option of `list` that makes it a count. Its value is a function that receives the number. */
-export const ON_COUNT: unique symbol = Symbol("onCount");
+import { LIST, PageReader } from "./ranges.js";
 
 /** `timeoutMs` limits all requests together. */
 export function countSpan(client: StoreClient, clock: Clock, span: Span, options: CallOptions): Promise<number> {
@@ -36,10 +33,10 @@ export function countSpan(client: StoreClient, clock: Clock, span: Span, options
 
 async function countPages(client: StoreClient, span: Span, call: () => ServiceCallOptions): Promise<number> {
   const range = { span, limit: 1, keysOnly: true, flags: 0 };
-  let reader = new PageReader(client, "list", range, undefined);
+  let reader = new PageReader(client, LIST, range, undefined);
   await reader.next(call());
   // Up to release 0.7.0 only a full page has the total, and in cluster version 1 no page has it.
-  if (reader.total === undefined) reader = new PageReader(client, "list", { ...range, limit: 0 }, undefined);
+  if (reader.total === undefined) reader = new PageReader(client, LIST, { ...range, limit: 0 }, undefined);
   while (reader.total === undefined) await reader.next(call());
   return reader.total;
 }

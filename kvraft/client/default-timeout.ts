@@ -5,6 +5,7 @@ import type { Clerk } from "./contract.js";
 /** Limits the program's calls that have no timeout of their own. The calls that locks and jobs make stay unlimited. */
 export function withDefaultTimeout(clerk: Clerk, timeoutMs: number): Clerk {
   if (timeoutMs === Infinity) return clerk;
+  KVClerk.noteDefaultTimeout(clerk, timeoutMs);
   KVClerk.intercept(clerk, (call, next) => {
     const { optionsAt, waits } = call.facts;
     if (call.isInternal || waits || optionsAt === null) return next(call);

@@ -14,7 +14,7 @@ import { entryOf, type Entry } from "../entry.js";
 import { CompactedError, RecalledError } from "../errors.js";
 import { dependsOnOrder } from "../keys.js";
 import { checkCount, checkFlag } from "./arguments.js";
-import { keyAfter, spanOfBounds } from "./bounds.js";
+import { boundsOfRead, keyAfter, spanOfBounds } from "./bounds.js";
 import type { ListOptions } from "./call-options.js";
 import { callOf, query, remainingOf, type StoreClient } from "./calls.js";
 import { RemainingKeys, type KeyPage } from "./remaining-keys.js";
@@ -62,15 +62,26 @@ export function rangeOf(prefix: string, options: ListOptions): Range {
   checkFlag("keysOnly", keysOnly);
   checkFlag("reverse", reverse);
   checkFlag("withTtl", withTtl);
-  const span = spanOfBounds(prefix, options, reverse);
+  const span = spanOfBounds(prefix, boundsOfRead(options), reverse);
   return { span, limit, keysOnly, flags: (reverse ? ListFlag.reverse : 0) | (withTtl ? ListFlag.withTtl : 0) };
 }
+
+/** The call that a `PageReader` serves. */
+interface Consumer {
+  /** The name of the call in error messages. */
+  readonly name: string;
+  /** Whether the caller sees each page at once, so that the page must be checked before the next is read. */
+  readonly isStreaming: boolean;
+}
+
+export const LIST: Consumer = { name: "list", isStreaming: false };
+export const SCAN: Consumer = { name: "scan", isStreaming: true };
 
 export class PageReader {
   /** The revision that all pages show, or 0 before the first page of a read at the latest revision. */
   revision: number;
   readonly #client: StoreClient;
-  readonly #name: "list" | "scan";
+  readonly #consumer: Consumer;
   readonly #range: Range;
   readonly #at: number | undefined;
   /** The part of the range that has not been read. */
@@ -88,9 +99,9 @@ export class PageReader {
   #compacted: CompactedError | undefined;
   #remaining: RemainingKeys | undefined;
 
-  constructor(client: StoreClient, name: "list" | "scan", range: Range, at: number | undefined) {
+  constructor(client: StoreClient, consumer: Consumer, range: Range, at: number | undefined) {
     this.#client = client;
-    this.#name = name;
+    this.#consumer = consumer;
     this.#range = range;
     this.#rest = range.span;
     this.#limit = range.limit || Infinity;
@@ -114,7 +125,7 @@ export class PageReader {
   }
 
   get #mustCountOn(): boolean {
-    return this.#compacted !== undefined && this.#name === "list";
+    return this.#compacted !== undefined && !this.#consumer.isStreaming;
   }
 
   /** Reads the next page. It may be empty although more follow. */
@@ -123,7 +134,7 @@ export class PageReader {
     const count = (this.#total ?? 0) - this.#count;
     const rows = await this.#readPage(call);
     // At the end of the range, the total has already shown that no key is missing.
-    if (this.#compacted === undefined || this.#name === "list" || this.#isAtEnd) return rows;
+    if (this.#compacted === undefined || !this.#consumer.isStreaming || this.#isAtEnd) return rows;
     if (rows.length === 0) return rows;
     // If too few keys are left, there is no need to read them.
     if ((this.#previous?.[ListResultAt.total] || Infinity) < count) throw this.#compacted;
@@ -135,7 +146,7 @@ export class PageReader {
 
   async #readKeys(span: Span, call: ServiceCallOptions): Promise<KeyPage> {
     const range = { span, limit: 0, keysOnly: true, flags: this.#range.flags & ListFlag.reverse };
-    const latest = new PageReader(this.#client, this.#name, range, undefined);
+    const latest = new PageReader(this.#client, this.#consumer, range, undefined);
     const rows = await latest.#readPage(call);
     const keys = rows.filter((row) => row[KeyValueAt.created] <= this.revision).map(([key]) => key);
     return { keys, rest: latest.isDone ? null : latest.#rest };
@@ -151,7 +162,7 @@ export class PageReader {
     const [, from, to] = this.#rest;
     const result = await query(this.#client, listQueryOf({ span: this.#rest, limit, keysOnly, flags }, at), call);
     if (result.length === 1) {
-      this.#compacted = new CompactedError(this.#name, at, result[0]);
+      this.#compacted = new CompactedError(this.#consumer.name, at, result[0]);
       if (this.#total === undefined) throw this.#compacted;
       return [];
     }
@@ -159,10 +170,10 @@ export class PageReader {
     this.#checkRecall(result);
     if (revision < this.revision)
       throw new InvalidArgumentError(
-        `${this.#name} cannot read at ${this.revision}: the store is at revision ${revision}`,
+        `${this.#consumer.name} cannot read at ${this.revision}: the store is at revision ${revision}`,
       );
     if (hasOrderChanged(this.#previous, result, from, to))
-      throw new CompactedError(this.#name, this.revision, this.revision + 1);
+      throw new CompactedError(this.#consumer.name, this.revision, this.revision + 1);
     this.#previous = result;
     // In the query 0 means the latest revision, but the caller means revision 0: the empty store.
     this.#isAtEnd = !more || this.#at === 0;
@@ -193,7 +204,7 @@ export class PageReader {
       keysOnly: true,
       flags: flags & ListFlag.reverse,
     };
-    const ahead = new PageReader(this.#client, this.#name, range, this.#at);
+    const ahead = new PageReader(this.#client, this.#consumer, range, this.#at);
     let page: readonly TimedKeyValue[] = [];
     while (!ahead.isDone) page = await ahead.next(call);
     this.#total = this.#count + ahead.#count;
@@ -205,7 +216,7 @@ export class PageReader {
     if (this.#previous === undefined) return;
     const [known = 0] = this.#previous[ListResultAt.recall] ?? [];
     const [index = 0, revision = 0] = page[ListResultAt.recall] ?? [];
-    if (index > known && this.revision <= revision) throw new RecalledError(this.#name, revision + 1);
+    if (index > known && this.revision <= revision) throw new RecalledError(this.#consumer.name, revision + 1);
   }
 
   /** Returns the `wanted` first rows of a later revision that existed at the read's own, and throws if one has changed or is missing. */
@@ -232,7 +243,7 @@ export function list(
   return client.track(async () => {
     let limits: CallOptions = options;
     for (let restarts = 0; ; restarts++) {
-      const reader = new PageReader(client, "list", rangeOf(prefix, options), options.at);
+      const reader = new PageReader(client, LIST, rangeOf(prefix, options), options.at);
       const entries: Entry[] = [];
       try {
         while (!reader.isDone) {

@@ -8,7 +8,7 @@ import { CrossFolderError } from "../errors.js";
 import { toByteString } from "../keys.js";
 import type { ListOptions } from "./call-options.js";
 import { callOf, type StoreClient } from "./calls.js";
-import { PageReader, rangeOf } from "./ranges.js";
+import { PageReader, rangeOf, SCAN } from "./ranges.js";
 
 /** Each loop over the result reads the range anew. `timeoutMs` limits each page. */
 export function scan(client: StoreClient, prefix: string, options: ListOptions): AsyncIterable<Entry> {
@@ -35,7 +35,7 @@ async function* pagesOf(
   options: ListOptions,
   limits: CallOptions,
 ): AsyncGenerator<readonly TimedKeyValue[]> {
-  const reader = new PageReader(client, "scan", rangeOf(prefix, options), options.at);
+  const reader = new PageReader(client, SCAN, rangeOf(prefix, options), options.at);
   try {
     for (let isFirst = true; !reader.isDone; isFirst = false) {
       const rows = await reader.next(callOf("scan", limits));
@@ -103,7 +103,7 @@ async function* merge(
   while (all.length < (client[Internal.router]?.shardCount ?? 1)) {
     const opened = all.length;
     for (let shard = opened; shard < (client[Internal.router]?.shardCount ?? 1); shard++)
-      all.push(new Cursor(new PageReader(client, "scan", rangeOf(prefix, options), undefined), shard, limits));
+      all.push(new Cursor(new PageReader(client, SCAN, rangeOf(prefix, options), undefined), shard, limits));
     hasRows.push(...(await Promise.all(all.slice(opened).map((cursor) => cursor.turnPage()))));
   }
   const precedes = (a: Cursor, b: Cursor): boolean => (options.reverse === true ? a.key > b.key : a.key < b.key);

@@ -12,7 +12,7 @@ import {
   rejectAtCaller,
   type Runtime,
 } from "../../runtime/index.js";
-import { ClosedError, endEarly, type Call, type Client, type ServiceCallOptions } from "../../service/internal.js";
+import { ClosedError, endEarly, type Call, type Client, type InternalCallOptions } from "../../service/internal.js";
 import { query } from "./calls.js";
 import type { ClientStream, StreamListener } from "./client-stream.js";
 import type { ClientStreams } from "./client-streams.js";
@@ -53,9 +53,6 @@ export interface WatchOptions {
   readonly signal?: AbortSignal;
 }
 
-/** The call name of a watch with `exact`. A sharded store routes such a call by its key, which need not name a folder. */
-export const EXACT_WATCH = "exact watch";
-
 /** A watch may always buffer this many bytes. Beyond that, the limits per watch and per stream apply. */
 const GUARANTEED_BYTES = 1024;
 const MAX_WATCH_BYTES = 4 << 20;
@@ -83,7 +80,7 @@ export class Watches {
   }
 
   /** Returns the store's next revision, and finds out whether the cluster has streams. */
-  async probe(prefix: string, options: ServiceCallOptions): Promise<number> {
+  async probe(prefix: string, options: InternalCallOptions): Promise<number> {
     const [next, , flag] = await query(this.client, [QueryKind.changes, prefix, 0], options);
     this.streams.plain.onProbe(flag === HAS_STREAMS);
     return next;
@@ -136,7 +133,8 @@ export interface WatchIterator extends AsyncIterator<Changes> {
 }
 
 class Watch implements StreamListener {
-  readonly name: "watch" | typeof EXACT_WATCH;
+  readonly name: string;
+  readonly isExact: boolean;
   readonly wantsProgress: boolean;
   wasAccepted = false;
   readonly #owner: Watches;
@@ -168,7 +166,9 @@ class Watch implements StreamListener {
   #hasReturned = false;
 
   constructor(owner: Watches, prefix: string, { from, exact, progress = false, signal }: WatchOptions) {
-    this.name = exact ? EXACT_WATCH : "watch";
+    // A program's own class of options may have a method of this name.
+    this.isExact = Boolean(exact) && typeof exact !== "function";
+    this.name = this.isExact ? "exact watch" : "watch";
     this.#owner = owner;
     this.#prefix = prefix;
     this.#stream = owner.streams.of(prefix);
@@ -219,7 +219,7 @@ class Watch implements StreamListener {
 
   /** Buffers the changes of a revision that the watch reports, if there are any. */
   #receive(row: RevisionRow): void {
-    if (this.name !== EXACT_WATCH) return this.#put(row);
+    if (!this.isExact) return this.#put(row);
     const [revision, ...changes] = row;
     const matching = changes.filter(([key]) => key === this.#prefix);
     if (matching.length > 0) this.#put([revision, ...matching]);
@@ -262,7 +262,7 @@ class Watch implements StreamListener {
   // ---- probes and long polls ----------------------------------------------------------------------------------------------
 
   #probe(): void {
-    const options = { name: this.name, goesFirst: this.#next === 0, onBegin: this.#onBegin() };
+    const options = { name: this.name, isExact: this.isExact, goesFirst: this.#next === 0, onBegin: this.#onBegin() };
     this.#await(this.#owner.probe(this.#prefix, options), (next) => {
       if (this.#next === 0 && this.wantsProgress) this.#put([next - 1]);
       this.#next ||= next;
@@ -289,7 +289,7 @@ class Watch implements StreamListener {
   }
 
   #longPoll(): void {
-    const options = { name: this.name, longPoll: true, onBegin: this.#onBegin() };
+    const options = { name: this.name, isExact: this.isExact, longPoll: true, onBegin: this.#onBegin() };
     const reply = query(this.#owner.client, [QueryKind.changes, this.#prefix, this.#next], options);
     this.#await(reply, (result) => {
       if (result.length === 1) return this.onError(new CompactedError(this.name, this.#next, result[0]));

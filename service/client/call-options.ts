@@ -1,7 +1,7 @@
 import type { CallOptions } from "../../runtime/index.js";
 import type { Call, Claim, Reads, Span } from "./call.js";
 
-/** The options of one `submit` or `query` call of a `Client`. The names `claim`, `onBegin`, `reads`, `route` and `span` are reserved. */
+/** The options of one `submit` or `query` call of a `Client`. The names `claim`, `isExact`, `onBegin`, `reads`, `route` and `span` are reserved. */
 export interface ServiceCallOptions extends CallOptions {
   /** The name of the call in error messages. Default: "the call". */
   readonly name?: string;
@@ -35,11 +35,12 @@ export interface InternalCallOptions extends ServiceCallOptions {
   /** See `RoutingOptions`. */
   readonly route?: string | number | undefined;
   readonly reads?: Reads | undefined;
+  readonly isExact?: boolean | undefined;
 }
 
 type Names = readonly (keyof InternalCallOptions)[];
 const IN_EVERY_CLERK_CALL: Names = ["name", "key", "span", "route", "signal", "timeoutMs", "reads"];
-const OCCASIONAL: Names = ["claim", "isTracked", "longPoll", "onBegin", "isUrgent", "goesFirst"];
+const OCCASIONAL: Names = ["claim", "isTracked", "longPoll", "onBegin", "isUrgent", "goesFirst", "isExact"];
 const DEPRECATED: Names = ["waits", "isPart"];
 
 /** The most frequent names come first, because every call is checked. */

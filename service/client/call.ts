@@ -35,6 +35,8 @@ export interface RoutingOptions extends CallOptions {
   readonly reads?: Reads | undefined;
   /** The number of the call's shard, or a key whose folder the call must stay within. Default: the call's first key. */
   readonly route?: string | number | undefined;
+  /** The prefix of a watch stands for one key, so it need not name a folder. */
+  readonly isExact?: boolean | undefined;
   readonly longPoll?: boolean;
   readonly isUrgent?: boolean;
   readonly goesFirst?: boolean;

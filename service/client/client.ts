@@ -24,6 +24,7 @@ import {
   withDeadline,
   type CallOptions,
   type Clock,
+  type LastReply,
   type Runtime,
   type WaitReporter,
 } from "../../runtime/index.js";
@@ -58,6 +59,8 @@ export interface ClientOptions extends BatcherPoolOptions {
   readonly [Internal.keepsOrder]?: boolean;
   /** @internal Creates the part of the client that answers held queries. */
   readonly [Internal.forwardReads]?: (control: OrderControl) => QueryForwarder;
+  /** @internal Whether a closing client still accepts calls, because its owner decides which are too late. */
+  readonly [Internal.isDraining]?: () => boolean;
 }
 
 export const DISPOSE_TIMEOUT_MS = 1000;
@@ -110,6 +113,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   readonly #onClosed: ClientOptions["onClosed"];
   readonly #readLocally: ClientOptions[typeof Internal.readLocally];
   readonly #keepsOrder: boolean;
+  readonly #isDraining: ClientOptions[typeof Internal.isDraining];
   readonly #forwarder: QueryForwarder | undefined;
   readonly #pool: BatcherPool;
   /** The batcher pool, for subclasses. */
@@ -147,6 +151,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     this.#onClosed = options.onClosed;
     this.#readLocally = options[Internal.readLocally];
     this.#keepsOrder = options[Internal.keepsOrder] === true;
+    this.#isDraining = options[Internal.isDraining];
     this.#forwarder = options[Internal.forwardReads]?.(this.#orderControl());
     this.#pool = this.lanes = pool ?? new BatcherPool(options, 1);
     this.#ownsPool = pool === undefined;
@@ -160,6 +165,20 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   /** @internal @deprecated Release 0.3.0 had this name. The package itself never reads it. */
   get router(): CallRouter | undefined {
     return this[Internal.router];
+  }
+
+  /** @internal Whether `close` has been called. */
+  get [Internal.isClosing](): boolean {
+    return this.#closing !== undefined;
+  }
+
+  /** @internal Describes what the servers last said, for a timeout that belongs to no request. A router knows that only per request. */
+  [Internal.lastReplies](): readonly LastReply[] {
+    return this[Internal.router] === undefined ? this.#lastReplies() : [];
+  }
+
+  #lastReplies(): readonly LastReply[] {
+    return this.#pool.lastReplies.describe(realClockOf(this.#clock).now());
   }
 
   /** Submits a command, and resolves to the result of applying it. */
@@ -201,7 +220,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   }
 
   async #track<T>(work: () => Promise<T>): Promise<T> {
-    if (this.#closing !== undefined) throw new ClosedError();
+    if (this.#closing !== undefined && this.#isDraining?.() !== true) throw new ClosedError();
     this.#pending++;
     try {
       return await work();
@@ -249,11 +268,16 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     return closeWithin(this, DISPOSE_TIMEOUT_MS);
   }
 
+  /** A long poll is never accepted, because `close` would wait for it forever. */
+  #drains({ longPoll }: InternalCallOptions): boolean {
+    return longPoll !== true && this.#isDraining?.() === true;
+  }
+
   #call<T>(isCommand: boolean, what: unknown, options: InternalCallOptions): Promise<T> {
     const invalid = invalidOptions(isCommand ? "submit" : "query", options, SERVICE_CALL_OPTIONS);
     if (invalid) return Promise.reject(invalid);
     const { name = "the call", isTracked = options.isPart === true } = options;
-    const isOpen = this.#closing === undefined || (isTracked && this.#pending > 0);
+    const isOpen = this.#closing === undefined || (isTracked && this.#pending > 0) || this.#drains(options);
     const refused = isOpen ? refusal(name, options) : new ClosedError();
     if (refused) return Promise.reject(refused);
     // Like all real I/O of simulated code, the call never completes.
@@ -338,10 +362,9 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   }
 
   #watchDeadline(call: Call, name: string, options: CallOptions, resolve: (result: Promise<never>) => void): void {
-    const lastReplies = () => this.#pool.lastReplies.describe(realClockOf(this.#clock).now());
     call.release = watchDeadline(this.#clock, name, options, (error) => {
       call.reject = (reason) => resolve(rejectAtCaller(reason));
-      endEarly(call, (maybeApplied) => error(maybeApplied, call.carrier.lastReplies?.() ?? lastReplies()));
+      endEarly(call, (maybeApplied) => error(maybeApplied, call.carrier.lastReplies?.() ?? this.#lastReplies()));
     });
   }
 

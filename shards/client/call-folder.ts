@@ -7,7 +7,6 @@ import {
   CrossFolderError,
   DeleteRangeAt,
   EntryQueryAt,
-  EXACT_WATCH,
   GrantAt,
   leaseOfPut,
   OpAt,
@@ -33,22 +32,23 @@ export class CallFolders {
   #folder: string | undefined;
 
   /** Returns the folder of a call, or the number of its shard if the call names that. @throws KvraftError */
-  of({ isCommand, what, options: { name = "the call", route } }: Call): string | number {
+  of({ isCommand, what, options: { name = "the call", route, isExact = false } }: Call): string | number {
     if (typeof route === "number") {
-      if ((what as StreamQuery)[0] === StreamKind.watch)
+      if ((what as StreamQuery)[0] === StreamKind.watch && !isExact)
         this.#checkPrefix(name, (what as StreamQuery)[WatchQueryAt.prefix] as string);
       return route;
     }
     this.#name = name;
     this.#folder = route === undefined ? undefined : folderOf(route);
     if (isCommand) this.#command(what as WriteOp);
-    else this.#query(what as Query | StreamQuery);
+    else this.#query(what as Query | StreamQuery, isExact);
     return this.#folder ?? "";
   }
 
-  #query(query: Query | StreamQuery): void {
+  #query(query: Query | StreamQuery, isExact: boolean): void {
     if (typeof query === "string") this.#key(query);
     else if (query[0] === QueryKind.entry) this.#key(query[EntryQueryAt.key]);
+    else if (query[0] === QueryKind.changes && isExact) this.#key(query[QueryAt.key]);
     else if (query[0] === QueryKind.list || query[0] === QueryKind.changes) this.#prefix(query[QueryAt.key]);
     else if (this.#folder === undefined)
       throw new KvraftError(
@@ -90,7 +90,7 @@ export class CallFolders {
   }
 
   #checkPrefix(name: string, prefix: string): void {
-    if (name === EXACT_WATCH || isWithinFolder(prefix)) return;
+    if (isWithinFolder(prefix)) return;
     const what = `the store is sharded by folder, and the prefix ${showKey(prefix)} matches keys of many folders`;
     // A prefix such as "user:" is no folder's name, and "user:/" would silently match nothing.
     const folder = folderOf(prefix);

@@ -8,7 +8,6 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { RateLimitStore } from "../../adapters/express-rate-limit.js";
 import { sessionStore } from "../../adapters/express-session.js";
 import { wallClock } from "../../adapters/prefixed-keys.js";
-import { SharedReads } from "../../adapters/shared-reads.js";
 import type { Clerk } from "../../kvraft/index.js";
 import { withSlowSyncs } from "../harness/sim/slow-syncs.js";
 import { expectWarnings } from "../harness/warnings.js";
@@ -71,17 +70,6 @@ test("calls that are not awaited keep their order", () =>
     await Promise.all([touch("id", SESSION), touch("id", SESSION), Promise.resolve().then(() => set("id", later))]);
     expect(await get("id")).toEqual(later);
   }));
-
-test("a failed read fails its waiters, but no later read", async () => {
-  const reads = new SharedReads({
-    entry: vi.fn<() => Promise<null>>().mockRejectedValueOnce(new Error("down")).mockResolvedValue(null),
-  });
-  const first = reads.entry("id");
-  reads.beforeUpdate("id");
-  await expect(reads.entry("id")).rejects.toThrow("down");
-  await expect(first).rejects.toThrow("down");
-  expect(await reads.entry("id")).toBeNull();
-});
 
 test.each([
   [{}, 20],

@@ -176,6 +176,16 @@ test("the options of a read still fit a delete and a program's own types, also i
   for (const build of [Build.of(RELEASE_0_7), current]) expect(await project.typeErrors(build)).toBe("");
 });
 
+test("a program's own options may give from and reverse other types", async () => {
+  const project = new Project(`
+    import type { Clerk, ListOptions, RangeOptions } from "kvraft/server";
+    interface Events extends ListOptions { from?: Date }
+    interface Page extends RangeOptions { from?: number; reverse?: boolean | undefined }
+    export const events = (kv: Clerk, query: Events) => kv.list("events/", query);
+    export const page = (kv: Clerk, query: Page) => kv.transaction((tx) => tx.list("a/", query));`);
+  for (const build of [Build.of(RELEASE_0_7), current]) expect(await project.typeErrors(build)).toBe("");
+});
+
 for (const release of RELEASES) {
   test.each(ENGINE_NAMES)(`a user's state machine keeps the data of ${release.name} (%s)`, async (engine) => {
     const project = fixture("state-machine", engine, release === FORMAT_1 ? "bytes" : "chunks", await nodesJson(3));

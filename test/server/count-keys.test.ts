@@ -45,6 +45,14 @@ test.each(["a proxy", "a replaced method"])("a count leaves no empty list in the
   expect((await wrapper.list("")).entries).toHaveLength(1);
 });
 
+test("a count scans if the prototype's scan is replaced", async () => {
+  await using kv = await openStore();
+  using _ = vi.spyOn(KVClerk.prototype, "scan").mockImplementation(async function* () {
+    yield { key: "stub" };
+  });
+  expect(await countKeys(kv, "")).toBe(1);
+});
+
 test("a count obeys the default timeout, its own timeout and its signal", async () => {
   await using kv = withDefaultTimeout(await openStore(), 0);
   await expect(countKeys(kv, "")).rejects.toThrow("countKeys did not finish within 0 ms");

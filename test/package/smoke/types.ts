@@ -1,6 +1,13 @@
 // A user's code must type-check against the declarations that the package ships.
 import { countKeys, listOptions, realRuntime, type Clock, type Random, type Runtime } from "kvraft";
-import { makeClerk, startKVServer, type Clerk, type KVServer } from "kvraft/kvraft";
+import {
+  makeClerk,
+  startKVServer,
+  type Clerk,
+  type KVServer,
+  type ListOptions,
+  type RangeOptions,
+} from "kvraft/kvraft";
 import { makeService, Network, Server, type ClientEnd } from "kvraft/labrpc";
 import { makePaxos, makePaxosKV, startAcceptor, type PaxosKV } from "kvraft/paxos";
 import { committedIndex, makeRaft, Persister, voteResult, type ApplyMsg, type Raft } from "kvraft/raft";
@@ -61,12 +68,22 @@ export const simulated: Promise<void> = simulateStore({ seeds: 2, engine: "paxos
   cluster.machine(cluster.leader()).crash();
 });
 export const seedOf = (error: unknown): number | null => (error instanceof SeedFailedError ? error.seed : null);
+export interface OwnQuery extends ListOptions {
+  from?: Date;
+}
+export interface OwnRange extends RangeOptions {
+  reverse?: boolean | undefined;
+}
 export async function passBounds(cursor: string | undefined): Promise<void> {
   await countKeys(clerk, "a/", { from: cursor, after: cursor, before: cursor });
   const bounds = listOptions({ from: cursor, after: cursor, before: cursor });
   await clerk.list("a/", bounds);
   clerk.scan("a/", bounds);
   await clerk.transaction((tx) => tx.list("a/", bounds));
+  // @ts-expect-error -- A bound is a key.
+  listOptions({ from: 1 });
+  // @ts-expect-error -- The direction is a boolean.
+  await clerk.list("a/", { reverse: "yes" });
   // @ts-expect-error -- The types of reads have no null.
   await clerk.list("a/", { after: null });
   // @ts-expect-error -- A missing bound would widen the delete.
