@@ -11,7 +11,10 @@ import { BatcherPool, Client, type ClientOptions, type ServiceCallOptions } from
 
 /** With one batcher, all calls that arrive during a round trip share the next request. More batchers cost more CPU time. */
 const BATCHERS = 1;
-/** On a slow disk or a long link, waiting for that round trip costs more than further requests do. */
+/**
+ * On a slow disk or a long link, waiting for that round trip costs more than further requests do. Each batcher needs a
+ * session, so the pool keeps to `BATCHERS` if the leader runs out of sessions.
+ */
 const SLOW_WRITE_BATCHERS = 32;
 /** If more commands than that are pending, large batches are faster. The pool then keeps to `BATCHERS` for this long. */
 const HEAVY_LOAD_MS = 1000;

@@ -26,6 +26,8 @@ export interface BatcherOptions {
    * the batcher's calls.
    */
   readonly redirect: (batcher: { takeAll(): Call[] }) => boolean;
+  /** @internal Called when the leader asks for a session back, because other clients are waiting for one. */
+  readonly onSessionsScarce?: () => void;
   /** Called once for each request that has no reply after WAITING_MS, or after LONG_POLL_TIMEOUT_MS for a long poll. */
   readonly onWaiting?: ((waiting: Waiting) => void) | undefined;
 }

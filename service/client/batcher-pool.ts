@@ -80,6 +80,8 @@ const MAX_IDLE_POLLERS = 128;
  * in the client: more requests would only wait at the server, where they use up the connection's `maxInFlight`.
  */
 export const MAX_BATCHERS = 256;
+/** After the leader has asked for a session back, slow writes get no batchers of their own for this long. */
+const SCARCE_SESSIONS_MS = 600_000;
 
 /**
  * A pool of request batchers for one service. Clients that share a pool have their calls batched together, because one request
@@ -98,6 +100,7 @@ export class BatcherPool {
   /** Idle batchers for long polls. The next long poll reuses one, together with its timers. */
   readonly #idlePollers: LongPoller[] = [];
   #roundRobin = 0;
+  #sessionsScarceUntil = -Infinity;
   /** @internal Once it is set, the pool's clients send all calls through it. */
   [Internal.router]: CallRouter | undefined;
 
@@ -127,6 +130,7 @@ export class BatcherPool {
       window: new SendWindow(),
       spread: (queue) => this.#spread(queue),
       redirect: (batcher) => this.#redirect(batcher, options.makeRouter),
+      onSessionsScarce: () => this.#onSessionsScarce(),
       onWaiting,
       gate,
     };
@@ -146,7 +150,8 @@ export class BatcherPool {
   forCommand(last: CommandBatcher | undefined, bytes: number): CommandBatcher {
     const make = (): CommandBatcher => new CommandBatcher(this.#options, this.#runtime);
     if (this.#slowWriteBatchers === undefined) return this.#choose(this.#commands, last, bytes, make);
-    const targetSize = this.#options.window.isLinkLong ? this.#slowWriteBatchers() : 1;
+    const { window, clock } = this.#options;
+    const targetSize = window.isLinkLong && clock.now() >= this.#sessionsScarceUntil ? this.#slowWriteBatchers() : 1;
     if (targetSize > 1) return this.#choose(this.#commands, last, bytes, make, targetSize);
     // The clients return to one batcher, because more requests cost more CPU time.
     const [first] = this.#commands;
@@ -215,6 +220,13 @@ export class BatcherPool {
       this.#options.servers.failover.close();
       this.#options.pollRetries.close();
     }
+  }
+
+  /** Each batcher has a session, so a pool that has grown for slow writes returns to its first batcher. */
+  #onSessionsScarce(): void {
+    if (this.#slowWriteBatchers === undefined) return;
+    this.#sessionsScarceUntil = this.#options.clock.now() + SCARCE_SESSIONS_MS;
+    for (const batcher of this.#commands.slice(1)) batcher.releaseSession();
   }
 
   /**

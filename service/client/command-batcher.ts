@@ -84,6 +84,16 @@ export class CommandBatcher extends Batcher {
     this.#sessionUsedAt = -Infinity;
   }
 
+  /** @internal Ends the session after the current request, or at once if there is none. */
+  releaseSession(): void {
+    if (!this.isIdle) this.#shouldRelease = true;
+    if (!this.isIdle || this.needsSession || !this.#isAcknowledged) return;
+    // Unlike `leave`, this bypasses `send`, which the next request may need at any moment. If it fails, the session expires.
+    const { servers, methods } = this.options;
+    servers.ends[servers.route.target]?.call(methods.endSession, [this.#session, this.#token]).catch(() => {});
+    this.#session = 0;
+  }
+
   override add(call: Call): void {
     super.add(call);
     this.#noteOverlap(call);
@@ -198,7 +208,10 @@ export class CommandBatcher extends Batcher {
       if (result === null) fail(calls[i] as Call, new LostAnswerError());
       else settle(calls[i] as Call, decodeResult(result));
     }
-    this.#shouldRelease ||= reply[OkReplyAt.open]?.[0] === LEAVE[0];
+    if (reply[OkReplyAt.open]?.[0] === LEAVE[0]) {
+      this.#shouldRelease = true;
+      this.options.onSessionsScarce?.();
+    }
     return results.length;
   }
 

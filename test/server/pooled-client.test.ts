@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 
-import { OpKind, QueryKind, StepKind, type EtcdOp } from "../../kvraft/internal.js";
+import { makeClerk, OpKind, QueryKind, StepKind, type EtcdOp } from "../../kvraft/internal.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { PooledClient } from "../../server/parts/pooled-client.js";
 import { withSlowSyncs } from "../harness/sim/slow-syncs.js";
@@ -66,3 +66,18 @@ test("with slow syncs, a pooled put is about as fast as a clerk's, and a heavy l
     await latencies(2000, 0.05, pooledPut);
     expect(requests).toBeLessThan(100);
   }));
+
+test("with few sessions, the pool returns to one, so that neither its writers nor a new clerk wait", () =>
+  withSlowSyncs(
+    async ({ runtime, ends, latencies }) => {
+      const client = new PooledClient(ends(), { runtime });
+      const times = await latencies(400, 1, (i) => client.submit(put(`k${i}`, "v")));
+      // A put waits for the request before it and for its own, and each of them takes one sync.
+      expect(Math.max(...times.slice(200))).toBeLessThan(30);
+      expect(Math.max(...times)).toBeLessThan(500);
+
+      const newcomers = await latencies(5, 0, () => makeClerk(ends(), { runtime }).put("k", "v"));
+      expect(Math.max(...newcomers)).toBeLessThan(100);
+    },
+    { maxSessions: 8 },
+  ));

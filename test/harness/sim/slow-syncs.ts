@@ -16,7 +16,10 @@ export interface SlowStore {
   readonly latencies: (count: number, gapMs: number, call: (i: number) => Promise<unknown>) => Promise<number[]>;
 }
 
-export function withSlowSyncs(tell: (store: SlowStore) => Promise<void>): Promise<void> {
+export function withSlowSyncs(
+  tell: (store: SlowStore) => Promise<void>,
+  limits: { maxSessions?: number } = {},
+): Promise<void> {
   return simulate({ seed: SEED }, async (runtime) => {
     const { clock } = runtime;
     const started: ReturnType<typeof startKVServer>[] = [];
@@ -27,7 +30,7 @@ export function withSlowSyncs(tell: (store: SlowStore) => Promise<void>): Promis
       run: async (process) => {
         const { me, servers, disk } = process;
         const persister = await openStorage({ dir: "/data", disk, runtime: process });
-        const server = startKVServer({ me, servers, persister, maxRaftState: -1, runtime: process });
+        const server = startKVServer({ me, servers, persister, maxRaftState: -1, runtime: process, ...limits });
         started.push(server);
         process.serve(server.service, server.raft.service);
       },
