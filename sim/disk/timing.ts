@@ -1,8 +1,11 @@
-import type { Clock, Random } from "../../runtime/index.js";
+import { emitWarning, type Clock, type Random } from "../../runtime/index.js";
 import { within } from "../net/index.js";
 import type { DiskOperation } from "./sim-disk.js";
 
-/** The latencies of a disk's operations. Each is in ms and is sampled uniformly from its range. */
+/**
+ * The latencies of a disk's operations. Each is in ms, is sampled uniformly from its range, and is capped at 500 ms. A
+ * range beyond that causes one warning per process. For a longer wait, set `extraSyncMs` or `hungUntil` of a machine's `timing`.
+ */
 export interface DiskTimes {
   readonly writeMs: readonly [min: number, max: number];
   readonly syncMs: readonly [min: number, max: number];
@@ -14,16 +17,29 @@ export interface DiskTimes {
 /** The latencies of a disk whose operations complete immediately. */
 export const instantDisk: DiskTimes = { writeMs: [0, 0], syncMs: [0, 0], slowRate: 0, slowMs: [0, 0] };
 
-/** Maximum latency that `factor` gives an operation. */
+/** Maximum latency that `DiskTimes` and `factor` give an operation. Existing simulations depend on this cap. */
 const MOST_MS = 500;
+
+let hasWarnedOfCap = false;
+
+function warnOfCap(times: DiskTimes): void {
+  const used = ["writeMs", "syncMs", ...(times?.slowRate > 0 ? (["slowMs"] as const) : [])] as const;
+  const capped = used.find((name) => times?.[name]?.[1] > MOST_MS);
+  if (capped === undefined || hasWarnedOfCap) return;
+  hasWarnedOfCap = true;
+  emitWarning(
+    `disk.${capped} reaches ${times[capped][1]} ms, but the simulator caps it at ${MOST_MS} ms; ` +
+      "for a longer wait, set timing.extraSyncMs or timing.hungUntil of a machine",
+  );
+}
 
 /** Samples the latency of each operation of one disk. Concurrent operations complete in any order. */
 export class DiskTiming {
-  /** Multiplies the latencies in `times`. */
+  /** Multiplies the latencies in `times`, up to their cap of 500 ms. */
   factor = 1;
   /** Operations that start before this time do not complete until then. */
   hungUntil = 0;
-  /** Is added to every sync, as on a throttled volume. */
+  /** Is added to every sync, as on a throttled volume. It has no cap. */
   extraSyncMs = 0;
   /** Disables the occasional slow syncs of `slowRate`, so that a run can bound the time of its recovery. */
   isCalm = false;
@@ -32,6 +48,7 @@ export class DiskTiming {
   readonly #random: Random;
 
   constructor(times: DiskTimes, clock: Clock, random: Random) {
+    warnOfCap(times);
     this.#times = times;
     this.#clock = clock;
     this.#random = random;
