@@ -151,11 +151,13 @@ export class BatcherPool {
     const make = (): CommandBatcher => new CommandBatcher(this.#options, this.#runtime);
     if (this.#slowWriteBatchers === undefined) return this.#choose(this.#commands, last, bytes, make);
     const { window, clock } = this.#options;
-    const targetSize = window.isLinkLong && clock.now() >= this.#sessionsScarceUntil ? this.#slowWriteBatchers() : 1;
+    const areSessionsScarce = clock.now() < this.#sessionsScarceUntil;
+    const targetSize = window.isLinkLong && !areSessionsScarce ? this.#slowWriteBatchers() : 1;
     if (targetSize > 1) return this.#choose(this.#commands, last, bytes, make, targetSize);
     // The clients return to one batcher, because more requests cost more CPU time.
     const [first] = this.#commands;
-    const mayReturn = bytes < LARGE_BYTES && first !== undefined && !first.isFull && !first.isSlow;
+    const mayReturn =
+      bytes < LARGE_BYTES && first !== undefined && !first.isFull && (areSessionsScarce || !first.isSlow);
     return mayReturn ? first : this.#choose(this.#commands, last, bytes, make);
   }
 

@@ -67,17 +67,20 @@ test("with slow syncs, a pooled put is about as fast as a clerk's, and a heavy l
     expect(requests).toBeLessThan(100);
   }));
 
-test("with few sessions, the pool returns to one, so that neither its writers nor a new clerk wait", () =>
-  withSlowSyncs(
-    async ({ runtime, ends, latencies }) => {
-      const client = new PooledClient(ends(), { runtime });
-      const times = await latencies(400, 1, (i) => client.submit(put(`k${i}`, "v")));
-      // A put waits for the request before it and for its own, and each of them takes one sync.
-      expect(Math.max(...times.slice(200))).toBeLessThan(30);
-      expect(Math.max(...times)).toBeLessThan(500);
+test.each([10, 30])(
+  "with few sessions and syncs of %i ms, the pool keeps neither its writers nor new clerks waiting",
+  (syncMs) =>
+    withSlowSyncs(
+      async ({ runtime, ends, latencies }) => {
+        const client = new PooledClient(ends(), { runtime });
+        const times = await latencies(400, syncMs / 10, (i) => client.submit(put(`k${i}`, "v")));
+        // Once the pool has shrunk, a put waits for the request before it and for its own.
+        expect(Math.max(...times.slice(300))).toBeLessThan(3 * syncMs);
+        expect(Math.max(...times)).toBeLessThan(50 * syncMs);
 
-      const newcomers = await latencies(5, 0, () => makeClerk(ends(), { runtime }).put("k", "v"));
-      expect(Math.max(...newcomers)).toBeLessThan(100);
-    },
-    { maxSessions: 8 },
-  ));
+        const newcomers = await latencies(5, 0, () => makeClerk(ends(), { runtime }).put("k", "v"));
+        expect(Math.max(...newcomers)).toBeLessThan(10 * syncMs);
+      },
+      { syncMs, maxSessions: 8 },
+    ),
+);

@@ -1,4 +1,4 @@
-// Three simulated servers whose syncs take about 10 ms, for tests of latency in virtual time.
+// Three simulated servers whose syncs take about 10 ms by default, for tests of latency in virtual time.
 
 import { makeClerk, startKVServer, type Clerk } from "../../../kvraft/index.js";
 import type { ClientEnd } from "../../../labrpc/index.js";
@@ -18,14 +18,14 @@ export interface SlowStore {
 
 export function withSlowSyncs(
   tell: (store: SlowStore) => Promise<void>,
-  limits: { maxSessions?: number } = {},
+  { syncMs = 10, ...limits }: { syncMs?: number; maxSessions?: number } = {},
 ): Promise<void> {
   return simulate({ seed: SEED }, async (runtime) => {
     const { clock } = runtime;
     const started: ReturnType<typeof startKVServer>[] = [];
     const cluster = startCluster(runtime, {
       servers: 3,
-      disk: { syncMs: [9, 11] },
+      disk: { syncMs: [syncMs - 1, syncMs + 1] },
       conditions: { delayMs: [0.25, 0.25] },
       run: async (process) => {
         const { me, servers, disk } = process;
