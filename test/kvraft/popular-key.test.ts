@@ -8,6 +8,7 @@ import { makeClerk, OpKind } from "../../kvraft/internal.js";
 import { Status } from "../../service/messages.js";
 import { simulate } from "../../sim/index.js";
 import { NodeCluster } from "../../tools/sweep/nodes/index.js";
+import { SEED } from "../harness/runner/depth.js";
 import { clerkStory } from "../harness/sim/clerk-story.js";
 import { withNodes } from "../harness/sim/node-story.js";
 import { shardedStory } from "../harness/sim/sharded-nodes.js";
@@ -219,7 +220,7 @@ describe("a read between two writes", () => {
   test.each([false, true])(
     "does not return a key that is long overdue (a later TTL times out unsent: %s)",
     (hasLater) =>
-      simulate({ seed: 1, globals: "virtual", limitMs: 600_000 }, async (runtime) => {
+      simulate({ seed: SEED, globals: "virtual", limitMs: 600_000 }, async (runtime) => {
         const { clock } = runtime;
         const cluster = new NodeCluster(runtime, LOCAL);
         await cluster.startAll();

@@ -116,8 +116,9 @@ export class LoggedGets {
 
 /** The result of a plain get begins with the value, and that of an entry's query with the revision. */
 function valueIn(result: ReadResult | EntryResult): Value | null | undefined {
-  if (typeof result?.[0] === "number") return (result as EntryResult)[1]?.[KeyValueAt.value];
-  return (result as ReadResult)?.[ReadResultAt.value];
+  if (typeof result?.[0] !== "number") return (result as ReadResult)?.[ReadResultAt.value];
+  const [, row] = result as EntryResult;
+  return row?.[KeyValueAt.value];
 }
 
 function stateOfLoggedGet(outcome: unknown): KeyState | undefined {

@@ -7,6 +7,7 @@ const DETERMINISTIC = /^(runtime|labrpc|consensus|raft|paxos|service|kvraft)\//;
 const REAL_RUNTIME = [
   "runtime/real.ts",
   "runtime/fake-timers.ts",
+  "runtime/after-microtasks.ts",
   "runtime/following-clock.ts",
   "runtime/heap-guard.ts",
   "runtime/lazy-builtins.ts",
