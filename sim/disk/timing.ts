@@ -24,11 +24,11 @@ let hasWarnedOfCap = false;
 
 function warnOfCap(times: DiskTimes): void {
   const used = ["writeMs", "syncMs", ...(times?.slowRate > 0 ? (["slowMs"] as const) : [])] as const;
-  const capped = used.find((name) => times?.[name]?.[1] > MOST_MS);
+  const capped = used.find((name) => Array.isArray(times?.[name]) && Math.max(...times[name]) > MOST_MS);
   if (capped === undefined || hasWarnedOfCap) return;
   hasWarnedOfCap = true;
   emitWarning(
-    `disk.${capped} reaches ${times[capped][1]} ms, but the simulator caps it at ${MOST_MS} ms; ` +
+    `disk.${capped} reaches ${Math.max(...times[capped])} ms, but the simulator caps it at ${MOST_MS} ms; ` +
       "for a longer wait, set timing.extraSyncMs or timing.hungUntil of a machine",
   );
 }
