@@ -111,8 +111,9 @@ export class KeyOrder {
   }
 
   commandsOn(key: string): Call[] {
-    const calls = this.#queries.holdersOf(key).map((ticket) => (ticket as Ticket).call as Call);
-    return calls.sort((a, b) => a.sequence - b.sequence);
+    // A command that names the key twice holds it twice.
+    const calls = new Set(this.#queries.holdersOf(key).map((ticket) => (ticket as Ticket).call as Call));
+    return [...calls].sort((a, b) => a.sequence - b.sequence);
   }
 
   followsRange({ key, sequence }: Call): boolean {

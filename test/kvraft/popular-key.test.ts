@@ -92,6 +92,14 @@ describe("writes share their syncs", () => {
     }),
   );
 
+  test("behind a compare that names the key twice", () =>
+    onNodes(async (kv, clock) => {
+      const began = clock.now();
+      const first = [kv.compare([["k", "version", "=", 1]], [["put", "k", "a"]], []), kv.get("k")];
+      await Promise.all([...first, ...times(50, (i) => [kv.put("k", `${i}`), kv.get("k")]).flat()]);
+      expect(clock.now() - began).toBeLessThan(50);
+    }));
+
   test("of a counter with 600 calls a second, whose median latency is within 15 ms", () =>
     onNodes(async (kv, clock) => {
       const timed = async (i) => {
