@@ -5,28 +5,25 @@ import { callbackify } from "node:util";
 import * as Internal from "./internal-keys.js";
 import { isNextTickFaked } from "./fake-timers.js";
 import { Queue } from "./queue.js";
+import { realImmediate } from "./real.js";
 import type { Clock } from "./types.js";
+
+let ticks: NextTickQueue | undefined;
 
 /**
  * Calls `fn` once no microtask is left, and after the callbacks that this clock was given earlier. No time passes
- * meanwhile. A virtual clock uses a timer for that, because all promises settle between two of its timers.
+ * meanwhile. The default uses no timer, because a program's own clock may fire its timers late or never.
  */
 export function afterMicrotasks(clock: Clock, fn: () => void): void {
-  if (clock[Internal.afterMicrotasks] === undefined) clock.setTimeout(fn, 0);
+  if (clock[Internal.afterMicrotasks] === undefined) (ticks ??= new NextTickQueue()).push(fn);
   else clock[Internal.afterMicrotasks](fn);
 }
 
-/** Implements `afterMicrotasks` for the real clock, whose timers would wait for a millisecond. */
-export class NextTickQueue {
+/** Runs each callback in a `process.nextTick` of its own. */
+class NextTickQueue {
   readonly #callbacks = new Queue<() => void>();
-  readonly #immediate: (fn: () => void) => void;
   /** Calls back through Node's own `process.nextTick`, which Jest does not replace. */
   readonly #nextTick = callbackify(() => Promise.resolve());
-
-  /** `immediate` is a `setImmediate` that fake timers do not affect. */
-  constructor(immediate: (fn: () => void) => void) {
-    this.#immediate = immediate;
-  }
 
   push(fn: () => void): void {
     this.#callbacks.push(fn);
@@ -43,7 +40,7 @@ export class NextTickQueue {
       this.#runFirst();
     };
     this.#nextTick(runOnce);
-    this.#immediate(runOnce);
+    realImmediate(runOnce);
   }
 
   readonly #runFirst = (): void => {

@@ -6,7 +6,6 @@ import { performance } from "node:perf_hooks";
 import { scheduler } from "node:timers/promises";
 
 import * as Internal from "./internal-keys.js";
-import { NextTickQueue } from "./after-microtasks.js";
 import { cgroupMemoryBytes } from "./cgroups.js";
 import { isFakeDate, isFakeTimer, MAX_TIMEOUT_MS, realFunction } from "./fake-timers.js";
 import { requestCollection } from "./gc-pacing.js";
@@ -76,7 +75,6 @@ class RealTimer {
 class RealClock implements Clock {
   /** Whether its timers keep the process alive. */
   readonly #ref: boolean;
-  #ticks: NextTickQueue | undefined;
 
   constructor(ref = true) {
     this.#ref = ref;
@@ -102,10 +100,6 @@ class RealClock implements Clock {
 
   sleep(ms: number, signal?: AbortSignal): Promise<void> {
     return sleepOn(this, ms, signal);
-  }
-
-  [Internal.afterMicrotasks](fn: () => void): void {
-    (this.#ticks ??= new NextTickQueue(realImmediate)).push(fn);
   }
 }
 

@@ -15,7 +15,7 @@ export interface Clock {
   clearTimeout(handle: TimerHandle): void;
   /** @internal Only the clock of a store in memory has this. */
   readonly [Internal.fake]?: FakeTime;
-  /** @internal See after-microtasks.ts. A virtual clock needs none. */
+  /** @internal Replaces the default of after-microtasks.ts. */
   [Internal.afterMicrotasks]?(fn: () => void): void;
 }
 

@@ -1,4 +1,4 @@
-import { InvalidArgumentError, sleepOn, type Clock, type TimerHandle } from "../runtime/index.js";
+import { Internal, InvalidArgumentError, sleepOn, type Clock, type TimerHandle } from "../runtime/index.js";
 import { EventHeap, type SimEvent } from "./heap.js";
 
 /** Maximum chain of events at one instant. Each further event in the chain takes time, up to a millisecond. */
@@ -54,6 +54,11 @@ export class VirtualClock implements Clock {
 
   sleep(ms: number, signal?: AbortSignal): Promise<void> {
     return sleepOn(this, ms, signal);
+  }
+
+  /** @internal All promises settle between two timers. Unlike `process.nextTick`, a test runner cannot fake those. */
+  [Internal.afterMicrotasks](fn: () => void): void {
+    this.setTimeout(fn, 0);
   }
 
   /** Moves to the time of `event`. */

@@ -52,6 +52,14 @@ describe("each caller finishes before the next call of its key resolves", () => 
     await kv.close();
   });
 
+  test("with a program's own clock, whose timers never fire", () =>
+    clerkStory(1, { size: 1 }, async ({ clerk, runtime, cluster }) => {
+      await clerk.put("k", "");
+      const clock = { now: () => 0, setTimeout: () => ({}), clearTimeout() {}, sleep: () => new Promise(() => {}) };
+      const kv = makeClerk(cluster.clientEnds(), { runtime: { clock, random: runtime.random } });
+      expect(await Promise.race([finishingOrder(pairs(kv)), runtime.clock.sleep(1000)])).toEqual(IN_ORDER);
+    }));
+
   test("also if the caller reads the key again from a store in its own process", async () => {
     const kv = await openStore();
     const values = [];
