@@ -119,7 +119,7 @@ export class RateLimitStore {
 
   /** A `keyGenerator` often returns a user's number, so each method converts its caller to text. */
   #add(keys: PrefixedKeys, caller: string | number, by: number): Promise<number> {
-    this.#counts.beforeReplace(String(caller));
+    this.#counts.beforeIncrement(String(caller));
     const options = { ...keys.limits, ttlMs: this.#windowMs };
     return keys.use((clerk) => clerk.increment(keys.keyOf(String(caller)), by, options));
   }

@@ -63,11 +63,17 @@ export class SharedReads {
     if (state !== undefined) state.blocksWrite = true;
   }
 
-  /** Announces a write of the value. It does not overtake a read that the program has called just before it. */
+  /** Announces an increment. It does not overtake a read that the program has called just before it. */
+  beforeIncrement(name: string): void {
+    if (this.#states.get(name)?.hasNewWaiter === true) this.beforeReplace(name);
+    else this.beforeUpdate(name);
+  }
+
+  /** Announces a write of the value. It overtakes no earlier read. */
   beforeReplace(name: string): void {
     const state = this.#states.get(name);
     if (state === undefined) return;
-    if (state.hasNewWaiter) this.#sendForWaiters(name, state);
+    this.#sendForWaiters(name, state);
     state.replacements++;
     state.blocksWrite = true;
   }

@@ -34,6 +34,16 @@ test.each([
   }),
 );
 
+test("a get that waits for a shared read does not see a later set", () =>
+  withSlowSyncs(async ({ clerk }) => {
+    const { get, set } = sessionsOf(clerk);
+    const earlier = [get("id"), set("id", SESSION)];
+    const read = get("id");
+    await Promise.resolve();
+    await Promise.all([...earlier, set("id", { ...SESSION, user: "later" })]);
+    expect((await read).user).toBe("ada");
+  }));
+
 test("a steady stream of one limited caller does not fall behind", () =>
   withSlowSyncs(async ({ clerk, latencies, runtime }) => {
     const now = vi.spyOn(wallClock, "now").mockImplementation(() => runtime.clock.now());

@@ -35,6 +35,8 @@ const ANNOUNCED: readonly Announcement[] = [
   { version: "0.8.0", covers: (fact) => fact.topic === "result" && uses(fact, "clerk.list after null") },
   // `close` lets an adapter's call take its later steps.
   { version: "0.9.0", covers: (fact) => fact.value === "CLOSED" && uses(fact, "limiter.increment") },
+  // Timing decides which of the overlapping increments a limiter's `get` counts.
+  { version: "0.9.0", covers: (fact) => fact.topic === "result" && uses(fact, "limiter.get") },
 ];
 
 /** Times, and revisions, which count the writes of all keys, differ between correct runs. Only their presence is compared. */
