@@ -8,15 +8,18 @@ import { Queue } from "./queue.js";
 import { realImmediate } from "./real.js";
 import type { Clock } from "./types.js";
 
-let ticks: NextTickQueue | undefined;
+/** Each clock has its own queue, so that a test which fakes `process.nextTick` cannot stall the stores of other tests. */
+const queues = new WeakMap<Clock, NextTickQueue>();
 
 /**
  * Calls `fn` once no microtask is left, and after the callbacks that this clock was given earlier. No time passes
  * meanwhile. The default uses no timer, because a program's own clock may fire its timers late or never.
  */
 export function afterMicrotasks(clock: Clock, fn: () => void): void {
-  if (clock[Internal.afterMicrotasks] === undefined) (ticks ??= new NextTickQueue()).push(fn);
-  else clock[Internal.afterMicrotasks](fn);
+  if (clock[Internal.afterMicrotasks] !== undefined) return clock[Internal.afterMicrotasks](fn);
+  let queue = queues.get(clock);
+  if (queue === undefined) queues.set(clock, (queue = new NextTickQueue()));
+  queue.push(fn);
 }
 
 /** Runs each callback in a `process.nextTick` of its own. */

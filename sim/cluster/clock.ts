@@ -1,4 +1,4 @@
-import { emitWarning, sleepOn, type Clock, type TimerHandle } from "../../runtime/index.js";
+import { emitWarning, Internal, sleepOn, type Clock, type TimerHandle } from "../../runtime/index.js";
 
 interface Timer {
   /** The time at which the timer is due, on this machine's clock. */
@@ -101,6 +101,7 @@ export class MachineClock {
       setTimeout: (fn, ms) => this.#set(boot, fn, ms),
       clearTimeout: (handle) => this.#clear(handle as Timer),
       sleep: (ms, signal) => sleepOn(clock, ms, signal),
+      [Internal.afterMicrotasks]: (fn) => void this.#set(boot, fn, 0),
     };
     return clock;
   }
