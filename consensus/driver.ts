@@ -293,6 +293,11 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     this.#loop.run();
   }
 
+  [Internal.suspectLeader](id: number, since: number): void {
+    if (!this.#isKilled) this.#core[Internal.suspectLeader]?.(this.#now(), id, since);
+    this.#loop.run();
+  }
+
   announceCommits(durationMs: number): void {
     if (!this.#isKilled) this.#core.announceCommits?.(this.#now(), durationMs);
     this.#loop.run();

@@ -131,6 +131,11 @@ export class ObservedCore<Q extends RequestMessage, A extends Message, S extends
     this.#observe({ type: "stepDown" }, () => this.#core[Internal.suspend]?.(now, isSuspended));
   }
 
+  /** The hint only sets a timer, so the observer first sees the `tick` that starts the pre-vote. */
+  [Internal.suspectLeader](now: number, leader: number, since: number): void {
+    this.#core[Internal.suspectLeader]?.(now, leader, since);
+  }
+
   withholdSnapshots(index: number): void {
     this.#core.withholdSnapshots?.(index);
   }

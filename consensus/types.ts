@@ -60,6 +60,11 @@ export interface ReplicatedLog {
   [Internal.withholdSnapshots]?(index: number): void;
   /** @internal A suspended server is a follower that starts no election. The caller must keep messages from it. */
   [Internal.suspend]?(isSuspended: boolean): void;
+  /**
+   * @internal Hints that the process of server `id` has died (core/early-election.ts). The hint counts only if this
+   * server follows that one, and has got no message from it after the time `since`.
+   */
+  [Internal.suspectLeader]?(id: number, since: number): void;
   /** The server's RPC handlers. Register them on a labrpc Server under the engine's name, "Raft" or "Paxos". */
   readonly service: Service;
   kill(): void;

@@ -230,9 +230,12 @@ export class Connection implements DialOwner {
     if (isRefused && this.#untried.length > 0) return this.#connect(this.#untried);
     if (this.status !== "closed") {
       // Reset the backoff only if the connection lasted. A server that accepts and hangs up must not cause a reconnect storm.
-      if (wasReady && this.#clock.now() - this.#readyAtMs >= this.#target.limits.backoffMaxMs) this.#backoff.reset();
+      const hasLasted = wasReady && this.#clock.now() - this.#readyAtMs >= this.#target.limits.backoffMaxMs;
+      if (hasLasted) this.#backoff.reset();
+      // A node redials its peer at once, because a refusal tells it that the peer has died. Clients may be thousands.
+      const delayMs = hasLasted && this.#isEager && this.#target.role === "peer" ? 0 : this.#backoff.next();
       this.status = "waiting";
-      this.#backoffTimer = this.#clock.setTimeout(() => this.#afterBackoff(), this.#backoff.next());
+      this.#backoffTimer = this.#clock.setTimeout(() => this.#afterBackoff(), delayMs);
       this.#report(error, wasReady);
       this.#owner.onLost(error);
     }

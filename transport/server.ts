@@ -44,6 +44,8 @@ export interface ListenOptions extends EndpointOptions {
   onPeer?: (nodeId: string, advertised: string) => void;
   /** @internal Like `onPeer`, for a peer that is refused because it belongs to another cluster. */
   onStranger?: (nodeId: string, advertised: string) => void;
+  /** @internal Called when the last connection from a peer has closed. */
+  onPeerGone?: (nodeId: string) => void;
   /** @internal Called for each client that has authenticated with this node. A forwarded one has done so with another. */
   onLogin?: ((caller: Caller) => void) | undefined;
   /** The cluster's users. By default, all clients are the same user. */
@@ -358,11 +360,17 @@ class TcpServer implements TransportServer, SessionHost {
     this.#sessions.delete(session);
     this.#limits.budget.release(session);
     this.onCompleted();
+    if (session.role === "peer") this.#reportIfGone((session.hello as Hello).name);
     const { remoteAddress } = session;
     const details = { err: error, role: session.hello?.role, name: session.hello?.name, remoteAddress };
     if (error instanceof RefusedError) this.#logger.warn(details, "a connection was refused");
     else if (error instanceof DisconnectedError) this.#logger.debug(details, "a connection ended");
     else this.#logger.warn(details, "a connection was closed for an error");
+  }
+
+  #reportIfGone(nodeId: string): void {
+    for (const { role, hello } of this.#sessions) if (role === "peer" && hello?.name === nodeId) return;
+    this.#options.onPeerGone?.(nodeId);
   }
 }
 

@@ -6,6 +6,7 @@ import { assert, Internal, InvalidArgumentError, type SnapshotBlob } from "../..
 import { confirmReads, openReadRound } from "./leader-reads.js";
 import type { Progress } from "./progress.js";
 import { isOutsideQuorum, defer } from "./deferred-replication.js";
+import { EarlyElection } from "./early-election.js";
 import { checkChange } from "./member-changes.js";
 import { encodeMembers, isSameList, type MemberList } from "./member-list.js";
 import { ResidentWindow } from "./paged-entries.js";
@@ -85,7 +86,8 @@ export class ServerCore<
 
   deadline(): number {
     const { state } = this;
-    if (!state.isLeader()) return Math.min(state.electionDeadline, state.voteRetryAt);
+    if (!state.isLeader())
+      return Math.min(state.electionDeadline, state.voteRetryAt, state.earlyElection?.dueAt ?? Infinity);
     return Math.min(state.heartbeatAt, state.nextBatchAt, state.transferDeadline, state.notices.dueAt);
   }
 
@@ -144,12 +146,32 @@ export class ServerCore<
       if (state.isVoter) return this.#protocol.handleElectionTimeout(state);
       state.becomeFollower(state.term, null);
       state.resetElectionTimer();
+    } else if (state.earlyElection !== null && state.now >= state.earlyElection.dueAt) {
+      this.#startEarlyPreVote(state.earlyElection);
     } else if (state.now >= state.voteRetryAt) {
       this.#requestVotes();
     }
   }
 
   // ---- elections (§5.2) -------------------------------------------------------------------------------------------------
+
+  [Internal.suspectLeader](now: number, leader: number, since: number): void {
+    const state = this.#at(now);
+    // A lease depends on leader stickiness. Without pre-vote, one follower's wrong hint would depose a working leader.
+    if (state.config.leaseReads || !state.config.preVote) return;
+    if (state.role !== "follower" || state.leader !== leader || state.lastLeaderContact > since) return;
+    state.earlyElection ??= new EarlyElection(now, state.config, state.random);
+  }
+
+  #startEarlyPreVote(early: EarlyElection): void {
+    const { state } = this;
+    early.scheduleRetry(state.now);
+    if (this.#isSuspended || !state.isVoter || state.isSyncingVote) return;
+    // The election timer keeps running, so that a pre-vote which fails delays nothing.
+    const { electionDeadline } = state;
+    state.startElection("precandidate");
+    state.electionDeadline = electionDeadline;
+  }
 
   /** Lets the protocol count the votes, then sends the first messages of the new role, if any. */
   #continueElection(): void {

@@ -4,6 +4,7 @@ import { CommitNotices } from "./commit-notices.js";
 import type { ReplicaConfig } from "./config.js";
 import { RefusedMessageError } from "./errors.js";
 import { DiskWrites } from "./disk-writes.js";
+import type { EarlyElection } from "./early-election.js";
 import { MemberState } from "./member-state.js";
 import type { Progress } from "./progress.js";
 import type { VoteResult } from "./quorum.js";
@@ -65,6 +66,8 @@ export abstract class ServerState<
   electionDeadline = 0;
   /** The time of the last message from a leader, for leader stickiness (dissertation §4.2.3). */
   lastLeaderContact = -Infinity;
+  /** @internal Set while this server suspects that its last leader has died. */
+  earlyElection: EarlyElection | null = null;
   /** The highest index that another server has reported as committed. This server's log may end before it. */
   knownCommit = 0;
 
@@ -224,6 +227,7 @@ export abstract class ServerState<
       () => `vote changed within term ${term}`,
     );
     if (term > this.term) this.effects.push({ type: "state" });
+    this.earlyElection?.stop();
     this.term = term;
     this.votedFor = votedFor;
     this.#hardStateChanged = true;
@@ -265,6 +269,7 @@ export abstract class ServerState<
     }
     this.becomeFollower(term, leader);
     this.lastLeaderContact = this.now;
+    this.earlyElection = null;
     this.#voteTiming.onLeader();
     this.resetElectionTimer();
     return true;
@@ -272,7 +277,19 @@ export abstract class ServerState<
 
   /** Leader stickiness (dissertation §4.2.3): while this is true, votes are refused, so a rejoining server cannot disrupt. */
   leaderIsAlive(): boolean {
-    return this.isLeader() || this.now - this.lastLeaderContact < this.config.electionTimeoutMinMs;
+    if (this.isLeader()) return true;
+    return this.earlyElection === null && this.now - this.lastLeaderContact < this.config.electionTimeoutMinMs;
+  }
+
+  /**
+   * @internal Call it after granting a pre-vote. Early pre-votes are only milliseconds apart, so two servers would often
+   * both win theirs and split the vote. The granting server therefore gives way, unless it has asked too and has the
+   * lower id.
+   */
+  giveWayTo(candidate: number): void {
+    if (this.earlyElection === null || (this.role === "precandidate" && this.me < candidate)) return;
+    this.earlyElection.stop();
+    if (this.role === "precandidate") this.becomeFollower(this.term, null);
   }
 
   /** Starts a round of pre-votes or votes. `ServerCore` sends the requests at the end of the step. */
@@ -310,6 +327,7 @@ export abstract class ServerState<
     assert(this.role === "candidate", () => `a ${this.role} cannot become leader`);
     assert(this.durableWrite >= this.ownVoteWrite || this.votes.size > 1, "leads without a durable majority");
     this.setRole("leader", this.me);
+    this.earlyElection = null;
     this.voteRetryAt = Infinity;
     this.firstRepliesDueAt = this.now + this.#voteTiming.allowanceMs + this.config.electionTimeoutMinMs;
     this.#voteTiming.onLeader();

@@ -285,6 +285,8 @@ export interface ReplicaCore<Q extends RequestMessage, A extends Message, S exte
   withholdSnapshots?(index: number): void;
   /** @internal A suspended server is a follower that starts no election. */
   [Internal.suspend]?(now: number, isSuspended: boolean): void;
+  /** @internal See `ReplicatedLog`. */
+  [Internal.suspectLeader]?(now: number, leader: number, since: number): void;
   /** Starts a leadership transfer. Returns false if this server is not the leader or there is no target. */
   transfer(now: number, target?: number, wish?: TransferWish): boolean;
   stepDown(now: number): void;

@@ -35,6 +35,7 @@ export function handlePrepare(state: PaxosState, request: number, message: Prepa
     // livelock, preempting each other with new ballots forever.
     if (isNew || next !== 0) state.waitForPromises(MAX_PREPARE_TIMEOUTS / 4);
   }
+  if (granted && message.probe) state.giveWayTo(message.sender);
   const reply = makePrepareReply(state, message, granted, votes, next);
   // A probe promises nothing, so its reply does not wait for the votes that a slow disk is syncing. If it did, this
   // server's own timer would fire meanwhile, and the two proposers would duel.

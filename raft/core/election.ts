@@ -53,6 +53,7 @@ export function handleRequestVote(state: RaftState, request: number, message: Re
     if (state.votedFor === null) state.setTerm(state.term, message.candidate);
     state.resetElectionTimer();
   }
+  if (granted && message.preVote) state.giveWayTo(message.candidate);
   const reply: RequestVoteReply = {
     type: "requestVoteReply",
     term: state.term,

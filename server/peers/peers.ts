@@ -1,6 +1,6 @@
 import type { Member, MemberList, ReplicatedLog } from "../../consensus/index.js";
 import { RemoteError, type ClientEnd } from "../../labrpc/internal.js";
-import { isIP, withDeadline, type Clock } from "../../runtime/index.js";
+import { Internal, isIP, withDeadline, type Clock } from "../../runtime/index.js";
 import { randomToken } from "../../service/internal.js";
 import { isIdentityRefusal } from "../../transport/index.js";
 import type { ConnectOptions, ListenOptions, NodeEnd, RefusedError } from "../../transport/index.js";
@@ -14,6 +14,7 @@ import type { Membership } from "../protocol/members.js";
 import { JOINING_SERVICE, type Standing } from "../protocol/standing.js";
 import type { NodeStatus, PeerStatus, Sample } from "../protocol/status.js";
 import { keyOf, PeerConnections, type PeerConnection } from "./connections.js";
+import { CrashHints } from "./crash-hints.js";
 import { refusalOf } from "./local-end.js";
 
 /** The timeout of an admin RPC to a peer. */
@@ -28,8 +29,8 @@ interface Peer extends NodeAddress {
   readonly end: NodeEnd;
 }
 
-/** The part of a group's log that says who its members are. */
-export type MemberSource = Pick<ReplicatedLog, "members" | "onMembers" | "leaderHint">;
+/** The part of a group's log that says who its members are, and takes hints about them. */
+export type MemberSource = Pick<ReplicatedLog, "members" | "onMembers" | "leaderHint" | typeof Internal.suspectLeader>;
 
 /** The other members of the cluster, as the logs of this node's groups name them, and the connections to them. */
 export class Peers {
@@ -38,7 +39,7 @@ export class Peers {
   /** The options with which the node's listener admits peers and forwards the requests of clients to them. */
   readonly listenOptions: Pick<
     ListenOptions,
-    "forwarding" | "instanceId" | "clusterIdentity" | "anyNodeId" | "onPeer" | "onStranger"
+    "forwarding" | "instanceId" | "clusterIdentity" | "anyNodeId" | "onPeer" | "onPeerGone" | "onStranger"
   >;
   /** The nodes of other clusters that have called this one, by key. */
   readonly #strangers = new Map<string, NodeAddress>();
@@ -76,6 +77,9 @@ export class Peers {
     this.#bootId = randomToken(options.runtime);
     const instanceId = (): string | null => identity.announcedInstance;
     const clusterIdentity = (): string | null => identity.clusterIdentity;
+    const crashes = new CrashHints(this.#clock, (id, closedAt) => {
+      for (const log of this.#logs) log[Internal.suspectLeader]?.(id, closedAt);
+    });
     this.listenOptions = {
       forwarding: { bootId: this.#bootId, peerOf: (id) => this.#peers.find((peer) => String(peer.id) === id)?.end },
       instanceId,
@@ -83,10 +87,16 @@ export class Peers {
       anyNodeId: true,
       onStranger: (id, advertised) => this.#noteStranger(Number(id), advertised),
       onPeer: (id, advertised) => this.#noteCaller(Number(id), advertised),
+      onPeerGone: (nodeId) => {
+        for (const { id, end } of this.#peers) if (String(id) === nodeId) crashes.onDisconnected(id, end);
+      },
     };
     const caller = { as: { nodeId: String(myid) }, advertised: addressText(address), instanceId, clusterIdentity };
     // A connection brings the boot id of a member, and node.json the identity of the cluster.
-    const onChange = (): void => this.#announce();
+    const onChange = (): void => {
+      this.#announce();
+      for (const { id, end } of this.#peers) crashes.check(id, end);
+    };
     identity.onChange = onChange;
     this.#connections = new PeerConnections({
       ...options,

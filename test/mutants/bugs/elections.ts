@@ -204,6 +204,20 @@ export const electionMutants: readonly Mutant[] = [
     note: "liveness only: a returning server deposes a leader once, and a seed hardly ever repeats that often enough to stop progress",
   },
   {
+    name: "stale-crash-hint",
+    bug: "a follower suspects a leader whose messages have arrived since its connection closed",
+    edits: [["consensus/core/server-core.ts", " || state.lastLeaderContact > since", ""]],
+    scripts: ["test/consensus/early-election.test.ts"],
+  },
+  {
+    name: "crash-hint-ends-lease",
+    bug: "with lease reads, a hint that the leader has died ends the stickiness on which its lease depends",
+    edits: [
+      ["consensus/core/server-core.ts", "state.config.leaseReads || !state.config.preVote", "!state.config.preVote"],
+    ],
+    scripts: ["test/consensus/early-election.test.ts"],
+  },
+  {
     name: "no-check-quorum",
     bug: "a leader that reaches no follower does not step down",
     edits: [

@@ -1,4 +1,5 @@
 import type { Effect, ReplicaConfig, Reply, Request } from "../../../raft/core/index.js";
+import { Internal } from "../../../runtime/index.js";
 import { CoreCluster } from "../../harness/core/core-cluster.js";
 import type { Disk } from "../../harness/core/core-disks.js";
 import { terms } from "../../harness/core/core-messages.js";
@@ -38,6 +39,8 @@ export class Interpreter {
     progress: ([leader]) => this.#progress(this.#server(leader)),
 
     timeout: ([server]) => this.#timeout(this.#server(server)),
+    hint: ([server, _about, leader]) => this.#hint(this.#server(server), this.#server(leader)),
+    early: ([server]) => this.#tick(this.#server(server), false),
     heartbeat: ([server]) => this.#tick(this.#server(server), true),
     wait: ([ms]) => void (this.#cluster.now += number(ms)),
     elect: ([server, ...voters]) => this.#elect(this.#server(server), voters),
@@ -142,6 +145,13 @@ export class Interpreter {
   #timeout(n: number): void {
     this.#cluster.now = Math.max(this.#cluster.now, this.#cluster.core(n).state.electionDeadline);
     this.#tick(n, false);
+  }
+
+  /** `hint S2 about S1`: the connections of S1 to S2 have closed, and its port refuses a new one. */
+  #hint(n: number, leader: number): void {
+    const { now } = this.#cluster;
+    this.#cluster.act(n, (core) => core[Internal.suspectLeader](now, leader, now));
+    this.#say(`${this.#name(n)} suspects that ${this.#name(leader)} has died`);
   }
 
   #tick(n: number, shouldLead: boolean): void {

@@ -1,0 +1,51 @@
+// Starts an election before the election timeout, if the leader's process seems to have died.
+//
+// The transport gives the hint: the leader's connections have closed, and its port refuses a new one. The hint can be
+// wrong, as behind a firewall that rejects one follower, so no guarantee depends on it. It only lets the follower start
+// a pre-vote early, and ends its leader stickiness. A majority must have the same hint before any term rises.
+//
+// For example, the leader S1 is killed at 0 ms. S2 gets the hint at 2 ms, and asks for pre-votes at 15 ms. S3 refuses,
+// because its own hint comes only at 20 ms. S2 asks again at 33 ms, and wins.
+
+import type { Random } from "../../runtime/index.js";
+import type { ReplicaConfig } from "./config.js";
+
+/**
+ * The delay of each early pre-vote is a random election timeout, divided by this. So a server that was given a long
+ * timeout, to keep it from leading, still comes last.
+ */
+const SPEED_UP = 40;
+/** Pre-votes are repeated for this long. Voters that have no hint by then will get none, as if they run an older release. */
+const RETRY_WINDOW_MS = 250;
+
+/** A follower's suspicion of one leader in one term. The next message of any leader ends it. */
+export class EarlyElection {
+  /** The time of the next early pre-vote, or Infinity if none is left. */
+  dueAt = Infinity;
+  readonly #config: Readonly<ReplicaConfig>;
+  readonly #random: Random;
+  readonly #retryUntil: number;
+
+  constructor(now: number, config: Readonly<ReplicaConfig>, random: Random) {
+    this.#config = config;
+    this.#random = random;
+    this.#retryUntil = now + RETRY_WINDOW_MS;
+    this.dueAt = now + this.#drawDelay();
+  }
+
+  /** Schedules the next pre-vote, in case the one that starts now is refused. */
+  scheduleRetry(now: number): void {
+    const at = now + this.#drawDelay();
+    this.dueAt = at <= this.#retryUntil ? at : Infinity;
+  }
+
+  /** Leaves further pre-votes to the election timer, because an election is in progress. */
+  stop(): void {
+    this.dueAt = Infinity;
+  }
+
+  #drawDelay(): number {
+    const { electionTimeoutMinMs: min, electionTimeoutMaxMs: max } = this.#config;
+    return (min + this.#random.next() * (max - min)) / SPEED_UP;
+  }
+}

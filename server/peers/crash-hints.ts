@@ -1,0 +1,39 @@
+import type { Clock } from "../../runtime/index.js";
+import type { NodeEnd } from "../../transport/index.js";
+
+/**
+ * Notices that a peer's process has probably died, so that its followers need not wait for their election timeout
+ * (consensus/core/early-election.ts).
+ *
+ * Two things must both have happened. The peer's own connections to this node have closed, and its port refuses a new
+ * one, or leads to a restarted process. A refusal alone could come from a proxy in front of a healthy peer.
+ */
+export class CrashHints {
+  readonly #clock: Clock;
+  readonly #onHint: (id: number, closedAt: number) => void;
+  /** For each peer, when its last connection to this node closed. */
+  readonly #closedAt = new Map<number, number>();
+  /** For each peer, the boot id that was last seen. Each start of a node has its own. */
+  readonly #bootIds = new Map<number, string>();
+
+  /** `onHint` may be called repeatedly. The hint is void if the peer has sent a message since `closedAt`. */
+  constructor(clock: Clock, onHint: (id: number, closedAt: number) => void) {
+    this.#clock = clock;
+    this.#onHint = onHint;
+  }
+
+  /** Notes that a peer has no connection to this node any more. `end` is this node's connection to that peer. */
+  onDisconnected(id: number, end: NodeEnd): void {
+    this.#closedAt.set(id, this.#clock.now());
+    this.check(id, end);
+  }
+
+  /** Call it whenever the state of this node's connection to a peer may have changed. */
+  check(id: number, end: NodeEnd): void {
+    const isRefused = (end.state().error?.cause as NodeJS.ErrnoException | undefined)?.code === "ECONNREFUSED";
+    const hasRestarted = end.bootId !== (this.#bootIds.get(id) || end.bootId);
+    this.#bootIds.set(id, end.bootId);
+    const closedAt = this.#closedAt.get(id);
+    if (closedAt !== undefined && (isRefused || hasRestarted)) this.#onHint(id, closedAt);
+  }
+}
