@@ -55,3 +55,21 @@ test("a plan for full nodes survives a JSON round trip", () => {
     expect(checkPlan(JSON.parse(JSON.stringify(plan)))).toEqual(plan);
   }
 });
+
+test.each(ENGINE_NAMES)(
+  "full nodes of %s replace leaders both early and after the election timeout",
+  async (engine) => {
+    const kinds = new Set<string>();
+    const stepped = ({ state }): void => {
+      const isFailover = state.role === "candidate" && state.now - state.lastLeaderContact < Infinity;
+      if (!isFailover) return;
+      if (state.earlyElection !== null) kinds.add("early");
+      else if (state.now - state.lastLeaderContact >= state.config.electionTimeoutMinMs) kinds.add("timeout");
+    };
+    const observers = [{ stepped, paxosStepped: stepped }];
+    for (const seed of seedsOf(40)) {
+      if (kinds.size < 2) await runPlan(planOf(seed, { engine, nodes: true }), { program: nodeProgram, observers });
+    }
+    expect([...kinds].toSorted()).toEqual(["early", "timeout"]);
+  },
+);
