@@ -9,6 +9,7 @@ import { parseArgs } from "node:util";
 import { beginBenchmark } from "./lib/command.js";
 import { hasEtcd, PACKAGES } from "./lib/etcd/cluster.js";
 import type { Expiry } from "./lib/expiry.js";
+import { compareFailovers } from "./lib/failover.js";
 import { grouped, markdownTable, percentile } from "./lib/figures.js";
 import { INSTALLED, loadPackage, loadRival, RIVAL_VERSIONS } from "./lib/package.js";
 import { measureRegions } from "./lib/regions.js";
@@ -38,7 +39,8 @@ const HELP = `npm run bench -- etcd [options]
                          beside another version the default is calls
                          or port, alone: the Go client on both sides, against kvraft's etcd port
                          or regions, alone: one client on each side, and nodes 30, 60 and 80 ms apart
-  --tls                  mutual TLS on all connections, as with Kubernetes; only for the part port
+                         or failover, alone: the gap after the leader is killed or frozen, once in each round
+  --tls                  mutual TLS on all connections, as with Kubernetes; only for the parts port and failover
   --scale 1              multiplies the watchers, waiters and keys of the last two parts
   --loads 256,256x256,64,1   clients; with x and how many connections they have, else one for all
   --mixes put,get        gets are linearizable; there are also list (of 100 keys), lock and transaction;
@@ -194,10 +196,20 @@ async function compareRegions(): Promise<void> {
   console.log(describeHost());
 }
 
+async function measureFailovers(): Promise<void> {
+  const { rival, dir, rounds, tls } = options;
+  if (rival !== "etcd") throw new Error("the part failover takes no other --rival");
+  if (!(await hasEtcd())) throw new Error(`install ${PACKAGES}`);
+  mkdirSync(dir, { recursive: true });
+  const describeHost = watchHost();
+  await printTable(compareFailovers(await loadPackage("kvraft", INSTALLED), dir, Number(rounds), tls));
+  console.log(describeHost());
+}
+
 async function main(): Promise<void> {
   const { rival, dir } = options;
   const parts = (options.parts ?? (rival === "etcd" ? "calls,waiters,expiry" : "calls")).split(",").map((name) => {
-    if (name === "regions") throw new Error("the part regions needs a run of its own");
+    if (name === "regions" || name === "failover") throw new Error(`the part ${name} needs a run of its own`);
     const part = PARTS[name];
     if (part === undefined) throw new Error(`there is no part "${name}"; see --help`);
     return part;
@@ -233,4 +245,5 @@ async function main(): Promise<void> {
 
 beginBenchmark(options, HELP);
 if (options.parts === "regions") await compareRegions();
+else if (options.parts === "failover") await measureFailovers();
 else await main();

@@ -6,6 +6,7 @@ import { createInterface } from "node:readline";
 import type { Readable, Writable } from "node:stream";
 import { promisify } from "node:util";
 
+import type { ClientOptions, NodeAddress } from "../../../server/index.js";
 import { addresses, Child, freePorts, LocalCluster, LOOPBACK } from "../../../tools/launcher/index.js";
 import { cpuMsOf } from "../nodes.js";
 import type { Workload } from "../ycsb.js";
@@ -53,7 +54,8 @@ export async function compileGo(source: string, folder: string, more: readonly s
 
 /** Compiles load.go, and returns the path of its binary in `folder`. */
 export function compileLoad(folder: string): Promise<string> {
-  return compileGo("bench/lib/etcd/load.go", folder, ["bench/lib/etcd/coordination.go", "bench/lib/etcd/ycsb.go"]);
+  const parts = ["coordination", "failover", "ycsb"].map((name) => `bench/lib/etcd/${name}.go`);
+  return compileGo("bench/lib/etcd/load.go", folder, parts);
 }
 
 /** A request to load.go, which describes the fields. */
@@ -83,22 +85,40 @@ export interface EtcdFigures {
   readonly elections: number;
 }
 
+/** One failover: the id of the leader that was stopped, and how long writes and watches had to wait. */
+export interface Gap {
+  readonly leader: number;
+  readonly ms: number;
+}
+
 /** For each kind of an etcd member's ports, returns the port of a proxy through which others reach it. */
 type Detours = Readonly<Record<"peer" | "client", (id: number, port: number) => Promise<number>>>;
+
+/** The servers of a cluster, in the order of their ids, and how to start one of them again. */
+interface Servers {
+  readonly running: Child[];
+  readonly start: (position: number) => Promise<Child>;
+}
 
 /** Three processes that serve etcd's API on loopback, and the Go program that generates their load. */
 export class EtcdCluster {
   /** It owns the directory. If etcd is measured, none of its own nodes is started. */
   readonly #cluster: LocalCluster;
-  readonly #servers: readonly Child[];
+  /** The clients' certificate, if the cluster uses TLS. */
+  readonly #tls: TlsFiles | undefined;
+  readonly #servers: Servers;
   readonly #load: ChildProcessByStdio<Writable, Readable, null>;
   readonly #lines: AsyncIterator<string>;
 
-  private constructor(cluster: LocalCluster, servers: readonly Child[], load: string, args: readonly string[]) {
+  private constructor(cluster: LocalCluster, servers: Servers, load: string, urls: readonly string[], tls?: TlsFiles) {
+    const args = [urls.join(), ...(tls === undefined ? [] : [tls.caFile, tls.certFile, tls.keyFile])];
+    this.#tls = tls;
     this.#cluster = cluster;
     this.#servers = servers;
+    // At its default level, etcd's client logs each attempt that times out during a failover.
+    const env = { ...process.env, ETCD_CLIENT_DEBUG: "error" };
     // The program ends when its input does, and thus with this process.
-    this.#load = spawn(load, args, { stdio: ["pipe", "pipe", "inherit"] });
+    this.#load = spawn(load, args, { env, stdio: ["pipe", "pipe", "inherit"] });
     // If the program has ended, #nextLine reports that.
     this.#load.stdin.on("error", () => {});
     this.#lines = createInterface({ input: this.#load.stdout })[Symbol.asyncIterator]();
@@ -121,22 +141,45 @@ export class EtcdCluster {
     const issue = hasTls ? authorityIn(cluster.directory) : undefined;
     const urlOf = (port: number): string => `${hasTls ? "https" : "http"}://${LOOPBACK}:${port}`;
     const urls = await Promise.all(ports.map(async (port, i) => urlOf((await via?.client(i + 1, port)) ?? port)));
-    const servers = await Promise.all(
-      bound.map(async ({ id, port }, i) => {
-        const tls = issue?.(String(id));
-        if (script === undefined) return startEtcd(cluster, id, urlOf(ports[i] as number), tls, urlOf(port));
-        cluster.configure(id, { etcdPort: ports[i] as number, ...(tls && { tls }) });
-        return cluster.start(id);
-      }),
-    );
-    const own = issue?.("load");
-    const files = own === undefined ? [] : [own.caFile, own.certFile, own.keyFile];
-    return new EtcdCluster(cluster, servers, load, [urls.join(), ...files]);
+    const certificates = bound.map(({ id }) => issue?.(String(id)));
+    const start = async (i: number): Promise<Child> => {
+      const { id, port } = bound[i] as NodeAddress;
+      const tls = certificates[i];
+      if (script === undefined) return startEtcd(cluster, id, urlOf(ports[i] as number), tls, urlOf(port));
+      cluster.configure(id, { etcdPort: ports[i] as number, ...(tls && { tls }) });
+      return cluster.start(id);
+    };
+    const running = await Promise.all(bound.map((_, i) => start(i)));
+    return new EtcdCluster(cluster, { running, start }, load, urls, issue?.("load"));
+  }
+
+  /** The options with which kvraft's own client reaches a cluster of kvraft. */
+  get clientOptions(): ClientOptions {
+    return { nodes: this.#cluster.nodes, ...(this.#tls && { tls: this.#tls }) };
+  }
+
+  /** The process ids of the servers, in the order of their ids. */
+  get pids(): number[] {
+    return this.#servers.running.map(({ pid }) => pid);
+  }
+
+  /** Sends a signal to the leader while the Go client writes and watches (failover.go). */
+  async failOver(signal: number): Promise<Gap> {
+    this.#load.stdin.write(`${JSON.stringify({ part: "failover", pids: this.pids, signal })}\n`);
+    return JSON.parse(await this.#nextLine()) as Gap;
+  }
+
+  /** Kills the server `id`, unless it has exited, and starts it again. */
+  async restart(id: number): Promise<void> {
+    const { running, start } = this.#servers;
+    await running[id - 1]?.kill();
+    running[id - 1] = await start(id - 1);
   }
 
   /** Runs one load. Its setup and cleanup do not count towards the CPU time. */
   async measure(load: EtcdLoad): Promise<EtcdFigures> {
-    const cpuMs = (): number[] => [this.#load, ...this.#servers].map(({ pid }) => cpuMsOf([pid as number]) ?? NaN);
+    const cpuMs = (): number[] =>
+      [this.#load, ...this.#servers.running].map(({ pid }) => cpuMsOf([pid as number]) ?? NaN);
     this.#load.stdin.write(`${JSON.stringify(load)}\n`);
     await this.#nextLine();
     const before = cpuMs();
@@ -160,7 +203,7 @@ export class EtcdCluster {
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#load.kill("SIGKILL");
-    await Promise.all(this.#servers.map((server) => server.kill()));
+    await Promise.all(this.#servers.running.map((server) => server.kill()));
     await this.#cluster.close();
   }
 }

@@ -46,6 +46,9 @@ type request struct {
 	Keys, KeysPerLease int
 	// If it is set, the clients run this workload of YCSB.
 	Workload *workload
+	// Only the part "failover" uses these two: the members' process ids, and the signal for the leader.
+	Pids   []int
+	Signal int
 }
 
 type figures struct {
@@ -293,6 +296,11 @@ func main() {
 			open.moveLeader(ctx, endpoints, endpoints[r.Leader-1])
 		}
 		leader, termBefore := open.leader(ctx, endpoints)
+		if r.Part == "failover" {
+			must(json.NewEncoder(os.Stdout).Encode(open.failOver(ctx, endpoints, leader, r)))
+			cancel()
+			continue
+		}
 		connections := open.connect(leader, r.Connections)
 		if r.Spread {
 			connections = nil
