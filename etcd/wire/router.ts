@@ -111,12 +111,12 @@ export class Router {
   #pageAt(path: string, link: Link, connection: Connection): (() => Promise<void>) | undefined {
     const metrics = this.#metrics;
     if (path === "/version") return async () => replyJson(link, 200, versionsOf(this.#host.version));
-    if (path === "/health") return () => this.#replyHealth(link);
+    const query = new URLSearchParams(link.path.slice(path.length));
+    if (path === "/health") return () => this.#replyHealth(link, query);
     if (path === "/metrics") return metrics && (() => this.#replyMetrics(link, connection, metrics));
     const [, probe, only] = PROBE_PATH.exec(path) ?? [];
     if (probe !== "livez" && probe !== "readyz") return undefined;
     return async () => {
-      const query = new URLSearchParams(link.path.slice(path.length));
       const { status, text } = await probePage(this.#host.services.checks[probe], only, query);
       link.reply(status, TEXT_HEADERS, Buffer.from(text));
     };
@@ -157,9 +157,12 @@ export class Router {
     return `unknown host name ${JSON.stringify(name.slice(0, 100))}; use this node's IP address or its advertised URL`;
   }
 
-  async #replyHealth(link: Link): Promise<void> {
-    this.#health ??= this.#checkHealth().finally(() => (this.#health = undefined));
-    const isHealthy = await this.#health;
+  /** `?serializable=true` is etcd's liveness probe. It must pass without a majority, which no restart brings back. */
+  async #replyHealth(link: Link, query: URLSearchParams): Promise<void> {
+    const isHealthy =
+      query.get("serializable") === "true"
+        ? (await probePage(this.#host.services.checks.livez, undefined, query)).status === 200
+        : await (this.#health ??= this.#checkHealth().finally(() => (this.#health = undefined)));
     replyJson(link, isHealthy ? 200 : 503, { health: String(isHealthy) });
   }
 

@@ -49,6 +49,7 @@ export interface HttpServer {
  *   /healthz   200 while every group works, 503 with the reasons after one has stopped: restart or repair the node
  *   /livez     the same, under the name that etcd and Kubernetes use
  *   /readyz    200 while the node can serve and has caught up, 503 with the reasons if it cannot: send clients elsewhere
+ *   /health    /readyz in etcd's format; with ?serializable=true, /livez
  *   /status    JSON
  *   /metrics   for Prometheus
  *
@@ -85,14 +86,14 @@ const MAX_CONNECTIONS = 64;
  * The paths for probes and scrapers. They skip the DNS rebinding check, except on loopback, because probes use host names that
  * the node does not know.
  */
-const PROBE_PATHS = ["/healthz", "/livez", "/readyz", "/metrics"];
+const PROBE_PATHS = ["/healthz", "/livez", "/readyz", "/health", "/metrics"];
 
 async function handle(options: HttpOptions, request: IncomingMessage, response: ServerResponse): Promise<void> {
   if (request.method !== "GET" && request.method !== "HEAD") {
     response.setHeader("allow", "GET, HEAD");
     return send(response, 405, "text/plain", "only GET and HEAD\n");
   }
-  const [path = "/"] = (request.url ?? "/").split("?");
+  const [path = "/", query] = (request.url ?? "/").split("?");
   const isLocal = isLoopback(request.socket.localAddress ?? "");
   const refusal = refusalOf({ path, host: request.headers.host, port: request.socket.localPort, isLocal }, options);
   if (refusal !== null) return send(response, 403, "text/plain", `${refusal}\n`);
@@ -114,6 +115,11 @@ async function handle(options: HttpOptions, request: IncomingMessage, response: 
       return sendReasons(response, notHealthy(options.status()));
     case "/readyz":
       return sendReasons(response, notReady(options.status()));
+    case "/health": {
+      const check = new URLSearchParams(query).get("serializable") === "true" ? notHealthy : notReady;
+      const isHealthy = check(options.status()).length === 0;
+      return send(response, isHealthy ? 200 : 503, "application/json", JSON.stringify({ health: String(isHealthy) }));
+    }
     case "/status":
       return send(response, 200, "application/json", `${JSON.stringify(options.status(), null, 2)}\n`);
     case "/metrics":
@@ -123,7 +129,7 @@ async function handle(options: HttpOptions, request: IncomingMessage, response: 
         response,
         404,
         "text/plain",
-        "not found; the paths are /, /report, /cluster, /members, /healthz, /livez, /readyz, /status and /metrics\n",
+        "not found; the paths are /, /report, /cluster, /members, /healthz, /livez, /readyz, /health, /status and /metrics\n",
       );
   }
 }

@@ -94,7 +94,7 @@ describe("settings", () => {
     expect(resolveNode(exposed)).toMatchObject({ allowUnauthenticated: false, http: { host: "0.0.0.0" } });
     const dualStack = { ...exposed, bind: { host: "::" }, secret: "sixteen bytes or more" };
     expect(resolveNode(dualStack).http).toMatchObject({ host: "::", isStatusLocal: true });
-    const probes = ["/healthz", "/livez", "/readyz", "/metrics"];
+    const probes = ["/healthz", "/livez", "/readyz", "/health", "/metrics"];
     const paths = [...probes, "/", "/cluster", "/flags", "/status"];
     const served = (settings: object, host: string, isLocal: boolean): string[] => {
       const options = { ...resolveNode(settings).http, names: [] };

@@ -22,6 +22,10 @@ test.each(ENGINE_NAMES)("health, readiness, status and metrics (%s)", async (eng
     status: 503,
     text: "the node is waiting for its peers to admit it\ngroup kv knows no leader\n",
   });
+  const healthy = { status: 200, text: '{"health":"true"}' };
+  expect(await get(lonely, "/health?exclude=NOSPACE&serializable=true")).toEqual(healthy);
+  for (const path of ["/health", "/health?serializable=false"])
+    expect(await get(lonely, path)).toEqual({ status: 503, text: '{"health":"false"}' });
   await Promise.all([nodes.start(2), nodes.start(3)]);
   await using client = connect({ nodes: nodes.addresses });
   // Wait for a stable leader, because the checks below query the node that handled all requests.
@@ -34,6 +38,7 @@ test.each(ENGINE_NAMES)("health, readiness, status and metrics (%s)", async (eng
   }
   // The system group of a new cluster elects its leader a moment later.
   await expect.poll(() => get(leader, "/readyz"), { timeout: 30_000 }).toEqual({ status: 200, text: "ok\n" });
+  await expect.poll(() => get(leader, "/health"), { timeout: 30_000 }).toEqual(healthy);
   const status = JSON.parse((await get(leader, "/status")).text) as NodeStatus;
   expect(status).toMatchObject({ id: leader.id, engine, clients: 1, persistent: true });
   expect(status.groups["kv"]).toMatchObject({ role: "leader", store: { keys: 1 }, disk: { health: "ok" } });

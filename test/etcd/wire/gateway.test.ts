@@ -16,11 +16,18 @@ describe("the JSON gateway", () => {
     const identify = (): never => {
       throw etcdError("userEmpty");
     };
-    const etcd = (await serve({ identify, health: async () => isHealthy })).client();
+    let failure: string | null = null;
+    const checks = { livez: { serializable_read: () => failure }, readyz: {} };
+    const etcd = (await serve({ identify, checks, health: async () => isHealthy })).client();
     expect((await etcd.http("/version")).text).toBe('{"etcdserver":"3.6.9","etcdcluster":"3.6.0","storage":"3.6.0"}');
-    expect(await etcd.http("/health?serializable=true")).toMatchObject({ status: 200, text: '{"health":"true"}' });
+    expect(await etcd.http("/health")).toMatchObject({ status: 200, text: '{"health":"true"}' });
     isHealthy = false;
     expect(await etcd.http("/health")).toMatchObject({ status: 503, text: '{"health":"false"}' });
+    expect(await etcd.http("/health?serializable=false")).toMatchObject({ status: 503 });
+    const liveness = "/health?exclude=NOSPACE&serializable=true";
+    expect(await etcd.http(liveness)).toMatchObject({ status: 200, text: '{"health":"true"}' });
+    failure = "the store has stopped";
+    expect(await etcd.http(liveness)).toMatchObject({ status: 503, text: '{"health":"false"}' });
   });
 
   test("serves the deprecated paths, an empty body and the content type of curl -d", async () => {
