@@ -42,6 +42,7 @@ const NODE_OPTIONS = [
   "limits",
   "watch",
   "logMemoryBytes",
+  "awaitsShards",
   "openEtcdFront",
 ];
 
@@ -61,6 +62,7 @@ export function makeNode(options: NodeOptions): KvNode {
     services: _v,
     maxRaftStates: _x,
     logMemoryBytes: _logMemoryBytes,
+    awaitsShards: _awaitsShards,
     openEtcdFront: _e,
     ...others
   } = options;

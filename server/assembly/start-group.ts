@@ -82,6 +82,7 @@ export function startGroup(node: GroupParts, group: string, admission: Admission
         : { kind: "custom", stateMachine, settings: options.groupSettings?.[group] ?? {} },
   });
   started.raft[Internal.preferredLeaders] = config.preferredLeaders ?? [];
+  if (options.awaitsShards === true) started.kv?.awaitShards();
   const given = options.groupSettings?.[group]?.maxRaftState ?? options.maxRaftStates?.[group];
   const isByDefault = (given ?? options.maxRaftState) === undefined;
   return node.files.adopt(started, (given ?? maxRaftState) !== -1, isByDefault);

@@ -27,6 +27,8 @@ export interface NodeOptions extends NodeConfig, DeprecatedNodeOptions {
   readonly watch?: (group: string) => GroupWatcher | undefined;
   /** @internal For the simulator: the bytes of committed entries, and the largest snapshot, that a group keeps in memory. */
   readonly logMemoryBytes?: number | undefined;
+  /** @internal For `kvraft cluster --shard-groups`: writes wait until their group is part of the sharded store. */
+  readonly awaitsShards?: boolean | undefined;
   /** @internal For the simulator, which can neither load a module nor run an HTTP/2 server. */
   readonly openEtcdFront?: (options: FrontOptions) => Promise<Front>;
 }

@@ -31,6 +31,8 @@ import type { Slot } from "./slot.js";
 const PART_BYTES = 256 << 10;
 /** A scan of all shards holds one page of each. Together they take about this many bytes, however many shards there are. */
 const SCAN_BYTES = 16 << 20;
+/** How often a write that waits for the group to become sharded is checked again. */
+const AWAIT_SHARDS_MS = 50;
 
 type AnyOp = WriteOp | ShardCommand | null;
 type AnyQuery = Query | StreamQuery | ShardQuery;
@@ -48,6 +50,8 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
   readonly diskClaims: DiskClaims;
   /** Returns how many more bytes of state the group's disks can take. */
   diskRoom: () => number = () => Infinity;
+  /** Whether plain writes wait while the group is empty and not sharded. */
+  awaitsShards = false;
   readonly hosted = new Map<number, Hosted>();
   /** The hub of each shard that has last stopped serving. It may still be detaching its streams. */
   readonly #retired = new Map<number, StreamHub>();
@@ -188,6 +192,8 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
   }
 
   admit(ops: readonly AnyOp[]): Promise<unknown> | null {
+    if (this.awaitsShards && !this.#group.isSharded && !this.#group.hasPlainData && ops.some(isPlain))
+      return this.#options.runtime.clock.sleep(AWAIT_SHARDS_MS);
     let wait = this.#plain.admit(ops as readonly (WriteOp | null)[]);
     if (wait !== null || this.#plain.log.wallClocks === undefined) return wait;
     // Every shard is asked, so that they catch up at the same time.

@@ -102,6 +102,11 @@ export class ShardServer extends KVServerBase {
     return status;
   }
 
+  /** @internal Holds plain writes until the group is sharded, because a single key would keep it from becoming so. */
+  awaitShards(): void {
+    this.#host.awaitsShards = true;
+  }
+
   /** @internal See `ShardHost.servePeers`. */
   servePeers(peers: Peers): Service {
     return this.#host.servePeers(this, peers);

@@ -5,6 +5,8 @@ import { describe, expect, test } from "vitest";
 
 import { connect, type ShardsStatus, type ShardStatus } from "../../server/index.js";
 import { shardOf } from "../../shards/index.js";
+import { nodeDisk } from "../../storage/index.js";
+import { prepareDirectory } from "../../tools/cli/cluster/plan.js";
 import { Exit } from "../../tools/cli/outside.js";
 import { describeShards } from "../../tools/cli/shards/status.js";
 import { needs } from "../harness/platform.js";
@@ -214,3 +216,57 @@ test(
     });
   },
 );
+
+describe("a write before the first start of kvraft cluster --shard-groups has finished", { tags: "slow" }, () => {
+  const LAYOUT = { size: 1, shardGroups: 2, port: 0, etcdPort: undefined, engine: undefined, logLevel: "info" };
+  const configOf = (dataDir: string) => ["--config", join(dataDir, "cluster.json"), ...PATIENTLY];
+  const isReady = ({ event }) => event === "ready";
+
+  test("waits, and is kept", async () => {
+    const dataDir = scratch();
+    const [{ nodes }] = await prepareDirectory({ ...LAYOUT, dataDir });
+    const options = { nodes: `127.0.0.1:${nodes[0].port}`, secretFile: join(dataDir, "secret") };
+    await using client = connect({ ...options, connectTimeoutMs: Infinity });
+    // The second group cannot start while its directory is locked, so the write reaches the first before the set-up.
+    const blocked = join(dataDir, "g2", "node-1");
+    await nodeDisk.makeDirectory(blocked);
+    const lock = await nodeDisk.lock(blocked);
+    const cluster = new Program(["cluster", "--size", "1", "--data-dir", dataDir]);
+    await cluster.event(({ event, group }) => event === "node" && group === "g1");
+    expect(await client.clerk.get("early/1")).toBe("");
+    const written = client.clerk.put("early/1", "kept");
+    await client.clerk.get("early/2");
+    await lock.release();
+    await Promise.all([written, cluster.event(isReady)]);
+    expect(await kvraft(["get", "early/1", ...configOf(dataDir)])).toMatchObject({ code: 0, out: "kept\n" });
+    cluster.signal("SIGINT");
+    expect(await cluster.ended).toBe(0);
+  });
+
+  test("that an earlier release has accepted survives the commands in the error", async () => {
+    const dataDir = join(scratch(), "data");
+    await prepareDirectory({ ...LAYOUT, dataDir });
+    const node = new Program(["serve", "--config", join(dataDir, "g1", "node-1.json")]);
+    expect(await kvraft(["put", "early/1", "kept", ...configOf(dataDir)])).toMatchObject({ code: 0 });
+    expect(await kvraft(["put", "early/2", "too", "--ttl", "1h", ...configOf(dataDir)])).toMatchObject({ code: 0 });
+    node.signal("SIGINT");
+    await node.ended;
+    const stuck = new Program(["cluster", "--size", "1", "--data-dir", dataDir]);
+    expect(await stuck.ended).toBe(Exit.refused);
+    const { message } = JSON.parse(stuck.stdout.trim().split("\n").at(-1)).error;
+    const commands = Array.from(message.matchAll(/npx kvraft (.*)/g), ([, line]) => line.split(" "));
+    const [startOld, save, startNew, load] = commands;
+    const whileUp = async (start: string[], ...lines: string[][]) => {
+      const cluster = new Program([...start, "--port", "0"]);
+      await cluster.event(isReady);
+      const results = [];
+      for (const line of lines) results.push(await kvraft(line));
+      cluster.signal("SIGINT");
+      await cluster.ended;
+      return results;
+    };
+    expect(await whileUp(startOld, save)).toMatchObject([{ code: 0 }]);
+    const gets = ["early/1", "early/2"].map((key) => ["get", key, ...configOf(`${dataDir}-new`)]);
+    expect(await whileUp(startNew, load, ...gets)).toMatchObject([{ code: 0 }, { out: "kept\n" }, { out: "too\n" }]);
+  });
+});

@@ -15,7 +15,7 @@ import { healthOf } from "../../../server/monitoring/health.js";
 import { Exit } from "../outside.js";
 import { claimPorts, CLOSE_TIMEOUT_MS, nodeFile, writePlan, type Plan, type Planned } from "./plan.js";
 import { addressesIn, holdsDataOf, rosterOf, type Roster } from "./roster.js";
-import { Supervisor } from "./supervisor.js";
+import { AWAITS_SHARDS, Supervisor } from "./supervisor.js";
 
 /** How much longer than `closeTimeout` a node may take before it is killed. */
 const GRACE_MS = 3000;
@@ -195,6 +195,7 @@ export class ClusterSupervisor {
     const serve = ["serve", ...this.#flags, "--config", nodeFile(directory, id)];
     const supervisor = new Supervisor({
       command: [process.execPath, ...process.execArgv, script as string, ...serve],
+      variables: group === undefined ? {} : { [AWAITS_SHARDS]: "1" },
       finalCodes: [Exit.usage, Exit.removed, Exit.heap],
       logFile: join(directory, `node-${id}.log`),
       onReady: ({ address, http, etcd }, pid) => {

@@ -14,6 +14,7 @@ import { jsonLogger } from "../json-logger.js";
 import { Exit, type Outside } from "../outside.js";
 import { onHangUp, onStop } from "../signals.js";
 import { etcdFlagsError, etcdVariables } from "./etcd-flags.js";
+import { AWAITS_SHARDS } from "./supervisor.js";
 
 /** A warning that is too urgent for the log alone. It never precedes the `ReadyMessage`. */
 export interface WarningMessage {
@@ -77,8 +78,9 @@ async function serve(texts: Texts, outside: Outside): Promise<number> {
   const announced = new Promise<void>((resolve) => (onAnnounced = resolve));
   const logger = tellingParent(jsonLogger(logLevel, { node: myid }, outside.err), announced);
   for (const { variable, message } of unknown) logger.warn({ variable }, message);
+  const awaitsShards = environment[AWAITS_SHARDS] !== undefined;
   // The cast is safe, because `resolveNode` has checked that the required settings are present.
-  const starting = startNode({ ...(config as NodeConfig), logger });
+  const starting = startNode({ ...(config as NodeConfig), logger, awaitsShards });
   const stopRequest = untilStopRequest(starting, logger);
   // A failed start is reported below.
   onHangUp(

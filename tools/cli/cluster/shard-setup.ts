@@ -1,10 +1,10 @@
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 
-import { poll, realRuntime } from "../../../runtime/index.js";
+import { poll, realRuntime, shell } from "../../../runtime/index.js";
 import { addressText } from "../../../server/config/address-text.js";
 import { CLUSTER_FILE, findCluster } from "../../../server/config/find-cluster.js";
 import { connect, type KvClient } from "../../../server/connect.js";
-import { joinGroups } from "../../../shards/internal.js";
+import { GroupInUseError, joinGroups } from "../../../shards/internal.js";
 import { addressesOf, type Plan } from "./plan.js";
 
 const POLL_MS = 50;
@@ -22,7 +22,33 @@ export async function setUpShards(
   onProblem: (problem: string) => void,
 ): Promise<void> {
   const client = connect(findCluster({ environment: {}, flags: { config: join(dataDir, CLUSTER_FILE) } }));
-  await setUp(client, plans, signal, onProblem).finally(() => client.close());
+  try {
+    await setUp(client, plans, signal, onProblem);
+  } catch (error) {
+    const hasKeys = error instanceof GroupInUseError && error.message.includes("has keys or leases");
+    throw hasKeys ? earlyKeysError(dataDir, plans) : error;
+  } finally {
+    await client.close();
+  }
+}
+
+/** Releases up to 0.8.0 let a write reach the first group before it was sharded. That group is then a plain cluster. */
+function earlyKeysError(dataDir: string, plans: readonly Plan[]): GroupInUseError {
+  const [{ directory, nodes }] = plans as [Plan];
+  const size = String(nodes.length);
+  const newDir = `${resolve(dataDir)}-new`;
+  const file = join(dataDir, "keys.jsonl");
+  const lines = [
+    `${dataDir} cannot become a sharded store, because keys were written to it before its first start had finished.`,
+    "The keys are intact. To copy them to a new store, keep each cluster running during the command after it:",
+    shell`  npx kvraft cluster --data-dir ${directory} --size ${size}`,
+    shell`  npx kvraft export ${file} --leased --config ${join(directory, CLUSTER_FILE)}`,
+    "Stop that cluster, and run:",
+    shell`  npx kvraft cluster --data-dir ${newDir} --size ${size} --shard-groups ${String(plans.length)}`,
+    shell`  npx kvraft import ${file} --config ${join(newDir, CLUSTER_FILE)}`,
+    "Then give your programs the new directory's secret",
+  ];
+  return new GroupInUseError(lines.join("\n"));
 }
 
 async function setUp(

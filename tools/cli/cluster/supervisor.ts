@@ -4,9 +4,14 @@ import { closeSync, fchmodSync, fstatSync, openSync, readSync } from "node:fs";
 import { PRIVATE_FILE } from "../private-files.js";
 import type { ReadyMessage, WarningMessage } from "./serve.js";
 
+/** The variable that tells a supervised node to hold writes until it is part of a sharded store. It is not a setting. */
+export const AWAITS_SHARDS = "_KVRAFT_AWAITS_SHARDS";
+
 export interface SupervisorOptions {
   /** The program and its arguments. */
   readonly command: readonly string[];
+  /** The variables that the process gets besides those of this process. */
+  readonly variables?: Readonly<Record<string, string>>;
   readonly onReady: (message: ReadyMessage, pid: number) => void;
   readonly onWarning?: (text: string) => void;
   /** Called when the process exits, with its last error output. It restarts after `restartMs`, or never if that is null. */
@@ -50,6 +55,7 @@ export class Supervisor {
     const logStart = log?.size ?? 0;
     const child = spawn(program, args, {
       stdio: ["ignore", "ignore", log?.fd ?? "ignore", "ipc"],
+      env: { ...process.env, ...this.#options.variables },
       detached: true,
       windowsHide: true,
     });
