@@ -102,6 +102,9 @@ const PROHIBITIONS: Readonly<Record<string, string>> = {
     "Node's permission model forbids fsync in every directory; connect to a node in another process, or run without --permission",
 };
 
+export const NO_DIRECTORY_SYNC =
+  "the file system cannot sync a directory, so a crash could lose files; use a local disk instead of a shared folder";
+
 const diagnoses = new WeakMap<object, string>();
 
 export function noteDiagnosis(error: Error, diagnosis: string): void {

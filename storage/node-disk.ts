@@ -4,7 +4,7 @@ import { dirname } from "node:path";
 import { Internal, type Disk, type DiskFile, type DiskLock, type FileProbe, type FileStamp } from "../runtime/index.js";
 import { diagnose } from "./diagnosis.js";
 import { lockDirectory, type DirectoryLock } from "./directory-lock.js";
-import { isAbsence, isDiskFull } from "./errors.js";
+import { isAbsence, isDiskFull, NO_DIRECTORY_SYNC, noteDiagnosis } from "./errors.js";
 import { inheritOwner, isOfOtherUser } from "./file-owner.js";
 import { freeBytesOf } from "./free-space.js";
 
@@ -256,10 +256,12 @@ class NodeDisk implements Disk {
   }
 
   async syncDirectory(path: string): Promise<void> {
-    if (process.platform !== "win32") return syncPath(path, "r");
     // Windows flushes only handles with write access, and some of its file systems cannot flush a directory at all.
-    await syncPath(path, "r+").catch((error: NodeJS.ErrnoException) => {
-      if (!CANNOT_FLUSH.has(error.code ?? "")) throw error;
+    const isWindows = process.platform === "win32";
+    await syncPath(path, isWindows ? "r+" : "r").catch((error: NodeJS.ErrnoException) => {
+      if (isWindows && CANNOT_FLUSH.has(error.code ?? "")) return;
+      if (error.code === "EINVAL" || error.code === "ENOTSUP") noteDiagnosis(error, NO_DIRECTORY_SYNC);
+      throw error;
     });
   }
 

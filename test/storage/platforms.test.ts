@@ -7,7 +7,9 @@ import { join } from "node:path";
 
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 
+import { openStore } from "../../server/index.js";
 import { nodeDisk, openStorage } from "../../storage/index.js";
+import { writeBackupFile } from "../../tools/cli/backup/files.js";
 import { needs, pretendPlatform } from "../harness/platform.js";
 import { scratch } from "../harness/process/nodes.js";
 
@@ -130,4 +132,13 @@ test("on Windows a directory that cannot be flushed is no error, but a missing o
   pretendPlatform("win32");
   await nodeDisk.syncDirectory(dir);
   await expect(nodeDisk.syncDirectory(join(dir, "missing"))).rejects.toMatchObject({ code: "ENOENT" });
+});
+
+test("a folder that cannot be synced is blamed on its file system, by a store and by a backup", async () => {
+  const dir = scratch();
+  pretendPlatform("linux");
+  const blamed = /the file system cannot sync a directory/;
+  failNext("fsync", "EINVAL", "EINVAL");
+  await expect(openStore({ dataDir: join(dir, "data") })).rejects.toThrow(blamed);
+  await expect(writeBackupFile(join(dir, "kv.backup"), [new Uint8Array(1)])).rejects.toThrow(blamed);
 });

@@ -6,7 +6,7 @@ import { dirname } from "node:path";
 
 import { InvalidArgumentError, KvraftError } from "../../../runtime/index.js";
 import type { BackupInspection, InspectedGroup } from "../../../server/backup/inspect.js";
-import { nodeDisk } from "../../../storage/index.js";
+import { diagnosisOf, nodeDisk } from "../../../storage/index.js";
 import type { Outside } from "../outside.js";
 import { PRIVATE_FILE } from "../private-files.js";
 import { bytes, table } from "../table.js";
@@ -28,7 +28,8 @@ export async function* fileBytes(file: string, { input, inputStream }: Outside):
 
 function outputFailed(name: string, cause: unknown, product: string): KvraftError {
   const what = `${name} cannot be written (${codeOf(cause)}), so the ${product} has failed`;
-  return new KvraftError("OUTPUT_FAILED", `${what}; take it again to a place with enough space`, { cause });
+  const remedy = diagnosisOf(cause) ?? "check its destination";
+  return new KvraftError("OUTPUT_FAILED", `${what}; ${remedy}, then take it again`, { cause });
 }
 
 /**
