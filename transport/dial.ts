@@ -87,6 +87,7 @@ export class Dial implements ChannelOwner {
   #isReady = false;
   #isOver = false;
   #hasServerHungUp = false;
+  #hasTimedOut = false;
   readonly #timer;
 
   /** `address` is an IP address of the target's host name, if the caller has resolved it. */
@@ -96,10 +97,10 @@ export class Dial implements ChannelOwner {
     this.#owner = owner;
     const { host, port, limits, runtime, sockets } = target;
     const { tls } = target.keyring;
-    this.#timer = runtime.clock.setTimeout(
-      () => this.close(new DisconnectedError(`no connection within ${limits.handshakeMs} ms`)),
-      limits.handshakeMs,
-    );
+    this.#timer = runtime.clock.setTimeout(() => {
+      this.#hasTimedOut = true;
+      this.close(new DisconnectedError(`no connection within ${limits.handshakeMs} ms`));
+    }, limits.handshakeMs);
     if (tls === undefined) {
       this.#socket = address ? sockets.connect({ host, port }, [address]) : sockets.connect({ host, port });
       this.#socket.once("connect", () => this.#onConnect());
@@ -141,7 +142,8 @@ export class Dial implements ChannelOwner {
   /** Adds the likely cause to the error of a connection that ended before the server's challenge. */
   #explain(error: Error): Error {
     const isRejected = this.#channel !== null && this.#transcript === null && error instanceof DisconnectedError;
-    if (!isRejected) return error;
+    // A server that rejects a client hangs up. One that stays silent is only busy.
+    if (!isRejected || this.#hasTimedOut) return error;
     const what = `${error.message} before the server identified itself`;
     if (this.#target.keyring.tls !== undefined) {
       // In TLS 1.3 the client finishes its handshake before the server checks the client's certificate, and a Node server that

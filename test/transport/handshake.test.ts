@@ -1,4 +1,6 @@
+import { once } from "node:events";
 import { Server } from "node:net";
+import { createServer as createTlsServer } from "node:tls";
 
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 
@@ -289,6 +291,17 @@ describe("with TLS", () => {
     const { address } = await world.listen({ nodeId: "1", tls: issuer().issue("3") });
     const end = world.connect(address.port, { tls: authority.issue("web"), expectNodeId: "1" });
     await expect(end.ready({ timeoutMs: 2000 })).rejects.toMatchObject({ code: "REFUSED", reason });
+  });
+
+  test("a server that is too busy to reply is not said to reject the certificate", async () => {
+    await using world = new World();
+    const silent = createTlsServer({ cert: n1.cert, key: n1.key }, (socket) => socket.on("error", () => {}).resume());
+    onTestFinished(() => void silent.close());
+    await once(silent.listen(0, "127.0.0.1"), "listening");
+    const options = { tls: authority.issue("web"), limits: { handshakeMs: 300 } };
+    const end = world.connect(silent.address().port, options);
+    await until(() => end.state().error?.message !== undefined, "a timeout");
+    expect(end.state().error.message).toBe("no connection within 300 ms");
   });
 
   test("refuses another authority, no certificate and no TLS, and keeps serving", async () => {
