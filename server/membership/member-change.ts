@@ -185,7 +185,8 @@ async function admit(node: NodeAddress, isVoter: boolean, survey: Survey): Promi
   }
   if ("trouble" in probe) {
     const what = `the leader cannot use ${address} as node ${id}: ${probe.trouble}`;
-    throw new MemberChangeError("NODE_UNREACHABLE", `${what}. Check the address, and start the node first: ${start}`);
+    const advice = `If the node is still starting, try again. Otherwise check the address, and start it: ${start}`;
+    throw new MemberChangeError("NODE_UNREACHABLE", `${what}. ${advice}`);
   }
   const { clusterIdentity: ours } = survey.own;
   if (probe.clusterIdentity && ours && probe.clusterIdentity !== ours) {

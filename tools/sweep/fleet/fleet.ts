@@ -223,6 +223,8 @@ export class Fleet {
     const run = async (): Promise<T> => {
       for (; ; await this.clock.sleep(RETRY_MS)) {
         const beganAtMs = this.clock.now();
+        // On a slow disk, a new node takes longer to open its files than the leader waits for it.
+        const isJoinerStarting = [...site.joiners].some((joiner) => this.pool.machineOf(joiner).node === null);
         try {
           return await this.interruptions.run(what, attempt);
         } catch (error) {
@@ -234,6 +236,7 @@ export class Fleet {
               AFTERMATH_SYNCS * this.slowSyncMs >
             beganAtMs;
           if (codeOf(error) === "BACKUP_INTERRUPTED" && this.#recalledAtMs >= beganAtMs) continue;
+          if (codeOf(error) === "NODE_UNREACHABLE" && isJoinerStarting) continue;
           if (!isDisturbed || !PASSING_CODES.includes(codeOf(error))) {
             return this.abandon("commandsWork", `${what} has failed with ${state}`);
           }
