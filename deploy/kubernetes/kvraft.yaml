@@ -58,7 +58,8 @@ metadata:
 spec:
   serviceName: kvraft
   replicas: 3
-  # The first pod cannot become ready alone, so all must start together. Updates still take one pod at a time.
+  # The first pod cannot become ready alone, so all must start together. A rollout then goes on although a lower pod is down,
+  # so run "kvraft status --can-stop ID" for each pod before you change the template. See docs/operate/deploy.md.
   podManagementPolicy: Parallel
   minReadySeconds: 10
   selector:

@@ -11,6 +11,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { backsUp } from "./backups.mjs";
 import { hangup } from "./hangup.mjs";
 import { eventually, freePort, Machines, run } from "./processes.mjs";
+import { upgrades } from "./rollouts.mjs";
 
 const [part, tools] = process.argv.slice(2);
 const installation = join(tools, "lib/node_modules/kvraft");
@@ -116,6 +117,12 @@ async function backupTimer({ env, root }) {
   const copies = names.map((name) => write(join(scratch, name), read(`systemd/${name}`).replace("/usr/local", tools)));
   assert.doesNotMatch(await run(["systemd-analyze", "verify", ...copies]), /kvraft/);
   const unit = pairs(read("systemd/kvraft-backup.service"), /^(\w+)=(.*)$/gm);
+  const minutes = (span) => parseInt(span) * { min: 1, h: 60 }[span.replace(/^\d+/, "")];
+  const interval = minutes(unit.StartLimitIntervalSec);
+  const attempts = unit.StartLimitBurst * (minutes(unit.TimeoutStartSec) + minutes(unit.RestartSec));
+  assert.ok(attempts < interval, "a backup that fails slowly would be retried forever");
+  const timer = pairs(read("systemd/kvraft-backup.timer"), /^(\w+)=(.*)$/gm);
+  assert.ok(interval < 24 * 60 - minutes(timer.RandomizedDelaySec), "the limit would refuse the next day's backup");
   const directory = `/var/lib/${unit.StateDirectory}`;
   const [, ...args] = unit.ExecStart.replace("${STATE_DIRECTORY}", directory).split(" ");
   await backsUp({ args, env, root, directory });
@@ -344,6 +351,8 @@ async function kubernetes() {
   const service = await balancer(pods);
   await kvraft(service, "put", "early", "kept");
   await backupJob(objectsIn("kubernetes/backup.yaml"), find("Service", "kvraft-client"), service);
+
+  await upgrades(pods, start);
 
   const volumeOf = (pod) => join(pod.root, image.env.KVRAFT_DATA_DIR);
   const rejoins = async (ordinal) => {
