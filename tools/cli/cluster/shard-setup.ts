@@ -46,7 +46,7 @@ function earlyKeysError(dataDir: string, plans: readonly Plan[]): GroupInUseErro
     "Stop that cluster, and run:",
     shell`  npx kvraft cluster --data-dir ${newDir} --size ${size} --shard-groups ${String(plans.length)}`,
     shell`  npx kvraft import ${file} --config ${join(newDir, CLUSTER_FILE)}`,
-    "Then give your programs the new directory's secret",
+    "Then add your users again, and give your programs the new secrets",
   ];
   return new GroupInUseError(lines.join("\n"));
 }
