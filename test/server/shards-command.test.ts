@@ -233,6 +233,7 @@ describe("a write before the first start of kvraft cluster --shard-groups has fi
     const lock = await nodeDisk.lock(blocked);
     const cluster = new Program(["cluster", "--size", "1", "--data-dir", dataDir]);
     await cluster.event(({ event, group }) => event === "node" && group === "g1");
+    await cluster.event(({ event, group }) => event === "exit" && group === "g2");
     expect(await client.clerk.get("early/1")).toBe("");
     const written = client.clerk.put("early/1", "kept");
     await client.clerk.get("early/2");

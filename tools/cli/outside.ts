@@ -175,3 +175,6 @@ export async function run(outside: Outside, json: boolean, command: () => Promis
     outside.setExitCode(EXIT_OF[code] ?? Exit.bug);
   }
 }
+
+/** The variable that tells a supervised node to hold writes until it is part of a sharded store. It is not a setting. */
+export const AWAITS_SHARDS = "_KVRAFT_AWAITS_SHARDS";

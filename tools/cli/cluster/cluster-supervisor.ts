@@ -12,10 +12,10 @@ import { CLUSTER_FILE, findCluster } from "../../../server/config/find-cluster.j
 import { connect, type KvClient } from "../../../server/connect.js";
 import { isMemoryLastCopy } from "../../../server/monitoring/findings.js";
 import { healthOf } from "../../../server/monitoring/health.js";
-import { Exit } from "../outside.js";
+import { AWAITS_SHARDS, Exit } from "../outside.js";
 import { claimPorts, CLOSE_TIMEOUT_MS, nodeFile, writePlan, type Plan, type Planned } from "./plan.js";
 import { addressesIn, holdsDataOf, rosterOf, type Roster } from "./roster.js";
-import { AWAITS_SHARDS, Supervisor } from "./supervisor.js";
+import { Supervisor } from "./supervisor.js";
 
 /** How much longer than `closeTimeout` a node may take before it is killed. */
 const GRACE_MS = 3000;

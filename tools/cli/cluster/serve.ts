@@ -11,10 +11,9 @@ import { startNode } from "../../../server/start.js";
 import { isLookingUp, type Logger } from "../../../transport/index.js";
 import { addCommand, readFlags, warn, type Texts } from "../command.js";
 import { jsonLogger } from "../json-logger.js";
-import { Exit, type Outside } from "../outside.js";
+import { AWAITS_SHARDS, Exit, type Outside } from "../outside.js";
 import { onHangUp, onStop } from "../signals.js";
 import { etcdFlagsError, etcdVariables } from "./etcd-flags.js";
-import { AWAITS_SHARDS } from "./supervisor.js";
 
 /** A warning that is too urgent for the log alone. It never precedes the `ReadyMessage`. */
 export interface WarningMessage {

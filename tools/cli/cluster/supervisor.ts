@@ -4,9 +4,6 @@ import { closeSync, fchmodSync, fstatSync, openSync, readSync } from "node:fs";
 import { PRIVATE_FILE } from "../private-files.js";
 import type { ReadyMessage, WarningMessage } from "./serve.js";
 
-/** The variable that tells a supervised node to hold writes until it is part of a sharded store. It is not a setting. */
-export const AWAITS_SHARDS = "_KVRAFT_AWAITS_SHARDS";
-
 export interface SupervisorOptions {
   /** The program and its arguments. */
   readonly command: readonly string[];
