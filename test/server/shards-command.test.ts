@@ -228,7 +228,7 @@ describe("a write before the first start of kvraft cluster --shard-groups has fi
     const options = { nodes: `127.0.0.1:${nodes[0].port}`, secretFile: join(dataDir, "secret") };
     await using client = connect({ ...options, connectTimeoutMs: Infinity });
     // The second group cannot start while its directory is locked, so the write reaches the first before the set-up.
-    const blocked = join(dataDir, "g2", "node-1");
+    const blocked = join(dataDir, "g2", "node-1", "kv");
     await nodeDisk.makeDirectory(blocked);
     const lock = await nodeDisk.lock(blocked);
     const cluster = new Program(["cluster", "--size", "1", "--data-dir", dataDir]);
