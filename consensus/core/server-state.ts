@@ -284,10 +284,12 @@ export abstract class ServerState<
   /**
    * @internal Call it after granting a pre-vote. Early pre-votes are only milliseconds apart, so two servers would often
    * both win theirs and split the vote. The granting server therefore gives way, unless it has asked too and has the
-   * lower id.
+   * lower id. The ids do not count if the candidate's log is ahead, because such a candidate refuses this server and
+   * so never gives way itself.
    */
-  giveWayTo(candidate: number): void {
-    if (this.earlyElection === null || (this.role === "precandidate" && this.me < candidate)) return;
+  giveWayTo(candidate: number, isAhead = false): void {
+    if (this.earlyElection === null) return;
+    if (this.role === "precandidate" && this.me < candidate && !isAhead) return;
     this.earlyElection.stop();
     if (this.role === "precandidate") this.becomeFollower(this.term, null);
   }

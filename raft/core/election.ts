@@ -53,7 +53,10 @@ export function handleRequestVote(state: RaftState, request: number, message: Re
     if (state.votedFor === null) state.setTerm(state.term, message.candidate);
     state.resetElectionTimer();
   }
-  if (granted && message.preVote) state.giveWayTo(message.candidate);
+  if (granted && message.preVote) {
+    const isAhead = message.lastLogTerm > state.log.lastTerm || message.lastLogIndex > state.log.lastIndex;
+    state.giveWayTo(message.candidate, isAhead);
+  }
   const reply: RequestVoteReply = {
     type: "requestVoteReply",
     term: state.term,

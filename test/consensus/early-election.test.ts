@@ -63,6 +63,22 @@ describe.each([
     expect(leadersOf(cluster)).toEqual([1]);
   });
 
+  test("two of five servers do not both campaign, if the one with the lower id has the shorter log", () => {
+    const cluster = start({ size: 5 });
+    cluster.propose(0, "second");
+    cluster.carry(0, 2);
+    cluster.crash(0);
+    cluster.mail = [];
+    hint(cluster, [1, 2, 3, 4]);
+    cluster.tick(1);
+    cluster.tick(2);
+    cluster.carry(1, 2);
+    cluster.carry(2, 1);
+    expect(statesOf(cluster).filter(({ role }) => role === "precandidate")).toHaveLength(1);
+    cluster.deliverAll();
+    expect(leadersOf(cluster)).toHaveLength(1);
+  });
+
   test.each([3, 5])("a minority of %i servers cannot depose a working leader", (size) => {
     const cluster = start({ size });
     const { term } = cluster.core(0).state;
