@@ -7,14 +7,14 @@ import { describe, expect, test } from "vitest";
 import { Internal } from "../../runtime/index.js";
 import { CoreCluster } from "../harness/core/core-cluster.js";
 import { PaxosCluster } from "../harness/core/paxos-cluster.js";
-import { seedsOf } from "../harness/runner/depth.js";
+import { SEED, seedsOf } from "../harness/runner/depth.js";
 
 describe.each([
   ["Raft", CoreCluster],
   ["Paxos", PaxosCluster],
 ])("%s", (_engine, Cluster) => {
   /** Server 0 leads, and has just sent a heartbeat. */
-  function start({ size = 3, seed = 1, ...config } = {}) {
+  function start({ size = 3, seed = SEED, ...config } = {}) {
     const cluster = new Cluster(size, { seed, config }).begin();
     cluster.commit(0, "first");
     return cluster;
