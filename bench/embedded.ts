@@ -7,7 +7,7 @@ import { parseArgs } from "node:util";
 
 import type * as Server from "../server/index.js";
 import { buildRelease, RELEASES } from "../tools/launcher/index.js";
-import { install, IOREDIS, keyOf, KEYS, KVRAFT, LMDB, OPEN, putAll, VALUE, type Embedded } from "./lib/embedded.js";
+import { install, IOREDIS, keyOf, KEYS, KVRAFT, LMDB, newValue, OPEN, putAll, type Embedded } from "./lib/embedded.js";
 import { compareAdapters, compareWorkloads } from "./lib/embedded-mixes.js";
 import { grouped, markdownTable, percentile, timed } from "./lib/figures.js";
 import { INSTALLED } from "./lib/package.js";
@@ -18,6 +18,7 @@ const START_ONCE = fileURLToPath(new URL("./lib/embedded-start.js", import.meta.
 const STORES = "kvraft,sqlite,lmdb";
 const WARM_UP_MS = 700;
 const TURN_MS = 300;
+const BATCH = 256;
 
 const HELP = `npm run bench -- embedded [options]
 
@@ -59,23 +60,24 @@ const mixedTurns = { callers: Number(options.callers), rounds, ms: Number(option
 const keys = Array.from({ length: KEYS }, (_, i) => keyOf(i));
 const anyKey = (): string => keys[Math.floor(Math.random() * KEYS)] as string;
 
-type Load = readonly [callers: number, call: (store: Embedded) => unknown];
+type Load = readonly [callers: number, call: (store: Embedded) => unknown, operationsPerCall?: number];
 const LOADS: Readonly<Record<string, Load>> = {
-  "puts/s, one at a time": [1, (store) => store.put(anyKey(), VALUE)],
-  "puts/s, 256 callers": [256, (store) => store.put(anyKey(), VALUE)],
+  "puts/s, one at a time": [1, (store) => store.put(anyKey(), newValue())],
+  "puts/s, 256 callers": [256, (store) => store.put(anyKey(), newValue())],
+  "puts/s, batches of 256": [1, (store) => store.putBatch(Array.from({ length: BATCH }, anyKey)), BATCH],
   "gets/s, one at a time": [1, (store) => store.get(anyKey())],
   "gets/s, 256 callers": [256, (store) => store.get(anyKey())],
   "lists of 100/s": [1, (store) => store.list(anyKey())],
 };
 
-async function rateOf(store: Embedded, [callers, call]: Load, ms: number): Promise<number> {
+async function rateOf(store: Embedded, [callers, call, operationsPerCall = 1]: Load, ms: number): Promise<number> {
   const begun = performance.now();
   let done = 0;
   const caller = async (): Promise<void> => {
     for (; performance.now() - begun < ms; done++) await call(store);
   };
   await Promise.all(Array.from({ length: callers }, caller));
-  return (done * 1000) / (performance.now() - begun);
+  return (done * operationsPerCall * 1000) / (performance.now() - begun);
 }
 
 /** Gives each store a turn in each round. Returns a row with their medians, and the median ratio of the first two. */
@@ -118,7 +120,7 @@ async function cpuPerGet(store: Embedded): Promise<number> {
 /** Returns the CPU time of a get beside one writer of another key, in percent of that of a get alone. */
 async function percentBesideWriter(store: Embedded): Promise<number> {
   const alone = await cpuPerGet(store);
-  const writing = rateOf(store, [1, () => store.put("visits", VALUE)], TURN_MS);
+  const writing = rateOf(store, [1, () => store.put("visits", newValue())], TURN_MS);
   const [beside] = await Promise.all([cpuPerGet(store), writing]);
   return (100 * beside) / alone;
 }
@@ -165,16 +167,17 @@ async function main(folder: string): Promise<void> {
   for (const [i, name] of names.entries()) {
     mkdirSync(dirOf(i));
     const store = await OPEN[name](dirOf(i), paths[i] as string);
-    await store.fill(keys);
+    await store.putBatch(keys);
     stores.push(store);
   }
-  const rows = [["", ...names, `${names[0]} / ${names[1]}`]];
+  const rows = [["", ...names.map((name) => (name === "sqlite" ? "SQLite" : name)), "ratio"]];
   for (const [title, load] of Object.entries(LOADS)) {
     for (const store of stores) await rateOf(store, load, WARM_UP_MS);
     rows.push(await compare(title, (store) => rateOf(stores[store] as Embedded, load, TURN_MS)));
   }
+  const isOnlyKvraft = names.every((name) => name === "kvraft" || name === "release");
   // The gets of the other stores never yield to the event loop, so no writer runs beside them in the same way.
-  if (names.every((name) => name === "kvraft" || name === "release")) {
+  if (isOnlyKvraft) {
     const title = "CPU time of a get beside a writer, % of that alone";
     rows.push(await compare(title, (store) => percentBesideWriter(stores[store] as Embedded)));
   }
@@ -186,8 +189,8 @@ async function main(folder: string): Promise<void> {
   const startMs = async (store: number): Promise<number> => (await timed(1, () => startCpuMs(store)))[0] as number;
   rows.push(await compare("ms to close", closeMs, 1));
   rows.push(await compare("ms to start, get one key and exit", startMs));
-  rows.push(await compare("CPU ms of that start", startCpuMs));
-  rows.push(await compare("MB of disk", async (store) => diskBytesOf(dirOf(store)) / 1e6, 1));
+  if (isOnlyKvraft) rows.push(await compare("CPU ms of that start", startCpuMs));
+  rows.push(await compare("MB of disk after closing", async (store) => diskBytesOf(dirOf(store)) / 1e6, 1));
   console.log(markdownTable(rows));
 }
 

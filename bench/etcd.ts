@@ -98,7 +98,7 @@ function cellsOf(turns: readonly Turn[], cpu: keyof SideFigures = "cpuMicros"): 
   return [`${median(ratios).toFixed(2)} (${spread})`, pair("perSecond", 0), pair("p99Ms", 1), pair(cpu, 1)];
 }
 
-const COLUMNS = ["load", "what", "ratio, median and spread", "operations a second", "p99 in ms", "CPU µs for one"];
+const COLUMNS = ["load", "what", "ratio (range)", "operations/s", "p99 in ms", "CPU µs per operation"];
 const scaled = (count: number): number => Math.max(1, Math.round(count * Number(options.scale)));
 
 /** Each part yields the header of its table, and then each row as soon as it is measured. */
@@ -123,7 +123,7 @@ const PARTS: Readonly<Record<string, (sides: readonly [Side, Side]) => AsyncIter
       for (const mix of ["put", "get"] as const)
         await side.measure({ mix, clients: PORT_CLIENTS, connections: 3, spread: true }, seconds);
     }
-    yield [...COLUMNS.slice(0, -1), "nodes' CPU µs for one", "CPU ratio"];
+    yield [...COLUMNS.slice(0, -1), "nodes' CPU µs per operation", "CPU ratio"];
     const cellsFor = async (load: SideLoad): Promise<string[]> => {
       const turns = await measure(sides, load);
       const ratios = turns.map(([own, other]) => (other.nodeCpuMicros ?? NaN) / (own.nodeCpuMicros ?? NaN));

@@ -8,10 +8,10 @@ import type * as Sessions from "../../adapters/express-session.js";
 import type * as Keyv from "../../adapters/keyv.js";
 import type * as Unstorage from "../../adapters/unstorage.js";
 import type { Clerk } from "../../kvraft/index.js";
-import { VALUE } from "./embedded.js";
+import { newValue } from "./embedded.js";
 
 const HOUR_MS = 3_600_000;
-const SESSION = { cookie: {}, data: VALUE };
+const SESSION = { cookie: {}, data: newValue() };
 
 export interface AdapterLoad {
   create(key: string): Promise<unknown>;
@@ -52,14 +52,14 @@ export const ADAPTERS: Readonly<Record<string, (module: unknown, clerk: Clerk) =
     const store = new (module as typeof Keyv).KeyvKvraft(clerk);
     return cacheLoad(
       (key) => store.get(key),
-      (key) => store.set(key, VALUE),
+      (key) => store.set(key, newValue()),
     );
   },
   unstorage(module, clerk) {
     const driver = (module as typeof Unstorage).kvraftDriver(clerk);
     return cacheLoad(
       (key) => driver.getItem(key),
-      (key) => driver.setItem(key, VALUE),
+      (key) => driver.setItem(key, newValue()),
     );
   },
 };

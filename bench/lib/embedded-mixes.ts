@@ -10,7 +10,7 @@ import { putAll } from "./fill.js";
 import { Records, WORKLOADS, type RecordStore, type WorkloadName } from "./ycsb.js";
 
 const SPREAD_KEYS = 10_000;
-const COLUMNS = ["ratio, median and spread", "operations a second", "p99 in ms"];
+const COLUMNS = ["ratio (range)", "operations/s", "p99 in ms"];
 
 export interface Turns {
   readonly callers: number;

@@ -8,9 +8,11 @@ import { join, resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 
 import type * as Server from "../../server/index.js";
+import { newValues } from "./values.js";
 
 export const KEYS = 100_000;
-export const VALUE = "v".repeat(100);
+export const VALUE_BYTES = 100;
+export const newValue = newValues(VALUE_BYTES);
 export const keyOf = (i: number): string =>
   `session/${(Math.imul(i + 1, 0x9e3779b1) >>> 0).toString(16).padStart(8, "0")}`;
 
@@ -21,9 +23,12 @@ export const IOREDIS = "ioredis@6.2.0";
 /** The package's own name leads to its bundle, which is what a user's program loads. */
 export const KVRAFT = "kvraft/server";
 export const SQLITE = "node:sqlite";
+/** SQLite syncs each commit, and has a cache of 64 MiB, which holds the whole database. */
+export const SQLITE_SETTINGS = "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA cache_size = -65536";
 
 export interface Embedded {
-  fill(keys: readonly string[]): unknown;
+  /** Gives each key a new value, with as few syncs as the store allows. */
+  putBatch(keys: readonly string[]): unknown;
   put(key: string, value: string): unknown;
   get(key: string): unknown;
   list(after: string): unknown;
@@ -44,14 +49,14 @@ interface Lmdb extends Pick<Embedded, "put" | "get" | "close"> {
 
 export async function putAll(store: Pick<Embedded, "put">, keys: readonly string[]): Promise<void> {
   for (let at = 0; at < keys.length; at += FILLED_AT_ONCE)
-    await Promise.all(keys.slice(at, at + FILLED_AT_ONCE).map(async (key) => store.put(key, VALUE)));
+    await Promise.all(keys.slice(at, at + FILLED_AT_ONCE).map(async (key) => store.put(key, newValue())));
 }
 
 async function openKvraft(dataDir: string, module: string): Promise<Embedded> {
   const { openStore } = (await import(module)) as typeof Server;
   const kv = await openStore({ dataDir });
   return {
-    fill: (keys) => putAll(kv, keys),
+    putBatch: (keys) => putAll(kv, keys),
     put: (key, value) => kv.put(key, value),
     get: (key) => kv.get(key),
     list: (after) => kv.list("session/", { after, limit: LIST_KEYS }),
@@ -72,16 +77,18 @@ export const OPEN = {
   async sqlite(dir: string, _path?: string, hasLargeRows = false): Promise<Embedded> {
     const { DatabaseSync } = (await import(SQLITE)) as { DatabaseSync: new (path: string) => Sqlite };
     const db = new DatabaseSync(join(dir, "db"));
-    db.exec("PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL");
+    // Like `openStore`, it keeps its lock, so a get makes no system call. Set first, this also avoids shared memory.
+    db.exec(`PRAGMA locking_mode = EXCLUSIVE; ${SQLITE_SETTINGS}`);
     db.exec(`CREATE TABLE IF NOT EXISTS kv (key TEXT PRIMARY KEY, value TEXT) ${hasLargeRows ? "" : "WITHOUT ROWID"}`);
-    const put = db.prepare("INSERT OR REPLACE INTO kv VALUES (?, ?)");
+    // An upsert changes the row in place, while INSERT OR REPLACE would delete it and rewrite the index.
+    const put = db.prepare("INSERT INTO kv VALUES (?, ?) ON CONFLICT DO UPDATE SET value = excluded.value");
     const get = db.prepare("SELECT value FROM kv WHERE key = ?");
     const list = db.prepare(`SELECT key, value FROM kv WHERE key > ? ORDER BY key LIMIT ${LIST_KEYS}`);
     const scan = db.prepare("SELECT key, value FROM kv WHERE key > ? ORDER BY key LIMIT ?");
     return {
-      fill(keys) {
+      putBatch(keys) {
         db.exec("BEGIN");
-        for (const key of keys) put.run(key, VALUE);
+        for (const key of keys) put.run(key, newValue());
         db.exec("COMMIT");
       },
       put: (key, value) => put.run(key, value),
@@ -94,9 +101,10 @@ export const OPEN = {
 
   async lmdb(path: string, lmdb: string): Promise<Embedded> {
     const { open } = createRequire(import.meta.url)(lmdb) as { open(options: object): Lmdb };
-    const db = open({ path, noSubdir: false, encoding: "string", overlappingSync: false });
+    // With `overlappingSync`, lmdb does not promise that a put is synced when it resolves.
+    const db = open({ path, noSubdir: false, encoding: "string", overlappingSync: false, noMemInit: true });
     return {
-      fill: (keys) => putAll(db, keys),
+      putBatch: (keys) => putAll(db, keys),
       put: (key, value) => db.put(key, value),
       get: (key) => db.get(key),
       list: (start) => [...db.getRange({ start, limit: LIST_KEYS })],

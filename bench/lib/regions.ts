@@ -9,6 +9,7 @@ import { TcpProxy } from "../../test/harness/process/tcp-proxy.js";
 import { compileLoad, EtcdCluster } from "./etcd/cluster.js";
 import { grouped, percentile } from "./figures.js";
 import type { Package } from "./package.js";
+import { newValues } from "./values.js";
 
 /** The round trip between two regions is the sum of their parts: 30, 60 and 80 ms. */
 const PART_MS = [25, 5, 55];
@@ -70,7 +71,7 @@ async function startEtcd(folder: string, proxies: Proxies): Promise<EtcdCluster>
 /** The same loop as `calls` in etcd/load.go. The callers take the clerks in turn. */
 async function measurePuts(clerks: readonly Clerk[], load: Load, seconds: number): Promise<Figures> {
   const { clients, valueBytes, intervalMs } = load;
-  const value = "v".repeat(valueBytes);
+  const newValue = newValues(valueBytes);
   const from = performance.now() + seconds * 250;
   const until = from + seconds * 1000;
   const waits: number[] = [];
@@ -79,7 +80,7 @@ async function measurePuts(clerks: readonly Clerk[], load: Load, seconds: number
     for (let due = performance.now() + (intervalMs * i) / clients; performance.now() < until; due += intervalMs) {
       if (intervalMs > 0) await sleep(Math.max(0, due - performance.now()));
       const begun = performance.now();
-      await clerk.put(`bench${Math.floor(Math.random() * KEYS)}`, value, LIMIT);
+      await clerk.put(`bench${Math.floor(Math.random() * KEYS)}`, newValue(), LIMIT);
       const ended = performance.now();
       if (ended > from && ended < until) waits.push(ended - begun);
     }

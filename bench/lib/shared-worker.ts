@@ -4,7 +4,7 @@ import { createRequire } from "node:module";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import type * as Server from "../../server/index.js";
-import { keyOf, KEYS, KVRAFT, SQLITE, VALUE, type Sqlite } from "./embedded.js";
+import { keyOf, KEYS, KVRAFT, newValue, SQLITE, SQLITE_SETTINGS, type Sqlite } from "./embedded.js";
 
 export interface Load {
   readonly call: "get" | "put" | "increment";
@@ -33,10 +33,17 @@ async function openKvraft(dataDir: string, shared: boolean): Promise<Calls> {
   await kv.get(keyOf(0));
   return {
     get: (key) => kv.get(key),
-    put: (key) => kv.put(key, VALUE),
+    put: (key) => kv.put(key, newValue()),
     increment: () => kv.increment("visits"),
     close: () => kv.close(),
   };
+}
+
+async function openRedis(path: string, ioredis: string, enableAutoPipelining: boolean): Promise<Calls> {
+  const Client = createRequire(import.meta.url)(ioredis) as new (options: object) => Redis;
+  const redis = new Client({ path, enableAutoPipelining });
+  await redis.mset(keys.flatMap((key) => [key, newValue()]));
+  return { get: (key) => redis.get(key) };
 }
 
 const OPEN = {
@@ -46,17 +53,13 @@ const OPEN = {
   async sqlite(dir: string): Promise<Calls> {
     const { DatabaseSync } = (await import(SQLITE)) as { DatabaseSync: new (path: string) => Sqlite };
     const db = new DatabaseSync(`${dir}/db`);
-    db.exec("PRAGMA busy_timeout = 60000; PRAGMA synchronous = FULL");
+    db.exec(`PRAGMA busy_timeout = 60000; ${SQLITE_SETTINGS}`);
     const add = db.prepare("INSERT INTO kv VALUES (?, 1) ON CONFLICT DO UPDATE SET value = value + 1 RETURNING value");
     return { increment: () => add.all("visits") };
   },
 
-  async redis(socket: string, ioredis: string): Promise<Calls> {
-    const Client = createRequire(import.meta.url)(ioredis) as new (options: { path: string }) => Redis;
-    const redis = new Client({ path: socket });
-    await redis.mset(keys.flatMap((key) => [key, VALUE]));
-    return { get: (key) => redis.get(key) };
-  },
+  redis: (socket: string, ioredis: string): Promise<Calls> => openRedis(socket, ioredis, false),
+  pipelinedRedis: (socket: string, ioredis: string): Promise<Calls> => openRedis(socket, ioredis, true),
 };
 
 async function measure(calls: Calls, { call, callers, ms, minCalls = 1, pauseMs }: Load): Promise<Measured> {

@@ -69,7 +69,7 @@ async function filled(folder: string, name: "kvraft" | "sqlite"): Promise<string
   const dir = join(folder, name);
   mkdirSync(dir);
   const store = await OPEN[name](dir);
-  await store.fill(Array.from({ length: KEYS }, (_, i) => keyOf(i)));
+  await store.putBatch(Array.from({ length: KEYS }, (_, i) => keyOf(i)));
   await store.close();
   return dir;
 }
@@ -77,7 +77,7 @@ async function filled(folder: string, name: "kvraft" | "sqlite"): Promise<string
 async function compareOwners(compare: Compare, folder: string, dir: string): Promise<void> {
   const sqliteDir = await filled(folder, "sqlite");
   for (const isKilled of [false, true]) {
-    const title = `ms of the longest call if the owner ${isKilled ? "is killed" : "closes"} / of a start`;
+    const title = `ms of a takeover after a ${isKilled ? "kill" : "close"} / of a start`;
     await compare(
       title,
       () => longestCallMs(dir, isKilled),
@@ -114,16 +114,19 @@ async function compareGuest(compare: Compare, folder: string, dir: string, iored
   process.once("exit", () => server.kill());
   const owner = await start("shared", dir);
   const guest = await start("shared", dir);
-  const redis = await start("redis", socket, ioredis);
   for (const callers of [1, 256]) {
+    // Automatic pipelining batches concurrent calls, but would only delay a single caller.
+    const redis = await start(callers === 1 ? "redis" : "pipelinedRedis", socket, ioredis);
     for (const worker of [guest, redis]) await run(worker, { call: "get", callers, ms: 0, minCalls: WARM_UP_GETS });
     const title = `gets/s of another process, ${callers} at a time / Redis`;
     await compare(title, rateOf([guest], "get", callers), rateOf([redis], "get", callers));
-    if (callers > 1) continue;
-    const quiet = `µs of its get after ${SILENCE_MS} ms of silence / Redis`;
-    await compare(quiet, quietGetMicros(guest), quietGetMicros(redis), 3);
+    if (callers === 1) {
+      const quiet = `µs of its get after ${SILENCE_MS} ms of silence / Redis`;
+      await compare(quiet, quietGetMicros(guest), quietGetMicros(redis), 3);
+    }
+    await end(redis);
   }
-  for (const worker of [guest, owner, redis]) await end(worker);
+  for (const worker of [guest, owner]) await end(worker);
   server.kill();
 }
 

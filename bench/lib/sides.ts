@@ -12,12 +12,13 @@ import { numberedKey } from "./fill.js";
 import { countElections } from "./goals.js";
 import { isLeader, Nodes, serving } from "./nodes.js";
 import type { Package } from "./package.js";
+import { newValues } from "./values.js";
 import { LockQueue, Watchers, type Latencies } from "./waiters.js";
 import { isWorkload, RECORD_PREFIX, Records, WORKLOADS, type RecordStore, type WorkloadName } from "./ycsb.js";
 
 export interface SideLoad {
   /** A "range" reads all keys. Only the Go client has it, and it lacks "watch", in which each client watches the key that it puts. */
-  readonly mix: "put" | "get" | "range" | keyof typeof RECIPES | "watch" | "fan-out" | "lock-queue" | WorkloadName;
+  readonly mix: "get" | "range" | keyof typeof RECIPES | "watch" | "fan-out" | "lock-queue" | WorkloadName;
   /** The number of closed-loop callers. For "fan-out" it is the number of watchers, and for "lock-queue" that of waiters. */
   readonly clients: number;
   /** The clients share this many connections to the leader. */
@@ -49,6 +50,7 @@ const PLAN = { keys: 10_000, valueBytes: 256, timeoutMs: 10_000 };
 const WARM_UP = 1 / 4;
 
 const VALUE = "v".repeat(PLAN.valueBytes);
+const newValue = newValues(PLAN.valueBytes);
 const LIST_KEYS = 100;
 const anyKey = (keys: number): string => keyOf(Math.floor(Math.random() * keys));
 
@@ -57,6 +59,9 @@ let touches = 0;
 
 /** The operations that client i repeats, on a store of `keys` keys. etcd/load.go has the same ones, apart from `touch`. */
 const RECIPES = {
+  async put(clerk: Clerk, _i: number, keys: number): Promise<void> {
+    await clerk.put(anyKey(keys), newValue());
+  },
   async list(clerk: Clerk, _i: number, keys: number): Promise<void> {
     await clerk.list("bench", { after: anyKey(keys), limit: LIST_KEYS });
   },
@@ -70,8 +75,8 @@ const RECIPES = {
   transaction(clerk: Clerk, _i: number, keys: number): Promise<void> {
     const chosen = [anyKey(keys), anyKey(keys), anyKey(keys)];
     return clerk.transaction(async (tx) => {
-      for (const key of chosen) await tx.get(key);
-      for (const key of chosen) tx.put(key, VALUE);
+      await Promise.all(chosen.map((key) => tx.get(key)));
+      for (const key of chosen) tx.put(key, newValue());
     });
   },
 };
@@ -183,7 +188,7 @@ export async function kvraftSide(
       const before = cpuMicrosSoFar();
       const warmUpSeconds = seconds * WARM_UP;
       const { perSecond, p99Ms } =
-        mix === "put" || mix === "get"
+        mix === "get"
           ? await runLoad(clerks, { ...plan, mix, seconds, warmUpSeconds }, realRuntime())
           : await runRecipe(clerks, mix, seconds, plan.keys);
       const cpuMicros = (cpuMicrosSoFar() - before) / (perSecond * (seconds + warmUpSeconds));

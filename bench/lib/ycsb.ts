@@ -1,5 +1,7 @@
 // The core workloads of the Yahoo! Cloud Serving Benchmark (YCSB), and two variants of A. etcd/ycsb.go makes the same calls.
 
+import { newValues } from "./values.js";
+
 export interface Workload {
   /** The fraction of the operations that write. */
   readonly writeShare: number;
@@ -35,7 +37,7 @@ export function mixesOf(text: string): string[] {
 
 export const RECORD_PREFIX = "user/";
 const RECORDS = 10_000;
-const RECORD = "v".repeat(1000);
+const newRecord = newValues(1000);
 const MAX_SCAN = 100;
 const FILLED_AT_ONCE = 250;
 const THETA = 0.99;
@@ -92,12 +94,12 @@ export class Records {
       await this.#insert(store);
     } else {
       if (write === "read-modify-write") await store.get(key);
-      await store.put(key, RECORD);
+      await store.put(key, newRecord());
     }
   }
 
   async #insert(store: RecordStore): Promise<void> {
-    await store.put(keyOf(this.#begun++), RECORD);
+    await store.put(keyOf(this.#begun++), newRecord());
     this.#inserted++;
   }
 

@@ -1,4 +1,4 @@
-// Redis in the many-keys benchmark, with its default settings: it has snapshots and no log, so a put is not durable.
+// Redis in the many-keys benchmark. Like kvraft, it syncs its log before it replies to a put.
 
 import { spawnSync } from "node:child_process";
 import { on } from "node:events";
@@ -13,6 +13,8 @@ import { READY_KEY, type System } from "./system.js";
 const POLL_MS = 50;
 const BULK_PIPELINE = 4096;
 const OK = "+OK\r\n";
+/** A rewrite of the append-only file starts with a snapshot, so separate snapshots are turned off. */
+const DURABLE = ["--appendonly", "yes", "--appendfsync", "always", "--save", ""];
 
 export const hasRedis = (): boolean => spawnSync("redis-server", ["--version"]).status === 0;
 
@@ -64,23 +66,25 @@ export async function redis(folder: string): Promise<System<Puts>> {
   const place = new LocalCluster({ script: "", folder, nodes: [] });
   const [port] = (await freePorts(1)) as [number];
   let server: Child | undefined;
-  const untilSaved = async (): Promise<void> => {
-    while ((await command(port, "INFO", "persistence")).includes("rdb_bgsave_in_progress:1")) await sleep(POLL_MS);
+  const untilRewritten = async (): Promise<void> => {
+    while (/aof_rewrite_(in_progress|scheduled):1/.test(await command(port, "INFO", "persistence")))
+      await sleep(POLL_MS);
   };
   return {
     async start() {
-      server = new Child("redis-server", ["--bind", LOOPBACK, "--port", String(port), "--dir", place.directory]);
+      const args = ["--bind", LOOPBACK, "--port", String(port), "--dir", place.directory, ...DURABLE];
+      server = new Child("redis-server", args);
       await untilAnswers(server, () => command(port, "GET", READY_KEY));
       return server.pid;
     },
     kill: async () => server?.kill(),
     put: (puts) => put(port, puts),
     async snapshot() {
-      await untilSaved();
-      await command(port, "BGSAVE");
-      await untilSaved();
+      await untilRewritten();
+      await command(port, "BGREWRITEAOF");
+      await untilRewritten();
     },
-    rest: () => sleep(REST_MS).then(untilSaved),
+    rest: () => sleep(REST_MS).then(untilRewritten),
     contents: async () => ({ keys: Number.parseInt((await command(port, "DBSIZE")).slice(1)) }),
     async [Symbol.asyncDispose]() {
       await server?.kill();

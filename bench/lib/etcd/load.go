@@ -15,8 +15,10 @@ import (
 	"math/rand"
 	"os"
 	"sort"
+	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -112,8 +114,16 @@ func (p pool) moveLeader(ctx context.Context, endpoints []string, target string)
 	must(err)
 }
 
-// The value that the current request writes.
+// A value of the size that the current request writes.
 var value string
+
+var valuesMade atomic.Int64
+
+// Returns a new value of the same size as the template, as bench/lib/values.ts does.
+func newValue(template string) string {
+	number := strconv.FormatInt(valuesMade.Add(1), 10)
+	return number + template[len(number):]
+}
 
 func key(random *rand.Rand) string {
 	return fmt.Sprintf("bench%04d", random.Intn(keys))
@@ -126,7 +136,7 @@ func operation(c *connection, part string, i int) func(context.Context) error {
 	switch part {
 	case "put":
 		return func(ctx context.Context) error {
-			_, err := client.Put(ctx, key(random), value)
+			_, err := client.Put(ctx, key(random), newValue(value))
 			return err
 		}
 	case "get":
@@ -163,13 +173,15 @@ func operation(c *connection, part string, i int) func(context.Context) error {
 					tx.Get(name)
 				}
 				for _, name := range names {
-					tx.Put(name, value)
+					tx.Put(name, newValue(value))
 				}
 				return nil
 			}
+			// The prefetch reads all three keys in one round trip.
+			prefetch := concurrency.WithPrefetch(names...)
 			for {
 				// A read can go to a member that is behind the first one's. An application then tries again.
-				if _, err := concurrency.NewSTM(client, body, concurrency.WithAbortContext(ctx)); err != rpctypes.ErrFutureRev {
+				if _, err := concurrency.NewSTM(client, body, prefetch, concurrency.WithAbortContext(ctx)); err != rpctypes.ErrFutureRev {
 					return err
 				}
 			}

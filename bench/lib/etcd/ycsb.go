@@ -67,7 +67,7 @@ func recordKey(number int64) string {
 }
 
 func insertRecord(ctx context.Context, c *connection) error {
-	_, err := c.Put(ctx, recordKey(insertsBegun.Add(1)-1), record)
+	_, err := c.Put(ctx, recordKey(insertsBegun.Add(1)-1), newValue(record))
 	inserted.Add(1)
 	return err
 }
@@ -106,10 +106,10 @@ func (w *workload) operation(c *connection) func(context.Context) error {
 		case w.Write == "insert":
 			err = insertRecord(ctx, c)
 		case w.Write == "update":
-			_, err = c.Put(ctx, name, record)
+			_, err = c.Put(ctx, name, newValue(record))
 		default:
 			if _, err = c.Get(ctx, name); err == nil {
-				_, err = c.Put(ctx, name, record)
+				_, err = c.Put(ctx, name, newValue(record))
 			}
 		}
 		return err
