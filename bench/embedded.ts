@@ -61,10 +61,11 @@ const keys = Array.from({ length: KEYS }, (_, i) => keyOf(i));
 const anyKey = (): string => keys[Math.floor(Math.random() * KEYS)] as string;
 
 type Load = readonly [callers: number, call: (store: Embedded) => unknown, operationsPerCall?: number];
+const BATCHES: Load = [1, (store) => store.putBatch(Array.from({ length: BATCH }, anyKey)), BATCH];
 const LOADS: Readonly<Record<string, Load>> = {
   "puts/s, one at a time": [1, (store) => store.put(anyKey(), newValue())],
   "puts/s, 256 callers": [256, (store) => store.put(anyKey(), newValue())],
-  "puts/s, batches of 256": [1, (store) => store.putBatch(Array.from({ length: BATCH }, anyKey)), BATCH],
+  "puts/s, batches of 256": BATCHES,
   "gets/s, one at a time": [1, (store) => store.get(anyKey())],
   "gets/s, 256 callers": [256, (store) => store.get(anyKey())],
   "lists of 100/s": [1, (store) => store.list(anyKey())],
@@ -168,6 +169,8 @@ async function main(folder: string): Promise<void> {
     mkdirSync(dirOf(i));
     const store = await OPEN[name](dirOf(i), paths[i] as string);
     await store.putBatch(keys);
+    // This grows SQLite's log to its full size, because a sync costs more while the file grows.
+    await rateOf(store, BATCHES, WARM_UP_MS);
     stores.push(store);
   }
   const rows = [["", ...names.map((name) => (name === "sqlite" ? "SQLite" : name)), "ratio"]];

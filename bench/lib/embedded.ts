@@ -79,6 +79,8 @@ export const OPEN = {
     const db = new DatabaseSync(join(dir, "db"));
     // Like `openStore`, it keeps its lock, so a get makes no system call. Set first, this also avoids shared memory.
     db.exec(`PRAGMA locking_mode = EXCLUSIVE; ${SQLITE_SETTINGS}`);
+    // At the default of 1,000 pages, every fourth batch of puts would pay for a checkpoint.
+    db.exec("PRAGMA wal_autocheckpoint = 10000");
     db.exec(`CREATE TABLE IF NOT EXISTS kv (key TEXT PRIMARY KEY, value TEXT) ${hasLargeRows ? "" : "WITHOUT ROWID"}`);
     // An upsert changes the row in place, while INSERT OR REPLACE would delete it and rewrite the index.
     const put = db.prepare("INSERT INTO kv VALUES (?, ?) ON CONFLICT DO UPDATE SET value = excluded.value");
