@@ -95,6 +95,8 @@ export interface NodeEnd extends TcpEnd {
    * only once per `backoffMaxMs`. So a peer that keeps calling, but cannot be reached, is not dialled in a tight loop.
    */
   skipBackoff(): void;
+  /** @internal Opens the bulk connection before its first use, if the main one is ready. */
+  openBulk(): void;
 }
 
 /** The cached encoding and routing state of one method. */
@@ -191,6 +193,10 @@ class MultiConnectionEnd implements NodeEnd {
     if (nowMs - this.#skippedBackoffAtMs < limits.backoffMaxMs) return;
     if (this.#main.status === "waiting") this.#skippedBackoffAtMs = nowMs;
     for (const connection of this.#connections) connection.skipBackoff();
+  }
+
+  openBulk(): void {
+    if (this.#main.status === "ready") this.#bulk.open();
   }
 
   call<Reply = unknown>(method: string, args: unknown, hint?: CallHint): Promise<Reply | null> {

@@ -95,7 +95,11 @@ export class Peers {
     // A connection brings the boot id of a member, and node.json the identity of the cluster.
     const onChange = (): void => {
       this.#announce();
-      for (const { id, end } of this.#peers) crashes.check(id, end);
+      for (const { id, end } of this.#peers) {
+        crashes.check(id, end);
+        // A new leader sends its first entries at once, and a TLS handshake would delay them by tens of milliseconds.
+        end.openBulk();
+      }
     };
     identity.onChange = onChange;
     this.#connections = new PeerConnections({
