@@ -1,5 +1,5 @@
 // What packed pages promise beyond the results of commands: memory, privacy of deleted values, and snapshots that are validated.
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 
 import { Refused } from "../../kvraft/commands.js";
 import { KvStore, OpKind, type WriteOp } from "../../kvraft/index.js";
@@ -105,15 +105,21 @@ describe("memory", () => {
   });
 });
 
-test("a search in a page gives the same result with any hint", () => {
+test("a lookup by fingerprint gives the result of a binary search, and rarely needs one", () => {
   const { store, apply } = stampedStore();
-  for (const op of mixedWrites(40)) apply(op);
-  const [leaf] = store.view.items.all.leaves();
-  for (const index of range(40)) {
-    const key = leaf.keyAt(index);
-    const results = range(42).map((hint) => ["", key, `${key}\0`].map((wanted) => leaf.search(wanted, hint)));
-    expect(results).toEqual(range(42).map(() => [~0, index, ~(index + 1)]));
+  // The last keys end alike, so they have the same fingerprint.
+  const alike = range(20).map((i): WriteOp => [OpKind.put, `key/${i}/${"x".repeat(60)}`, ""]);
+  const deletes = range(200).map((i): WriteOp => [OpKind.delete, keyOf(3 * i)]);
+  for (const op of [...mixedWrites(1000), ...alike, ...deletes]) apply(op);
+  let searches = 0;
+  for (const leaf of store.view.items.all.leaves()) {
+    const search = vi.spyOn(leaf, "search");
+    const keys = range(leaf.size).map((index) => leaf.keyAt(index));
+    expect(keys.map((key) => leaf.find(key))).toEqual(range(leaf.size));
+    searches += search.mock.calls.filter(([key]) => !key.endsWith(" ")).length;
+    expect(keys.map((key) => leaf.find(`${key}\0`))).toEqual(range(leaf.size).map((index) => ~(index + 1)));
   }
+  expect(searches).toBeLessThan(40);
 });
 
 test("a value that a caller holds is a copy, and no snapshot has a deleted one", () => {

@@ -4,6 +4,7 @@
 // write under a held view copies the slots but no records. When the buffer is full, the tree replaces the leaf.
 
 import { FILL, isOversized, PAGE_BYTES, takeBuffer } from "./buffers.js";
+import { fingerprintOf, fingerprintsOf } from "./fingerprints.js";
 import { Page, type Slot } from "./page.js";
 import { NO_BYTES, reader, writer, type RecordFormat } from "./records.js";
 
@@ -28,6 +29,8 @@ export interface Schema<T extends MapItem> {
 
 const MIN_RECORD_LOAD = 48;
 const OBJECT_LOAD = 128;
+/** If more keys of a leaf than this share a fingerprint, a binary search is faster than trying them all. */
+const MAX_TRIES = 3;
 
 /** An item's load is the size of its record. Short records and objects count for more, which bounds the number of slots. */
 export function loadOf(size: number): number {
@@ -45,6 +48,8 @@ export class Leaf<T extends MapItem> extends Page<T> {
   isShared = false;
   /** Whether the newest key is the last one, as it is when keys are inserted in ascending order. */
   isAscending = false;
+  /** The fingerprint of each key, in the order of the slots. A string is the smallest object that V8 can search quickly. */
+  #fingerprints = "";
   /** The offset of the free space. */
   #end: number;
   /** Below this load the leaf is merged with its neighbours. */
@@ -75,6 +80,18 @@ export class Leaf<T extends MapItem> extends Page<T> {
     return this.#needsNewBuffer || this.load > PAGE_BYTES || this.isThin;
   }
 
+  /** Returns the same as `search`. Each step of a binary search misses the CPU's cache, so this tries the fingerprints first. */
+  find(key: string): number {
+    const fingerprint = fingerprintOf(key);
+    let index = -1;
+    for (let tries = 0; tries < MAX_TRIES; tries++) {
+      index = this.#fingerprints.indexOf(fingerprint, index + 1);
+      if (index < 0) break;
+      if (this.hasKeyAt(index, key)) return index;
+    }
+    return this.search(key);
+  }
+
   copyFor(owner: object): Leaf<T> {
     const copy = new Leaf(owner, this.slots.slice(), this.bytes, this.#end);
     copy.maxWeight = this.maxWeight;
@@ -82,6 +99,7 @@ export class Leaf<T extends MapItem> extends Page<T> {
     copy.load = this.load;
     copy.isShared = true;
     copy.#minLoad = this.#minLoad;
+    copy.#fingerprints = this.#fingerprints;
     return copy;
   }
 
@@ -95,7 +113,10 @@ export class Leaf<T extends MapItem> extends Page<T> {
     const slot = record === null ? item : (this.#store(record, index) ?? item);
     this.isAscending = ~index === slots.length;
     if (index >= 0) slots[index] = slot;
-    else slots.splice(~index, 0, slot);
+    else {
+      slots.splice(~index, 0, slot);
+      this.#spliceFingerprints(~index, 0, fingerprintOf(item.key));
+    }
     this.#include(item.version ?? 0, item.modified, schema);
   }
 
@@ -117,11 +138,18 @@ export class Leaf<T extends MapItem> extends Page<T> {
     const weight = schema.keepsBounds === true ? undefined : this.weightAt(index, schema);
     this.load -= loadOf(this.sizeAt(index));
     this.slots.splice(index, 1);
+    this.#spliceFingerprints(index, 1);
     this.#checkBuffer();
     if (weight !== this.maxWeight) return;
     let max = -Infinity;
     for (let i = 0; i < this.size && max < weight; i++) max = Math.max(max, this.weightAt(i, schema));
     this.maxWeight = max;
+  }
+
+  #spliceFingerprints(start: number, count: number, inserted = ""): void {
+    // Joining makes a flat string, whereas `+` would make a tree of its parts.
+    const all = this.#fingerprints;
+    this.#fingerprints = [all.slice(0, start), inserted, all.slice(start + count)].join("");
   }
 
   #checkBuffer(): void {
@@ -133,6 +161,7 @@ export class Leaf<T extends MapItem> extends Page<T> {
     const start = this.lowerBound(from);
     const end = to === "" ? this.size : this.lowerBound(to);
     const removed = new Leaf(null, this.slots.splice(start, end - start), this.bytes);
+    this.#spliceFingerprints(start, end - start);
     this.isShared = true;
     this.summarize(schema);
     this.#checkBuffer();
@@ -186,6 +215,7 @@ export class Leaf<T extends MapItem> extends Page<T> {
       const leaf = new Leaf(owner, slots, takeBuffer(offset - start, slots.length), offset - start);
       leaf.bytes.set(page.bytes.subarray(start, offset));
       leaf.summarize(schema);
+      leaf.#fingerprints = fingerprintsOf(leaf);
       leaf.#minLoad = Math.min(PAGE_BYTES / 2, leaf.load - (leaf.load >>> 2));
       leaves.push(leaf);
     }

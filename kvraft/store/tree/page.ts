@@ -35,18 +35,27 @@ export class Page<T extends Keyed> {
     return typeof slot === "number" ? sizeAt(this.bytes, slot) : 0;
   }
 
-  /**
-   * Binary search in a sorted page. Returns the key's index, or else the complement (`~`) of the index at which it belongs.
-   * It first tries the index `hint`, which may be any non-negative integer.
-   */
-  search(key: string, hint = this.slots.length): number {
+  hasKeyAt(index: number, key: string): boolean {
+    const { bytes } = this;
+    const slot = this.slots[index] as Slot<T>;
+    if (typeof slot !== "number") return slot.key === key;
+    if (keyLengthAt(bytes, slot) !== key.length) return false;
+    // Neighbouring keys differ most often at their ends.
+    let at = key.length - 1;
+    while (at >= 0 && bytes[slot + HEADER_BYTES + at] === key.charCodeAt(at)) at--;
+    return at < 0;
+  }
+
+  /** Binary search in a sorted page. Returns the key's index, or else the complement (`~`) of the index at which it belongs. */
+  search(key: string): number {
     const { bytes, slots } = this;
     let low = 0;
     let high = slots.length;
     // The keys between the two bounds share the prefix that both bounds share with `key`, so a comparison skips it.
     let lowMatch = 0;
     let highMatch = 0;
-    for (let middle = hint < high ? hint : high >>> 1; low < high; middle = (low + high) >>> 1) {
+    while (low < high) {
+      const middle = (low + high) >>> 1;
       const slot = slots[middle] as Slot<T>;
       let match = Math.min(lowMatch, highMatch);
       let order: number;

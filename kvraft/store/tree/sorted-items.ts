@@ -1,30 +1,16 @@
 // The reads of a B+tree. Ranges are half-open, and an empty upper bound means unbounded. Every method charges the work meter.
 
-import { charge, hashString } from "../../../runtime/index.js";
+import { charge } from "../../../runtime/index.js";
 import { Branch, leavesOf, type TreeNode } from "./branch.js";
 import type { Leaf, MapItem, Schema } from "./leaf.js";
 import type { RecordFormat } from "./records.js";
 
 /** The number of keys that `boundAfter` and `boundBefore` take for a block. */
 const BLOCK_KEYS = 128;
-/** Hashing a longer key takes more time than a hint saves. */
-const MAX_HINTED_KEY = 128;
 
 /** Charges the search for a key. Each comparison may read all of it. */
 export function chargeSearch(key: string): void {
   charge(2 + (key.length >>> 6));
-}
-
-/** The index in its leaf at which each recent key was found, by its hash. All trees share it, because a wrong hint changes no result. */
-const hints = new Uint16Array(1 << 16);
-
-/** Each step of a search in a leaf misses the CPU's cache, and a right hint saves all but one. */
-function searchWithHint<T extends MapItem>(leaf: Leaf<T>, key: string): number {
-  if (key.length > MAX_HINTED_KEY) return leaf.search(key);
-  const bucket = hashString(key) & (hints.length - 1);
-  const index = leaf.search(key, hints[bucket]);
-  hints[bucket] = index < 0 ? ~index : index;
-  return index;
 }
 
 /** @internal Reads an item of a leaf in place of the tree's format. It gets the key if that is known. */
@@ -151,7 +137,7 @@ export class SortedItems<T extends MapItem> {
     let depth = 0;
     let node = this.root;
     while (node instanceof Branch) node = node.childAt((path[depth++] = node.indexOf(key)));
-    path[depth] = searchWithHint(node, key);
+    path[depth] = node.find(key);
     this.#depth = depth;
     this.#pathKey = key;
     return (this.#leaf = node);
