@@ -28,6 +28,8 @@ export class ReadForwarder implements QueryForwarder {
   readonly #busyKeys = new KeyMap<BusyKey>();
   /** The number of callbacks that wait in `#inTurn`. */
   #waitingTurns = 0;
+  /** The calls of other keys that share the last waiting turn. It is undefined if that turn belongs to a busy key. */
+  #sharedTurn: Ending[] | undefined;
 
   constructor(control: OrderControl, { atTurnEnd, clock }: Runtime) {
     this.#host = {
@@ -66,11 +68,20 @@ export class ReadForwarder implements QueryForwarder {
     } else if (busyKeys.length > 0) {
       const shared = busyKeys.length === 1 ? ending : deliveredByLast(ending, busyKeys.length);
       for (const busyKey of busyKeys) busyKey.end(call, shared);
-    } else if (this.#waitingTurns > 0) {
-      // A write of another key must not overtake the earlier writes that wait for their turns.
-      this.#inTurn(ending.deliver);
-    } else ending.deliver();
+    } else if (this.#waitingTurns > 0) this.#deliverAfterTurns(ending);
+    else ending.deliver();
   };
+
+  /** Delays the call of a key that is not busy, because a write must not overtake the earlier writes of other keys. */
+  #deliverAfterTurns(ending: Ending): void {
+    if (this.#sharedTurn !== undefined) return void this.#sharedTurn.push(ending);
+    const endings = [ending];
+    this.#inTurn(() => {
+      if (this.#sharedTurn === endings) this.#sharedTurn = undefined;
+      for (const { deliver } of endings) deliver();
+    });
+    this.#sharedTurn = endings;
+  }
 
   #busyKeysOf({ key, span }: Call): BusyKey[] {
     if (span !== undefined) return [...new Set(span.keys.flatMap((each) => this.#busyKeys.get(each) ?? []))];
@@ -79,6 +90,7 @@ export class ReadForwarder implements QueryForwarder {
   }
 
   #inTurn(run: () => void): void {
+    this.#sharedTurn = undefined;
     this.#waitingTurns++;
     afterMicrotasks(this.#host.clock, () => {
       this.#waitingTurns--;
