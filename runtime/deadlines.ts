@@ -138,17 +138,19 @@ export function withDeadline<T>(
 /**
  * Runs an operation of several calls under one deadline. `work` gets options whose signal is aborted when the operation times
  * out or is aborted. The call in flight at that time determines `maybeApplied`. Without a timeout or a signal, `work` gets no
- * signal, because Node is slow to create one.
+ * signal, because Node is slow to create one. `describeStall` supplies the `lastReplies` of a timeout.
  */
 export function within<T>(
   clock: Clock,
   what: string,
   options: CallOptions,
   work: (limits: CallOptions) => Promise<T>,
+  describeStall?: (timeoutMs: number) => readonly LastReply[],
 ): Promise<T> {
   const refused = refusal(what, options);
   if (refused !== undefined) return Promise.reject(refused);
-  return !options.signal && options.timeoutMs === undefined ? work({}) : withSignal(clock, what, options, work);
+  if (!options.signal && options.timeoutMs === undefined) return work({});
+  return withSignal(clock, what, options, work, describeStall);
 }
 
 async function withSignal<T>(
@@ -156,11 +158,14 @@ async function withSignal<T>(
   what: string,
   options: CallOptions,
   work: (limits: CallOptions) => Promise<T>,
+  describeStall?: (timeoutMs: number) => readonly LastReply[],
 ): Promise<T> {
   const controller = new AbortController();
   let limit: LimitError | undefined;
   const release = watchDeadline(clock, what, options, (error) => {
-    limit = error;
+    // The abort cancels the requests, so their state has to be read first.
+    const lastReplies = describeStall?.(options.timeoutMs ?? Infinity);
+    limit = (maybeApplied) => error(maybeApplied, lastReplies);
     controller.abort();
   });
   try {

@@ -68,6 +68,7 @@ export const forwardReads = Symbol.for("kvraft.key.forwardReads");
 export const isDraining = Symbol.for("kvraft.key.isDraining");
 export const isClosing = Symbol.for("kvraft.key.isClosing");
 export const lastReplies = Symbol.for("kvraft.key.lastReplies");
+export const describeStall = Symbol.for("kvraft.key.describeStall");
 export const isTakingSnapshot = Symbol.for("kvraft.key.isTakingSnapshot");
 export const compactIfTight = Symbol.for("kvraft.key.compactIfTight");
 export const hurrySnapshots = Symbol.for("kvraft.key.hurrySnapshots");

@@ -399,6 +399,7 @@ export class KVClerk implements Clerk {
       clock: this.#runtime.clock,
       leases: this.#leases,
       newLease: () => (this.#hasLocalLeases ? newLocalLeaseId : newLeaseId)(this.#runtime),
+      describeStall: (key, timeoutMs) => this.#client[Internal.describeStall](key, timeoutMs),
       grant: async (lease, ttlMs, callOptions, route) => {
         const result = await submit(this.#client, [OpKind.grant, lease, ttlMs], leaseCall(callOptions, route));
         accepted("lease", undefined, result);

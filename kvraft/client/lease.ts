@@ -5,6 +5,7 @@ import {
   within,
   type CallOptions,
   type Clock,
+  type LastReply,
 } from "../../runtime/index.js";
 import type { TimerHandle } from "../../runtime/index.js";
 import { ClosedError } from "../../service/internal.js";
@@ -47,6 +48,8 @@ export interface KeepAliveStore {
   /** The leases that the clerk renews. Closing the clerk revokes them. */
   readonly leases: RenewedLeases;
   newLease(): number;
+  /** Says why the servers that hold `key` do not answer, or nothing if they do. */
+  describeStall(key: string | undefined, timeoutMs: number): readonly LastReply[];
   /** Resets a lease to its full TTL. Returns that TTL, or 0 if the lease has ended. `route` is a key in the lease's folder. */
   renew(lease: number, options: CallOptions, route: string | undefined): Promise<number>;
 }
@@ -85,7 +88,7 @@ export async function openLease(
   checkTtl(ttlMs, MIN_KEEP_ALIVE_TTL_MS);
   if (route !== undefined && (!isText(route) || route.includes("/")))
     throw mustBe("folder", 'the part of a key before its first "/"', route);
-  return within(store.clock, "lease", options, async (callOptions) => {
+  const grant = async (callOptions: CallOptions): Promise<Lease> => {
     for (;;) {
       const lease: LeaseKeepAlive = new LeaseKeepAlive(store, {
         ttlMs,
@@ -99,7 +102,8 @@ export async function openLease(
       // The reply came so late that the lease may have expired. Try again with a new lease.
       void lease.release();
     }
-  });
+  };
+  return within(store.clock, "lease", options, grant, (timeoutMs) => store.describeStall(route, timeoutMs));
 }
 
 export interface KeepAliveOptions {

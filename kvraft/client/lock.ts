@@ -107,7 +107,7 @@ export class LockQueue {
     const { ttlMs = DEFAULT_TTL_MS } = options;
     checkTtl(ttlMs, MIN_KEEP_ALIVE_TTL_MS);
     const store = this.#store;
-    return await within(store.clock, "lock", options, async (callOptions) => {
+    const joinAndWait = async (callOptions: CallOptions): Promise<Waiter | null> => {
       if (!shouldWait && (await this.#isFull(callOptions).catch(ignoreDenial))) return null;
       for (;;) {
         const key = `${this.#prefix}${store.unique(this.#permits)}`;
@@ -134,7 +134,10 @@ export class LockQueue {
         void waiter.release();
         if (!shouldRejoin) return null;
       }
-    });
+    };
+    return await within(store.clock, "lock", options, joinAndWait, (timeoutMs) =>
+      store.describeStall(this.#prefix, timeoutMs),
+    );
   }
 
   /** Reads only as many keys as it takes to find that all permits are held. */

@@ -5,9 +5,9 @@
 // `Contender` queues it behind other clients after repeated conflicts, and `StaleReads` and `HeldCommits` skip a
 // commit that would fail.
 
-import { within, type CallOptions } from "../../runtime/index.js";
+import { Internal, within, type CallOptions, type LastReply } from "../../runtime/index.js";
 import type { Call, InternalCallOptions, Span } from "../../service/internal.js";
-import { OpKind, QueryKind } from "../commands.js";
+import { OpAt, OpKind, QueryKind } from "../commands.js";
 import { checkBytes } from "./arguments.js";
 import type { TransactionOptions } from "./call-options.js";
 import { accepted, onlyKeyOf, query, submit, type StoreClient } from "./calls.js";
@@ -46,6 +46,9 @@ export function runTransaction<T>(
   const { client, contention, newLease } = transactor;
   const { runtime } = contention.store;
   const { clock } = runtime;
+  /** The key of the latest request, which tells a timeout in a sharded store which shard to describe. */
+  let lastKey: string | undefined;
+  const describeStall = (timeoutMs: number): readonly LastReply[] => client[Internal.describeStall](lastKey, timeoutMs);
   const attempts = async (callOptions: CallOptions): Promise<T> => {
     const order = new TransactionOrder(clock, (onBlocking) => client.claim(onBlocking));
     const contender = new Contender(contention, order);
@@ -66,12 +69,14 @@ export function runTransaction<T>(
     const host: TransactionHost = {
       read: (key, at) => {
         route ??= key;
+        lastKey = key;
         const read = query(client, [QueryKind.entry, key, at], trackedCall(key));
         return reads.track(key, at, order.claim.followsWrite(key), read);
       },
       list: (range, at) => {
         const [prefix] = range.span;
         route ??= prefix;
+        lastKey = prefix;
         const call = trackedCall(undefined, { keys: [], prefixes: [prefix] });
         return query(client, listQueryOf(range, at), call);
       },
@@ -83,6 +88,7 @@ export function runTransaction<T>(
       commit: async (conditions, ops) => {
         const op = [OpKind.transaction, conditions, ops, []] as const;
         checkBytes(op);
+        lastKey = ops[0]?.[OpAt.key] ?? lastKey;
         if (!contender.mayCommit(conditions, ops, reads.isStale)) return false;
         let call: Call | undefined;
         const onBegin = (begun: Call): void => void (call = begun);
@@ -114,5 +120,5 @@ export function runTransaction<T>(
       order.end();
     }
   };
-  return client.track(() => within(clock, name, options, attempts));
+  return client.track(() => within(clock, name, options, attempts, describeStall));
 }

@@ -22,8 +22,6 @@ import { Participant, type Handle } from "./participant.js";
  */
 const OPEN_WAIT_MS = 2000;
 const WAITING_WARNING_MS = 30_000;
-/** A timeout is blamed on an owner that has been silent for this long, or for half of the call. */
-const STALLED_MS = 1000;
 /** The frequent reads cannot fail with STORE_FULL, and are spared the cost of a handler for it. */
 const READS = new Set<keyof Clerk>(["get", "getJSON", "read", "entry"]);
 const WHOSE_LIMITS = "; the limits are those of ";
@@ -125,19 +123,6 @@ function warnOfLimits({ dataDir, limits, isCommand }: SharedOptions, { owner }: 
   warn(`${what}. Pass the same options wherever you open this store`, Infinity);
 }
 
-/** The timeout of a composite call belongs to none of its requests, so it does not know what they have waited for. */
-function namingStall<T>(participant: Participant, result: Promise<T>): Promise<T> {
-  const { clock } = participant.sharing.runtime;
-  const beganAtMs = clock.now();
-  return result.catch((error: unknown) => {
-    const stall = participant.stalledFor(Math.min(STALLED_MS, (clock.now() - beganAtMs) / 2));
-    if (stall === undefined || !(error instanceof TimeoutError) || error.lastReplies.length > 0) throw error;
-    const { message, lastReplies } = new TimeoutError(error.message, error.maybeApplied, [stall]);
-    const stack = error.stack?.replace(error.message, () => message);
-    throw Object.assign(error, { message, stack, lastReplies, heard: lastReplies });
-  });
-}
-
 /** Adds the owner to STORE_FULL, because the caller's own options and heap may be ample. */
 function namingOwnerOfLimits(participant: Participant, error: unknown): never {
   if (!(error instanceof StoreFullError) || error.message.includes(WHOSE_LIMITS)) throw error;
@@ -160,7 +145,10 @@ function handleOf(
     runtime,
     maxBytes: resolveLimits().maxClientFrameBytes,
     splitQueriesAt: MAX_DIRECT_GETS,
-    onWaiting: ({ reason }) => warn(`calls of a shared store have no reply yet. ${reason}`, WAITING_WARNING_MS),
+    onWaiting: ({ reason }) => {
+      // There is no reason if the reply has arrived, and only this process's own blocked event loop has delayed the call.
+      if (reason !== "") warn(`calls of a shared store have no reply yet. ${reason}`, WAITING_WARNING_MS);
+    },
     [Internal.readLocally]: (query: Query) => participant.link?.readLocally?.(query),
   });
   let ownerAtClose: string | undefined;
@@ -178,7 +166,7 @@ function handleOf(
     let result = next(call) as Promise<unknown>;
     if (call.facts.returns === undefined && !READS.has(call.name)) result = result.catch(explainLimit);
     // The client itself keeps the process alive only during a request.
-    if (call.facts.isComposite) return calls.during(namingStall(participant, result));
+    if (call.facts.isComposite) return calls.during(result);
     if (!call.facts.closes) return result;
     handle.isClosing = true;
     // A listener of "beforeExit" may close the store each time. That must not revive the event loop forever.

@@ -18,7 +18,7 @@ import {
   onAbort,
   withDeadline,
 } from "../../runtime/index.js";
-import { ProcessRef, realRuntime, type Clock, type DiskLock, type LastReply } from "../../runtime/index.js";
+import { ProcessRef, realRuntime, type Clock, type DiskLock } from "../../runtime/index.js";
 import { Status, type Reply } from "../../service/internal.js";
 import { checkUnlocked, FILES_ARE_GONE, FilesGoneError, isDiskFull, untilHoldersRun } from "../../storage/index.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
@@ -83,8 +83,6 @@ export class Participant {
   #reluctanceMs = 0;
   #freeSinceMs: number | undefined;
   #unsharedSinceMs: number | undefined;
-  /** Since when another process, which is the owner, owes this one a reply and has sent none. */
-  #silentSinceMs: number | undefined;
   /** A process offers its larger heap only once, because each change of owner stalls all calls. */
   #hasOfferedHeap = false;
   #isProbing = false;
@@ -140,26 +138,14 @@ export class Participant {
       call: <R>(method: string, args: unknown, hint?: Parameters<ClientEnd["call"]>[2]): Promise<R | null> => {
         const { link, failure } = this;
         if (link?.readLocally !== undefined) return link[part].call<R>(method, args, hint);
-        if (link !== undefined) {
-          // An object marks a long poll, which a healthy owner holds too.
-          if (typeof hint !== "object") this.#silentSinceMs ??= this.#clock.now();
-          return link[part].call<R>(method, args, hint).then(this.#onReply);
-        }
+        if (link !== undefined) return link[part].call<R>(method, args, hint).then(this.#onReply);
         // The client notes on each error whether its write may have been applied, so calls cannot share one.
         return failure === undefined ? this.nextChange() : Promise.reject(copyOf(failure));
       },
     };
   }
 
-  /** Says what holds up the calls, if there is no owner, or it has owed a reply for `ms`. */
-  stalledFor(ms: number): LastReply | undefined {
-    if (this.link !== undefined && this.#clock.now() - (this.#silentSinceMs ?? Infinity) < ms) return undefined;
-    const { name, trouble } = this.#about();
-    return trouble === null ? undefined : { server: name, said: trouble };
-  }
-
   readonly #onReply = <R>(reply: R): R | Promise<R> => {
-    if (reply !== null) this.#silentSinceMs = undefined;
     // An owner whose files are gone answers as a node that knows no leader.
     if ((reply as Reply | null)?.[0] !== Status.notLeader) return reply;
     const [_status, _server, _leader, reason] = reply as unknown[];
@@ -229,7 +215,7 @@ export class Participant {
     directory.incarnation ??= link.owner.incarnation;
     this.link = link;
     this.failure = this.passingError = undefined;
-    this.#silentSinceMs = this.#freeSinceMs = this.#unsharedSinceMs = undefined;
+    this.#freeSinceMs = this.#unsharedSinceMs = undefined;
     for (const handle of this.handles) handle.onLink(link);
     this.#changed();
     const unfitness = await untilEnded(link, signal);

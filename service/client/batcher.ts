@@ -16,6 +16,7 @@ import { voteResult } from "../../consensus/index.js";
 import { bytesOf, endEarly, fail, type Call, type CallQueue } from "./call.js";
 import type { BatcherOptions } from "./batcher-options.js";
 import { Copy, type CopySender, type EarlyCopy } from "./copy.js";
+import type { RequestKind } from "./last-replies.js";
 import { MAX_COMMANDS } from "../entries.js";
 import { StateMachineError } from "../errors.js";
 import { DenialAt, DeniedReplyAt, NotLeaderReplyAt, ReplyAt, Status, StoppedReplyAt, type Reply } from "../messages.js";
@@ -70,6 +71,8 @@ export abstract class Batcher implements CallQueue {
   protected readonly options: BatcherOptions;
   /** Whether the transport should send this batcher's requests ahead of any backlog. */
   protected isUrgent = false;
+  /** @internal */
+  protected readonly requestKind: RequestKind = "query";
   readonly #backoff: Backoff;
   readonly #sender: CopySender;
   /** The calls that are not part of a request yet, oldest first. */
@@ -372,6 +375,8 @@ export abstract class Batcher implements CallQueue {
     this.#inFlight?.end();
     this.#inFlight = copy;
     servers.lastReplies.onSent(target, sentAt);
+    // A healthy server holds a long poll, so its result is due only once an attempt has failed.
+    if (!this.isLongPoll) servers.lastReplies.onResultDue(this.requestKind, target, sentAt);
     servers.failover.add(copy, sentAt);
     const hint = this.isLongPoll ? copy : this.isUrgent ? "urgent" : undefined;
     (early?.reply ?? (servers.ends[target] as ClientEnd).call<Reply>(method, args, hint)).then(
@@ -389,6 +394,8 @@ export abstract class Batcher implements CallQueue {
     const { key, target, servers } = copy;
     const nowMs = this.options.clock.now();
     servers.lastReplies.onReply(target, reply);
+    if (reply?.[0] === Status.ok || reply?.[0] === Status.denied) servers.lastReplies.onResult(this.requestKind);
+    else if (this.#inFlight === copy) servers.lastReplies.onResultDue(this.requestKind, target, nowMs);
     if (
       reply?.[0] === Status.denied &&
       reply[DeniedReplyAt.denials][0]?.[DenialAt.hasMap] === true &&

@@ -22,6 +22,8 @@ export interface CallRouter extends CallQueue {
   readonly shardCount: number | undefined;
   /** Returns the shard of a key, or undefined until the router has routed a call. */
   shardOf(key: string): number | undefined;
+  /** Says why the shard of a key does not answer, or nothing if it does. */
+  describeStall(key: string, timeoutMs: number): readonly LastReply[];
   close(): Promise<void>;
 }
 

@@ -177,6 +177,16 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     return this[Internal.router] === undefined ? this.#lastReplies() : [];
   }
 
+  /**
+   * @internal Says why the servers that hold `key` do not answer, for the timeout of an operation of several calls. It says
+   * nothing if they do answer, because the operation has then waited for something else, such as a lock's holder.
+   */
+  [Internal.describeStall](key: string | undefined, timeoutMs: number): readonly LastReply[] {
+    const router = this[Internal.router];
+    if (router !== undefined) return key === undefined ? [] : router.describeStall(key, timeoutMs);
+    return this.#pool.lastReplies.hasStalled(realClockOf(this.#clock).now(), timeoutMs) ? this.#lastReplies() : [];
+  }
+
   #lastReplies(): readonly LastReply[] {
     return this.#pool.lastReplies.describe(realClockOf(this.#clock).now());
   }

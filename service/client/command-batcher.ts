@@ -48,6 +48,8 @@ type Attempt = Readonly<Record<"isPipelined" | "isCopy" | "hasMore", boolean>>;
 
 /** Batches commands in a client session, so that each is applied exactly once and in the order in which it was added. */
 export class CommandBatcher extends Batcher {
+  /** @internal */
+  protected override readonly requestKind = "command";
   readonly #runtime: Runtime;
   readonly #versions = new VersionCheck(this, this.options);
   /** The session id, or 0 if there is no session. */

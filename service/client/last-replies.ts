@@ -5,6 +5,9 @@ import { NotLeaderReplyAt, Status, StoppedReplyAt, type Reply } from "../message
 /** A server counts as unresponsive after this time without a reply. */
 const LATE_MS = 1000;
 
+/** Servers may answer queries while they cannot commit commands, so each kind can stall alone. */
+export type RequestKind = "command" | "query";
+
 /** Records each server's last reply, so that a timeout error can say why the call did not finish. */
 export class LastReplies {
   readonly #ends: readonly ClientEnd[];
@@ -12,6 +15,8 @@ export class LastReplies {
   readonly #last: (Reply | null | undefined)[] = [];
   /** For each endpoint: when the client began to wait for a reply, or undefined if it is not waiting. */
   readonly #sentAt: (number | undefined)[] = [];
+  /** For each kind of request: since when a result has been due (Infinity if none is), and the endpoint last tried. */
+  readonly #due = { command: { sinceMs: Infinity, end: 0 }, query: { sinceMs: Infinity, end: 0 } };
 
   constructor(ends: readonly ClientEnd[]) {
     this.#ends = ends;
@@ -31,11 +36,31 @@ export class LastReplies {
     this.#last[end] = reply?.[0] === Status.ok ? undefined : reply;
   }
 
+  /** @internal Notes that a healthy service would now return a result without delay. */
+  onResultDue(kind: RequestKind, end: number, nowMs: number): void {
+    const due = this.#due[kind];
+    due.sinceMs = Math.min(due.sinceMs, nowMs);
+    due.end = end;
+  }
+
+  /** @internal */
+  onResult(kind: RequestKind): void {
+    this.#due[kind].sinceMs = Infinity;
+  }
+
+  /** @internal Whether a result has been due for half of a call's timeout, or for `LATE_MS` if that is less. */
+  hasStalled(nowMs: number, timeoutMs: number): boolean {
+    const { command, query } = this.#due;
+    return nowMs - Math.min(command.sinceMs, query.sinceMs) >= Math.min(LATE_MS, timeoutMs / 2);
+  }
+
   describe(nowMs: number): LastReply[] {
     return this.#ends.flatMap((end, i) => {
       const last = this.#last[i];
-      const waitedMs = nowMs - (this.#sentAt[i] ?? nowMs);
-      if (last === undefined && this.#sentAt[i] === undefined) return [];
+      // A server that has just answered a query may still owe the result of a command, or the reverse.
+      const sentAt = this.#sentAt[i] ?? (last === undefined ? this.#dueSinceMs(i) : undefined);
+      const waitedMs = nowMs - (sentAt ?? nowMs);
+      if (last === undefined && sentAt === undefined) return [];
       const { name, trouble } = end.about?.() ?? { name: `server ${i}`, trouble: null };
       // Report the server's last refusal, unless a newer request has gone unanswered for LATE_MS.
       if (last && waitedMs < LATE_MS) return [{ server: name, said: describeRefusal(last) }];
@@ -43,6 +68,10 @@ export class LastReplies {
         last === null && waitedMs < LATE_MS ? "gave no answer" : `no answer for ${Math.round(waitedMs)} ms`;
       return [{ server: name, said: trouble ?? silence }];
     });
+  }
+
+  #dueSinceMs(end: number): number | undefined {
+    return Object.values(this.#due).find((due) => due.end === end && due.sinceMs < Infinity)?.sinceMs;
   }
 }
 

@@ -126,6 +126,15 @@ export class Router implements CallRouter {
     return [{ server: `shard ${shard}`, said }, ...replies];
   }
 
+  describeStall(key: string, timeoutMs: number): readonly LastReply[] {
+    const shard = this.shardOf(key) ?? -1;
+    const owner = this.#usable(shard)?.owner;
+    if (!owner) return this.describe({ shard, target: undefined });
+    const target = this.#targets.get(owner.name);
+    const hasStalled = target?.link.pool.lastReplies.hasStalled(this.#options.runtime.clock.now(), timeoutMs);
+    return hasStalled === true ? this.describe({ shard, target }) : [];
+  }
+
   async close(): Promise<void> {
     if (this.#timer !== undefined) this.#options.runtime.clock.clearTimeout(this.#timer);
     this.#directory.stop();

@@ -141,12 +141,8 @@ async function acquire(
 ): Promise<Lock | null> {
   const { clerk } = context.client;
   const deadline = performance.now() + waitMs;
-  // A waiting call cannot tell a held lock from a cluster that is down, so the first attempt does not wait.
-  const lock = await clerk.tryLock(name, { ...options, value, ...context.limits }).catch((error: unknown) => {
-    // A lock takes several calls, so its timeout has no replies that would explain it.
-    if (!(error instanceof TimeoutError) || error.lastReplies.length > 0) throw error;
-    throw new TimeoutError(`${error.message}. ${reasonOf(context.client)}`, error.maybeApplied);
-  });
+  // The first attempt does not wait, so that a cluster that is down is reported after --timeout, and not after --wait.
+  const lock = await clerk.tryLock(name, { ...options, value, ...context.limits });
   const timeoutMs = Math.ceil(deadline - performance.now());
   if (lock !== null || timeoutMs <= 0) return lock;
   const timer = setTimeout(() => say(`waiting for the lock "${name}" ...`), WAIT_NOTICE_MS);
@@ -157,7 +153,7 @@ async function acquire(
   } finally {
     clearTimeout(timer);
   }
-  // The cluster may have gone down during the wait, and that must not be reported as a held lock.
+  // The cluster may have fallen silent since the last keep-alive, and that must not be reported as a held lock.
   await holderOf(context, name, options.signal);
   return null;
 }
