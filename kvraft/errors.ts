@@ -54,8 +54,8 @@ export class NotTextError extends KvraftError {
 export class NotJsonError extends KvraftError {
   static override kvraftName = "NotJsonError";
 
-  constructor(call: string, key: string | undefined) {
-    super("NOT_JSON", `${call}: ${valueOf(key)} is not JSON; read it with entry(), or replace it with putJSON()`);
+  constructor(call: string, key: string | undefined, advice = "read it with entry(), or replace it with putJSON()") {
+    super("NOT_JSON", `${call}: ${valueOf(key)} is not JSON; ${advice}`);
   }
 }
 
@@ -131,12 +131,12 @@ export class TooManyWatchesError extends KvraftError {
 export class LeaseEndedError extends KvraftError {
   static override kvraftName = "LeaseEndedError";
 
-  constructor(call: string, key?: string) {
+  constructor(call: string, key?: string, isClosed = false) {
     const which = key === undefined ? "the lease" : `the lease for ${show(key)}`;
-    super(
-      "LEASE_ENDED",
-      `${call}: ${which} has ended or is about to expire; create a new lease and put its keys again`,
-    );
+    const what = isClosed
+      ? "has ended, because its Clerk was closed"
+      : "has ended or is about to expire; create a new lease and put its keys again";
+    super("LEASE_ENDED", `${call}: ${which} ${what}`);
   }
 }
 

@@ -21,7 +21,7 @@ const KVRAFT_OPTIONS = words(
 /** These options begin with names that mean something else, such as `end` and `EX`, so no hint takes those for abbreviations. */
 const NEVER_ABBREVIATED = words("minRenewalMs endAtReturn exact");
 
-/** The options that each call has gained since 0.7.0. That release accepted names close to them, so those only cause a warning. */
+/** The options that each call has gained since 0.7.0. Releases accepted names close to them, so those only cause a warning. */
 const ADDED_OPTIONS: Readonly<Record<string, readonly string[]>> = {
   list: ["from"],
   scan: ["from"],
@@ -30,6 +30,7 @@ const ADDED_OPTIONS: Readonly<Record<string, readonly string[]>> = {
   "the deleteRange step of compare": ["after"],
   transaction: ["endAtReturn"],
   watch: ["exact"],
+  follow: ["exact"],
   sessionStore: ["minRenewalMs"],
   checkLinearizable: ["missingAsEmpty"],
 };

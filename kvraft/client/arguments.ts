@@ -64,7 +64,7 @@ export const Known = {
   openLease: [...CALL_OPTIONS, "ttlMs", "folder"],
   tryLock: [...CALL_OPTIONS, "ttlMs", "value"],
   watch: ["from", "exact", "progress", "signal"],
-  follow: ["coalesce", "signal"],
+  follow: ["coalesce", "exact", "signal"],
   observe: ["signal"],
   every: ["offsetMs", "ttlMs", "skipMissed", "onError"],
   clerk: ["runtime", "maxBytes", "onWaiting"],

@@ -20,7 +20,7 @@ export interface ReadBounds {
 }
 
 /**
- * Lets the bounds of a list or scan be `undefined` under `exactOptionalPropertyTypes`. It changes only the type of `options`.
+ * Lets each option of a list or scan be `undefined` under `exactOptionalPropertyTypes`. It changes only the type of `options`.
  * Never use it for a delete, which removes more keys if a bound is missing.
  *
  * @example
@@ -28,7 +28,9 @@ export interface ReadBounds {
  * const pageAfter = (cursor?: string) => clerk.list("users/", listOptions({ limit: 20, after: cursor }));
  * ```
  */
-export function listOptions(options: Omit<ListOptions, keyof ReadBounds> & ReadBounds): ListOptions {
+export function listOptions(
+  options: { [Name in keyof Omit<ListOptions, keyof ReadBounds>]?: ListOptions[Name] | undefined } & ReadBounds,
+): ListOptions {
   checkOptions("listOptions", options, Known.list);
   // If `ListOptions` itself allowed undefined, programs that pass it on to their own functions would not compile.
   return options as ListOptions;
@@ -78,9 +80,15 @@ export function spanToDelete(runtime: Runtime, call: string, prefix: string, giv
   return span;
 }
 
-/** A bound that lacks the prefix lies before all its keys or behind them, which a caller rarely means. */
-export function warnOfBounds(runtime: Runtime, call: string, prefix: string, bounds: ReadBounds): void {
+/** Warns of bounds that a caller rarely means. One that lacks the prefix lies before all its keys or behind them. */
+export function warnOfBounds(
+  runtime: Runtime,
+  call: string,
+  prefix: string,
+  bounds: ReadBounds & Pick<RangeOptions, "reverse">,
+): void {
   if (typeof prefix !== "string") return;
+  if (bounds.reverse === true) warnIfAscending(runtime, call, bounds);
   const type = typeof (bounds.from ?? "");
   // A query builder may have a method of this name.
   if (type !== "string" && type !== "function")
@@ -94,5 +102,18 @@ export function warnOfBounds(runtime: Runtime, call: string, prefix: string, bou
     if (typeof bound !== "string" || bound === "" || bound.startsWith(prefix)) continue;
     const problem = `${name} ${show(bound)} lacks the prefix ${show(prefix)}, so it selects all keys or none`;
     warnOnce(runtime, `a bound of ${call}`, `${call}: ${problem}; pass a whole key, such as ${show(prefix + bound)}`);
+  }
+}
+
+/** Adding `reverse` to a range without swapping its bounds selects nothing, whatever the store holds. */
+function warnIfAscending(runtime: Runtime, call: string, bounds: ReadBounds): void {
+  const { before } = bounds;
+  if (typeof before !== "string") return;
+  for (const name of ["from", "after"] as const) {
+    const start = bounds[name];
+    if (typeof start !== "string" || start === "" || !precedes(start, before)) continue;
+    const problem = `${name} ${show(start)} is less than before ${show(before)}, so the range is empty`;
+    const advice = "a reverse range begins at its greatest key, so swap the two keys";
+    warnOnce(runtime, `the direction of ${call}`, `${call} with reverse: ${problem}; ${advice}`);
   }
 }

@@ -50,7 +50,7 @@ import { ClientStreams } from "./client-streams.js";
 import { compare, type Comparison, type TxnOp, type TxnResult } from "./compare.js";
 import { Contention } from "./contention.js";
 import type { Clerk } from "./contract.js";
-import { follow, type Followed, type FollowOptions } from "./follow.js";
+import { exactSource, follow, isExact, type Followed, type FollowOptions } from "./follow.js";
 import { revisionIn, type KeyWrite } from "./forwarding/key-state.js";
 import { ReadForwarder } from "./forwarding/read-forwarding.js";
 import { deleteRange } from "./delete-range.js";
@@ -450,9 +450,10 @@ export class KVClerk implements Clerk {
 
   follow(prefix: string, passed?: FollowOptions): AsyncIterable<Followed> {
     checkKey(prefix);
-    const { coalesce, signal } = passed ?? {};
+    const { coalesce, exact, signal } = passed ?? {};
     checkFlag("coalesce", coalesce ?? false);
-    return follow(this.#store, prefix, { coalesce, signal }, this.#watches.isClosed);
+    const source = isExact(this.#runtime, exact) ? exactSource(this.#internal) : this.#store;
+    return follow(source, prefix, { coalesce, signal }, this.#watches.isClosed);
   }
 
   async close(options?: CallOptions): Promise<void> {
@@ -493,7 +494,12 @@ function leaseCall(options: CallOptions, route: string | undefined): InternalCal
   return callOf("lease", options, undefined, undefined, route);
 }
 
-/** Creates a client of the cluster. `servers` may be in any order. The clerk sends nothing before its first call. */
+/**
+ * Creates a Clerk on RPC endpoints that the caller supplies, as the labs and simulations do. An application gets its Clerk
+ * from `kvraft/server` instead: `openStore` runs a store in its own process, and `connect` reaches a cluster.
+ *
+ * `servers` may be in any order. The clerk sends nothing before its first call.
+ */
 export function makeClerk(servers: readonly ClientEnd[], options: ClerkOptions): Clerk;
 export function makeClerk(servers: readonly ClientEnd[], options: ClerkOptions, ...surplus: unknown[]): Clerk {
   const args = { servers: endsArgument(servers), runtime: runtimeArgument(options?.runtime) };

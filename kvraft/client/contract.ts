@@ -172,6 +172,8 @@ export interface Clerk {
   /**
    * Returns the keys that start with `prefix` at one revision, sorted by their UTF-8 bytes. Without `limit` it returns
    * all of them; {@link Clerk.scan} needs less memory. `more` says whether `limit` has left any out.
+   *
+   * To count the keys without fetching them, use `countKeys`. To read an entry that `putJSON` wrote, use `parseJSON`.
    * @throws CompactedError if revision `at` has been compacted, or if the range keeps changing faster than it can be read.
    * @throws CrossFolderError in a sharded store, unless `prefix` names a folder, as "users/" does.
    *
@@ -188,6 +190,8 @@ export interface Clerk {
   /**
    * Yields the keys that start with `prefix` at one revision, in order. It holds one page of about 1 MiB at a time, and `timeoutMs`
    * limits the wait for each page. The loop may be slow, and may change the keys that it has received.
+   *
+   * To count the keys without fetching them, use `countKeys`. To read an entry that `putJSON` wrote, use `parseJSON`.
    *
    * In a sharded store, a prefix that spans folders merges all shards. It holds one page of each, reads each at its own revision,
    * and refuses `at` and `onRevision`.
@@ -274,8 +278,8 @@ export interface Clerk {
   /**
    * Keeps a local copy of the keys that start with `prefix`. It yields their values at once, and again after each revision that
    * changes some. With `coalesce`, a slow loop skips to the present. If it falls behind the store's history, it lists the keys again.
-   * Closing the clerk ends the loop without an error.
-   * @throws CrossFolderError from the iterator in a sharded store, unless `prefix` names a folder, as "config/" does.
+   * With `exact: true`, it follows only the key that equals `prefix`. Closing the clerk ends the loop without an error.
+   * @throws CrossFolderError from the iterator in a sharded store, unless `prefix` names a folder, as "config/" does, or `exact` is set.
    *
    * @example
    * ```ts

@@ -1,11 +1,13 @@
 // `Clerk.follow`: a list, and then a watch from the next revision. If the watch falls behind compaction, it lists again.
 
-import { abortingOnReturn, crc32, Internal, KeyMap, KvraftError } from "../../runtime/index.js";
+import { abortingOnReturn, crc32, Internal, KeyMap, KvraftError, type Runtime } from "../../runtime/index.js";
 import { ClosedError } from "../../service/internal.js";
 import type { Value } from "../commands.js";
 import type { Change, Changes, Entry } from "../entry.js";
+import type { Clerk } from "./contract.js";
 import { ownOf } from "./values.js";
 import type { LockStore } from "./lock.js";
+import { warnOnce } from "./warn-once.js";
 import type { WatchIterator } from "./watch.js";
 
 /** The keys with a prefix at one revision, and how they differ from the previous item. The first item has a put for each key. */
@@ -30,6 +32,12 @@ export interface FollowOptions {
    */
   readonly coalesce?: boolean | undefined;
   /**
+   * If `true`, follows only the key that equals the prefix: "users/1", but not "users/10". As in a watch, the traffic of
+   * changes and the required rights are those of the whole prefix. A program's own options may use the name for another type.
+   */
+  // oxlint-disable-next-line typescript/no-explicit-any -- types that extend this one had the name first
+  readonly exact?: any;
+  /**
    * An AbortSignal that ends the loop with an AbortError. Under `exactOptionalPropertyTypes`, no stricter type lets
    * callers pass `undefined` and also lets wrappers pass these options on to other calls.
    */
@@ -48,6 +56,29 @@ export function follow(
     const items = listAndWatch(store, prefix, { signal }, wasClosed);
     return options.coalesce === true ? coalesced(items, signal) : oneByOne(items);
   });
+}
+
+/** Reads the option `exact`. The options may be a program's own object, whose member of that name means something else. */
+export function isExact(runtime: Runtime, exact: unknown): boolean {
+  const type = typeof (exact ?? false);
+  if (type !== "boolean" && type !== "function")
+    warnOnce(runtime, "the exact of follow", `follow ignores an exact of the type ${type}; pass true or false`);
+  return exact === true;
+}
+
+/** Returns a source that takes each prefix for one whole key. In a sharded store, that key need not name a folder. */
+export function exactSource(clerk: Pick<Clerk, "entry" | "watch">): Source {
+  return {
+    entries: async (key, options) => {
+      let revision = 0;
+      const entry = await clerk.entry(key, { ...options, onRevision: (read) => (revision = read) });
+      if (entry === null) return { entries: [], revision };
+      // The entries of later changes have no TTL either.
+      const { value, version, created, modified } = entry;
+      return { entries: [{ key, value, version, created, modified }], revision };
+    },
+    watch: (key, options) => clerk.watch(key, { ...options, exact: true }),
+  };
 }
 
 function applied(values: Map<string, Value>, { revision, changes }: Changes): Followed {

@@ -21,8 +21,9 @@ export interface Lease {
   readonly id: number;
   /**
    * Aborts when the lease may soon expire, as measured by this process's clock. The reason is a `LeaseEndedError`
-   * (`LEASE_ENDED`). To restore the keys, create a new lease and put them again. `aborted` and `throwIfAborted()` read the clock, so
-   * they are right even after the event loop was blocked.
+   * (`LEASE_ENDED`). To restore the keys, create a new lease and put them again, unless the reason's `cause` is a
+   * `ClosedError` (`CLOSED`), which means that the clerk was closed. `aborted` and `throwIfAborted()` read the clock, so they
+   * are right even after the event loop was blocked.
    */
   readonly signal: AbortSignal;
   /**
@@ -94,7 +95,7 @@ export async function openLease(
         ttlMs,
         route,
         end: (passed) => store.revoke(lease.id, passed, route),
-        lostError: () => new LeaseEndedError("lease"),
+        lostError: () => new LeaseEndedError("lease", undefined, lease.isClosed),
       });
       await lease.begin((id) => store.grant(id, ttlMs, callOptions, route));
       if (lease.isClosed) throw new ClosedError();
@@ -247,7 +248,14 @@ export class LeaseKeepAlive implements Lease {
     this.#store.leases.forget(this);
     this.#stop();
     this.#isLost = true;
-    this.#lost.abort(this.#options.lostError());
+    this.#abort();
+  }
+
+  /** The cause tells a listener that it cannot get a new lease or lock from this clerk. */
+  #abort(): void {
+    const reason = this.#options.lostError();
+    if (this.isClosed) reason.cause = new ClosedError();
+    this.#lost.abort(reason);
   }
 
   #stop(): void {
@@ -274,7 +282,7 @@ export class LeaseKeepAlive implements Lease {
 
   close(): void {
     this.isClosed = true;
-    if (this.isDraining) return this.#lost.abort(this.#options.lostError());
+    if (this.isDraining) return this.#abort();
     void this.release();
     this.#lose();
   }

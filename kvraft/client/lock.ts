@@ -17,7 +17,8 @@ export interface Lock {
   /**
    * Aborts when the lock may soon pass to another holder, as measured by this process's clock. The reason is a `LockLostError`
    * (`LOCK_LOST`). A paused process finds out only after it resumes, so also use `token`. `aborted` and `throwIfAborted()` read
-   * the clock, so they are right even after the event loop was blocked.
+   * the clock, so they are right even after the event loop was blocked. If the clerk was closed, the reason's `cause` is a
+   * `ClosedError` (`CLOSED`).
    */
   readonly signal: AbortSignal;
   /**

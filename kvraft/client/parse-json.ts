@@ -3,7 +3,11 @@
 import { InvalidArgumentError, isBytes } from "../../runtime/index.js";
 import type { Value } from "../commands.js";
 import type { Entry } from "../entry.js";
+import { NotJsonError } from "../errors.js";
 import { fromJson } from "./values.js";
+
+const EMPTY_ADVICE =
+  "it is empty, as after a list with keysOnly or a get of an absent key. Leave out keysOnly, or read the key with getJSON()";
 
 /**
  * Parses the JSON in an entry of `list`, `scan` or `watch`, or in a value of `follow`. Like `getJSON`, it does not check that the
@@ -20,13 +24,24 @@ export function parseJSON<T = unknown>(source: Pick<Entry, "key" | "value"> | Va
 /** Returns null if the entry or value is absent. */
 // eslint-disable-next-line typescript/no-unnecessary-type-parameters -- the caller names the type, as for getJSON
 export function parseJSON<T = unknown>(source: Pick<Entry, "key" | "value"> | Value | null | undefined): T | null;
+/**
+ * TypeScript gives a callback the type of the last overload, so this one makes `entries.map(parseJSON<User>)` a `User[]`.
+ * If an element may be absent, keep the null in the type with `parseJSON<User | null>`.
+ */
+// eslint-disable-next-line typescript/no-unnecessary-type-parameters -- the caller names the type, as for getJSON
+export function parseJSON<T = unknown>(source: Pick<Entry, "key" | "value"> | Value | null | undefined): T;
 export function parseJSON(source: Pick<Entry, "key" | "value"> | Value | null | undefined): unknown {
   if (source === null || source === undefined) return null;
-  if (isValue(source)) return fromJson("parseJSON", undefined, source);
-  if (isValue(source.value)) return fromJson("parseJSON", source.key, source.value);
+  if (isValue(source)) return parse(undefined, source);
+  if (isValue(source.value)) return parse(source.key, source.value);
   throw new InvalidArgumentError(
     "parseJSON takes an entry or its value; await a promise first, or pass a change's `entry`",
   );
+}
+
+function parse(key: string | undefined, value: Value): unknown {
+  if (value === "") throw new NotJsonError("parseJSON", key, EMPTY_ADVICE);
+  return fromJson("parseJSON", key, value);
 }
 
 function isValue(value: unknown): value is Value {

@@ -50,3 +50,37 @@ test(
     await expect(clerk.watch("motd")[Symbol.asyncIterator]().next()).rejects.toMatchObject({ code: "CROSS_FOLDER" });
   }),
 );
+
+async function expectToFollowOnly(clerk: Clerk, key: string, coalesce = false): Promise<void> {
+  await clerk.put(`${key}0`, "");
+  await clerk.put(key, "first", { ttlMs: 600_000 });
+  const items = clerk.follow(key, { exact: true, coalesce })[Symbol.asyncIterator]();
+  const { value: first } = await items.next();
+  expect([...first.values]).toEqual([[key, "first"]]);
+  expect(Object.keys(first.changes[0].entry)).toEqual(["key", "value", "version", "created", "modified"]);
+  await clerk.put(`${key}1`, "");
+  await clerk.delete(key);
+  expect((await items.next()).value).toMatchObject({ changes: [{ type: "delete", key }], values: new Map() });
+  await items.return?.();
+
+  const ofAbsent = clerk.follow(key, { exact: true, coalesce })[Symbol.asyncIterator]();
+  expect((await ofAbsent.next()).value.changes).toEqual([]);
+  await clerk.put(key, "second");
+  expect([...(await ofAbsent.next()).value.values]).toEqual([[key, "second"]]);
+  await ofAbsent.return?.();
+}
+
+test.each([1, 2])("an exact follow gives one key's value, then its changes (cluster version %i)", (maxClusterVersion) =>
+  clerkStory(1, { maxClusterVersion }, async ({ clerk }) => {
+    await expectToFollowOnly(clerk, "users/1");
+    await expectToFollowOnly(clerk, "users/2", true);
+  }),
+);
+
+test(
+  "in a sharded store, the key of an exact follow need not name a folder",
+  shardStory(async (scene) => {
+    const clerk = scene.clerk();
+    for (const key of ["motd", "users/1", "theme"]) await expectToFollowOnly(clerk, key);
+  }),
+);

@@ -42,3 +42,16 @@ test("a method exact does not narrow a watch", async () => {
   await kv.put("a/", "");
   expect((await watch.next()).value.changes[0].key).toBe("a/1");
 });
+
+test("only an exact that is true narrows a follow", async () => {
+  expectWarnings("follow ignores an exact of the type string");
+  await using kv = await storeOfThree();
+  const sizes = [];
+  for (const options of [withMethod("exact", {}), { exact: "digits" }, { exact: null }, { exact: true }]) {
+    for await (const { values } of kv.follow("a/", options)) {
+      sizes.push(values.size);
+      break;
+    }
+  }
+  expect(sizes).toEqual([3, 3, 3, 0]);
+});

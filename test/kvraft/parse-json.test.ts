@@ -15,3 +15,10 @@ test.each(["secret", "", new Uint8Array([49])])("refuses %j as getJSON does, wit
 test("refuses a change in place of its entry", () => {
   expect(() => parseJSON({ type: "delete", key: "k" } as never)).toThrow(InvalidArgumentError);
 });
+
+test("says where an empty value comes from, instead of advising to replace it", () => {
+  for (const source of ["", { key: "users/1", value: "" }]) {
+    expect(() => parseJSON(source)).toThrow(/keysOnly or a get of an absent key/);
+    expect(() => parseJSON(source)).not.toThrow(/putJSON/);
+  }
+});

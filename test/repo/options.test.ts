@@ -21,6 +21,7 @@ const WARNS: Record<string, string[]> = {
   "Transaction.list": ["from", "reverse"],
   "Clerk.deleteRange": ["after"],
   "Clerk.watch": ["exact"],
+  "Clerk.follow": ["exact"],
   "Clerk.transaction": ["endAtReturn"],
   sessionStore: ["minRenewalMs"],
   checkLinearizable: ["missingAsEmpty"],

@@ -22,6 +22,25 @@ onEveryClerk(
   ),
 );
 
+onEveryClerk(
+  "each kind of read warns if reverse makes its range empty",
+  async ({ kv }) => {
+    await kv.put("t/2", "");
+    for (const bounds of [{ from: "t/3", before: "t/1" }, { from: "t/2", before: "t/2" }, { before: "t/1" }])
+      await kv.list("t/", { ...bounds, reverse: true });
+    await kv.list("t/", { from: "t/0", before: "t/3" });
+    for (const before of ["t/3", "t/4"]) {
+      const options = { from: "t/1", before, reverse: true };
+      expect((await kv.list("t/", options)).entries).toEqual([]);
+      for await (const entry of kv.scan("t/", { after: "t/1", before, reverse: true })) expect.fail(entry.key);
+      await kv.transaction((tx) => tx.list("t/", options));
+    }
+  },
+  ["list with reverse: from", "scan with reverse: after", "tx.list with reverse: from"].map(
+    (start) => `${start} "t/1" is less than before "t/3"`,
+  ),
+);
+
 onEveryClerk("a reverse tx.list conflicts only with changes in the part that it has read", async ({ kv }) => {
   await Promise.all([2, 4, 6, 8].map((i) => kv.put(`t/log/${i}`, "")));
   const inserts = ["t/log/9", "t/log/1"];

@@ -179,8 +179,8 @@ const lockMutants: readonly Mutant[] = [
   ),
   seen("lease-lost-in-silence", "a lease's owner is not notified that it has expired", 400, [
     LEASE,
-    "    this.#isLost = true;\n    this.#lost.abort(this.#options.lostError());\n",
-    "    if (this.isClosed) this.#lost.abort(this.#options.lostError());\n",
+    "    this.#isLost = true;\n    this.#abort();\n",
+    "    if (this.isClosed) this.#abort();\n",
   ]),
   seen("waiter-misses-the-release", "a lock waiter misses a release that comes right after its check", 1500, [
     LOCK,

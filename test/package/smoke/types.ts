@@ -1,9 +1,11 @@
 // A user's code must type-check against the declarations that the package ships.
-import { countKeys, listOptions, realRuntime, type Clock, type Random, type Runtime } from "kvraft";
+import { countKeys, listOptions, parseJSON, realRuntime, type Clock, type Random, type Runtime } from "kvraft";
 import {
   makeClerk,
   startKVServer,
   type Clerk,
+  type Entry,
+  type FollowOptions,
   type KVServer,
   type ListOptions,
   type RangeOptions,
@@ -94,4 +96,25 @@ export async function passBounds(cursor: string | undefined): Promise<void> {
   await clerk.deleteRange("a/", { before: cursor });
   // @ts-expect-error -- A missing bound would widen the delete.
   await clerk.compare([], [["deleteRange", "a/", { after: cursor }]]);
+}
+export function passAbsentOptions(count?: number, flag?: boolean, signal?: AbortSignal): ListOptions {
+  // @ts-expect-error -- The direction is a boolean.
+  listOptions({ reverse: "yes" });
+  return listOptions({
+    limit: count,
+    at: count,
+    timeoutMs: count,
+    reverse: flag,
+    keysOnly: flag,
+    withTtl: flag,
+    signal,
+  });
+}
+export interface OwnFeed extends FollowOptions {
+  exact?: "digits" | "words";
+}
+export function parseAll(entries: Entry[], found: (Entry | null)[]): [number[], (number | null)[]] {
+  // @ts-expect-error -- An absent entry gives null.
+  parseJSON<number>(found[0]).toFixed();
+  return [entries.map(parseJSON<number>), found.map(parseJSON<number>)];
 }
