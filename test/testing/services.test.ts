@@ -11,6 +11,7 @@ import { pathToFileURL } from "node:url";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 
 import type { RunOptions, SimulatedCluster } from "../../testing/index.js";
+import { kvraftView } from "../../testing/services/store.js";
 import { SEED } from "../harness/runner/depth.js";
 import { simulateStore } from "../harness/sim/simulate-store.js";
 import { failureOf, recordOf, sleep, writeProgram } from "./helpers.js";
@@ -256,6 +257,36 @@ describe("kvraft in a program", () => {
       console.log(await kv.increment("boots")); await kv.put("a", "1", { ttlMs: 5000 });
       await new Promise((resolve) => setTimeout(resolve, 7000)); console.log(await kv.read("a")); await kv.close();`;
     expect(await outputOf(program)).toBe("1\nnull\n");
+  });
+});
+
+describe("the exports of kvraft/server", () => {
+  const SIMULATED = ["connect", "KvClient", "openStore"];
+  const REAL = ["countKeys", "listOptions", "parseJSON"];
+  /** These need files or sockets, or the results of a call that does. */
+  const REFUSED = [
+    ["backupFromDirectory", "inspectBackup", "restore", "inspect", "formatInspection", "openStorage"],
+    ["startNode", "KvNode", "connectTo", "listen", "startPaxosNode", "PaxosNode", "PaxosClient"],
+  ].flat();
+
+  test("each one is simulated, real, or refused on purpose", async () => {
+    const server = await import("../../server/index.js");
+    const endpoint = { refuse: (what: string) => expect.unreachable(`refused ${what}`) };
+    const view = kvraftView("kvraft/server", endpoint, {});
+    const errors = Object.keys(server).filter((name) => server[name].prototype instanceof Error);
+    expect(Object.keys(server).toSorted()).toEqual([...SIMULATED, ...REAL, ...errors, ...REFUSED].toSorted());
+    for (const name of [...REAL, ...errors]) expect(view[name], name).toBe(server[name]);
+    for (const name of SIMULATED) expect(view[name], name).not.toBe(server[name]);
+    for (const name of REFUSED) expect(() => view[name]()).toThrow(`refused ${name} of kvraft/server`);
+  });
+
+  test("the helpers work with a simulated Clerk", async () => {
+    const program = `import { connect, countKeys, listOptions, parseJSON } from "kvraft/server";
+      const client = connect(); const { clerk } = client;
+      await clerk.putJSON("posts/1", { title: "Lamps" });
+      const { entries } = await clerk.list("posts/", listOptions({ after: undefined }));
+      console.log(parseJSON(entries[0]).title, await countKeys(clerk, "posts/")); await client.close();`;
+    expect(await outputOf(program)).toBe("Lamps 1\n");
   });
 });
 

@@ -1,4 +1,5 @@
-// A boot's modules of kvraft. `connect` leads to the simulated cluster, and `openStore` to a store in the boot's memory.
+// Builds the `kvraft` modules that a simulated service imports. Each start of the service gets its own, in which
+// `connect` leads to the simulated cluster, and `openStore` to a store in memory.
 
 import * as rateLimit from "../../adapters/express-rate-limit.js";
 import * as session from "../../adapters/express-session.js";
@@ -25,6 +26,9 @@ const MODULES: Readonly<Record<string, object>> = {
   "kvraft/express-session": session,
   "kvraft/keyv": keyv,
 };
+
+/** These exports of kvraft/server do no I/O of their own, so a service gets the real ones. */
+const WITHOUT_IO = /Error$|^(countKeys|listOptions|parseJSON)$/;
 
 const READY_TIMEOUT_MS = 5000;
 const READY_POLL_MS = 50;
@@ -59,7 +63,7 @@ export function kvraftView(id: string, endpoint: Endpoint, access: StoreAccess):
       return store;
     },
   };
-  return refusingView(endpoint, id, server, own, /Error$/);
+  return refusingView(endpoint, id, server, own, WITHOUT_IO);
 }
 
 /** The addresses and the credentials among the arguments of `connect` do not matter. */
