@@ -17,6 +17,11 @@ const MAX_ATTEMPTS = 3;
 const FIRST_RETRY_MS = 100;
 /** An idle worker reads the wall clock at least this often, because it may have been adjusted. */
 const MAX_WAIT_MS = 60_000;
+/**
+ * A worker starts over after these errors. In an outage, calls time out if the Clerk has a `timeoutMs`. After a pause, the
+ * servers may have dropped the worker's lease, its session, or the revision that it watches from.
+ */
+const PASSING_ERRORS = ["TIMEOUT", "LEASE_ENDED", "SESSION_EXPIRED", "COMPACTED"];
 
 /** Returns the write that queues a job. Its slot starts with the due time, so delayed tasks sort behind those that are ready. */
 function schedule(job, delayMs) {
@@ -69,41 +74,71 @@ async function waitForChange(clerk, revision, waitMs, signal) {
   }
 }
 
+/** Returns the write that gives up on a job. */
+function deadLetter({ id, task }, error) {
+  return ["put", `mail/failed/${id}`, JSON.stringify({ task, error: String(error) })];
+}
+
+/** Returns the write that keeps a job's result for an hour: text and bytes as they are, and anything else as JSON. */
+function success(job, result) {
+  try {
+    const isValue = typeof result === "string" || result instanceof Uint8Array;
+    return ["put", `mail/results/${job.id}`, isValue ? result : JSON.stringify(result ?? null), { ttlMs: 3_600_000 }];
+  } catch (error) {
+    // The handler has done its work, so a retry would do it twice.
+    return deadLetter(job, error);
+  }
+}
+
 /** Runs a job, and returns the write that records its outcome: a result, a retry with exponential backoff, or a dead letter. */
 async function run(job, handle, signal) {
-  const { id, task, attempt } = job;
+  const { task, attempt } = job;
   try {
-    return ["put", `mail/results/${id}`, await handle(task, signal), { ttlMs: 3_600_000 }];
+    return success(job, await handle(task, signal));
   } catch (error) {
     // A lost lease is not the task's fault, so it costs no attempt.
     signal.throwIfAborted();
-    if (attempt === MAX_ATTEMPTS) return ["put", `mail/failed/${id}`, JSON.stringify({ task, error: String(error) })];
+    if (attempt === MAX_ATTEMPTS) return deadLetter(job, error);
     return schedule({ ...job, attempt: attempt + 1 }, FIRST_RETRY_MS * 2 ** (attempt - 1));
   }
 }
 
-/** Handles tasks until `signal` aborts. If `handle` throws, the task is retried, and after its last attempt moves to `mail/failed/`. */
+/** Replaces a task with its outcome, if the worker still has the claim. */
+async function finish(clerk, worker, { slot, job }, outcome) {
+  const hasClaim = [[claimKey(slot), "value", "=", worker]];
+  const commit = (write) => clerk.compare(hasClaim, [["delete", taskKey(slot)], ["delete", claimKey(slot)], write]);
+  try {
+    await commit(outcome);
+  } catch (error) {
+    // A result that the store refuses would otherwise stop every worker in turn.
+    if (!["VALUE_TOO_LARGE", "INVALID_ARGUMENT"].includes(error.code)) throw error;
+    await commit(deadLetter(job, error));
+  }
+}
+
+/**
+ * Handles tasks until `signal` aborts. If `handle` throws, the task is retried, and after its last attempt moves to
+ * `mail/failed/`. A task whose result cannot be stored moves there at once.
+ */
 export async function work(clerk, handle, signal) {
   while (!signal.aborted) await workUnderLease(clerk, handle, signal);
 }
 
-/** Handles tasks until its lease ends, as it does in a long pause or partition. Its claims end with the lease. */
+/** Handles tasks until its lease ends or a call times out, as in a pause or an outage. Its claims end with the lease. */
 async function workUnderLease(clerk, handle, signal) {
   const worker = randomUUID();
-  const lease = await clerk.lease({ ttlMs: 10_000, folder: "mail" });
+  let lease;
   try {
+    lease = await clerk.lease({ ttlMs: 10_000, folder: "mail", signal });
     for (;;) {
-      const { slot, job } = await claim(clerk, lease, worker, signal);
-      const outcome = await run(job, handle, lease.signal);
-      const finish = [["delete", taskKey(slot)], ["delete", claimKey(slot)], outcome];
-      await clerk.compare([[claimKey(slot), "value", "=", worker]], finish);
+      const claimed = await claim(clerk, lease, worker, signal);
+      await finish(clerk, worker, claimed, await run(claimed.job, handle, lease.signal));
     }
   } catch (error) {
-    // After a pause, the servers may report the end of the lease before its signal does, or have compacted the watch's revision.
-    const hasFallenBehind = lease.signal.aborted || ["LEASE_ENDED", "COMPACTED"].includes(error?.code);
-    if (!signal.aborted && !hasFallenBehind) throw error;
+    const mayStartOver = lease?.signal.aborted || PASSING_ERRORS.includes(error?.code);
+    if (!signal.aborted && !mayStartOver) throw error;
   } finally {
-    await lease.release();
+    await lease?.release();
   }
 }
 

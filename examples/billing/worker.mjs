@@ -6,6 +6,17 @@ export const ORDERS = "billing/orders/";
 export const REVENUE = "billing/revenue";
 export const POINTS = "billing/points/";
 
+/** Starts a loop again after an outage, in which calls time out and a watch may fall too far behind. */
+async function outlastOutages(loop) {
+  for (;;) {
+    try {
+      return await loop();
+    } catch (error) {
+      if (!["TIMEOUT", "SESSION_EXPIRED", "COMPACTED"].includes(error.code)) throw error;
+    }
+  }
+}
+
 export class BillingWorker {
   constructor(clerk, { region, mailer, ledger }) {
     this.clerk = clerk;
@@ -15,7 +26,7 @@ export class BillingWorker {
   }
 
   async run() {
-    await Promise.all([this.billOrders(), this.reportForever()]);
+    await Promise.all([outlastOutages(() => this.billOrders()), outlastOutages(() => this.reportForever())]);
   }
 
   async billOrders() {

@@ -6,6 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "vitest";
 
 import type { Clerk, Job, JobRun } from "../../kvraft/index.js";
+import { withDefaultTimeout } from "../../kvraft/internal.js";
 import { byDepth } from "../harness/runner/depth.js";
 import { simulateStore } from "../harness/sim/simulate-store.js";
 
@@ -13,7 +14,7 @@ interface WorkQueue {
   readonly enqueue: (clerk: Clerk, task: number, options?: { delayMs: number }) => Promise<void>;
   readonly work: (
     clerk: Clerk,
-    handle: (task: number, signal: AbortSignal) => Promise<string>,
+    handle: (task: number, signal: AbortSignal) => Promise<unknown>,
     signal: AbortSignal,
   ) => Promise<void>;
 }
@@ -30,6 +31,7 @@ interface Cron {
 const load = (name: string): Promise<unknown> => import(`../../examples/${name}.mjs`);
 const { enqueue, work } = (await load("work-queue")) as WorkQueue;
 const { PERIOD_MS, scheduleReports } = (await load("cron")) as Cron;
+const { BillingWorker, ORDERS } = await import("../../examples/billing/worker.mjs");
 
 const SEEDS = byDepth(2, 20);
 const PROCESSES = 3;
@@ -82,6 +84,65 @@ test("the work queue delays a task without blocking others, and gives up after t
     ]);
     await sleep(10_000);
     expect(attempts).toEqual([2, 2, 2, 1]);
+  }));
+
+test("the work queue runs each task once, whatever its handler returns", ({ signal }) =>
+  simulateStore({ seeds: 1, signal }, async (cluster) => {
+    const storable = [undefined, { id: 7 }, 0, "text", Uint8Array.of(255)];
+    const results = [1n, "\ud83d", "x".repeat(17 << 20), () => {}, ...storable];
+    const handled: number[] = [];
+    const handle = async (task: number): Promise<unknown> => {
+      handled.push(task);
+      return results[task];
+    };
+    cluster.spawn((clerk) => work(clerk, handle, new AbortController().signal));
+    const clerk = cluster.clerk();
+    for (const task of results.keys()) await enqueue(clerk, task);
+    await sleep(15_000);
+    const valuesIn = async (prefix: string) => (await clerk.list(prefix)).entries.map(({ value }) => value);
+    expect(handled).toEqual([...results.keys()]);
+    expect(await valuesIn("mail/results/")).toEqual(["null", '{"id":7}', "0", "text", Uint8Array.of(255)]);
+    expect(await valuesIn("mail/failed/")).toHaveLength(results.length - storable.length);
+  }));
+
+/** Cuts a program off from 1.5 s after its start until its calls have timed out several times, and lets it recover. */
+async function runThroughOutage(cluster, main: (clerk: Clerk) => unknown): Promise<void> {
+  const program = cluster.spawn((clerk) => main(withDefaultTimeout(clerk, 10_000)));
+  await sleep(1500);
+  const heal = cluster.partition([program]);
+  await sleep(45_000);
+  heal();
+  await sleep(RECOVERY_MS);
+}
+
+test("a worker of the queue outlasts an outage with the timeout that the guide recommends", ({ signal }) =>
+  simulateStore({ seeds: 1, signal }, async (cluster) => {
+    const clerk = cluster.clerk();
+    for (let task = 0; task < 10; task++) await enqueue(clerk, task);
+    await runThroughOutage(cluster, (own) => work(own, () => sleep(500, "sent"), new AbortController().signal));
+    expect((await clerk.list("mail/results/")).entries).toHaveLength(10);
+  }));
+
+test("the billing worker outlasts an outage with that timeout", ({ signal }) =>
+  simulateStore({ seeds: 1, signal }, async (cluster) => {
+    const clerk = cluster.clerk();
+    for (let id = 0; id < 100; id++) await clerk.putJSON(`${ORDERS}north/${id}`, { id, cents: 1 });
+    const reports: number[] = [];
+    // The slow fence lets the outage begin while the worker holds its lock.
+    const ledger = { fence: () => sleep(2000), write: (revenue: number) => reports.push(revenue) };
+    const services = { region: "north", mailer: { send() {} }, ledger };
+    await runThroughOutage(cluster, (own) => new BillingWorker(own, services).run());
+    expect(reports.at(-1)).toBe(100);
+  }));
+
+test("the cron job outlasts an outage with that timeout", ({ signal }) =>
+  simulateStore({ seeds: 1, signal }, async (cluster) => {
+    const periods = new Set<number>();
+    const write = ({ dueMs }: JobRun): Promise<string> => sleep(periods.add(dueMs).size === 1 ? 1500 : 0, "report");
+    await runThroughOutage(cluster, (own) => void scheduleReports(own, write, () => {}));
+    const [first] = periods;
+    expect(await cluster.clerk().get(`archive/${first}`)).toBe("report");
+    expect(Math.max(...periods)).toBeGreaterThan(Date.now() - 3 * PERIOD_MS);
   }));
 
 test("the cron job leaves no period out, and no former holder overwrites a report", ({ signal }) =>
