@@ -70,6 +70,45 @@ test.each([
   }),
 );
 
+describe("a job whose runs lose the lock", () => {
+  /** Runs a job for two minutes. Each run for which `loses` is true has its lock deleted, and stops at the abort. */
+  async function runsOf({ kv, clock }, loses: (count: number) => boolean, options = {}) {
+    const runs: { dueMs: number; at: number }[] = [];
+    const run = async ({ dueMs, signal }) => {
+      if (!loses(runs.push({ dueMs, at: clock.now() }))) return;
+      const { entries } = await kv.list("every/nightly/");
+      for (const { key } of entries) if (!key.includes("/.")) await kv.delete(key);
+      while (!signal.aborted) await clock.sleep(100);
+    };
+    const job = kv.every("nightly", 10_000, run, { ttlMs: 1000, ...options });
+    await clock.sleep(120_000);
+    await job.close();
+    return runs;
+  }
+  const warning = expect.stringMatching(/^job "nightly": .*raise ttlMs/);
+
+  test.each([{}, { skipMissed: true }, { onError() {} }])("warns once and backs off, with %o", (options) =>
+    scene(async (world) => {
+      const runs = await runsOf(world, () => true, options);
+      expect(world.warnings).toEqual([warning]);
+      expect(runs.length).toBeGreaterThan(5);
+      expect(runs.at(-1)!.at - runs.at(-2)!.at).toBeGreaterThan(8000);
+    }),
+  );
+
+  test.each([
+    ["each period once", (count) => count % 2 === 1, 0],
+    ["two periods twice", (count) => [1, 2, 4, 5].includes(count), 2],
+  ])("repeats %s, and goes on", (_, loses, warnings) =>
+    scene(async (world) => {
+      const runs = await runsOf(world, loses);
+      expect(runs[1]!.dueMs).toBe(runs[0]!.dueMs);
+      expect(new Set(runs.map(({ dueMs }) => dueMs)).size).toBeGreaterThan(10);
+      expect(world.warnings).toEqual(Array(warnings).fill(warning));
+    }),
+  );
+});
+
 test("a run that awaits its job's close is warned once, after five seconds", () =>
   scene(async ({ kv, clock, warnings }) => {
     await new Promise<void>((onRun) => {

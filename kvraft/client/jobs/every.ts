@@ -1,13 +1,4 @@
-import {
-  formatTimeOfDay,
-  AbortError,
-  Backoff,
-  Internal,
-  InvalidArgumentError,
-  isCount,
-  mustBe,
-  onAbort,
-} from "../../../runtime/index.js";
+import { formatTimeOfDay, AbortError, Backoff, Internal, isCount, mustBe, onAbort } from "../../../runtime/index.js";
 import { alarmIn, refusal, withDeadline, type CallOptions } from "../../../runtime/index.js";
 import { checkCallback, closeOptionsOf } from "../arguments.js";
 import { bindMethods } from "../bind-methods.js";
@@ -17,7 +8,7 @@ import type { Waiter } from "../lock.js";
 import { describeMs, JobClock, TOLERANCE_MS } from "./clock.js";
 import { OutageWait } from "./outage.js";
 import { CHECK_INTERVAL_MS, ClockPoll } from "./poll.js";
-import { codeOf, isLasting, JobFailure, JobReporter } from "./reporter.js";
+import { codeOf, isLasting, JobFailure, JobReporter, RunLostAgain } from "./reporter.js";
 import { isSameSchedule, nextPeriod, periodStart, readProgress, writeProgress } from "./schedule.js";
 import type { Progress, Schedule } from "./schedule.js";
 import { countJob, type JobStore } from "./store.js";
@@ -119,6 +110,8 @@ export class JobRunner implements Job {
    * repeated.
    */
   #reportedVersion = 0;
+  /** The period that was pending when a run of this process last lost the lock. */
+  #lostPeriodMs: number | undefined;
   /** The monotonic time of the call to `every`. */
   readonly #startedAt: number;
   readonly #ended: Promise<void>;
@@ -126,8 +119,7 @@ export class JobRunner implements Job {
   constructor(store: JobStore, periodMs: number, job: (run: JobRun) => unknown, options: EveryOptions) {
     const { ttlMs, offsetMs = 0, skipMissed = false } = options;
     for (const [name, value, min] of [["periodMs", periodMs, 1] as const, ["offsetMs", offsetMs, 0] as const]) {
-      if (isCount(value) && value >= min) continue;
-      throw new InvalidArgumentError(`${name} must be an integer of at least ${min} (milliseconds), not ${value}`);
+      if (!isCount(value) || value < min) throw mustBe(name, `an integer of at least ${min} (milliseconds)`, value);
     }
     if (typeof job !== "function") throw mustBe("the job", "a function", job);
     if (typeof skipMissed !== "boolean") throw mustBe("skipMissed", "true or false", skipMissed);
@@ -269,12 +261,19 @@ export class JobRunner implements Job {
         this.#reporter.onRunEnd();
       }
       // A job that has blocked the event loop beyond the TTL without reading its signal is complete, and must not run again.
-      if (wasAborted(signal)) return;
+      if (wasAborted(signal)) return this.#onAbortedRun(nextMs);
       const done = { ...this.#schedule, createdMs, lastMs: dueMs, nextMs: dueMs + periodMs };
       await writeProgress(this.#store, version, done, abandoned);
       this.#reporter.onRecorded();
       onDone();
     }
+  }
+
+  /** One repeat of a period is an ordinary failover. @throws RunLostAgain before each further one, to back off. */
+  #onAbortedRun(pendingMs: number): void {
+    if (this.#closing.signal.aborted) return;
+    if (pendingMs === this.#lostPeriodMs) throw new RunLostAgain();
+    this.#lostPeriodMs = pendingMs;
   }
 
   /** Stores a new or changed schedule. Returns null if another process has written first. */

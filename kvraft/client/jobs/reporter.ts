@@ -24,6 +24,14 @@ const LASTING = [
 /** Wraps an error that the job's function threw, so that it is not taken for an error of the job's own store. */
 export class JobFailure extends Error {}
 
+/** A run has lost the job's lock for the second time or more, and no run has been recorded in between. */
+export class RunLostAgain extends Error {}
+
+const LOST_AGAIN =
+  "it has lost its lock during two runs in a row, so it repeats the period after a backoff; if its function blocks " +
+  "the event loop, raise ttlMs above that time or move the work to a worker thread, and otherwise check that the " +
+  "store is reachable";
+
 export const codeOf = (error: unknown): string => (error instanceof KvraftError ? error.code : "");
 
 export function isLasting(error: unknown): boolean {
@@ -36,7 +44,7 @@ export function isLasting(error: unknown): boolean {
 export class JobReporter {
   readonly #store: JobStore;
   readonly #onError: ((error: unknown) => void) | undefined;
-  readonly #warned = new Set<"retry" | "run" | "close">();
+  readonly #warned = new Set<"retry" | "repeat" | "run" | "close">();
   /** When the current run began, by the store's clock, which may follow fake timers, and by the real one. */
   #run: { readonly at: number; readonly realAt: number } | undefined;
 
@@ -54,6 +62,7 @@ export class JobReporter {
 
   /** Without `onError`, this rethrows the errors of the job's function and UNAVAILABLE, and warns of the others. */
   failure(caught: unknown): void {
+    if (caught instanceof RunLostAgain) return this.#warnOnce("repeat", LOST_AGAIN);
     const onError = this.#onError;
     const error = caught instanceof JobFailure ? caught.cause : caught;
     if (onError !== undefined) return onError(error);
@@ -65,9 +74,10 @@ export class JobReporter {
     this.#warned.add("retry");
   }
 
-  /** Called when a run has been recorded. The store's next error is then news again. */
+  /** Called when a run has been recorded. The next error of the store, or series of repeats, is then news again. */
   onRecorded(): void {
     this.#warned.delete("retry");
+    this.#warned.delete("repeat");
   }
 
   onRunStart(): void {
@@ -102,7 +112,7 @@ export class JobReporter {
     await closing.finally(() => clock.clearTimeout(timer));
   }
 
-  #warnOnce(kind: "run" | "close", what: string): void {
+  #warnOnce(kind: "repeat" | "run" | "close", what: string): void {
     if (!this.#warned.has(kind)) this.#store.runtime.warn?.(this.#named(what));
     this.#warned.add(kind);
   }
