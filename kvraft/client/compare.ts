@@ -1,13 +1,13 @@
 // `Clerk.compare`, the primitive transaction: its arguments, their encoding, and its result.
 
-import { InvalidArgumentError, type Runtime } from "../../runtime/index.js";
+import { InvalidArgumentError, isBytes, isCount, mustBe, type Runtime } from "../../runtime/index.js";
 import type { Span } from "../../service/internal.js";
 import { isWriteOp } from "../command-checks.js";
 import { Field, OpKind } from "../commands.js";
 import type { Condition, KeyValue, RangeCondition, Relation, TransactionOp, Value } from "../commands.js";
 import { entryOf, type Entry } from "../entry.js";
 import { checkSurplus } from "../surplus-arguments.js";
-import { checkArguments, checkBytes, Known } from "./arguments.js";
+import { checkArguments, checkBytes, checkKey, Known } from "./arguments.js";
 import { spanToDelete } from "./bounds.js";
 import type { DeleteBounds, KvCallOptions } from "./call-options.js";
 import { accepted, callOf, onlyKeyOf, submit, type StoreClient } from "./calls.js";
@@ -63,6 +63,12 @@ export async function compare(
     ? ([OpKind.transaction, comparisons.map(conditionOf), then.map(encode), otherwise.map(encode)] as const)
     : null;
   if (op === null || !isWriteOp(op)) {
+    // Only a call that is refused anyway pays for finding the element at fault.
+    if (areLists) {
+      comparisons.forEach((comparison, i) => checkComparison(comparison, `comparisons[${i}] of compare`));
+      then.forEach((step, i) => checkStep(step, `then[${i}] of compare`));
+      otherwise.forEach((step, i) => checkStep(step, `otherwise[${i}] of compare`));
+    }
     throw new InvalidArgumentError(
       'compare takes lists like [["key", "version", "=", 1]] and [["put", "key", "value"], ["delete", "key"]], of up to ' +
         "1024 elements",
@@ -75,6 +81,28 @@ export async function compare(
   const [ok, revision, results] = accepted(name, onlyKeyOf(ops), result);
   options.onRevision?.(revision);
   return { ok, revision, results: results.map(resultOf) };
+}
+
+function checkComparison([key, field, relation, operand]: Comparison, place: string): void {
+  checkKey(key, `key in ${place}`);
+  checkChoice(`the field in ${place}`, field, ["version", "created", "modified", "value"]);
+  checkChoice(`the relation in ${place}`, relation, ["=", "!=", "<", ">"]);
+  if (field !== "value") {
+    if (!isCount(operand)) throw mustBe(`the operand in ${place}`, "a non-negative integer", operand);
+  } else if (operand !== null && !isBytes(operand)) {
+    checkKey(operand, `value in ${place}`, "a string, a Uint8Array or null");
+  }
+}
+
+function checkStep([kind, key, value]: TxnOp, place: string): void {
+  checkChoice(`the kind of ${place}`, kind, ["put", "append", "delete", "deleteRange", "get"]);
+  checkKey(key, `key in ${place}`);
+  if (kind === "append") checkKey(value, `text in ${place}`);
+  if (kind === "put" && !isBytes(value)) checkKey(value, `value in ${place}`, "a string or a Uint8Array");
+}
+
+function checkChoice(what: string, found: string, choices: readonly string[]): void {
+  if (!choices.includes(found)) throw mustBe(what, `one of ${choices.map((each) => `"${each}"`).join(", ")}`, found);
 }
 
 function conditionOf(comparison: Comparison): Condition {

@@ -102,6 +102,34 @@ test.each<[string, (clerk: Clerk) => unknown]>([
   ],
   ["compare takes lists", (clerk) => clerk.compare(nothing, [])],
   ["compare takes lists", (clerk) => clerk.compare([null as never], [])],
+  [
+    "a value in then[1] of compare must be a string or a Uint8Array, not object",
+    (clerk) =>
+      clerk.compare(
+        [],
+        [
+          ["get", "k"],
+          ["put", "k", {}],
+        ],
+      ),
+  ],
+  ["a text in otherwise[0] of compare", (clerk) => clerk.compare([], [], [["append", "k", nothing]])],
+  ["a key in then[0] of compare", (clerk) => clerk.compare([], [["delete", 7 as never]])],
+  ['the kind of then[0] of compare must be one of "put"', (clerk) => clerk.compare([], [["set", "k", "v"] as never])],
+  ["a key in comparisons[0]", (clerk) => clerk.compare([[nothing, "version", "=", 1]], [])],
+  ["the field in comparisons[0]", (clerk) => clerk.compare([["k", "revision" as never, "=", 1]], [])],
+  ["the relation in comparisons[0]", (clerk) => clerk.compare([["k", "version", "==" as never, 1]], [])],
+  ['must be a non-negative integer, not "1"', (clerk) => clerk.compare([["k", "version", "=", "1"]], [])],
+  ["a value in comparisons[0]", (clerk) => clerk.compare([["k", "value", "=", nothing]], [])],
+  [
+    "up to 1024 elements",
+    (clerk) =>
+      clerk.compare(
+        [],
+        Array.from({ length: 1025 }, () => ["get", "k"]),
+      ),
+  ],
+  ['(milliseconds), not "60000"', (clerk) => clerk.every("job", "60000" as never, () => {})],
   ["the options of deleteRange", (clerk) => clerk.deleteRange("n", "o" as never)],
   ["the options of list", (clerk) => clerk.list("", 10 as never)],
   ["the job is missing", (clerk) => clerk.every("job", 1000, nothing)],
