@@ -53,6 +53,11 @@ const LASTING: ReadonlySet<unknown> = new Set([
   "WRONG_DIRECTORY",
 ]);
 
+/** A process in another container can have this process's id too, so the thread is not certain. */
+const STALLED_THREAD =
+  "does not answer; that is this process's id, so the owner is probably another thread that is blocked, as the idle " +
+  'threads of a pool are. Open the store in the main thread before you start the pool, or give Piscina atomics: "async"';
+
 /** A participant sees each open `Store` through this interface. */
 export interface Handle {
   isClosing: boolean;
@@ -166,6 +171,7 @@ export class Participant {
     if (!this.#holder.isSharing) return { name, trouble: "has opened it without shared: true; end that process" };
     if (this.link?.readLocally !== undefined) return { name, trouble: null };
     if (this.isLoading) return { name, trouble: "is loading the store" };
+    if (this.#holder.pid === process.pid) return { name, trouble: STALLED_THREAD };
     return { name, trouble: "does not answer; it may be stopped, loading the store, or blocking its event loop" };
   }
 
@@ -314,6 +320,7 @@ export class Participant {
     try {
       return await becomeOwner(this.sharing, lock, signal);
     } catch (error) {
+      this.#holder = undefined;
       if (error instanceof HeapTooSmallError) this.#unfitness = error;
       else if (!(error instanceof DirectoryLockedError)) throw error;
       return undefined;

@@ -50,6 +50,25 @@ describe("opening", () => {
     expect(await (await share(dataDir)).get("n")).toBe("9");
   });
 
+  test("a timeout blames another thread if the owner is an idle thread of a pool", async () => {
+    const dataDir = scratch();
+    const task = `import(${JSON.stringify(BUILT_SERVER)}).then(async ({ openStore }) => {
+      const { parentPort, workerData } = require("node:worker_threads");
+      const kv = await openStore(${JSON.stringify({ dataDir, shared: true })});
+      parentPort.postMessage(await kv.increment("n"));
+      Atomics.wait(workerData, 0, 0);
+      await kv.close() })`;
+    const wakeUp = new Int32Array(new SharedArrayBuffer(4));
+    const worker = new Worker(task, { eval: true, execArgv: [], workerData: wakeUp });
+    onTestFinished(async () => void (await worker.terminate()));
+    await once(worker, "message");
+    const kv = await share(dataDir);
+    await expect(kv.get("n", { timeoutMs: 300 })).rejects.toThrow(/another thread.*main thread.*atomics: "async"/);
+    Atomics.store(wakeUp, 0, 1);
+    Atomics.notify(wakeUp, 0);
+    expect(await kv.get("n")).toBe("1");
+  });
+
   test("hundreds of handles from two copies of the package use one connection", async () => {
     needs("linux");
     const dataDir = scratch();
