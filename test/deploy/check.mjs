@@ -11,7 +11,9 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { backsUp } from "./backups.mjs";
 import { hangup } from "./hangup.mjs";
 import { eventually, freePort, Machines, run } from "./processes.mjs";
+import { restores } from "./restores.mjs";
 import { upgrades } from "./rollouts.mjs";
+import { printsSampleStatus } from "./status.mjs";
 
 const [part, tools] = process.argv.slice(2);
 const installation = join(tools, "lib/node_modules/kvraft");
@@ -173,6 +175,7 @@ async function compose() {
   const { services } = JSON.parse(await run(config, { KVRAFT_SECRET: secret }));
   const { refusalOf } = await fromClone("server/monitoring/http.js");
   const nodes = [];
+  const containers = [];
   for (const [host, { environment, volumes, ports }] of Object.entries(services)) {
     const env = { ...image.env, ...environment };
     assert.equal(volumes[0].target, env.KVRAFT_DATA_DIR);
@@ -186,7 +189,8 @@ async function compose() {
     assert.equal(refusalOf(request, { ...http, names: [] }), null);
     assert.equal(hostIp, "127.0.0.1");
     const command = [...image.entrypoint, ...image.cmd];
-    nodes.push(await machines.start({ host, root: join(scratch, host), command, env }));
+    containers.push({ host, root: join(scratch, host), command, env });
+    nodes.push(await machines.start(containers.at(-1)));
   }
   await serves(nodes);
   await run(image.healthcheck, nodes[0].env).catch(async () => {
@@ -196,6 +200,12 @@ async function compose() {
   });
   await assert.rejects(run(["kvraft", "get", "greeting", "--nodes", nodes[0].address]), /REFUSED/);
   await monitoring((await (await nodes[0].get("/metrics")).text()) + (await otherMetrics()) + (await tlsMetrics()));
+  const start = async (index, more) => {
+    nodes[index] = await machines.start({ ...containers[index], env: { ...containers[index].env, ...more } });
+  };
+  await restores("On Compose", { nodes, start, machines, scratch });
+  await stopAll([nodes.pop()]);
+  await printsSampleStatus(nodes[0].env);
   await stopAll(nodes);
   await assert.rejects(run(image.healthcheck, nodes[0].env));
 }
@@ -394,6 +404,12 @@ async function kubernetes() {
   for (const ordinal of lost) pods[ordinal] = await start(ordinal);
   await serves(pods);
   assert.match(await kvraft(service, "get", "early"), /kept/);
+
+  const startWith = async (ordinal, more) => {
+    Object.assign(settings, more);
+    pods[ordinal] = await start(ordinal);
+  };
+  await restores("On Kubernetes", { nodes: pods, start: startWith, machines, scratch });
 
   // These are the steps of "Grow and shrink" in docs/operate/deploy.md.
   settings.KVRAFT_JOIN = "true";
