@@ -3,6 +3,9 @@
 // Revisions carry no time, so the node samples its revision at intervals, and compacts up to the newest sample that is old enough.
 // The samples are not stored, so a restart only delays compaction. Each node with the setting compacts, because the leader may have
 // no etcd port. The log orders their commands, and refuses those that come too late.
+//
+// A compaction may be late by a fifth of the retention time. For revisions from before its start, the node counts the
+// age from that start.
 
 import { OpKind } from "../kvraft/internal.js";
 import { poll } from "../runtime/index.js";

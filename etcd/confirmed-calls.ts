@@ -1,4 +1,12 @@
 // How the services wait until the node has confirmed its users (confirmation.ts). A caller with every right never waits.
+//
+// Status, MemberList, Authenticate and serializable reads use the rights that the node last confirmed. If those rights
+// refuse the caller, the node waits up to 3 s for newer ones. If it has confirmed none since its start, these calls
+// wait too.
+//
+// A serializable read returns the keys as of the last confirmation. If the store has changed since, the read waits for
+// a new confirmation in three cases: it has compares or nested transactions, the history lacks that revision, or the
+// node has answered a later write.
 
 import { BranchesAt, EtcdTxnResultAt, RangeStepAt, StepKind } from "../kvraft/internal.js";
 import type { Branches, ByteString, EtcdTxnResult, RangeStep } from "../kvraft/internal.js";

@@ -1,6 +1,8 @@
 // Maintenance.Snapshot, which `etcdctl snapshot save` calls. After a read barrier, any node freezes its own replica, and encodes the
 // file as fast as the client reads. A frozen store pins the values that later writes replace, so the number of streams and their
 // idle time are bounded.
+//
+// Each stream reserves 24 bytes per key, 96 per lease and 192 per change.
 
 import { timeOfDay, withDeadline } from "../runtime/index.js";
 import { whenConfirmed } from "./confirmed-calls.js";

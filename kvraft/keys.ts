@@ -3,6 +3,10 @@
 // The conversion is one-to-one, so every Clerk call can name every key. The bytes of a text are its UTF-8, with one exception, as in
 // Python's "surrogateescape": the 128 private-use characters U+10FE80 to U+10FEFF stand for the bytes 0x80 to 0xFF if those are not
 // valid UTF-8. A run of such escapes that would spell an ordinary character is no escape, and stands for its own UTF-8.
+//
+// Cluster version 2 sorts keys by their bytes. When the version rises, each node reorders the keys with characters from
+// U+E000 on. They keep their values, leases and history, and watches continue. A list or a transaction in progress
+// starts over, and a scan fails with COMPACTED.
 
 import { isBytes, isWellFormed, mustBe } from "../runtime/index.js";
 import type { ByteString } from "./etcd-commands.js";

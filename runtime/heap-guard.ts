@@ -2,6 +2,9 @@
 //
 // The size of a file says little about the heap that it needs, so the guard measures. Garbage must not count, so it collects that
 // first. It does so only when the heap is about to overflow, and leaves any other process alone.
+//
+// If a load fills three quarters of the heap, kvraft turns off V8's early abort after futile collections, for the whole
+// process.
 
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";

@@ -1,4 +1,10 @@
 // The bundles of the package: two pages, the ES chunks, and the library as CommonJS. See docs/develop/package.md.
+//
+// Two inlined copies must be private. msgpackr has one table of extensions, so an application's extension could
+// otherwise change what kvraft writes. p-retry reads the real clock, which the build removes.
+//
+// prom-client 15 is deprecated, but its successor needs Node 22. The copy has only three metric types and the registry,
+// which read no network input. Switch when kvraft drops Node 20, or if an advisory names those parts.
 
 import { readFileSync } from "node:fs";
 import { isBuiltin } from "node:module";

@@ -3,6 +3,9 @@
 // current machine, and an old one may have a method of that name. So the shape is taken from what `snapshot()` returns. If a
 // restore comes before the first snapshot, `snapshot()` is called once to find out. An old snapshot is stored as a single
 // chunk, so a machine can move to the current shape and keep its data.
+//
+// If that call throws, the node assumes the current shape only if the machine has `query`. A wrong guess stops the
+// group with STATE_MACHINE.
 
 import { InvalidArgumentError, isBytes } from "../runtime/index.js";
 import type { LogPosition, StateMachine } from "./state-machine.js";

@@ -4,6 +4,9 @@
 // and reports unhandled rejections, so all effects of an event happen before virtual time moves on. The callbacks are queued in
 // batches. Node runs a batch without any foreign callback in between, so the guard stays up for all of it. Between batches the event
 // loop turns, which keeps real timers, sockets and the test runner alive.
+//
+// With virtual globals, a rejection needs its handler before the next event, as in Node. Strict mode looks for
+// unhandled rejections only every 2,000 events, and at the end.
 
 import type { AsyncHook } from "node:async_hooks";
 

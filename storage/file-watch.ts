@@ -8,6 +8,13 @@
 // On the real file system, it also watches the segments' last writes (write-samples.ts), the locks (watched-lock.ts)
 // and the other files that a start needs (inventory.ts). After a pause of the process, a write waits for a check of the
 // locks, because another writer may have come meanwhile.
+//
+// The watch keeps the real path that the directory had at the start, so an operator may switch a symbolic link. On a
+// custom `Disk`, it notices only a missing open segment, and leaves the rest to the next scrub.
+//
+// A lost lock is taken again, even if a snapshot was deleted with it. If a data file has appeared meanwhile, or a
+// length or a last record has changed, the watch assumes that another process has written, even if that process has
+// exited.
 
 import { basename, dirname } from "node:path";
 

@@ -1,4 +1,6 @@
 // Scrubbing: a running server reads its files back, to find damage while it still has the data in memory.
+//
+// A scrub reads through the page cache, so it sees damage on the device only in evicted pages.
 
 import type { DiskFile } from "../runtime/index.js";
 import { CorruptLogError, FormatTooNewError, isUnreadable } from "./errors.js";

@@ -19,6 +19,8 @@ import type { Row, StoredSnapshot } from "./types.js";
 //   header | data | frame: [metadata, checksum of the data] | length of the frame 4
 //
 // The frame is a trailer because the data is streamed to disk before its length is known.
+//
+// The temporary file of an interrupted transfer is removed by the next transfer, a later snapshot or the next start.
 
 const TRAILER_LOCATION = { position: 0, syncedEnd: 0, salt: 0 };
 const LENGTH_BYTES = 4;

@@ -4,6 +4,8 @@
 // A break in the log is harmless if the snapshot covers everything before it. For example, a directory that was copied
 // in two passes has segments 3, 7 and 8, and a snapshot up to index 900. If segment 7 begins after index 850, the
 // replay starts there, and segment 3 is a leftover. If it begins after index 950, segment 4 is reported as missing.
+//
+// The start renames such leftovers to `damaged-leftover-*`, and never deletes them.
 
 import { KvraftError } from "../runtime/index.js";
 import { CorruptLogError, isUnreadable } from "./errors.js";

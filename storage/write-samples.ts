@@ -1,5 +1,7 @@
 // An older copy of an open segment often has the same length, because segments are preallocated, and `cp` keeps the
 // inode. So the file check reads a few bytes of recent writes back.
+//
+// If a busy log is overwritten with a copy that is less than a second old, only the next scrub may notice.
 
 import type { DiskFile } from "../runtime/index.js";
 

@@ -1,3 +1,7 @@
+// Connects to an address that has a host name.
+//
+// If a program passes its own `sockets` without TLS, they get the unresolved name.
+
 import type { TimerHandle } from "../runtime/index.js";
 import { AddressRace } from "./address-race.js";
 import type { Channel } from "./channel.js";

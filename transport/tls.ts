@@ -1,4 +1,7 @@
 // The options of TLS sockets, and the log lines about handshakes that fail.
+//
+// With TLS, a caller sends the node's id as the server name (SNI), or the host name if it does not know the id. The
+// resolved address plays no part in the check of the certificate.
 
 import { constants, X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";

@@ -4,6 +4,9 @@
 // the response has been written or the client has gone. It counts against the limits until it is closed and its handler has returned,
 // so a client cannot pile up work by cancelling. A request is decoded only when the heap has room for it, and the client is paused
 // until then. A call has no timer of its own; the listener calls `check` periodically.
+//
+// An etcd stream, a waiting lock or an unread response is ended once another user has waited two seconds for its
+// memory.
 
 import type { Clock, FairSlicer, Shares } from "../../runtime/index.js";
 import type { Logger } from "../../transport/index.js";

@@ -1,5 +1,9 @@
 // A large response refers to the store's keys and values until it has been sent, and so keeps alive those that are replaced
 // meanwhile. One response keeps at most one copy of the store, but slow readers that began at different times could each keep their own.
+//
+// Until its client has read it, a range takes 12 bytes per key. A response counts as slow once the store has
+// overwritten data worth a sixteenth of the heap since it began. If several are slow, the node resets the older ones. A
+// node reads four large ranges at a time, while calls on single keys overtake them.
 
 /** The large responses that are being sent. */
 export class SlowResponses<Response> {

@@ -11,6 +11,12 @@
 //
 // From cluster version 4 on, a leader counts downtime again after a suspend of its machine, and when wall clocks that
 // were behind at its start have been corrected. At any other time, setting a wall clock changes no TTL.
+//
+// If most wall clocks are behind after downtime, no key is lost. The downtime counts once a lag of over a second is
+// corrected under the same leader, or else with the next downtime. If they are ahead after downtime, keys lose that
+// much time. If they are behind at a write, its deadline is too early, so the first downtime after the correction can
+// end the key. If they are ahead at a write, that key counts less downtime. A correction of the followers' clocks can
+// take a minute to reach new deadlines.
 
 import type { WallClocks } from "../../service/internal.js";
 import type { ConfirmedTime, Stamp } from "../stamps.js";

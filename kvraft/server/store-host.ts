@@ -5,6 +5,9 @@
 // query waits, because the client resends it as a long poll. For example, a request gets "config" and "session", whose
 // expiry is stuck on a stalled disk. The reply has the value of "config", and the poll for "session" ends when that key
 // is deleted.
+//
+// If a read is at an earlier revision and the key's TTL has been replaced since, `remainingMs` is that of the present
+// TTL.
 
 import { Internal, SLICE_WORK, TimeSlicer, turnsOf, workDone, type TimerHandle } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";

@@ -2,6 +2,8 @@
 //
 // Queries only change bookkeeping. Catching up, building replies and detaching closed streams happen in `#work`, which yields to
 // the event loop after each slice. One timer answers idle polls and closes the streams that no client polls any more.
+//
+// Watches that resume after a failover may fill twice `maxWatches`.
 
 import {
   fitsReserve,

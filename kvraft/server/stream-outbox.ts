@@ -3,6 +3,8 @@
 // Priority queuing with three FIFO lanes: the permits of lock waiters, the first events of each watch, and the backlog. The events
 // of one subscription never overtake each other. If a reply has left out the oldest event, the next one goes by age, so that no lane
 // starves. An event gets its number when it enters a reply, and that reply is repeated until the client acknowledges it.
+//
+// So lock waiters and quiet watches wait only for the few MiB that are already on their way.
 
 import { Queue } from "../../runtime/index.js";
 import { decodedRevision, type StoredRevision } from "../store/stored-rows.js";

@@ -14,6 +14,10 @@
 // - If the disks stall, the timer is still on time, so calls go on. From 12 s on, reads of that key wait (`isOverdue`).
 // - If the process is frozen from 9 s to 15 s, the timer is late. The leader then catches up: all calls wait until the
 //   keys that were due by 15 s are gone.
+//
+// The first failover after a renewal restores a lease's full TTL. The leader logs the remaining times at intervals, and
+// each later failover adds up to three intervals. An interval is a tenth of the shortest remaining time, between 250 ms
+// and 30 s.
 
 import { ignoreExpected, Internal, type Clock, type TimerHandle } from "../../runtime/index.js";
 import { supports, type WallClocks, type ReadableState } from "../../service/internal.js";

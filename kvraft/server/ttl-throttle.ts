@@ -3,6 +3,8 @@
 // While expiry is late, this is a token bucket that expiry fills: two expired leases pay for one new TTL, so the backlog shrinks.
 // The requests that wait are served by self-clocked fair queuing, in which a small one overtakes large ones. A request that a lock may
 // depend on never waits. All shards of a group share one throttle, because they share one log.
+//
+// Writes that add no TTL wait only behind a throttled write of their own client.
 
 import type { Permit } from "../../service/internal.js";
 import { servesLock, ttlsIn } from "../command-table.js";

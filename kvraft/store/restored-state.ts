@@ -1,4 +1,7 @@
 // Reads the snapshots of all cluster versions. store-snapshot.ts describes their format.
+//
+// To start sooner from its own snapshot, a node decodes the first 16 MiB of the history only afterwards. It defers
+// nothing if the history lasts until etcd's Compact.
 
 import { decodePooled, InvariantError, KeySet, runToEnd } from "../../runtime/index.js";
 import { SINCE, supports } from "../../service/internal.js";

@@ -9,6 +9,11 @@
 // B is put at 110 s, at 11:00:10. Its offset differs, so it begins a new cohort. The cluster stops, and starts at
 // 12:00:40 with corrected clocks. The downtime is 30 s by A's offset, and an hour more by B's. The TTL clock gains the
 // 30 s that both have in common. The hour becomes the `extraMs` of B's cohort, so it does not shorten A's TTL.
+//
+// A deadline can be late by 100 ms plus a round trip, or more if the wall clocks have jumped over a thousand times.
+//
+// An upgrade from cluster version 3 derives the deadlines from the leader's last reading of the clocks. A shard that
+// moves to a group at version 3 loses them, so its keys can regain time.
 
 import { bisect } from "../../runtime/index.js";
 import type { ConfirmedTime } from "../stamps.js";

@@ -341,6 +341,7 @@ export class Assembly implements NodeParts {
     if (this.etcd !== undefined) await this.etcd.close(Math.min(timeoutMs * DRAIN_FRACTION, CLERK_CLOSE_MS));
     await this.clients.close(Math.min(left(), CLERK_CLOSE_MS));
     await this.goneFiles.repairAtClose({ timeoutMs: left() * (1 - DRAIN_FRACTION) });
+    // A closing leader may spend 70 % of `closeTimeout` on its transfer.
     const transferMs = left() * (1 - DRAIN_FRACTION);
     const connected = (): number[] => this.peers.ids.filter((id) => this.peers.isConnected(id));
     await Promise.all([...this.groups.values()].map((group) => group.resignation.handOver(transferMs, connected)));

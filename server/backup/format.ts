@@ -1,4 +1,4 @@
-// The backup file: a preamble, then numbered parts. docs/reference/formats.md specifies the bytes.
+// The backup file: a preamble, then numbered parts. Integers are big-endian, and checksums are CRC-32.
 //
 //   preamble   magic 8 | version 4 | crc 4
 //   part       type 1 | number 4 | length 4 | crc 4 | payload | crc 4
@@ -6,6 +6,16 @@
 //
 // Format 2 is that of a sharded store. It repeats the header and the groups for each further cluster. Other backups have format 1.
 // A payload's CRC continues that of the previous one, so a part from another backup does not fit in either.
+//
+// The magic is "KVRAFTBK", and each other checksum covers the fields before it. Parts are numbered from 0. In format 2
+// the first header has `isSharded`. No bytes may follow the end mark. The types and their payloads are:
+//
+//   1 header     a MessagePack map: createdAtMs, source ("online" or "directory"), release, clusterId, clusterIdentity
+//                if there is one, engine, the names in groups, and losses if the backup was salvaged
+//   2 group      a map: name, kind ("kv", "system" or "custom"), and the snapshot's index and term
+//   3 snapshot   the next bytes of the snapshot, as a node stores it
+//   4 entries    an array of [term, type, data]: the next log entries, from index + 1
+//   5 end mark   nothing
 
 import {
   concatBytes,

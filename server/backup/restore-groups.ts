@@ -1,5 +1,7 @@
 // Converts the groups of a backup into the first state of a new cluster. kvraft's own state machines are replayed and snapshotted
 // anew. A program's state machine is unknown here, so its group keeps its snapshot and its log.
+//
+// A cluster that is restored from a file of etcd begins at cluster version 3, with a new identity.
 
 import { EntryType } from "../../consensus/index.js";
 import { JOBS, oldFormat, type Retention, type Value } from "../../kvraft/internal.js";

@@ -1,4 +1,6 @@
 // Places the clusters of a sharded store's backup at the addresses that the operator has given.
+//
+// After the restore, a pending `join` or `leave` continues, unless the joining shard group had not been admitted yet.
 
 import type { ShardGroup } from "../../shards/internal.js";
 import { joinPath } from "../../storage/index.js";

@@ -5,6 +5,11 @@
 // - If the shard map names the identity, no other one counts, however many addresses lead to it.
 // - A node without an identity counts if the home has none either, or if the home lists that node's boot id.
 // - The home moves only to a restore of itself, and only while it has no leader.
+//
+// An address that is down does not count towards the choice among several clusters.
+//
+// When it looks for a restored cluster, the client ignores the addresses of removed members, because those machines may
+// serve something else by now.
 
 import { identityRefusal, isNamedRestore, RefusedError, type InstanceId } from "../../transport/index.js";
 import { addressText } from "../config/address-text.js";

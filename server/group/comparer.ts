@@ -3,6 +3,8 @@
 // The leader logs an entry, periodically or for an operator. Each replica hashes a copy-on-write view of its state at that entry,
 // and then asks the other voters for their digests. Each judges only itself, so a wrong leader has no more say than a follower.
 // A copy and its source count once: see lineage.ts.
+//
+// Values that are overwritten during a comparison stay in memory until it ends.
 
 import type { ReplicatedLog } from "../../consensus/index.js";
 import { callPeer, makeService, type ClientEnd, type Service } from "../../labrpc/internal.js";

@@ -1,3 +1,6 @@
+// Detects a hung disk. A disk counts as hung when no write completes for 5 s, plus 1 s for each MB submitted at once.
+// On a slow disk, the limit grows to the time of eight syncs.
+
 import type { StorageStats } from "../../storage/index.js";
 import { diskHangTimeoutMs } from "../protocol/status.js";
 

@@ -1,4 +1,6 @@
 // How much of a key/value group's history a node keeps in memory and in its snapshots.
+//
+// A node that is short of disk space, or has no etcd port, puts at most 16 MiB of history into its snapshots.
 
 import type { KVServer, Retention } from "../../kvraft/internal.js";
 import { Internal, type Clock } from "../../runtime/index.js";

@@ -4,6 +4,9 @@
 // skips a node whose own setting would pass the leadership on, so different settings cause no cycle. A node that gives
 // up leadership for a reason pauses the preference, and tells its peers, because it may be stopped next. A successor
 // that has missed that learns of the pause from the others' statuses.
+//
+// A preferred leader keeps its leadership, wherever it stands in the list. A transfer to the present leader pauses the
+// preference too.
 
 import type { ReplicatedLog } from "../../consensus/index.js";
 import { makeService, type Service } from "../../labrpc/internal.js";

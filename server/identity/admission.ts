@@ -8,6 +8,8 @@
 // For example, nodes 1 and 2 commit a write that node 3 lacks. Node 2 is then wiped, and starts with a new incarnation.
 // If it voted for node 3, the write could be lost. But its peers remember the old incarnation, so a reply from either
 // of them makes node 2 stop with DATA_LOST.
+//
+// A cluster's first member list is written before any incarnation is known, so it always relies on admission.
 
 import { Members, type Member } from "../../consensus/index.js";
 import { makeService, type Caller, type ClientEnd, type Service } from "../../labrpc/internal.js";

@@ -4,6 +4,9 @@
 //
 // Until the members have changed, the log has no addresses, and `nodes` alone says where to call. It may name a proxy or a tunnel
 // for each peer, which a node must not bypass.
+//
+// A node may move to the address of a dead member. `member list` then shows the moved node's old address until the dead
+// member is removed or returns elsewhere.
 
 import type { Member, MemberList } from "../../consensus/index.js";
 import { reportTo, singleFlight } from "../../transport/index.js";

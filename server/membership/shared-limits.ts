@@ -7,6 +7,9 @@
 // Each member reports its memory to the leader. The leader logs those reports with the limits, as their basis. So a
 // later leader knows the memory of a voter that it has never heard from, even after a restart of all nodes. Learners
 // report too, so that they count from their promotion on.
+//
+// A store that is too large for a majority when the cluster version rises to 4 keeps its old limit. The new limit
+// applies once the store is within 80 % of it, or once a majority has as much memory as the largest voter.
 
 import type { MemberList } from "../../consensus/index.js";
 import { Internal } from "../../runtime/index.js";

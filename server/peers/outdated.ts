@@ -2,6 +2,12 @@
 // address. That happens if a node starts once before its volume is mounted. The check runs before the logs are opened,
 // so that the node can then take the path of one with damaged files (../parts/node-files.ts). If the check is not sure,
 // the node starts, and ../membership/staying.ts judges it.
+//
+// A node that starts before its volume is mounted replaces itself on the empty mount point. The data on the volume is
+// then outdated, so the node replaces itself again at its next start with the volume. A majority must confirm that the
+// data is outdated. Otherwise the node stops with `DATA_LOST`, and asks again at the next start.
+//
+// With `--replace-lost-data`, a start takes up to two seconds longer if no leader answers.
 
 import { Members, type Member, type MemberList } from "../../consensus/index.js";
 import { addressText } from "../config/address-text.js";

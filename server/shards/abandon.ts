@@ -8,6 +8,8 @@
 // For example, a lost group owns shards 3 and 7. The command fences both, refills shard 3 from the backup, and dies.
 // Shard 7 now has no owner. A repeat that forgets the backup is refused, because the intent record shows that the
 // backup has shard 7. A repeat with the backup refills shard 7, and leaves shard 3 alone.
+//
+// In a repeated command, a new flag applies only to the remaining shards, and an earlier `--above` still holds.
 
 import { createReadStream } from "node:fs";
 import { tmpdir } from "node:os";

@@ -5,6 +5,10 @@
 // For example, a log would take 400 ms to replay, by the estimates of snapshot-costs.ts. If a snapshot would load in
 // 50 ms, the store takes one. If it would load in 2 s, the store takes none however long the log is, because writing it
 // would take 4 s, and a close waits for at most 3 s.
+//
+// `close()` skips or abandons a snapshot that would outlast three seconds (about 800,000 small keys or 500 MB), its
+// `timeoutMs` or its `signal`. It takes no snapshot with `maxRaftState: -1`, or if the disk has no room for the
+// history.
 
 import { Internal, poll, withDeadline, type CallOptions, type Clock } from "../../runtime/index.js";
 import type { GroupSpace } from "./group-space.js";

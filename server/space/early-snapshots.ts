@@ -5,6 +5,8 @@
 // For example, a snapshot would load in 50 ms, by the estimates of snapshot-costs.ts. A lone node takes one when its
 // log would need over 600 ms to replay, and a node of a cluster at over 1.2 s. Either takes it sooner if the log's
 // entries use more memory than the state and history, and more than 8 MiB, which is about 44,000 entries.
+//
+// There is no early snapshot with less than about 256 MiB of free disk space.
 
 import { ignoreExpected, Internal, type Clock } from "../../runtime/index.js";
 import type { Group } from "../group/group.js";

@@ -1,3 +1,10 @@
+// The disk space that one group needs, and the snapshot that frees its log.
+//
+// On a nearly full disk, a due snapshot waits until it can free 64 KiB, or about 3 % of the state if that is more.
+//
+// If a log is larger than the room on its disk, `kvraft snapshot` first begins a new segment, which can take a few
+// seconds.
+
 import { ignoreExpected, Internal, type Clock } from "../../runtime/index.js";
 import { MAP_SHARD } from "../../shards/internal.js";
 import { DiskFullError, type DurableStorage } from "../../storage/index.js";

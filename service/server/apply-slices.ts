@@ -2,6 +2,9 @@
 //
 // An entry that outlasts its slice pauses, so that heartbeats, votes and disk writes go on. The state is then half changed, and its
 // readers wait for `applying`. They get the turn after that entry, so a series of large entries cannot starve them.
+//
+// A keep-alive that overtakes a large write can succeed although another node has already applied the lease's
+// revocation. A lease's first keep-alive under a new leader does wait for the write.
 
 import {
   Internal,

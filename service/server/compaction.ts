@@ -7,6 +7,10 @@
 // For example, with `growsWithState`, `maxRaftState` is 64 MiB and the last snapshot took 200 MiB. The next one begins
 // when the log has grown by 200 MiB. When it has written 40 MiB, it runs unthrottled if the log has gained over 10 MiB
 // meanwhile. New entries wait if the gain is over 52 MiB, which is half of 64 + 40.
+//
+// A node with a port keeps up to 8 MiB of the replaced entries in memory, so a follower that lags by less needs no
+// snapshot. If the snapshot is larger than 32 MiB, the leader also keeps older entries, up to the snapshot's size, for
+// a follower that has answered in the last ten minutes. Restarting that follower then costs no snapshot transfer.
 
 import type { ReplicatedLog } from "../../consensus/index.js";
 import { Internal, type Runtime } from "../../runtime/index.js";

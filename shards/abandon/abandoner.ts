@@ -3,6 +3,11 @@
 // The group first leaves the configuration, and its shards are fenced in the map. Each shard is then installed at its new group, one
 // epoch above the fence, and the map points the clients there. The caller may die between any two steps. The next one fences anew
 // under a higher epoch, which also stops an earlier caller that is still alive. Copies that were never placed are the keeper's.
+//
+// If the lost group returns, it cannot take its shards back. One transaction in the map has raised their epochs to the
+// floor, which fences their old owner and any earlier run of the command. Each shard is installed at another group, one
+// epoch higher. The map's leader then freezes the old owner's copies. Until then, a group that is only cut off still
+// serves clients with the old map, so the operator must switch it off first.
 
 import { KvraftError, type CallOptions } from "../../runtime/index.js";
 import { randomToken, supports } from "../../service/internal.js";

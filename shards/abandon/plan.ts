@@ -1,4 +1,7 @@
 // Decides what becomes of each shard that a lost group owns or receives. All functions here are pure.
+//
+// If a shard was moving to the lost group, or away from it and fully copied, the other group has the whole shard, so
+// nothing is lost. A copy from a cancelled move does not count.
 
 import { InvalidArgumentError } from "../../runtime/index.js";
 import { leaveGroups, type ShardConfig } from "../config.js";

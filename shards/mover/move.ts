@@ -3,6 +3,10 @@
 // Each step may be repeated by any mover at any time, so a mover can die between any two. A live move copies while the owner serves,
 // and can be cancelled until it is published; the map decides between the two. It needs cluster version 3 in the map, the owner and
 // the target. Any other move freezes first and only goes forward, so everything that could make it fail is checked before its record.
+//
+// Below cluster version 3, a move cannot be cancelled. If the target's disk fills up, the shard stays frozen until
+// there is room. If the target is abandoned, the move needs a third shard group. An abandon then fails with
+// GROUP_IN_USE if any cluster at the shard group's addresses has one of its shards.
 
 import { KvraftError, type CallOptions, type Clock } from "../../runtime/index.js";
 import { supports } from "../../service/internal.js";

@@ -3,6 +3,11 @@
 // The leader logs an entry. From there on each replica hashes the shard's snapshot and its later writes. The leader hashes the very
 // chunks that it exports, and holds back the last part until the vote has passed. A target takes the parts of one export only, so
 // an installed shard is a confirmed one, whatever has happened to the leader or the mover since.
+//
+// A restore, an abandon and the servers of `startShardServer` do without this confirmation.
+//
+// The confirmation needs cluster version 4 in the owner, version 3 in the target and the map's cluster, and release
+// 0.4.0 on the map's nodes.
 
 import { callPeer } from "../../labrpc/internal.js";
 import { ignoreExpected, InvalidArgumentError, isCount, onAbort, poll, type Runtime } from "../../runtime/index.js";

@@ -2,6 +2,8 @@
 //
 // A claim is a lease in the leader's memory. It shrinks as the parts arrive, and ends when its shard is installed or dropped. All
 // claims expire once no part has arrived for a while, so a mover that has died holds no space.
+//
+// A claim thus ends with the move, or after 30 s without progress.
 
 import type { Clock } from "../../runtime/index.js";
 import type { Slot } from "./slot.js";

@@ -8,6 +8,13 @@
 // A watch that resumes from a recalled revision gets COMPACTED, and each page of a list names the last recall. The
 // entry has the diverged replica's revisions too, because they may be ahead. In an idle store a later watch resumes
 // from the same revision, so its client remembers which recall it has seen.
+//
+// A recall misses a client that was disconnected or paused, if the shard has moved since, or if the present leader has
+// restarted or caught up from a snapshot. It also misses a program that lists just before the recall and starts its
+// watch just after it, unless a write lies between the list and the recall.
+//
+// After a recall, `list`, `follow`, `observe` and a shard's copy start again by themselves, and lock waiters keep their
+// place.
 
 import { callPeer } from "../../labrpc/internal.js";
 import { InvalidArgumentError, isCount, poll, type Clock } from "../../runtime/index.js";

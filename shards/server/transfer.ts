@@ -2,6 +2,8 @@
 // snapshot. In a live move an empty chunk may follow, and then chunks of the writes that the owner has applied since the snapshot.
 // Parts are addressed by offset, so they fit any limit on log entries, whatever the size of a value. A running CRC-32 is computed as
 // each chunk is encoded, and every part carries it to the target's log.
+//
+// Writers that outrun the copy are delayed by up to 0.5 s a request.
 
 import {
   concatBytes,

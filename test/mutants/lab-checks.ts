@@ -1,4 +1,8 @@
 // Which lab must catch which mutant: the rules of Figures 2 and 13 in the paper's order, then deduplication and reads.
+//
+// The labs' persister writes at once, and their store applies entries without delay. So they miss a reply that
+// overtakes its disk write, and a read that overtakes the applying of an entry. Other tests and the sweep catch those
+// mutants.
 
 import { PROMISES } from "../../tools/labs/promises.js";
 import type { Part } from "../../tools/labs/test.js";

@@ -1,5 +1,8 @@
 // @module-tag slow
 
+// One test compares the README's lines with a real run. `npx vitest run demo-clerk -t README --update` regenerates
+// them.
+
 import { readFileSync } from "node:fs";
 
 import { expect, test } from "vitest";

@@ -1,4 +1,6 @@
 // Turns a run into facts that do not depend on timing, and compares the facts of several builds.
+//
+// If the latest release and 0.7.0 differ, 0.7.0 decides, because it has none of the Clerk's shortcuts.
 
 import { getOrMake } from "../../../runtime/index.js";
 import { METHODS, targetOf } from "./calls.js";

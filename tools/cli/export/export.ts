@@ -1,3 +1,8 @@
+// `kvraft export`, which writes a store's keys as JSON lines.
+//
+// If an etcd client chose a lease id below 0 or above 2^53, the keys of that lease are exported even without
+// `--leased`.
+
 import type { Command } from "commander";
 
 import type { Entry } from "../../../kvraft/internal.js";

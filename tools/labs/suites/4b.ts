@@ -1,3 +1,8 @@
+// The tests of lab 4B, the sharded store.
+//
+// Unlike the course's suite, this one waits up to 20 s for shards before it shuts down their old group. Its test with
+// restarts pauses 25 ms between appends.
+
 import type { Clerk } from "../contract.js";
 import type { Lab } from "../lab.js";
 import { GROUPS, ShardKVCluster, type ShardKVOptions } from "../shards/cluster-2023.js";
