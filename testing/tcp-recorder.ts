@@ -1,4 +1,6 @@
 // Records plain TCP for the page of a failure. Each write is one message, which arrives when its last byte is read.
+//
+// The page draws each write as an arrow, with the readable text of its first 1,000 bytes.
 
 import { Internal } from "../runtime/index.js";
 import type { RunRecorder } from "../sim/internal.js";

@@ -4,6 +4,8 @@
 // would take quadratic time, and keeping all keys would take linear memory. So one pass counts the keys and leaves a
 // checkpoint for each page of them. When the scan reaches a checkpoint, those keys are read again, and the scan's rows
 // are compared with them.
+//
+// So after a compaction, a scan reads the range's remaining keys up to twice more, without values, even with `limit`.
 
 import { KeyValueAt, type Span, type TimedKeyValue } from "../commands.js";
 

@@ -61,6 +61,7 @@ export class SharedDirectory {
 
   /** The directory's user must not be able to lead a command of root to another file. */
   get disk(): Disk {
+    // In another user's shared store, root refuses a log or snapshot that is a symbolic link.
     return realDiskFor(this.path, { noFollow: true });
   }
 

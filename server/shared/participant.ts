@@ -4,6 +4,9 @@
 // ends; begin again. The closed socket of an owner wakes the loop. While there is no link, requests wait, and then
 // count as lost, so the Clerks repeat them in their sessions. They also wait through an attempt that fails, unless its
 // error is a lasting one.
+//
+// The store's default limit follows the owner's heap. So if the store is nearly full, a joining process with twice that
+// heap asks once to become the owner.
 
 import { existsSync } from "node:fs";
 import { join } from "node:path";

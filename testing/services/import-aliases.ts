@@ -1,5 +1,8 @@
 // Turns TypeScript's `export import A = B.C` into a constant or a type. The compiler asks its type checker which it
 // is. Here it is a type if its target's name is gone once the types are stripped. A type must not load its module.
+//
+// If the imported module's code may have a value of that name, an alias of a type does load the module, and exports
+// `undefined`.
 
 import { readFileSync } from "node:fs";
 import { isBuiltin } from "node:module";

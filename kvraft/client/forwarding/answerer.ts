@@ -10,6 +10,8 @@ import { isError, isInFlight, type Forwarded, type Host, type Step } from "./ste
 /**
  * Answers the forwarded reads of one busy key, and delivers the results of all its calls in order (step 3 in
  * read-forwarding.ts). A program that fills a cache after a read, and clears it after a write, depends on that order.
+ * Each caller's microtasks finish before the next call resolves, but its timers and I/O are not awaited. A timeout or
+ * abort ends a call's wait for its turn, but never replaces a result that is known.
  */
 export class Answerer {
   readonly #host: Host;

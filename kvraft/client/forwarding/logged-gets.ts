@@ -1,3 +1,8 @@
+// Logged gets, which reveal a value between two pending writes. The result of a logged get is lost if the session
+// expires during an outage, or if another client grows the value beyond 1 MiB meanwhile. If the history has dropped the
+// value too, the read fails with COMPACTED rather than show a later write. In a store without a history, the read can
+// also wait behind the Clerk's later writes of other keys.
+
 import type { Call } from "../../../service/internal.js";
 import { AppendAt, isRefusal, KeyValueAt, OpKind, ReadResultAt } from "../../commands.js";
 import type { EntryResult, KeyValue, ReadResult, TransactionResult, Value } from "../../commands.js";

@@ -17,6 +17,10 @@
 // overdue key.
 //
 // This file finds the keys on which a read waits, and passes each call and each call's end on to them (busy-key.ts).
+//
+// A read still costs a sync of its own if it is an `entry`, or if it follows a pending transaction, `compare` or range
+// delete of its key. If a write that sets the key's TTL is in flight, the read and the later writes wait for that sync.
+// A value over 4 KiB also costs a sync if the call is a `read`, or follows a pending `append`, `touch` or `putIf`.
 
 import { afterMicrotasks, KeyMap, KeySet, MICROTASK, type Runtime } from "../../../runtime/index.js";
 import type { Call, Ending, OrderControl, QueryForwarder } from "../../../service/internal.js";

@@ -7,6 +7,9 @@
 // For example, at 12:00 one machine's wall clock jumps to 13:00. Its process reports the jump, and its filtered clock
 // still shows 12:00. A jump of an hour is ignored for an hour, so at 13:00 the filtered clock moves to 14:00. If the
 // process is alone, the job follows. If two other processes still show 13:00, the next poll overrules it.
+//
+// A jump of the clock is ignored for as long as its size, but for a day at most. If the job's last run lies in the
+// future, a majority trusts its clocks and resumes from the present, while a lone process continues after that run.
 
 import { errorOf, Internal, type Runtime } from "../../../runtime/index.js";
 

@@ -7,6 +7,14 @@
 // For example, a lone process starts a job that runs every minute. If the next period is ten minutes overdue, the
 // process first polls 3 times, which takes about 6 s. If it is two hours overdue, the process polls 10 times. If it
 // exits during the fourth of those polls, the next holder does the other 6.
+//
+// A process that takes over within ten minutes continues the wait. If no other process appears, the job catches up.
+// Under a wrong clock those periods run early, and may run again.
+//
+// If the process that created the job had a clock that was behind, periods from before the job's creation look missed.
+// Once other processes reveal the wrong clock, the job skips those periods, and CLOCK_SKEW names them, because a long
+// suspend looks the same. They do run if the creator stays alone. They also run if it exits before it has compared
+// clocks or noticed a correction, which it checks every ten seconds.
 
 import { isCount } from "../../../runtime/index.js";
 import { TOLERANCE_MS, type JobClock } from "./clock.js";

@@ -3,6 +3,8 @@
 // The process that runs the job writes a new poll id to `.poll`. The others watch that key, and reply in `.clock.ID`. The poll's
 // result goes to `.poll` again, so that the next process to run the job knows the time too. Replies and results also carry the
 // job's age, if their sender knows it. All these keys expire. Clients of earlier releases do not reply, and have no vote.
+//
+// If slow disks make a poll last over three seconds, the job goes on without its result.
 
 import { isInQueue } from "../../commands.js";
 import type { Entry } from "../../entry.js";
