@@ -145,10 +145,7 @@ function handleOf(
     runtime,
     maxBytes: resolveLimits().maxClientFrameBytes,
     splitQueriesAt: MAX_DIRECT_GETS,
-    onWaiting: ({ reason }) => {
-      // There is no reason if the reply has arrived, and only this process's own blocked event loop has delayed the call.
-      if (reason !== "") warn(`calls of a shared store have no reply yet. ${reason}`, WAITING_WARNING_MS);
-    },
+    onWaiting: ({ reason }) => warn(`calls of a shared store have no reply yet. ${reason}`, WAITING_WARNING_MS),
     [Internal.readLocally]: (query: Query) => participant.link?.readLocally?.(query),
   });
   let ownerAtClose: string | undefined;
