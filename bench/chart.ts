@@ -38,7 +38,9 @@ interface Ratio {
 
 /** Returns the ratios of a section's table. Those of times and sizes are inverted, so that higher is always better. */
 function ratiosIn(section: string, nameColumns: number): Ratio[] {
-  const lines = section.split("\n").filter((line) => line.startsWith("|"));
+  // A table of settings may come before that of the figures.
+  const table = section.split("\n\n").find((block) => /^\|.*\| ratio/.test(block)) ?? "";
+  const lines = table.split("\n").filter((line) => line.startsWith("|"));
   const [header = [], , ...rows] = lines.map((line) =>
     line
       .slice(1)
