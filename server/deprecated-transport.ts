@@ -11,7 +11,7 @@ const ENDPOINT_OPTIONS =
   "runtime sockets clusterId engine tls secret keyring limits logger memory coalesce host port".split(" ");
 const LISTEN_OPTIONS = [
   ...ENDPOINT_OPTIONS,
-  ..."advertise nodeId server groups members users allowUnauthenticated roundTripMs forwarding anyNodeId onPeer onStranger onLogin connectionBudget instanceId clusterIdentity".split(
+  ..."advertise nodeId server groups members users allowUnauthenticated roundTripMs forwarding anyNodeId onPeer onPeerGone onStranger onLogin connectionBudget instanceId clusterIdentity".split(
     " ",
   ),
 ];
