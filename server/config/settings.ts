@@ -228,7 +228,7 @@ export const nodeSettings = {
    */
   allowUnauthenticated: setting(boolean, false, "", "allow a non-loopback address without a secret or TLS"),
   /**
-   * A follower starts an election after one to two times this long without a message from the leader. 20 to 60000. Set it above
+   * A follower starts an election after one to two times this long without a message from the leader, or a fortieth of that if the leader's process has died. 20 to 60000. Set it above
    * the longest pause of process, disk or network; failover time grows with it. Deprecated name: `timeout` (`--timeout`,
    * `KVRAFT_TIMEOUT`).
    */
