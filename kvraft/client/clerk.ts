@@ -23,12 +23,11 @@ import {
 } from "../../runtime/index.js";
 import type { CallOptions, Runtime } from "../../runtime/index.js";
 import { Client, DISPOSE_TIMEOUT_MS, VersionError } from "../../service/internal.js";
-import type { BatcherPool, ClientOptions, InternalCallOptions, Reads } from "../../service/internal.js";
+import type { BatcherPool, ClientOptions, Reads } from "../../service/internal.js";
 import { VERSION_GATE } from "../command-versions.js";
 import { JOBS, LOCKS, OpKind, PutAt, QueryKind, ReadResultAt } from "../commands.js";
 import type { ReadResult, ResultOf, Value } from "../commands.js";
 import { entryWithLease, type Changes, type Entry } from "../entry.js";
-import { CompactedError } from "../errors.js";
 import { KV_SERVICE } from "../service-name.js";
 import { sumOf } from "../store/refusals.js";
 import { PROBE_VERSION_AT } from "../stream-protocol.js";
@@ -45,7 +44,6 @@ import type {
 } from "./call-options.js";
 import { checkCall, methodsOf, type Dispatch, type Interceptor, type Method } from "./call-table.js";
 import { accepted, callOf, query, readOf, remainingOf, submit, textOf, type StoreClient } from "./calls.js";
-import { claimSuffix } from "./claims.js";
 import { ClientStreams } from "./client-streams.js";
 import { compare, type Comparison, type TxnOp, type TxnResult } from "./compare.js";
 import { Contention } from "./contention.js";
@@ -66,6 +64,7 @@ import {
   type LockOptions,
   type Waiter,
 } from "./lock.js";
+import { lockStoreOf } from "./lock-store.js";
 import { observe, type Holder } from "./observe.js";
 import { list } from "./ranges.js";
 import { RenewedLeases } from "./renewed-leases.js";
@@ -395,48 +394,14 @@ export class KVClerk implements Clerk {
   }
 
   get #store(): LockStore & LeaseStore {
-    return (this.#cachedStore ??= {
-      clock: this.#runtime.clock,
+    return (this.#cachedStore ??= lockStoreOf({
+      client: this.#client,
+      runtime: this.#runtime,
+      clerk: this.#internal,
       leases: this.#leases,
+      watches: this.#watches,
       newLease: () => (this.#hasLocalLeases ? newLocalLeaseId : newLeaseId)(this.#runtime),
-      describeStall: (key, timeoutMs) => this.#client[Internal.describeStall](key, timeoutMs),
-      grant: async (lease, ttlMs, callOptions, route) => {
-        const result = await submit(this.#client, [OpKind.grant, lease, ttlMs], leaseCall(callOptions, route));
-        accepted("lease", undefined, result);
-      },
-      revoke: (lease, callOptions, route) => this.#client.submit([OpKind.revoke, lease], leaseCall(callOptions, route)),
-      join: async (queue, key, value, lease, ttlMs, callOptions) => {
-        checkValue(value);
-        const op = [OpKind.putFor, key, value, lease, ttlMs, queue] as const;
-        const [created, ahead] = await this.#write("lock", op, callOptions);
-        return { created, ahead };
-      },
-      renew: (lease, callOptions, route) =>
-        query(this.#client, [QueryKind.renewLease, lease], {
-          ...leaseCall(callOptions, route),
-          isUrgent: true,
-          isTracked: true,
-        }),
-      deleteWhileClosing: (key, callOptions) =>
-        submit(this.#client, [OpKind.delete, key], { ...callOf("delete", callOptions, key), isTracked: true }),
-      delete: (key, callOptions) => this.#internal.delete(key, callOptions),
-      entries: (prefix, callOptions) => this.#all(prefix, callOptions),
-      watch: (watched, passed) => this.#internal.watch(watched, passed),
-      awaitPermit: (...args) => this.#watches.awaitPermit(...args),
-      list: (prefix, passed) => this.#internal.list(prefix, passed),
-      unique: (permits) => randomName(this.#runtime.random) + claimSuffix(this.#runtime, permits),
-    });
-  }
-
-  /** Lists a wait queue. Unlike `list`, it never gives up on a queue that keeps changing. */
-  async #all(prefix: string, options: ListOptions): Promise<{ entries: Entry[]; revision: number }> {
-    for (;;) {
-      try {
-        return await this.#internal.list(prefix, options);
-      } catch (error) {
-        if (!(error instanceof CompactedError)) throw error;
-      }
-    }
+    }));
   }
 
   readonly #newLease = (): number => newLeaseId(this.#runtime);
@@ -489,10 +454,6 @@ export class KVClerk implements Clerk {
 }
 
 const ORIGINAL_PROTOTYPE: PropertyDescriptorMap = Object.getOwnPropertyDescriptors(KVClerk.prototype);
-
-function leaseCall(options: CallOptions, route: string | undefined): InternalCallOptions {
-  return callOf("lease", options, undefined, undefined, route);
-}
 
 /**
  * Creates a Clerk on RPC endpoints that the caller supplies, as the labs and simulations do. An application gets its Clerk

@@ -1,14 +1,21 @@
 // `Clerk.follow`: a list, and then a watch from the next revision. If the watch falls behind compaction, it lists again.
 
-import { abortingOnReturn, crc32, Internal, KeyMap, KvraftError, type Runtime } from "../../runtime/index.js";
+import {
+  abortingOnReturn,
+  crc32,
+  Internal,
+  KeyMap,
+  KvraftError,
+  type CallOptions,
+  type Runtime,
+} from "../../runtime/index.js";
 import { ClosedError } from "../../service/internal.js";
 import type { Value } from "../commands.js";
 import type { Change, Changes, Entry } from "../entry.js";
-import type { Clerk } from "./contract.js";
+import type { KvCallOptions } from "./call-options.js";
 import { ownOf } from "./values.js";
-import type { LockStore } from "./lock.js";
 import { warnOnce } from "./warn-once.js";
-import type { WatchIterator } from "./watch.js";
+import type { WatchIterator, WatchOptions } from "./watch.js";
 
 /** The keys with a prefix at one revision, and how they differ from the previous item. The first item has a put for each key. */
 export interface Followed extends Changes {
@@ -22,7 +29,21 @@ interface Known {
   readonly modified: number;
   readonly fingerprint: string | number;
 }
-type Source = Pick<LockStore, "entries" | "watch">;
+
+/** The operations of the store that `follow` needs. */
+interface Source {
+  /** Returns all keys with this prefix, and the revision at which they were read. */
+  entries(
+    prefix: string,
+    options: CallOptions,
+  ): Promise<{ readonly entries: readonly Entry[]; readonly revision: number }>;
+  watch(prefix: string, options: WatchOptions): AsyncIterable<Changes>;
+}
+
+/** The methods of a Clerk with which `exact` follows one key. */
+interface KeyReader extends Pick<Source, "watch"> {
+  entry(key: string, options: KvCallOptions): Promise<Entry | null>;
+}
 
 /** Options of `Clerk.follow`. */
 export interface FollowOptions {
@@ -67,7 +88,7 @@ export function isExact(runtime: Runtime, exact: unknown): boolean {
 }
 
 /** Returns a source that takes each prefix for one whole key. In a sharded store, that key need not name a folder. */
-export function exactSource(clerk: Pick<Clerk, "entry" | "watch">): Source {
+export function exactSource(clerk: KeyReader): Source {
   return {
     entries: async (key, options) => {
       let revision = 0;

@@ -1,0 +1,81 @@
+// Gives locks, leases, `observe` and `follow` the few operations of the store that they need.
+//
+// They declare those operations as the interfaces `LockStore` and `LeaseStore`, and know nothing else of the Clerk. This
+// file implements both on one Clerk's parts.
+
+import { Internal, type CallOptions, type Runtime } from "../../runtime/index.js";
+import type { InternalCallOptions } from "../../service/internal.js";
+import { OpKind, QueryKind } from "../commands.js";
+import type { Entry } from "../entry.js";
+import { CompactedError } from "../errors.js";
+import { checkKey, checkValue } from "./arguments.js";
+import type { ListOptions } from "./call-options.js";
+import { accepted, callOf, query, submit, type StoreClient } from "./calls.js";
+import { claimSuffix } from "./claims.js";
+import type { Clerk } from "./contract.js";
+import { randomName } from "./ids.js";
+import type { LeaseStore } from "./lease.js";
+import type { LockStore } from "./lock.js";
+import type { RenewedLeases } from "./renewed-leases.js";
+import type { Watches } from "./watch.js";
+
+interface ClerkParts {
+  readonly client: StoreClient;
+  readonly runtime: Runtime;
+  /** The Clerk's methods, without the program's spies and its default timeout. */
+  readonly clerk: Clerk;
+  readonly leases: RenewedLeases;
+  readonly watches: Watches;
+  /** Returns the id of a new lease. */
+  readonly newLease: () => number;
+}
+
+export function lockStoreOf({ client, runtime, clerk, leases, watches, newLease }: ClerkParts): LockStore & LeaseStore {
+  return {
+    clock: runtime.clock,
+    leases,
+    newLease,
+    describeStall: (key, timeoutMs) => client[Internal.describeStall](key, timeoutMs),
+    grant: async (lease, ttlMs, options, route) => {
+      const result = await submit(client, [OpKind.grant, lease, ttlMs], leaseCall(options, route));
+      accepted("lease", undefined, result);
+    },
+    revoke: (lease, options, route) => client.submit([OpKind.revoke, lease], leaseCall(options, route)),
+    join: async (queue, key, value, lease, ttlMs, options) => {
+      checkValue(value);
+      checkKey(key);
+      const op = [OpKind.putFor, key, value, lease, ttlMs, queue] as const;
+      const [created, ahead] = accepted("lock", key, await submit(client, op, callOf("lock", options, key)));
+      return { created, ahead };
+    },
+    renew: (lease, options, route) =>
+      query(client, [QueryKind.renewLease, lease], { ...leaseCall(options, route), isUrgent: true, isTracked: true }),
+    deleteWhileClosing: (key, options) =>
+      submit(client, [OpKind.delete, key], { ...callOf("delete", options, key), isTracked: true }),
+    delete: (key, options) => clerk.delete(key, options),
+    entries: (prefix, options) => listAll(clerk, prefix, options),
+    watch: (prefix, options) => clerk.watch(prefix, options),
+    awaitPermit: (...args) => watches.awaitPermit(...args),
+    list: (prefix, options) => clerk.list(prefix, options),
+    unique: (permits) => randomName(runtime.random) + claimSuffix(runtime, permits),
+  };
+}
+
+function leaseCall(options: CallOptions, route: string | undefined): InternalCallOptions {
+  return callOf("lease", options, undefined, undefined, route);
+}
+
+/** Lists a wait queue. Unlike `list`, it never gives up on a queue that keeps changing. */
+async function listAll(
+  clerk: Clerk,
+  prefix: string,
+  options: ListOptions,
+): Promise<{ entries: Entry[]; revision: number }> {
+  for (;;) {
+    try {
+      return await clerk.list(prefix, options);
+    } catch (error) {
+      if (!(error instanceof CompactedError)) throw error;
+    }
+  }
+}
