@@ -85,7 +85,15 @@ describe("a leader's queries", () => {
       const askAll = async (): Promise<void> => {
         for (let left = size; left > 0;)
           left -= (
-            (await handler.handle({ kind: "read", calls: batch(left), isLongPoll: false, caller: undefined }))[2] as []
+            (
+              await handler.handle({
+                kind: "read",
+                calls: batch(left),
+                isLongPoll: false,
+                mayHold: true,
+                caller: undefined,
+              })
+            )[2] as []
           ).length;
       };
       await Promise.all(Array.from({ length: requests }, askAll));

@@ -70,7 +70,15 @@ describe("unwritable output paths are detected before the first run", () => {
   });
 
   test("a sweep's findings are saved even if its directory is removed meanwhile", async () => {
-    const keepIn = (dir: string) => keepResults(inFolder(dir), { engine: "raft" }, { seeds: 1 }, [], () => {});
+    const keepIn = (dir: string) =>
+      keepResults(
+        inFolder(dir),
+        { engine: "raft" },
+        { seeds: 1 },
+        [],
+        () => Promise.reject(new Error("no seed has failed")),
+        () => {},
+      );
     expect(await keepIn("gone")).toBeNull();
     expect(readdirSync(inFolder("gone"))).toEqual(["summary.json"]);
     expect((await keepIn("file"))?.message).toContain(`${inFolder("file", "summary.json")} cannot be written: E`);
