@@ -2,7 +2,7 @@
 
 export * from "./index.js";
 export { Clerks } from "./client/clerks.js";
-export type { Call, CallFacts, Dispatch, Method } from "./client/call-table.js";
+export type { MethodCall, CallFacts, Dispatch, Method } from "./client/call-table.js";
 export { withDefaultTimeout } from "./client/default-timeout.js";
 export { fakeTimeGate } from "./client/fake-time-gate.js";
 export { type LeaderOp, type Touched, touchedByQuery } from "./commands.js";

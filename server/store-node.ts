@@ -1,6 +1,6 @@
 // Every `openStore` uses these functions on its node, whether it shares the directory or not.
 
-import { KVClerk, remainingOf, StoppedError, type Call, type Dispatch } from "../kvraft/internal.js";
+import { KVClerk, remainingOf, StoppedError, type MethodCall, type Dispatch } from "../kvraft/internal.js";
 import type { ClientEnd } from "../labrpc/internal.js";
 import { HeapTooSmallError, type CallOptions, type Clock, type Runtime } from "../runtime/index.js";
 import type { NodeOptions } from "./parts/node-options.js";
@@ -27,7 +27,7 @@ export function storeNodeOptions(given: Readonly<Record<string, unknown>>, runti
 /** Makes a clerk call `stop` once, after it has closed, even if its pending calls do not finish in time. */
 export function stopAfterClosing(clerk: KVClerk, clock: Clock, stop: (limits: CallOptions) => Promise<void>): void {
   let stopping: Promise<void> | undefined;
-  const closeAndStop = async (call: Call, next: Dispatch): Promise<void> => {
+  const closeAndStop = async (call: MethodCall, next: Dispatch): Promise<void> => {
     const [options = {}] = call.name === "close" ? (call.args as [CallOptions?]) : [];
     const beganAt = clock.now();
     let timeLeft: CallOptions = { timeoutMs: 0 };

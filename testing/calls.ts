@@ -1,7 +1,7 @@
 // Observes the methods of a Clerk. The page shows the calls, and `chaos` learns from them when and for how long a fault hurts.
 
 import { DEFAULT_TTL_MS, KVClerk, type Changes, type HeldLock, type Lock } from "../kvraft/internal.js";
-import type { Call, CallFacts, Dispatch, Method } from "../kvraft/internal.js";
+import type { MethodCall, CallFacts, Dispatch, Method } from "../kvraft/internal.js";
 import { hashString, Internal, rejectAtCaller, type KvraftError } from "../runtime/index.js";
 import { describeData, type RunRecorder, type SimRuntime } from "../sim/internal.js";
 
@@ -66,7 +66,7 @@ export class CallObserver {
     for (const call of [...this.#inFlight.keys(), ...this.#watches]) this.#recordEnd(call, "info", "");
   }
 
-  #call(made: Call, next: Dispatch): unknown {
+  #call(made: MethodCall, next: Dispatch): unknown {
     const { facts, args } = made;
     const name = String(made.name);
     const { counts } = this.#context;
@@ -205,7 +205,7 @@ function addDeadline(deadlines: Set<number>, ms: unknown): void {
   if (typeof ms === "number" && ms > 0 && deadlines.size < MAX_DEADLINES) deadlines.add(ms);
 }
 
-function describeResult({ name, facts }: Call, result: unknown): string {
+function describeResult({ name, facts }: MethodCall, result: unknown): string {
   if (result === undefined || name === "lease") return "";
   return facts.lock === "returns" && result !== null ? `token ${(result as HeldLock).token}` : describe(result);
 }

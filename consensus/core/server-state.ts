@@ -456,9 +456,14 @@ export abstract class ServerState<
    * Queues the reply to a heartbeat or a pre-vote, which waits only for the term and vote to be durable. If it waited for
    * megabytes of entries, this server would seem dead. The reply must not acknowledge anything beyond `durableIndex`.
    */
-  replyToHeartbeat(request: number, message: A): void {
+  replyAfterHardState(request: number, message: A): void {
     this.persistHardState();
     this.effects.push({ type: "reply", after: this.#hardStateWrite, request, message });
+  }
+
+  /** @deprecated Use `replyAfterHardState`. */
+  replyToHeartbeat(request: number, message: A): void {
+    this.replyAfterHardState(request, message);
   }
 
   persistHardState(): void {

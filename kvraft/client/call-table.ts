@@ -66,7 +66,8 @@ export const CALLS: Readonly<Record<keyof Clerk, CallFacts>> = {
   [Symbol.asyncDispose]: { optionsAt: null, known: [], closes: true },
 };
 
-export interface Call {
+/** One call of a Clerk's method. It may take several calls of the service client (`Call` in service/client/call.ts). */
+export interface MethodCall {
   readonly name: keyof Clerk;
   readonly facts: CallFacts;
   /** An interceptor may replace arguments. */
@@ -79,9 +80,9 @@ export interface Call {
   readonly run?: Method;
 }
 
-export type Dispatch = (call: Call) => unknown;
+export type Dispatch = (call: MethodCall) => unknown;
 /** Returns the call's result, for which it usually passes the call on to `next`. */
-export type Interceptor = (call: Call, next: Dispatch) => unknown;
+export type Interceptor = (call: MethodCall, next: Dispatch) => unknown;
 export type Method = (...args: unknown[]) => unknown;
 
 /** Returns the methods of a Clerk. They ignore `this`, so a program can pass them anywhere. */
@@ -96,7 +97,7 @@ export function methodsOf(dispatch: Dispatch, isInternal: boolean): Clerk {
 }
 
 /** Checks the names in a call's options, and that no argument follows them. The options are then an object or undefined. */
-export function checkCall(call: Call, next: Dispatch): unknown {
+export function checkCall(call: MethodCall, next: Dispatch): unknown {
   const { optionsAt, returns } = call.facts;
   if (optionsAt === null || call.args.length <= optionsAt) return next(call);
   try {
@@ -116,13 +117,13 @@ function isRefused(options: CallOptions | undefined): boolean {
 }
 
 /** Drops what an array passes to its callback after the element, and what a process passes to a signal handler. */
-function dropCallbackArguments({ facts, args }: Call): void {
+function dropCallbackArguments({ facts, args }: MethodCall): void {
   const [first, index, array] = args;
   if (facts.closes && isSignalName(first)) args.length = 0;
   else if (isArrayCallback(first, index, array)) args.length = 1;
 }
 
-function checkFrom(optionsAt: number, { name, facts, args }: Call): void {
+function checkFrom(optionsAt: number, { name, facts, args }: MethodCall): void {
   if (args[optionsAt] === null) args[optionsAt] = undefined;
   const options = args[optionsAt];
   const surplus = args.slice(optionsAt + 1);

@@ -9,7 +9,7 @@ import { QueryKind, type Value } from "../commands.js";
 import { entryWithLease, type Entry } from "../entry.js";
 import { checkKey } from "./arguments.js";
 import { spanOfBounds, warnOfBounds, type ReadBounds } from "./bounds.js";
-import { CALLS, methodsOf, type Call, type Dispatch, type Method } from "./call-table.js";
+import { CALLS, methodsOf, type MethodCall, type Dispatch, type Method } from "./call-table.js";
 import { query, readOf, type StoreClient } from "./calls.js";
 import type { Clerk } from "./contract.js";
 import { countSpan } from "./count.js";
@@ -90,7 +90,7 @@ export class Shortcuts {
   }
 
   /** Returns the result of a call that comes too late while the Clerk drains, or undefined if the call may run. */
-  refuse({ facts, isInternal, isAdmitted }: Call): unknown {
+  refuse({ facts, isInternal, isAdmitted }: MethodCall): unknown {
     if (!this.isDraining || isInternal || isAdmitted || facts.closes) return undefined;
     const fail = (): Promise<never> => Promise.reject(new ClosedError());
     if (facts.returns === undefined) return fail();

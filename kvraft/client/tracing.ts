@@ -1,10 +1,10 @@
 // Reports a clerk's calls to the runtime's tracer. While nothing listens, that costs a call one check.
 
 import type { CallTracer, TracedCall } from "../../runtime/index.js";
-import type { Call, Dispatch } from "./call-table.js";
+import type { MethodCall, Dispatch } from "./call-table.js";
 
 /** Each loop over an iterable counts as one call. A job has no result to wait for, so only its own calls are traced. */
-export function traceCall(tracer: CallTracer, call: Call, next: Dispatch): unknown {
+export function traceCall(tracer: CallTracer, call: MethodCall, next: Dispatch): unknown {
   const { name, facts, args } = call;
   if (typeof name !== "string" || facts.returns === "job") return next(call);
   const [key] = args;

@@ -66,7 +66,7 @@ export function handleRequestVote(state: RaftState, request: number, message: Re
   };
   // A pre-vote promises nothing, so its reply does not wait for the entries that a slow disk is syncing. If it did, this
   // server's own timer would fire meanwhile, both servers would win their pre-votes, and they would split the vote.
-  if (message.preVote) state.replyToHeartbeat(request, reply);
+  if (message.preVote) state.replyAfterHardState(request, reply);
   else state.reply(request, reply);
 }
 

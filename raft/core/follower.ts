@@ -45,7 +45,7 @@ export function handleAppendEntries(state: RaftState, request: number, message: 
     hintIndex: 0,
     hintTerm: 0,
   };
-  if (message.entries.length === 0 && index <= state.durableIndex) state.replyToHeartbeat(request, reply);
+  if (message.entries.length === 0 && index <= state.durableIndex) state.replyAfterHardState(request, reply);
   else state.reply(request, reply);
 }
 
