@@ -181,6 +181,7 @@ export abstract class Batcher implements CallQueue {
   /** Abandons the current request if all of its calls have been cancelled, so that the next one can start. */
   onLimit(): void {
     if (this.#request === undefined || !hasEnded(this.#request)) return;
+    this.options.servers.lastReplies.onGivenUp(this.requestKind);
     this.#endBackoff?.();
     this.#finishAttempt(null);
   }

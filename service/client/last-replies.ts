@@ -16,7 +16,10 @@ export class LastReplies {
   /** For each endpoint: when the client began to wait for a reply, or undefined if it is not waiting. */
   readonly #sentAt: (number | undefined)[] = [];
   /** For each kind of request: since when a result has been due (Infinity if none is), and the endpoint last tried. */
-  readonly #due = { command: { sinceMs: Infinity, end: 0 }, query: { sinceMs: Infinity, end: 0 } };
+  readonly #due = {
+    command: { sinceMs: Infinity, end: 0, isGivenUp: false },
+    query: { sinceMs: Infinity, end: 0, isGivenUp: false },
+  };
 
   constructor(ends: readonly ClientEnd[]) {
     this.#ends = ends;
@@ -41,11 +44,19 @@ export class LastReplies {
     const due = this.#due[kind];
     due.sinceMs = Math.min(due.sinceMs, nowMs);
     due.end = end;
+    due.isGivenUp = false;
+  }
+
+  /** @internal Notes that a request is no longer retried. Its result may never come, so any other result ends its stall. */
+  onGivenUp(kind: RequestKind): void {
+    this.#due[kind].isGivenUp = true;
   }
 
   /** @internal */
   onResult(kind: RequestKind): void {
     this.#due[kind].sinceMs = Infinity;
+    const other = this.#due[kind === "command" ? "query" : "command"];
+    if (other.isGivenUp) other.sinceMs = Infinity;
   }
 
   /** @internal Whether a result has been due for half of a call's timeout, or for `LATE_MS` if that is less. */

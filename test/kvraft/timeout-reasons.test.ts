@@ -88,3 +88,37 @@ test(
     await expectReason(callsOf(scene.clerk()), /the shard map/);
   }),
 );
+
+test("a write that was given up in an earlier outage is no reason", () =>
+  clerkStory(2, {}, async ({ clerk, cluster, runtime }) => {
+    await clerk.put("a/0", "");
+    cluster.shutdownAll();
+    await errorOf(clerk.put("a/1", "", limits));
+    await runtime.clock.sleep(5000);
+    cluster.startAll();
+    await clerk.get("a/0");
+    const slowBody = (tx) => tx.get("a/1").then(() => runtime.clock.sleep(5000));
+    expect((await errorOf(clerk.transaction(slowBody, limits))).message).toMatch(/4000 ms$/);
+  }));
+
+test("a read that was given up in an earlier outage is no reason", () =>
+  clerkStory(2, {}, async ({ clerk, cluster, runtime }) => {
+    await clerk.put("a/0", "");
+    cluster.shutdownAll();
+    await errorOf(clerk.get("a/1", limits));
+    cluster.startAll();
+    await clerk.put("a/0", "");
+    const slowBody = () => runtime.clock.sleep(5000);
+    expect((await errorOf(clerk.transaction(slowBody, limits))).message).toMatch(/4000 ms$/);
+  }));
+
+test.each([10_000, 600_000])(
+  "an outage that ends while the call waits for a held lock is no reason (TTL %i)",
+  (ttlMs) =>
+    clerkStory(2, {}, async ({ clerk, cluster, runtime }) => {
+      await clerk.lock("held", { ttlMs });
+      runtime.clock.setTimeout(() => cluster.shutdownAll(), 1000);
+      runtime.clock.setTimeout(() => cluster.startAll(), 1500);
+      expect((await errorOf(clerk.lock("held", { ttlMs, timeoutMs: 9000 }))).message).toMatch(/9000 ms$/);
+    }),
+);
