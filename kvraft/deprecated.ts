@@ -67,7 +67,7 @@ export type {
   TxnResult as Outcome,
   /** @deprecated Use `TxnOp`. */
   TxnOp as Step,
-} from "./client/compare.js";
+} from "./client/transactions/compare.js";
 export {
   /** @deprecated Restrict keys with the users of a cluster: `KvClient.users` of "kvraft/server". */
   type Touched,

@@ -4,7 +4,7 @@
  */
 export { makeClerk, type ClerkOptions } from "./client/clerk.js";
 export { countKeys } from "./client/count-keys.js";
-export { listOptions, type ReadBounds } from "./client/bounds.js";
+export { listOptions, type ReadBounds } from "./client/ranges/bounds.js";
 export { parseJSON } from "./client/parse-json.js";
 export type { Clerk } from "./client/contract.js";
 export type {
@@ -52,10 +52,10 @@ export { keyFromBytes, keyToBytes } from "./keys.js";
 export { ClockSkewError } from "./client/jobs/clock.js";
 export { KvStore } from "./store/kv-store.js";
 export type { EveryOptions, Job, JobRun } from "./client/jobs/every.js";
-export type { Lease, LeaseOptions } from "./client/lease.js";
-export type { HeldLock, Lock, LockOptions } from "./client/lock.js";
-export type { Followed, FollowOptions } from "./client/follow.js";
-export type { Holder } from "./client/observe.js";
+export type { Lease, LeaseOptions } from "./client/leases/lease.js";
+export type { HeldLock, Lock, LockOptions } from "./client/locks/lock.js";
+export type { Followed, FollowOptions } from "./client/watches/follow.js";
+export type { Holder } from "./client/locks/observe.js";
 export { oldFormat } from "./store/old-format.js";
 export {
   startKVServer,
@@ -64,10 +64,10 @@ export {
   type KVServerStatus,
   type RaftKV,
 } from "./server/server.js";
-export type { Comparison, TxnResult, TxnOp } from "./client/compare.js";
-export type { Transaction } from "./client/transaction.js";
+export type { Comparison, TxnResult, TxnOp } from "./client/transactions/compare.js";
+export type { Transaction } from "./client/transactions/transaction.js";
 export type { LeaseId, Lifetime } from "./client/values.js";
-export type { WatchOptions } from "./client/watch.js";
+export type { WatchOptions } from "./client/watches/watch.js";
 export {
   ClosedError,
   SessionExpiredError,

@@ -84,9 +84,9 @@ export {
 export { SubscribeQueryAt, WatchQueryAt } from "./stream-protocol.js";
 export { prefixEnd } from "./keys.js";
 export { isLocalLeaseId } from "./client/ids.js";
-export { DEFAULT_TTL_MS } from "./client/lease.js";
+export { DEFAULT_TTL_MS } from "./client/leases/lease.js";
 export { SnapshotDigest } from "./store/snapshot-digest.js";
 export { RecalledError } from "./errors.js";
-export { wasAborted } from "./client/checked-signal.js";
+export { wasAborted } from "./client/leases/checked-signal.js";
 export type { RenewalRecord } from "./server/lease-expiry.js";
 export type { Granted } from "./store/leases.js";

@@ -33,7 +33,7 @@ import { sumOf } from "../store/refusals.js";
 import { PROBE_VERSION_AT } from "../stream-protocol.js";
 import { checkSurplus } from "../surplus-arguments.js";
 import { checkCount, checkFlag, checkKey, checkValue, Known, sizeOf } from "./arguments.js";
-import { warnOfBounds } from "./bounds.js";
+import { warnOfBounds } from "./ranges/bounds.js";
 import type {
   DeleteBounds,
   IncrementOptions,
@@ -44,17 +44,17 @@ import type {
 } from "./call-options.js";
 import { checkCall, methodsOf, type Dispatch, type Interceptor, type Method } from "./call-table.js";
 import { accepted, callOf, query, readOf, remainingOf, submit, textOf, type StoreClient } from "./calls.js";
-import { ClientStreams } from "./client-streams.js";
-import { compare, type Comparison, type TxnOp, type TxnResult } from "./compare.js";
-import { Contention } from "./contention.js";
+import { ClientStreams } from "./watches/client-streams.js";
+import { compare, type Comparison, type TxnOp, type TxnResult } from "./transactions/compare.js";
+import { Contention } from "./transactions/contention.js";
 import type { Clerk } from "./contract.js";
-import { exactSource, follow, isExact, type Followed, type FollowOptions } from "./follow.js";
+import { exactSource, follow, isExact, type Followed, type FollowOptions } from "./watches/follow.js";
 import { revisionIn, type KeyWrite } from "./forwarding/key-state.js";
 import { ReadForwarder } from "./forwarding/read-forwarding.js";
-import { deleteRange } from "./delete-range.js";
+import { deleteRange } from "./ranges/delete-range.js";
 import { newLeaseId, newLocalLeaseId, randomName } from "./ids.js";
 import { JobRunner, type EveryOptions, type Job, type JobRun } from "./jobs/every.js";
-import { checkTtl, openLease, type Lease, type LeaseOptions, type LeaseStore } from "./lease.js";
+import { checkTtl, openLease, type Lease, type LeaseOptions, type LeaseStore } from "./leases/lease.js";
 import {
   LockQueue,
   runLocked,
@@ -63,18 +63,18 @@ import {
   type Lock,
   type LockOptions,
   type Waiter,
-} from "./lock.js";
+} from "./locks/lock.js";
 import { lockStoreOf } from "./lock-store.js";
-import { observe, type Holder } from "./observe.js";
-import { list } from "./ranges.js";
-import { RenewedLeases } from "./renewed-leases.js";
-import { scan } from "./scan.js";
+import { observe, type Holder } from "./locks/observe.js";
+import { list } from "./ranges/ranges.js";
+import { RenewedLeases } from "./leases/renewed-leases.js";
+import { scan } from "./ranges/scan.js";
 import { Shortcuts } from "./shortcuts.js";
 import { traceCall } from "./tracing.js";
-import type { Transaction } from "./transaction.js";
-import { runTransaction, type Transactor } from "./transactor.js";
+import type { Transaction } from "./transactions/transaction.js";
+import { runTransaction, type Transactor } from "./transactions/transactor.js";
 import { fromJson, lifetimeOf, ownOf, putOf, toJson } from "./values.js";
-import { Watches, type WatchOptions } from "./watch.js";
+import { Watches, type WatchOptions } from "./watches/watch.js";
 
 /** The options of a `Clerk`, the client of the key/value store. */
 export type ClerkOptions = Pick<ClientOptions, "runtime" | "maxBytes" | "onWaiting">;

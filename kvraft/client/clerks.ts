@@ -10,7 +10,7 @@ import type { ClientEnd } from "../../labrpc/internal.js";
 import { Client, ClosedError, DISPOSE_TIMEOUT_MS, BatcherPool, type ClientOptions } from "../../service/internal.js";
 import { KVClerk, type ClerkOptions } from "./clerk.js";
 import { Known, sizeOf } from "./arguments.js";
-import { ClientStreams } from "./client-streams.js";
+import { ClientStreams } from "./watches/client-streams.js";
 import { VERSION_GATE } from "../command-versions.js";
 import type { Clerk } from "./contract.js";
 import { KV_SERVICE } from "../service-name.js";

@@ -9,14 +9,14 @@ import type {
   PutOptions,
   TransactionOptions,
 } from "./call-options.js";
-import type { Comparison, TxnOp, TxnResult } from "./compare.js";
-import type { Followed, FollowOptions } from "./follow.js";
+import type { Comparison, TxnOp, TxnResult } from "./transactions/compare.js";
+import type { Followed, FollowOptions } from "./watches/follow.js";
 import type { EveryOptions, Job, JobRun } from "./jobs/every.js";
-import type { Lease, LeaseOptions } from "./lease.js";
-import type { HeldLock, Lock, LockOptions } from "./lock.js";
-import type { Holder } from "./observe.js";
-import type { Transaction } from "./transaction.js";
-import type { WatchOptions } from "./watch.js";
+import type { Lease, LeaseOptions } from "./leases/lease.js";
+import type { HeldLock, Lock, LockOptions } from "./locks/lock.js";
+import type { Holder } from "./locks/observe.js";
+import type { Transaction } from "./transactions/transaction.js";
+import type { WatchOptions } from "./watches/watch.js";
 
 /**
  * A client of the key-value store.

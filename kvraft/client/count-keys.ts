@@ -1,7 +1,7 @@
 import { CALL_OPTIONS, checkOptions, mustBe, type CallOptions } from "../../runtime/index.js";
 import { toByteString } from "../keys.js";
 import { BOUNDS } from "./arguments.js";
-import { spanOfBounds, type ReadBounds } from "./bounds.js";
+import { spanOfBounds, type ReadBounds } from "./ranges/bounds.js";
 import { KVClerk } from "./clerk.js";
 import type { Clerk } from "./contract.js";
 

@@ -11,13 +11,13 @@ import { CompactedError } from "../errors.js";
 import { checkKey, checkValue } from "./arguments.js";
 import type { ListOptions } from "./call-options.js";
 import { accepted, callOf, query, submit, type StoreClient } from "./calls.js";
-import { claimSuffix } from "./claims.js";
+import { claimSuffix } from "./locks/claims.js";
 import type { Clerk } from "./contract.js";
 import { randomName } from "./ids.js";
-import type { LeaseStore } from "./lease.js";
-import type { LockStore } from "./lock.js";
-import type { RenewedLeases } from "./renewed-leases.js";
-import type { Watches } from "./watch.js";
+import type { LeaseStore } from "./leases/lease.js";
+import type { LockStore } from "./locks/lock.js";
+import type { RenewedLeases } from "./leases/renewed-leases.js";
+import type { Watches } from "./watches/watch.js";
 
 interface ClerkParts {
   readonly client: StoreClient;

@@ -8,11 +8,11 @@ import { ClosedError } from "../../service/internal.js";
 import { QueryKind, type Value } from "../commands.js";
 import { entryWithLease, type Entry } from "../entry.js";
 import { checkKey } from "./arguments.js";
-import { spanOfBounds, warnOfBounds, type ReadBounds } from "./bounds.js";
+import { spanOfBounds, warnOfBounds, type ReadBounds } from "./ranges/bounds.js";
 import { CALLS, methodsOf, type MethodCall, type Dispatch, type Method } from "./call-table.js";
 import { query, readOf, type StoreClient } from "./calls.js";
 import type { Clerk } from "./contract.js";
-import { countSpan } from "./count.js";
+import { countSpan } from "./ranges/count.js";
 
 export interface ShortcutHost {
   readonly clerk: Clerk;

@@ -4,7 +4,7 @@ import { InvalidArgumentError, isBytes, isCount, type Runtime } from "../../runt
 import { KEEP_LEASE, OpKind, type SimpleOp, type Value } from "../commands.js";
 import { NotJsonError } from "../errors.js";
 import { checkFlag } from "./arguments.js";
-import { checkTtl, type Lease } from "./lease.js";
+import { checkTtl, type Lease } from "./leases/lease.js";
 import { warnOnce } from "./warn-once.js";
 
 /** Identifies a lease: a {@link Lease}, or any object with its `id`. */

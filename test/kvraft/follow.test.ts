@@ -1,6 +1,6 @@
 import { describe, expect, test, vi } from "vitest";
 
-import { Watches } from "../../kvraft/client/watch.js";
+import { Watches } from "../../kvraft/client/watches/watch.js";
 import { nodeStory, withNodes } from "../harness/sim/node-story.js";
 import { shardedStory } from "../harness/sim/sharded-nodes.js";
 

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 
-import { LockQueue, type LockStore } from "../../kvraft/client/lock.js";
-import { RenewedLeases } from "../../kvraft/client/renewed-leases.js";
+import { LockQueue, type LockStore } from "../../kvraft/client/locks/lock.js";
+import { RenewedLeases } from "../../kvraft/client/leases/renewed-leases.js";
 import {
   type Clerk,
   type KVServer,

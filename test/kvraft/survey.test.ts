@@ -3,7 +3,7 @@
 // The pages of a survey are bounded, and cover each key and lease once. A lock's key names its process.
 import { expect, test } from "vitest";
 
-import { claimOf, claimSuffix } from "../../kvraft/client/claims.js";
+import { claimOf, claimSuffix } from "../../kvraft/client/locks/claims.js";
 import { isInQueue } from "../../kvraft/commands.js";
 import { KvStore, OpKind, type WriteOp } from "../../kvraft/index.js";
 import { leasesPage, sizesPage } from "../../kvraft/server/survey-pages.js";

@@ -1,10 +1,10 @@
 import { formatTimeOfDay, AbortError, Backoff, Internal, isCount, mustBe, onAbort } from "../../../runtime/index.js";
 import { alarmIn, refusal, withDeadline, type CallOptions } from "../../../runtime/index.js";
 import { checkCallback, closeOptionsOf } from "../arguments.js";
-import { bindMethods } from "../bind-methods.js";
-import { checkTtl, MIN_KEEP_ALIVE_TTL_MS } from "../lease.js";
-import { checkOnRead, wasAborted } from "../checked-signal.js";
-import type { Waiter } from "../lock.js";
+import { bindMethods } from "../leases/bind-methods.js";
+import { checkTtl, MIN_KEEP_ALIVE_TTL_MS } from "../leases/lease.js";
+import { checkOnRead, wasAborted } from "../leases/checked-signal.js";
+import type { Waiter } from "../locks/lock.js";
 import { describeMs, JobClock, TOLERANCE_MS } from "./clock.js";
 import { OutageWait } from "./outage.js";
 import { CHECK_INTERVAL_MS, ClockPoll } from "./poll.js";

@@ -7,7 +7,7 @@
 // After a change of `offsetMs`, the next run is the one nearest to its old time. A shorter period starts at its next
 // boundary, after one catch-up run if any was missed.
 
-import type { TxnOp } from "../compare.js";
+import type { TxnOp } from "../transactions/compare.js";
 import { fieldsOf, ignoreStoreFull, isTime, type JobStore } from "./store.js";
 
 export interface Schedule {

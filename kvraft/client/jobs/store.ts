@@ -1,8 +1,8 @@
 import { Internal, KvraftError, type CallOptions, type Runtime } from "../../../runtime/index.js";
 import type { Changes, Entry } from "../../entry.js";
-import type { Comparison, TxnResult, TxnOp } from "../compare.js";
-import type { LockQueue } from "../lock.js";
-import type { WatchOptions } from "../watch.js";
+import type { Comparison, TxnResult, TxnOp } from "../transactions/compare.js";
+import type { LockQueue } from "../locks/lock.js";
+import type { WatchOptions } from "../watches/watch.js";
 
 /** The calls of a clerk that a job needs. */
 export interface JobClerk {

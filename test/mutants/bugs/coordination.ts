@@ -2,15 +2,15 @@ import type { Edit, Mutant } from "../mutant.js";
 
 const HISTORY = "kvraft/store/history.ts";
 const KEEPER = "kvraft/server/term-expiry.ts";
-const LEASE = "kvraft/client/lease.ts";
+const LEASE = "kvraft/client/leases/lease.ts";
 const LEASES = "kvraft/store/leases.ts";
-const LOCK = "kvraft/client/lock.ts";
+const LOCK = "kvraft/client/locks/lock.ts";
 const READS = "kvraft/store/reads.ts";
 const SERVER = "kvraft/server/server.ts";
 const HOST = "kvraft/server/store-host.ts";
 const WRITER = "kvraft/store/writer.ts";
 const STORE = "kvraft/store/kv-store.ts";
-const TRANSACTION = "kvraft/client/transaction.ts";
+const TRANSACTION = "kvraft/client/transactions/transaction.ts";
 const WATCHERS = "kvraft/store/watchers.ts";
 const KEYSPACE = "kvraft/store/keyspace.ts";
 const ANSWER = "return [view.revision + 1, page];";
@@ -119,7 +119,7 @@ const transactionMutants: readonly Mutant[] = [
     "if (row !== null) this.#readSet.set(key, unchanged(key, row));",
   ]),
   seen("transaction-checks-nothing", "a transaction writes although others have changed what it read", 400, [
-    "kvraft/client/transactor.ts",
+    "kvraft/client/transactions/transactor.ts",
     "[OpKind.transaction, conditions, ops, []]",
     "[OpKind.transaction, [], ops, []]",
   ]),
@@ -134,7 +134,7 @@ const transactionMutants: readonly Mutant[] = [
     "this.#revision++;",
   ]),
   seen("pages-of-several-revisions", "each page of a list shows the newest revision", 1500, [
-    "kvraft/client/ranges.ts",
+    "kvraft/client/ranges/ranges.ts",
     "keysOnly, flags }, at)",
     "keysOnly, flags }, this.#at === undefined ? at : 0)",
   ]),

@@ -3,7 +3,7 @@ import type { Edit, Mutant } from "../mutant.js";
 const CLERK = "kvraft/client/clerk.ts";
 const SESSIONS = "service/server/sessions.ts";
 const WRITER = "kvraft/store/writer.ts";
-const TRANSACTION = "kvraft/client/transaction.ts";
+const TRANSACTION = "kvraft/client/transactions/transaction.ts";
 
 /** Creates a mutant that only the revisions in the clients' results reveal; no other check covers these clients. */
 const told = (name: string, bug: string, sweep: number, ...edits: readonly Edit[]): Mutant => ({
@@ -31,7 +31,7 @@ export const revisionMutants: readonly Mutant[] = [
     "options?.onRevision?.(result[1]?.[4] ?? result[0]);",
   ]),
   told("list-of-two-revisions", "a list has its first key from one revision, and the others from a later one", 400, [
-    "kvraft/client/ranges.ts",
+    "kvraft/client/ranges/ranges.ts",
     "const [revision, page, more, total] = result;",
     "const [revision, first, more, total] = result;\n" +
       "    const request = listQueryOf({ span: this.#rest, limit, keysOnly, flags }, at);\n" +

@@ -4,7 +4,7 @@
 
 import { describe, expect, test, vi } from "vitest";
 
-import { ClientStream } from "../../../kvraft/client/client-stream.js";
+import { ClientStream } from "../../../kvraft/client/watches/client-stream.js";
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import { isShardCommand, RepairKind, ShardKind } from "../../../shards/protocol.js";
 import { resumingScan } from "../../../tools/cli/survey/reading.js";

@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 
-import { claimOf } from "../../../kvraft/client/claims.js";
+import { claimOf } from "../../../kvraft/client/locks/claims.js";
 import { isInQueue, JOBS, LOCKS } from "../../../kvraft/commands.js";
 import type { Entry } from "../../../kvraft/internal.js";
 import { integer, realRuntime, setting, timeOfDay, type KvraftError } from "../../../runtime/index.js";

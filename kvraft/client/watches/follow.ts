@@ -8,13 +8,13 @@ import {
   KvraftError,
   type CallOptions,
   type Runtime,
-} from "../../runtime/index.js";
-import { ClosedError } from "../../service/internal.js";
-import type { Value } from "../commands.js";
-import type { Change, Changes, Entry } from "../entry.js";
-import type { KvCallOptions } from "./call-options.js";
-import { ownOf } from "./values.js";
-import { warnOnce } from "./warn-once.js";
+} from "../../../runtime/index.js";
+import { ClosedError } from "../../../service/internal.js";
+import type { Value } from "../../commands.js";
+import type { Change, Changes, Entry } from "../../entry.js";
+import type { KvCallOptions } from "../call-options.js";
+import { ownOf } from "../values.js";
+import { warnOnce } from "../warn-once.js";
 import type { WatchIterator, WatchOptions } from "./watch.js";
 
 /** The keys with a prefix at one revision, and how they differ from the previous item. The first item has a put for each key. */

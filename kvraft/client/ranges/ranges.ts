@@ -6,17 +6,17 @@
 // before it yields a page, so it asks `RemainingKeys`. Only a change to a key that has not been read yet fails the
 // read.
 
-import { InvalidArgumentError, type CallOptions, type Clock } from "../../runtime/index.js";
-import type { ServiceCallOptions } from "../../service/internal.js";
-import { KeyValueAt, ListFlag, ListResultAt, QueryKind } from "../commands.js";
-import type { ListQuery, ListResult, Span, TimedKeyValue } from "../commands.js";
-import { entryOf, type Entry } from "../entry.js";
-import { CompactedError, RecalledError } from "../errors.js";
-import { dependsOnOrder } from "../keys.js";
-import { checkCount, checkFlag } from "./arguments.js";
+import { InvalidArgumentError, type CallOptions, type Clock } from "../../../runtime/index.js";
+import type { ServiceCallOptions } from "../../../service/internal.js";
+import { KeyValueAt, ListFlag, ListResultAt, QueryKind } from "../../commands.js";
+import type { ListQuery, ListResult, Span, TimedKeyValue } from "../../commands.js";
+import { entryOf, type Entry } from "../../entry.js";
+import { CompactedError, RecalledError } from "../../errors.js";
+import { dependsOnOrder } from "../../keys.js";
+import { checkCount, checkFlag } from "../arguments.js";
 import { boundsOfRead, keyAfter, spanOfBounds } from "./bounds.js";
-import type { ListOptions } from "./call-options.js";
-import { callOf, query, remainingOf, type StoreClient } from "./calls.js";
+import type { ListOptions } from "../call-options.js";
+import { callOf, query, remainingOf, type StoreClient } from "../calls.js";
 import { RemainingKeys, type KeyPage } from "./remaining-keys.js";
 
 /** A list starts over this often at most, because steady writes to a large range could make it fail forever. */

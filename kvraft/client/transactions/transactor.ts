@@ -5,19 +5,19 @@
 // `Contender` queues it behind other clients after repeated conflicts, and `StaleReads` and `HeldCommits` skip a
 // commit that would fail.
 
-import { Internal, within, type CallOptions, type LastReply } from "../../runtime/index.js";
-import type { Call, InternalCallOptions, Span } from "../../service/internal.js";
-import { OpAt, OpKind, QueryKind } from "../commands.js";
-import { checkBytes } from "./arguments.js";
-import type { TransactionOptions } from "./call-options.js";
-import { accepted, onlyKeyOf, query, submit, type StoreClient } from "./calls.js";
+import { Internal, within, type CallOptions, type LastReply } from "../../../runtime/index.js";
+import type { Call, InternalCallOptions, Span } from "../../../service/internal.js";
+import { OpAt, OpKind, QueryKind } from "../../commands.js";
+import { checkBytes } from "../arguments.js";
+import type { TransactionOptions } from "../call-options.js";
+import { accepted, onlyKeyOf, query, submit, type StoreClient } from "../calls.js";
 import { spanOf } from "./compare.js";
 import { Contender, type Contention } from "./contention.js";
-import { listQueryOf } from "./ranges.js";
+import { listQueryOf } from "../ranges/ranges.js";
 import { StaleReads } from "./stale-reads.js";
 import { transact, type Transaction, type TransactionHost } from "./transaction.js";
 import { TransactionOrder } from "./transaction-order.js";
-import { warnOnce } from "./warn-once.js";
+import { warnOnce } from "../warn-once.js";
 
 /** The state that the transactions of one clerk share. */
 export interface Transactor {

@@ -1,7 +1,7 @@
-import { getOrMake, Internal, type Runtime } from "../../runtime/index.js";
-import type { Client } from "../../service/internal.js";
+import { getOrMake, Internal, type Runtime } from "../../../runtime/index.js";
+import type { Client } from "../../../service/internal.js";
 import { ClientStream } from "./client-stream.js";
-import type { StreamQuery } from "../stream-protocol.js";
+import type { StreamQuery } from "../../stream-protocol.js";
 
 /** A client's watch streams: one, or in a sharded store one per shard, because each shard counts its own revisions. */
 export class ClientStreams {

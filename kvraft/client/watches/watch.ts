@@ -11,14 +11,14 @@ import {
   Queue,
   rejectAtCaller,
   type Runtime,
-} from "../../runtime/index.js";
-import { ClosedError, endEarly, type Call, type Client, type InternalCallOptions } from "../../service/internal.js";
-import { query } from "./calls.js";
+} from "../../../runtime/index.js";
+import { ClosedError, endEarly, type Call, type Client, type InternalCallOptions } from "../../../service/internal.js";
+import { query } from "../calls.js";
 import type { ClientStream, StreamListener } from "./client-stream.js";
 import type { ClientStreams } from "./client-streams.js";
-import { KeyValueAt, QueryKind, type Query, type RevisionRow } from "../commands.js";
-import { changesOf, type Changes } from "../entry.js";
-import { CompactedError, show } from "../errors.js";
+import { KeyValueAt, QueryKind, type Query, type RevisionRow } from "../../commands.js";
+import { changesOf, type Changes } from "../../entry.js";
+import { CompactedError, show } from "../../errors.js";
 import {
   ChangesEventAt,
   CompactedEventAt,
@@ -30,7 +30,7 @@ import {
   SyncedEventAt,
   type StreamEvent,
   type SubscribeQuery,
-} from "../stream-protocol.js";
+} from "../../stream-protocol.js";
 
 /** Options of `Clerk.watch`. */
 export interface WatchOptions {

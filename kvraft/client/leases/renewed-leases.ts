@@ -1,5 +1,5 @@
-import { Internal, realClockOf, refusal, watchDeadline } from "../../runtime/index.js";
-import type { CallOptions, Clock, Runtime, TimerHandle } from "../../runtime/index.js";
+import { Internal, realClockOf, refusal, watchDeadline } from "../../../runtime/index.js";
+import type { CallOptions, Clock, Runtime, TimerHandle } from "../../../runtime/index.js";
 
 /** No timer fires when a system resumes, so a clerk with leases checks for a suspend at this interval. */
 const SUSPEND_POLL_MS = 100;

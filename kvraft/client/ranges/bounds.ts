@@ -4,13 +4,13 @@
 // `before`. Among the keys 1 to 5, `{ from: "2", before: "4" }` selects 2 and 3. With `reverse`, `{ from: "4", before: "2" }`
 // selects 4 and 3.
 
-import { checkOptions, InvalidArgumentError, mustBe, type Runtime } from "../../runtime/index.js";
-import type { Span } from "../commands.js";
-import { show } from "../errors.js";
-import { toByteString } from "../keys.js";
-import { BOUNDS, checkKey, Known } from "./arguments.js";
-import type { DeleteBounds, ListOptions, RangeOptions } from "./call-options.js";
-import { warnOnce } from "./warn-once.js";
+import { checkOptions, InvalidArgumentError, mustBe, type Runtime } from "../../../runtime/index.js";
+import type { Span } from "../../commands.js";
+import { show } from "../../errors.js";
+import { toByteString } from "../../keys.js";
+import { BOUNDS, checkKey, Known } from "../arguments.js";
+import type { DeleteBounds, ListOptions, RangeOptions } from "../call-options.js";
+import { warnOnce } from "../warn-once.js";
 
 /** The bounds of a read, as in `RangeOptions`. One that is undefined is no bound. */
 export interface ReadBounds {

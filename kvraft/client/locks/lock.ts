@@ -1,11 +1,17 @@
-import { KvraftError, onAbort, within, type CallOptions } from "../../runtime/index.js";
-import { ClosedError } from "../../service/internal.js";
-import { isInQueue } from "../commands.js";
-import type { Changes, Entry } from "../entry.js";
-import { LockLostError } from "../errors.js";
-import { checkOnRead } from "./checked-signal.js";
-import { checkTtl, DEFAULT_TTL_MS, LeaseKeepAlive, MIN_KEEP_ALIVE_TTL_MS, type KeepAliveStore } from "./lease.js";
-import type { WatchOptions } from "./watch.js";
+import { KvraftError, onAbort, within, type CallOptions } from "../../../runtime/index.js";
+import { ClosedError } from "../../../service/internal.js";
+import { isInQueue } from "../../commands.js";
+import type { Changes, Entry } from "../../entry.js";
+import { LockLostError } from "../../errors.js";
+import { checkOnRead } from "../leases/checked-signal.js";
+import {
+  checkTtl,
+  DEFAULT_TTL_MS,
+  LeaseKeepAlive,
+  MIN_KEEP_ALIVE_TTL_MS,
+  type KeepAliveStore,
+} from "../leases/lease.js";
+import type { WatchOptions } from "../watches/watch.js";
 
 /** A distributed lock, semaphore permit or leadership. It is backed by a lease, so it is freed if its holder dies. */
 export interface Lock {

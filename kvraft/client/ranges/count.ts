@@ -1,10 +1,10 @@
 // Counts a range by the `total` of its first page.
 
-import { Internal, type CallOptions, type Clock } from "../../runtime/index.js";
-import type { ServiceCallOptions } from "../../service/internal.js";
-import type { Span } from "../commands.js";
-import { CrossFolderError } from "../errors.js";
-import { callOf, remainingOf, type StoreClient } from "./calls.js";
+import { Internal, type CallOptions, type Clock } from "../../../runtime/index.js";
+import type { ServiceCallOptions } from "../../../service/internal.js";
+import type { Span } from "../../commands.js";
+import { CrossFolderError } from "../../errors.js";
+import { callOf, remainingOf, type StoreClient } from "../calls.js";
 import { LIST, PageReader } from "./ranges.js";
 
 /** `timeoutMs` limits all requests together. */

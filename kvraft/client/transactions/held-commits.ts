@@ -1,6 +1,6 @@
-import { getOrMake, KeyMap } from "../../runtime/index.js";
-import { endEarly, type Call } from "../../service/internal.js";
-import type { Condition, RangeCondition, SimpleOp } from "../commands.js";
+import { getOrMake, KeyMap } from "../../../runtime/index.js";
+import { endEarly, type Call } from "../../../service/internal.js";
+import type { Condition, RangeCondition, SimpleOp } from "../../commands.js";
 
 /** Ends a cancelled commit. It never reaches a caller. */
 const OUTDATED = new Error("an earlier transaction has written a key that this one has read");

@@ -1,5 +1,5 @@
-import type { Clock, TimerHandle } from "../../runtime/index.js";
-import type { Claim } from "../../service/internal.js";
+import type { Clock, TimerHandle } from "../../../runtime/index.js";
+import type { Claim } from "../../../service/internal.js";
 
 /** A clerk's later calls wait at most this long for a transaction whose function awaits something other than its own reads. */
 const MAX_IDLE_MS = 100;

@@ -1,4 +1,4 @@
-import { InvalidArgumentError, KeyMap, onAbort, realClockOf, type Runtime } from "../../runtime/index.js";
+import { InvalidArgumentError, KeyMap, onAbort, realClockOf, type Runtime } from "../../../runtime/index.js";
 import {
   Field,
   keepsLease,
@@ -19,17 +19,17 @@ import {
   type SimpleOp,
   type TimedKeyValue,
   type Value,
-} from "../commands.js";
-import { entryOf, entryWithLease, type Entry } from "../entry.js";
-import { dependsOnOrder, toByteString } from "../keys.js";
-import { checkSurplus, isArrayCallback } from "../surplus-arguments.js";
-import { checkArguments, checkKey, checkValue, Known } from "./arguments.js";
-import { warnOfBounds } from "./bounds.js";
-import type { RangeOptions } from "./call-options.js";
-import { textOf } from "./calls.js";
-import { hasOrderChanged, rangeOf, restOf, type Range } from "./ranges.js";
+} from "../../commands.js";
+import { entryOf, entryWithLease, type Entry } from "../../entry.js";
+import { dependsOnOrder, toByteString } from "../../keys.js";
+import { checkSurplus, isArrayCallback } from "../../surplus-arguments.js";
+import { checkArguments, checkKey, checkValue, Known } from "../arguments.js";
+import { warnOfBounds } from "../ranges/bounds.js";
+import type { RangeOptions } from "../call-options.js";
+import { textOf } from "../calls.js";
+import { hasOrderChanged, rangeOf, restOf, type Range } from "../ranges/ranges.js";
 import type { TransactionOrder } from "./transaction-order.js";
-import { fromJson, ownOf, putOf, toJson, type Lifetime } from "./values.js";
+import { fromJson, ownOf, putOf, toJson, type Lifetime } from "../values.js";
 
 /**
  * The handle that a transaction's function reads and writes through. Reads see one revision of the store, plus the

@@ -7,7 +7,7 @@
 //
 // So after a compaction, a scan reads the range's remaining keys up to twice more, without values, even with `limit`.
 
-import { KeyValueAt, type Span, type TimedKeyValue } from "../commands.js";
+import { KeyValueAt, type Span, type TimedKeyValue } from "../../commands.js";
 
 /** One page of the keys that existed at the scan's revision and have not been deleted since. */
 export interface KeyPage {

@@ -3,7 +3,7 @@
 // The stream exists on the leader only while there are subscriptions. When the leader changes or has dropped it, every
 // subscription is sent again from its current position, a limited number at a time, so that other calls are not held up.
 
-import { Queue, type Clock, type Runtime } from "../../runtime/index.js";
+import { Queue, type Clock, type Runtime } from "../../../runtime/index.js";
 import {
   ClosedError,
   randomToken,
@@ -11,10 +11,10 @@ import {
   NotPermittedError,
   type Call,
   type Client,
-} from "../../service/internal.js";
-import type { InternalCallOptions } from "../../service/internal.js";
-import type { RevisionRow } from "../commands.js";
-import { TooManyWatchesError } from "../errors.js";
+} from "../../../service/internal.js";
+import type { InternalCallOptions } from "../../../service/internal.js";
+import type { RevisionRow } from "../../commands.js";
+import { TooManyWatchesError } from "../../errors.js";
 import {
   ChangesEventAt,
   DeniedEventAt,
@@ -25,8 +25,8 @@ import {
   REPEATS_SUFFIX,
   StreamEventAt,
   StreamKind,
-} from "../stream-protocol.js";
-import type { PollResult, StreamEvent, StreamQuery, SubscribeQuery, SubscribeResult } from "../stream-protocol.js";
+} from "../../stream-protocol.js";
+import type { PollResult, StreamEvent, StreamQuery, SubscribeQuery, SubscribeResult } from "../../stream-protocol.js";
 
 /** A watch or a lock waiter. */
 export interface StreamListener {

@@ -1,13 +1,13 @@
 // `Clerk.deleteRange`. Locks and jobs are ordinary keys, so a short prefix such as "" deletes them too, which its caller rarely
 // means. Such a range is deleted in parts, by one transaction, so that their counts show whether to warn.
 
-import type { Runtime } from "../../runtime/index.js";
-import { JOBS, LOCKS, OpKind } from "../commands.js";
-import { show } from "../errors.js";
-import { prefixEnd } from "../keys.js";
+import type { Runtime } from "../../../runtime/index.js";
+import { JOBS, LOCKS, OpKind } from "../../commands.js";
+import { show } from "../../errors.js";
+import { prefixEnd } from "../../keys.js";
 import { spanToDelete } from "./bounds.js";
-import type { DeleteBounds, KvCallOptions } from "./call-options.js";
-import { accepted, callOf, submit, type StoreClient } from "./calls.js";
+import type { DeleteBounds, KvCallOptions } from "../call-options.js";
+import { accepted, callOf, submit, type StoreClient } from "../calls.js";
 
 /** The prefixes of the clerk's own keys in ascending order, and the consequence of deleting those. */
 const OWN_KEYS = new Map([

@@ -5,12 +5,19 @@
 // advisory: the comparisons of the commit alone decide the outcome. If the lock is lost or refused, the transaction just
 // retries.
 
-import { KeyMap, KeySet, KvraftError, type CallOptions, type Runtime, type TimerHandle } from "../../runtime/index.js";
-import { LOCKS, RANGE, type Condition, type RangeCondition, type SimpleOp } from "../commands.js";
-import { show } from "../errors.js";
-import { LOCK_SUFFIX } from "./calls.js";
+import {
+  KeyMap,
+  KeySet,
+  KvraftError,
+  type CallOptions,
+  type Runtime,
+  type TimerHandle,
+} from "../../../runtime/index.js";
+import { LOCKS, RANGE, type Condition, type RangeCondition, type SimpleOp } from "../../commands.js";
+import { show } from "../../errors.js";
+import { LOCK_SUFFIX } from "../calls.js";
 import { HeldCommits } from "./held-commits.js";
-import type { Lock, LockOptions } from "./lock.js";
+import type { Lock, LockOptions } from "../locks/lock.js";
 import type { TransactionOrder } from "./transaction-order.js";
 
 const MAX_OPTIMISTIC_ATTEMPTS = 3;

@@ -1,4 +1,4 @@
-import { KeyMap } from "../../runtime/index.js";
+import { KeyMap } from "../../../runtime/index.js";
 
 /**
  * Detects that an attempt of a transaction has fixed its revision before an earlier write of its own clerk ended, and has

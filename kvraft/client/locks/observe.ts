@@ -1,7 +1,7 @@
-import { abortingOnReturn, KeyMap } from "../../runtime/index.js";
-import type { Changes, Entry } from "../entry.js";
-import { isInQueue } from "../commands.js";
-import { listAndWatch } from "./follow.js";
+import { abortingOnReturn, KeyMap } from "../../../runtime/index.js";
+import type { Changes, Entry } from "../../entry.js";
+import { isInQueue } from "../../commands.js";
+import { listAndWatch } from "../watches/follow.js";
 import type { LockStore } from "./lock.js";
 
 /** The leader of an election, or the holder of a lock. */

@@ -6,11 +6,11 @@ import {
   type CallOptions,
   type Clock,
   type LastReply,
-} from "../../runtime/index.js";
-import type { TimerHandle } from "../../runtime/index.js";
-import { ClosedError } from "../../service/internal.js";
-import { isText, isTtl, MAX_TTL_MS } from "../commands.js";
-import { LeaseEndedError } from "../errors.js";
+} from "../../../runtime/index.js";
+import type { TimerHandle } from "../../../runtime/index.js";
+import { ClosedError } from "../../../service/internal.js";
+import { isText, isTtl, MAX_TTL_MS } from "../../commands.js";
+import { LeaseEndedError } from "../../errors.js";
 import { bindMethods } from "./bind-methods.js";
 import { checkOnRead } from "./checked-signal.js";
 import type { RenewedLeases } from "./renewed-leases.js";

@@ -1,13 +1,13 @@
 // `Clerk.scan`. In a sharded store, a scan of several folders is a k-way merge of one scan per shard, each at its own revision.
 
-import { abortingOnReturn, Internal, refusal, type CallOptions } from "../../runtime/index.js";
-import type { ServiceCallOptions } from "../../service/internal.js";
-import type { TimedKeyValue } from "../commands.js";
-import { entryOf, type Entry } from "../entry.js";
-import { CrossFolderError } from "../errors.js";
-import { toByteString } from "../keys.js";
-import type { ListOptions } from "./call-options.js";
-import { callOf, type StoreClient } from "./calls.js";
+import { abortingOnReturn, Internal, refusal, type CallOptions } from "../../../runtime/index.js";
+import type { ServiceCallOptions } from "../../../service/internal.js";
+import type { TimedKeyValue } from "../../commands.js";
+import { entryOf, type Entry } from "../../entry.js";
+import { CrossFolderError } from "../../errors.js";
+import { toByteString } from "../../keys.js";
+import type { ListOptions } from "../call-options.js";
+import { callOf, type StoreClient } from "../calls.js";
 import { PageReader, rangeOf, SCAN } from "./ranges.js";
 
 /** Each loop over the result reads the range anew. `timeoutMs` limits each page. */
