@@ -5,8 +5,8 @@
  */
 import { OpKind } from "../kvraft/index.js";
 import { KvStore } from "../kvraft/store/kv-store.js";
-import { ITEM_RECORD } from "../kvraft/store/item-record.js";
-import type { Item } from "../kvraft/store/items.js";
+import { ITEM_RECORD } from "../kvraft/store/items/item-record.js";
+import type { Item } from "../kvraft/store/items/items.js";
 import { SortedList } from "../kvraft/store/tree/sorted-list.js";
 import { NO_LIMITS } from "../service/index.js";
 

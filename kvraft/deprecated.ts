@@ -93,7 +93,7 @@ export {
 export {
   /** @deprecated Read the size of the store from `KVServer.status()`. */
   ITEM_BYTES,
-} from "./store/items.js";
+} from "./store/items/items.js";
 export {
   /** @deprecated Restrict keys with the users of a cluster: `KvClient.users` of "kvraft/server". */
   touchedByWrite,

@@ -1,7 +1,7 @@
 // The store's commands with etcd's semantics, from cluster version 2 on: nested transactions over ranges, compaction, and leases
 // with any 64-bit id. Like those in commands.ts they are positional tuples, whose numbers are part of the log format.
 
-import type { StoredValue } from "./store/stored-value.js";
+import type { StoredValue } from "./store/items/stored-value.js";
 import type { Value } from "./values.js";
 
 /** These kinds continue the numbering of `OpKind`, which includes them. */

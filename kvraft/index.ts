@@ -56,7 +56,7 @@ export type { Lease, LeaseOptions } from "./client/leases/lease.js";
 export type { HeldLock, Lock, LockOptions } from "./client/locks/lock.js";
 export type { Followed, FollowOptions } from "./client/watches/follow.js";
 export type { Holder } from "./client/locks/observe.js";
-export { oldFormat } from "./store/old-format.js";
+export { oldFormat } from "./store/snapshots/old-format.js";
 export {
   startKVServer,
   type KVServer,

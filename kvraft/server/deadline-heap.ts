@@ -1,4 +1,4 @@
-import type { Granted } from "../store/leases.js";
+import type { Granted } from "../store/leases/leases.js";
 
 /** An indexed binary min-heap of leases by deadline. Each lease knows its position, so it can be moved or removed in O(log n). */
 export class DeadlineHeap {

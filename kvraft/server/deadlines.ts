@@ -4,8 +4,8 @@
 // the store has those in order already (ttl-leases.ts).
 
 import type { Int64 } from "../etcd-commands.js";
-import type { Granted } from "../store/leases.js";
-import { isTtlLease, type TtlLeases } from "../store/ttl-leases.js";
+import type { Granted } from "../store/leases/leases.js";
+import { isTtlLease, type TtlLeases } from "../store/leases/ttl-leases.js";
 import { DeadlineHeap } from "./deadline-heap.js";
 
 export class Deadlines {

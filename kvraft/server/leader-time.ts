@@ -20,8 +20,8 @@
 
 import type { WallClocks } from "../../service/internal.js";
 import type { ConfirmedTime, Stamp } from "../stamps.js";
-import type { Granted, Leases } from "../store/leases.js";
-import { ttlStartOf } from "../store/ttl-clock.js";
+import type { Granted, Leases } from "../store/leases/leases.js";
+import { ttlStartOf } from "../store/leases/ttl-clock.js";
 
 /** The wall clocks are behind if they show this much less than the last stamp. */
 const BEHIND_MS = 1000;

@@ -5,8 +5,8 @@ import { setsTtl } from "../command-table.js";
 import type { WriteOp } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { withStamp } from "../stamps.js";
-import type { Granted, LeaseListener } from "../store/leases.js";
-import { isTtlLease } from "../store/ttl-leases.js";
+import type { Granted, LeaseListener } from "../store/leases/leases.js";
+import { isTtlLease } from "../store/leases/ttl-leases.js";
 import { TermExpiry, type LeaseExpiryOptions } from "./term-expiry.js";
 
 export type { LeaseExpiryOptions };

@@ -20,11 +20,11 @@ import { isInQueue, KeyValueAt } from "../commands.js";
 import { SortTarget } from "../etcd-commands.js";
 import { fromByteString } from "../keys.js";
 import { sortItems } from "../store/etcd/ranges.js";
-import type { Subscriber } from "../store/fanout.js";
+import type { Subscriber } from "../store/watches/fanout.js";
 import type { VisibleItems } from "../store/item-map.js";
-import type { Item } from "../store/items.js";
+import type { Item } from "../store/items/items.js";
 import type { KvStore } from "../store/kv-store.js";
-import type { StoredRevision } from "../store/stored-rows.js";
+import type { StoredRevision } from "../store/items/stored-rows.js";
 import { STEP_BYTES, weightOf, type ServerStream, type Subscription } from "./server-stream.js";
 import { EventKind } from "../stream-protocol.js";
 

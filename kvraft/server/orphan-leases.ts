@@ -7,7 +7,7 @@
 import { KvraftError, type Clock } from "../../runtime/index.js";
 import { supports, type ReadableState } from "../../service/internal.js";
 import { OpKind, type LeaderOp } from "../commands.js";
-import type { Granted, Leases } from "../store/leases.js";
+import type { Granted, Leases } from "../store/leases/leases.js";
 
 /** The users that may write at least one key. */
 export interface Writers {

@@ -6,10 +6,10 @@
 
 import { Internal } from "../../runtime/index.js";
 import { ChangesResultAt } from "../commands.js";
-import type { Subscriber } from "../store/fanout.js";
+import type { Subscriber } from "../store/watches/fanout.js";
 import type { KvStore } from "../store/kv-store.js";
 import { bytesOfRow, storedChangesFrom } from "../store/reads.js";
-import type { StoredRevision } from "../store/stored-rows.js";
+import type { StoredRevision } from "../store/items/stored-rows.js";
 import { EventKind, REPEATS_SUFFIX, type StreamEvent } from "../stream-protocol.js";
 import { GUARANTEED_BYTES, StreamOutbox, type ReadCheck, type Sender, type StoredEvent } from "./stream-outbox.js";
 

@@ -7,7 +7,7 @@
 // So lock waiters and quiet watches wait only for the few MiB that are already on their way.
 
 import { Queue } from "../../runtime/index.js";
-import { decodedRevision, type StoredRevision } from "../store/stored-rows.js";
+import { decodedRevision, type StoredRevision } from "../store/items/stored-rows.js";
 import { ChangesEventAt, EVENT_KIND_AT, EventKind, type StreamEvent } from "../stream-protocol.js";
 
 /** A watch may always queue this many bytes, and they go ahead of the backlog of other watches. */

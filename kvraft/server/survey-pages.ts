@@ -3,8 +3,8 @@
 import type { Caller } from "../../labrpc/internal.js";
 import { charge, SLICE_WORK, workDone } from "../../runtime/index.js";
 import { fromByteString, prefixEnd } from "../keys.js";
-import { costOf, Surcharge, surchargeOf, type Item } from "../store/items.js";
-import type { Granted } from "../store/leases.js";
+import { costOf, Surcharge, surchargeOf, type Item } from "../store/items/items.js";
+import type { Granted } from "../store/leases/leases.js";
 import { pageBytesOf, type StoreView } from "../store/reads.js";
 import type { SharedLeaseRow, SizeRow, SurveyPage } from "../survey.js";
 

@@ -28,7 +28,7 @@ import { Deadlines } from "./deadlines.js";
 import { LeaderTime } from "./leader-time.js";
 import { endOrphanLeases, type Writers } from "./orphan-leases.js";
 import { LATE_MS, type TtlThrottle } from "./ttl-throttle.js";
-import type { Granted, Leases } from "../store/leases.js";
+import type { Granted, Leases } from "../store/leases/leases.js";
 
 export interface LeaseExpiryOptions {
   readonly clock: Clock;

@@ -6,10 +6,10 @@
 
 import { mustPause, type Steps } from "../../runtime/index.js";
 import type { Int64 } from "../etcd-commands.js";
-import type { AttachedKey } from "./granted.js";
-import { ITEM_RECORD } from "./item-record.js";
+import type { AttachedKey } from "./leases/granted.js";
+import { ITEM_RECORD } from "./items/item-record.js";
 import { lazyItemAt } from "./item-refs.js";
-import { costOf, type Item } from "./items.js";
+import { costOf, type Item } from "./items/items.js";
 import { KeyRefs } from "./key-refs.js";
 import type { Page } from "./tree/page.js";
 import type { ItemReader, SortedItems } from "./tree/sorted-items.js";

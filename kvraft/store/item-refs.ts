@@ -5,11 +5,11 @@
 // valid until the next write, or for good once the map has been frozen. A lazy item has getters, which a spread omits.
 
 import type { Int64 } from "../etcd-commands.js";
-import { itemBeforeAppend, PastChanges } from "./change-log.js";
-import { isShort, ITEM_RECORD } from "./item-record.js";
-import type { Item } from "./items.js";
+import { itemBeforeAppend, PastChanges } from "./history/change-log.js";
+import { isShort, ITEM_RECORD } from "./items/item-record.js";
+import type { Item } from "./items/items.js";
 import { NumberList } from "./number-list.js";
-import { beforeAppend, type StoredValue } from "./stored-value.js";
+import { beforeAppend, type StoredValue } from "./items/stored-value.js";
 import type { Page } from "./tree/page.js";
 import { HEADER_BYTES, keyAt, keyLengthAt, NO_BYTES, RecordReader, sizeAt, type PageBytes } from "./tree/records.js";
 

@@ -5,7 +5,7 @@
 // therefore valid for as long as a lease or a frozen view holds it, and needs no release.
 
 import { metadataAt } from "./item-refs.js";
-import type { Item } from "./items.js";
+import type { Item } from "./items/items.js";
 import type { Leaf } from "./tree/leaf.js";
 import { keyAt, type PageBytes } from "./tree/records.js";
 

@@ -6,9 +6,9 @@
 
 import type { Int64 } from "../etcd-commands.js";
 import { IdMap } from "./id-map.js";
-import { ITEM_RECORD } from "./item-record.js";
+import { ITEM_RECORD } from "./items/item-record.js";
 import { lazyItemAt } from "./item-refs.js";
-import type { Item } from "./items.js";
+import type { Item } from "./items/items.js";
 import { KeyPointer, KeyPointers } from "./key-pointers.js";
 import type { Leaf } from "./tree/leaf.js";
 import { Page } from "./tree/page.js";

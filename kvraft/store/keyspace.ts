@@ -8,16 +8,16 @@
 
 import { KeySet, mustPause, type Steps } from "../../runtime/index.js";
 import { supports, type ApplyContext } from "../../service/internal.js";
-import { isRemoval, type Step } from "./changeset.js";
+import { isRemoval, type Step } from "./history/changeset.js";
 import { isInQueue } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { isVersion1Key, toByteString, upgradedKey } from "../keys.js";
-import { countsTheSame, Footprint } from "./footprint.js";
-import type { AttachedKey } from "./granted.js";
+import { countsTheSame, Footprint } from "./items/footprint.js";
+import type { AttachedKey } from "./leases/granted.js";
 import { ItemMap, type RemovedItems } from "./item-map.js";
-import type { Item } from "./items.js";
+import type { Item } from "./items/items.js";
 import { isLongKey } from "./key-refs.js";
-import { LARGE_LEASE_KEYS, Leases, type Granted } from "./leases.js";
+import { LARGE_LEASE_KEYS, Leases, type Granted } from "./leases/leases.js";
 import { LockQueues, QUEUE_ROOTS } from "./lock-queues.js";
 import { readItems } from "./saved-items.js";
 import type { KeyEncoder } from "./stored-commands.js";

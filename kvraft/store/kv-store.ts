@@ -20,23 +20,23 @@ import {
 import type { QueryResult, Query, ReadResult, WriteOp, WriteResult } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { fromByteString } from "../keys.js";
-import { canonicalChunks } from "./canonical.js";
-import { Changeset, isRemoval, type Step } from "./changeset.js";
-import { isDamagedCopy } from "./damaged-text.js";
-import { Fanout } from "./fanout.js";
-import { History } from "./history.js";
-import type { PublicItem } from "./items.js";
+import { canonicalChunks } from "./snapshots/canonical.js";
+import { Changeset, isRemoval, type Step } from "./history/changeset.js";
+import { isDamagedCopy } from "./items/damaged-text.js";
+import { Fanout } from "./watches/fanout.js";
+import { History } from "./history/history.js";
+import type { PublicItem } from "./items/items.js";
 import { Keyspace } from "./keyspace.js";
-import type { Granted, Leases } from "./leases.js";
+import type { Granted, Leases } from "./leases/leases.js";
 import type { LockQueues } from "./lock-queues.js";
 import { changesFrom, DEFAULT_MAX_REPLY_BYTES, entryAt, list, type StoreView } from "./reads.js";
 import type { WriteContext } from "./refusals.js";
-import { RestoredState } from "./restored-state.js";
-import { spareBytes, type Retention } from "./retention.js";
+import { RestoredState } from "./snapshots/restored-state.js";
+import { spareBytes, type Retention } from "./history/retention.js";
 import { record, rowsOf } from "./revisions.js";
-import { encodeChunks, encodePages, headerOf } from "./store-snapshot.js";
-import { fromStored } from "./stored-value.js";
-import { Watchers } from "./watchers.js";
+import { encodeChunks, encodePages, headerOf } from "./snapshots/store-snapshot.js";
+import { fromStored } from "./items/stored-value.js";
+import { Watchers } from "./watches/watchers.js";
 import { Writer, type QuickWrite } from "./writer.js";
 
 /** Follows the changes of one replica. It is called inside `apply`, so it must not throw. */

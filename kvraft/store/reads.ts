@@ -3,12 +3,12 @@ import { supports } from "../../service/internal.js";
 import { KeyValueAt, ListFlag, ListQueryAt } from "../commands.js";
 import type { QueryResult, ChangesResult, Compacted, KeyValue, ListQuery, Span, TimedKeyValue } from "../commands.js";
 import { fromByteString, prefixEnd } from "../keys.js";
-import type { History } from "./history.js";
+import type { History } from "./history/history.js";
 import type { ItemMap } from "./item-map.js";
-import { ITEM_BYTES, rowOf, sizeOf, type Item, type Lookup, type UnknownRevision } from "./items.js";
-import type { Granted, Leases } from "./leases.js";
+import { ITEM_BYTES, rowOf, sizeOf, type Item, type Lookup, type UnknownRevision } from "./items/items.js";
+import type { Granted, Leases } from "./leases/leases.js";
 import type { KeyEncoder } from "./stored-commands.js";
-import { decodedRevision, storedRowOf, type StoredRevision, type StoredRow } from "./stored-rows.js";
+import { decodedRevision, storedRowOf, type StoredRevision, type StoredRow } from "./items/stored-rows.js";
 
 /** A page of a list or of changes ends at about this many bytes. */
 const PAGE_BYTES = 1 << 20;

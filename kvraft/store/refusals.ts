@@ -1,9 +1,9 @@
 import { supports, type ApplyContext } from "../../service/internal.js";
 import { Refused, type Refusal } from "../commands.js";
-import { bytesOf, countsTheSame, heapBytesOf, LEASE_OBJECT_BYTES, type Sized } from "./footprint.js";
-import type { Item } from "./items.js";
+import { bytesOf, countsTheSame, heapBytesOf, LEASE_OBJECT_BYTES, type Sized } from "./items/footprint.js";
+import type { Item } from "./items/items.js";
 import type { Keyspace } from "./keyspace.js";
-import type { StoredValue } from "./stored-value.js";
+import type { StoredValue } from "./items/stored-value.js";
 
 /** The hard limit on a value's size. V8 cannot create or decode a string of more than 512 MiB. */
 export const MAX_VALUE_BYTES = 256 << 20;

@@ -8,13 +8,13 @@
 // records are deferred. With 100,000 keys, the revision exceeds `MAX_REVISION_CHANGES`, and the history is cleared.
 
 import { mustPause, type Steps } from "../../runtime/index.js";
-import type { Changeset } from "./changeset.js";
+import type { Changeset } from "./history/changeset.js";
 import { OpKind, type Effect, type ResultOf, type SimpleOp } from "../commands.js";
 import { fromByteString } from "../keys.js";
-import type { Fanout } from "./fanout.js";
-import { pastOf } from "./change-log.js";
+import type { Fanout } from "./watches/fanout.js";
+import { pastOf } from "./history/change-log.js";
 import { MAX_REVISION_CHANGES, type StoreView } from "./reads.js";
-import { storedRowOf, type StoredRow } from "./stored-rows.js";
+import { storedRowOf, type StoredRow } from "./items/stored-rows.js";
 
 /** The minimum size of one change in the history. */
 const MIN_CHANGE_BYTES = 100;

@@ -2,9 +2,9 @@
 
 import { utf8Length } from "../../runtime/index.js";
 import type { Int64 } from "../etcd-commands.js";
-import { ITEM_RECORD } from "./item-record.js";
+import { ITEM_RECORD } from "./items/item-record.js";
 import { metadataAt } from "./item-refs.js";
-import type { Item } from "./items.js";
+import type { Item } from "./items/items.js";
 import { QUEUE_ROOTS } from "./lock-queues.js";
 import type { Page } from "./tree/page.js";
 import { damagedPage, HEADER_BYTES, keyLengthAt, MAX_RECORD_BYTES, sizeAt, type PageBytes } from "./tree/records.js";

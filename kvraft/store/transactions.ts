@@ -15,7 +15,7 @@ import {
 import type { Condition, KeyValue, RangeCondition, Refusal, SimpleOp } from "../commands.js";
 import type { TransactionOp, TransactionResult, WriteOp } from "../commands.js";
 import { dryRunOf, withoutStoreLimits } from "./dry-run.js";
-import { holds, rowOf, type UnknownRevision, type ValueObserver } from "./items.js";
+import { holds, rowOf, type UnknownRevision, type ValueObserver } from "./items/items.js";
 import type { Keyspace } from "./keyspace.js";
 import { boundsOf } from "./reads.js";
 import type { WriteContext } from "./refusals.js";

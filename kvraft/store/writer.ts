@@ -30,15 +30,15 @@ import {
 import type { LeaderOp, Refusal, ResultOf, SimpleOp, Span, WriteOp, WriteResult } from "../commands.js";
 import type { EtcdPut, Int64 } from "../etcd-commands.js";
 import { stampOf } from "../stamps.js";
-import { removalOf, type Step } from "./changeset.js";
+import { removalOf, type Step } from "./history/changeset.js";
 import { applyEtcd, applyEtcdPut, type EtcdTarget } from "./etcd/writes.js";
-import { pastOf } from "./change-log.js";
+import { pastOf } from "./history/change-log.js";
 import type { RemovedItems } from "./item-map.js";
-import { isShort } from "./item-record.js";
-import { ITEM_BYTES, sizeOf, Surcharge, unknownKind, type Item, type ValueObserver } from "./items.js";
-import { maxGrowthOf } from "./footprint.js";
+import { isShort } from "./items/item-record.js";
+import { ITEM_BYTES, sizeOf, Surcharge, unknownKind, type Item, type ValueObserver } from "./items/items.js";
+import { maxGrowthOf } from "./items/footprint.js";
 import { MAX_EAGER_DELETES, type Keyspace } from "./keyspace.js";
-import { LARGE_LEASE_KEYS, type Granted, type Leases } from "./leases.js";
+import { LARGE_LEASE_KEYS, type Granted, type Leases } from "./leases/leases.js";
 import { boundsOf } from "./reads.js";
 import {
   heapRefusalOf,
@@ -50,7 +50,7 @@ import {
 } from "./refusals.js";
 import { resultOf } from "./revisions.js";
 import { storedCommand } from "./stored-commands.js";
-import { appended, isStoredText, toStored, type StoredValue } from "./stored-value.js";
+import { appended, isStoredText, toStored, type StoredValue } from "./items/stored-value.js";
 import { applyTransaction, type TransactionWrite } from "./transactions.js";
 
 type Put = Extract<SimpleOp, { readonly 0: typeof OpKind.put | typeof OpKind.putIf }>;

@@ -1,4 +1,4 @@
-import { sizeOf, type Item } from "../../kvraft/store/items.js";
+import { sizeOf, type Item } from "../../kvraft/store/items/items.js";
 import type { KvStore } from "../../kvraft/store/kv-store.js";
 
 /** Changes an item in one replica without a command, as a bug or bad memory would. */

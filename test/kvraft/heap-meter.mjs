@@ -3,7 +3,7 @@
 import { buffer } from "node:stream/consumers";
 
 import { KvStore } from "../../dist/kvraft/index.js";
-import { rebasedSnapshot } from "../../dist/kvraft/store/rebase.js";
+import { rebasedSnapshot } from "../../dist/kvraft/store/snapshots/rebase.js";
 import { decode } from "../../dist/runtime/index.js";
 import { NO_LIMITS } from "../../dist/service/index.js";
 

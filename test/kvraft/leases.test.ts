@@ -12,7 +12,7 @@ import {
   type WriteOp,
 } from "../../kvraft/index.js";
 import { LeaseExpiry } from "../../kvraft/server/lease-expiry.js";
-import { Leases } from "../../kvraft/store/leases.js";
+import { Leases } from "../../kvraft/store/leases/leases.js";
 import { type Clock, TimeoutError } from "../../runtime/index.js";
 import { Client, NO_LIMITS } from "../../service/index.js";
 import { simulate } from "../../sim/index.js";

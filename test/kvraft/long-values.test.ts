@@ -5,7 +5,14 @@ import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { KvStore, OpKind, Refused, type WriteOp } from "../../kvraft/index.js";
 import { QueryKind } from "../../kvraft/internal.js";
 import { ServerStream, StreamWatch } from "../../kvraft/server/server-stream.js";
-import { appended, beforeAppend, fromStored, LongText, toStored, undecoded } from "../../kvraft/store/stored-value.js";
+import {
+  appended,
+  beforeAppend,
+  fromStored,
+  LongText,
+  toStored,
+  undecoded,
+} from "../../kvraft/store/items/stored-value.js";
 import { EventKind } from "../../kvraft/stream-protocol.js";
 import { SeededRandom, utf8Length } from "../../runtime/index.js";
 import { resolveNode } from "../../server/config/config.js";

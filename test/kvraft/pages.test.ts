@@ -3,8 +3,8 @@ import { describe, expect, test, vi } from "vitest";
 
 import { Refused } from "../../kvraft/commands.js";
 import { KvStore, OpKind, type WriteOp } from "../../kvraft/index.js";
-import { sizeOf } from "../../kvraft/store/items.js";
-import { ChunkKind } from "../../kvraft/store/store-snapshot.js";
+import { sizeOf } from "../../kvraft/store/items/items.js";
+import { ChunkKind } from "../../kvraft/store/snapshots/store-snapshot.js";
 import { decode, encode, Internal, SeededRandom } from "../../runtime/index.js";
 import { NO_LIMITS } from "../../service/index.js";
 import { FIRST_SEEDS, FIXED_SEED } from "../harness/runner/depth.js";

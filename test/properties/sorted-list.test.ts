@@ -5,8 +5,8 @@ import { deepStrictEqual } from "node:assert";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 
-import { ITEM_RECORD } from "../../kvraft/store/item-record.js";
-import { sizeOf, type Item } from "../../kvraft/store/items.js";
+import { ITEM_RECORD } from "../../kvraft/store/items/item-record.js";
+import { sizeOf, type Item } from "../../kvraft/store/items/items.js";
 import { PriorityList } from "../../kvraft/store/tree/priority-list.js";
 import { readPage, savedPages } from "../../kvraft/store/tree/saved-pages.js";
 import type { SortedItems } from "../../kvraft/store/tree/sorted-items.js";

@@ -1,6 +1,6 @@
 import { describe, expect, onTestFinished, test } from "vitest";
 
-import { appended, beforeAppend, fromStored, toStored, undecoded } from "../../kvraft/store/stored-value.js";
+import { appended, beforeAppend, fromStored, toStored, undecoded } from "../../kvraft/store/items/stored-value.js";
 import { GcPacer, lastingBytes, setGcPacer } from "../../runtime/gc-pacing.js";
 import { decode, encode } from "../../runtime/index.js";
 

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 
 import { decode } from "../../runtime/index.js";
 import { KvStore, OpKind, rebasedSnapshot } from "../../kvraft/internal.js";
-import { ChunkKind } from "../../kvraft/store/store-snapshot.js";
+import { ChunkKind } from "../../kvraft/store/snapshots/store-snapshot.js";
 import { NO_LIMITS } from "../../service/internal.js";
 import { planAbandon } from "../../shards/abandon/plan.js";
 import { firstConfig, joinGroups } from "../../shards/index.js";

@@ -19,9 +19,9 @@ import type { Branches, ByteString, EtcdCompare, EtcdRow, RangeStep } from "../.
 import { dependsOnOrder } from "../../keys.js";
 import type { Value } from "../../values.js";
 import { borrowValue, compareInPages, isBelow, ItemRefs } from "../item-refs.js";
-import type { Item, ValueObserver } from "../items.js";
+import type { Item, ValueObserver } from "../items/items.js";
 import { NumberList } from "../number-list.js";
-import { undecoded, type StoredValue } from "../stored-value.js";
+import { undecoded, type StoredValue } from "../items/stored-value.js";
 import { byNumber, LUMP, sortIndexes, sortRefs, type Comparator } from "./merge-sort.js";
 
 export type Work<T> = Generator<number, T, void>;

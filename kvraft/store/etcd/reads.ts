@@ -16,10 +16,10 @@ import type {
   RangeStep,
   StepResult,
 } from "../../etcd-commands.js";
-import { PastChanges } from "../change-log.js";
+import { PastChanges } from "../history/change-log.js";
 import type { VisibleItems } from "../item-map.js";
 import { lazyItemBefore, type ItemRefs } from "../item-refs.js";
-import type { Item } from "../items.js";
+import type { Item } from "../items/items.js";
 import { PackedMap } from "../packed-map.js";
 import type { StoreView } from "../reads.js";
 import { boundsOfRange, choosePath, etcdRowOf, findRange, isKeysOnly, type Keys, type Work } from "./ranges.js";

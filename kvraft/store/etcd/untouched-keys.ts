@@ -3,7 +3,7 @@
 
 import { bisect } from "../../../runtime/index.js";
 import type { ByteString } from "../../etcd-commands.js";
-import type { Item } from "../items.js";
+import type { Item } from "../items/items.js";
 import type { Keys } from "./ranges.js";
 
 type Range = readonly [from: ByteString, to: ByteString];

@@ -24,11 +24,11 @@ import {
 } from "../../etcd-commands.js";
 import type { Branches, DeleteStep, EtcdOp, EtcdRow, EtcdStep, EtcdTxnResult, Failed } from "../../etcd-commands.js";
 import type { EtcdPut, Int64, PutStep, RangeStep, StepResult, TxnStep } from "../../etcd-commands.js";
-import { sizeOf, type Item, type ValueObserver } from "../items.js";
-import { maxGrowthOf } from "../footprint.js";
+import { sizeOf, type Item, type ValueObserver } from "../items/items.js";
+import { maxGrowthOf } from "../items/footprint.js";
 import { MAX_EAGER_DELETES, type Keyspace } from "../keyspace.js";
 import type { WriteContext } from "../refusals.js";
-import { fromStored, type StoredValue } from "../stored-value.js";
+import { fromStored, type StoredValue } from "../items/stored-value.js";
 import { boundsOfRange, choosePath, etcdRowOf, findRange, isKeysOnly, type Keys, type Work } from "./ranges.js";
 import { UntouchedKeys } from "./untouched-keys.js";
 

@@ -15,8 +15,8 @@ import { encodeFrame } from "../../../etcd/wire/protobuf-encode.js";
 import { type Field, Kind, type Message, type Type, TYPES } from "../../../etcd/wire/schema.js";
 import { SLICE_WORK, type Slices } from "../../../etcd/wire/slices.js";
 import { etcdRowOf, MAX_TXN_DEPTH, MAX_TXN_STEPS } from "../../../kvraft/internal.js";
-import { sizeOf } from "../../../kvraft/store/items.js";
-import { toStored } from "../../../kvraft/store/stored-value.js";
+import { sizeOf } from "../../../kvraft/store/items/items.js";
+import { toStored } from "../../../kvraft/store/items/stored-value.js";
 import { joined, NO_LIMITS } from "../../harness/process/etcd-client.js";
 import { byDepth, SEED } from "../../harness/runner/depth.js";
 

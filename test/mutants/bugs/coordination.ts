@@ -1,9 +1,9 @@
 import type { Edit, Mutant } from "../mutant.js";
 
-const HISTORY = "kvraft/store/history.ts";
+const HISTORY = "kvraft/store/history/history.ts";
 const KEEPER = "kvraft/server/term-expiry.ts";
 const LEASE = "kvraft/client/leases/lease.ts";
-const LEASES = "kvraft/store/leases.ts";
+const LEASES = "kvraft/store/leases/leases.ts";
 const LOCK = "kvraft/client/locks/lock.ts";
 const READS = "kvraft/store/reads.ts";
 const SERVER = "kvraft/server/server.ts";
@@ -11,7 +11,7 @@ const HOST = "kvraft/server/store-host.ts";
 const WRITER = "kvraft/store/writer.ts";
 const STORE = "kvraft/store/kv-store.ts";
 const TRANSACTION = "kvraft/client/transactions/transaction.ts";
-const WATCHERS = "kvraft/store/watchers.ts";
+const WATCHERS = "kvraft/store/watches/watchers.ts";
 const KEYSPACE = "kvraft/store/keyspace.ts";
 const ANSWER = "return [view.revision + 1, page];";
 
@@ -41,7 +41,7 @@ const watchMutants: readonly Mutant[] = [
     "this.#fanout.decoded(changes.slice(0, 2) as never)",
   ]),
   seen("watch-misses-the-whole-key", "a watch whose prefix is a whole key delivers nothing", 400, [
-    "kvraft/store/range-tree.ts",
+    "kvraft/store/watches/range-tree.ts",
     "if (key < node.range.to) found.push(",
     "if (key < node.range.to && key !== node.range.from) found.push(",
   ]),
@@ -109,7 +109,7 @@ const transactionMutants: readonly Mutant[] = [
     "const version = 1;",
   ]),
   seen("versions-come-back-after-a-restart", "a snapshot does not say which versions were deleted", 400, [
-    "kvraft/store/store-snapshot.ts",
+    "kvraft/store/snapshots/store-snapshot.ts",
     "[FORMAT, revision, deletedVersion,",
     "[FORMAT, revision, 0,",
   ]),

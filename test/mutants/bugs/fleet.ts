@@ -5,7 +5,7 @@ export const fleetMutants: readonly Mutant[] = [
   {
     name: "downtime-from-the-last-stamp",
     bug: "keys have no wall-clock deadlines, so the correction of a clock that was behind counts as downtime",
-    edits: [["kvraft/store/ttl-clock.ts", "if (hasDeadlines) this", "if (hasDeadlines && wallMs < 0) this"]],
+    edits: [["kvraft/store/leases/ttl-clock.ts", "if (hasDeadlines) this", "if (hasDeadlines && wallMs < 0) this"]],
     scenario: "fleet",
     sweep: 40,
   },
@@ -133,7 +133,7 @@ export const fleetMutants: readonly Mutant[] = [
     bug: "replicas with different values have the same digest",
     edits: [
       [
-        "kvraft/store/canonical.ts",
+        "kvraft/store/snapshots/canonical.ts",
         "cells.push(key, fromStored(value), version,",
         "cells.push(key, typeof value, version,",
       ],

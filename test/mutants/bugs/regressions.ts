@@ -55,7 +55,7 @@ export const regressionMutants: readonly Mutant[] = [
     bug: "long non-ASCII text loses its last characters, because encodeInto stops short of the end of its buffer",
     edits: [
       [
-        "kvraft/store/stored-value.ts",
+        "kvraft/store/items/stored-value.ts",
         "asPageBytes(target).utf8Write(text, 0);",
         "new TextEncoder().encodeInto(text, asPageBytes(target));",
       ],

@@ -39,7 +39,7 @@ export const revisionMutants: readonly Mutant[] = [
       "    const page = [...first.slice(0, 1), ...next[1].slice(1)];",
   ]),
   told("transaction-misses-a-delete", "a transaction does not see that a key it has read was deleted since", 400, [
-    "kvraft/store/items.ts",
+    "kvraft/store/items/items.ts",
     "  if (field === Field.value) {",
     "  if (item === undefined) return true;\n  if (field === Field.value) {",
   ]),

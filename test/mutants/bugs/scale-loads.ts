@@ -1,11 +1,11 @@
 import type { ScenarioName } from "../../../tools/sweep/index.js";
 import type { Edit, Mutant } from "../mutant.js";
 
-const FANOUT = "kvraft/store/fanout.ts";
-const HISTORY = "kvraft/store/history.ts";
+const FANOUT = "kvraft/store/watches/fanout.ts";
+const HISTORY = "kvraft/store/history/history.ts";
 const KEEPER = "kvraft/server/term-expiry.ts";
 const DEADLINES = "kvraft/server/deadlines.ts";
-const LEASES = "kvraft/store/leases.ts";
+const LEASES = "kvraft/store/leases/leases.ts";
 const WALL_CLOCKS = "service/server/wall-clocks.ts";
 
 /** Returns a maker of mutants that the sweep must find in this scenario, within `sweep` seeds. */
@@ -101,7 +101,7 @@ export const scaleLoadMutants: readonly Mutant[] = [
     "for (const subscriber of [...subscribers].slice(0, 1)) {",
   ]),
   watched("range-tree-drops-a-branch", "a watch that ends takes the watches of other prefixes with it", 100, [
-    "kvraft/store/range-tree.ts",
+    "kvraft/store/watches/range-tree.ts",
     "return node.left ?? node.right;",
     "return null;",
   ]),
@@ -121,12 +121,12 @@ export const scaleLoadMutants: readonly Mutant[] = [
     "{ ...before, value: text.value }",
   ]),
   watched("old-append-has-no-size", "the value from before an append has the size 0", 20, [
-    "kvraft/store/change-log.ts",
+    "kvraft/store/history/change-log.ts",
     "return { ...before, value, bytes: sizeOf(value) };",
     "return { ...before, value };",
   ]),
   watched("restored-append-loses-length", "a restore forgets how long a text was before an append", 50, [
-    "kvraft/store/restored-state.ts",
+    "kvraft/store/snapshots/restored-state.ts",
     'typeof cell === "number" ? cell : -1;',
     'typeof cell === "number" ? 0 : -1;',
   ]),

@@ -3,15 +3,15 @@
 // Revisions are dispatched at once until a budget of steps is used up. After that they wait in order, and `work` continues in slices.
 // Prefixes and rows are the Clerk's text. The dispatcher matches their bytes, which do not depend on the cluster version.
 
-import { getOrMake, WorkBudget } from "../../runtime/index.js";
-import type { RevisionRow } from "../commands.js";
-import type { ByteString } from "../etcd-commands.js";
-import { toByteString, prefixEnd } from "../keys.js";
+import { getOrMake, WorkBudget } from "../../../runtime/index.js";
+import type { RevisionRow } from "../../commands.js";
+import type { ByteString } from "../../etcd-commands.js";
+import { toByteString, prefixEnd } from "../../keys.js";
 import { Dispatcher, type WatchGroup } from "./dispatcher.js";
 import { UNBOUNDED, type Range } from "./range-tree.js";
-import { bytesOfRow, MAX_REVISION_CHANGES } from "./reads.js";
-import { decodedRevision, type StoredRevision, type StoredRow } from "./stored-rows.js";
-import type { LongText } from "./stored-value.js";
+import { bytesOfRow, MAX_REVISION_CHANGES } from "../reads.js";
+import { decodedRevision, type StoredRevision, type StoredRow } from "../items/stored-rows.js";
+import type { LongText } from "../items/stored-value.js";
 
 export interface Subscriber {
   readonly prefix: string;

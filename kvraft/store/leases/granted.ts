@@ -1,9 +1,9 @@
-import type { Int64 } from "../etcd-commands.js";
-import { fromByteString } from "../keys.js";
-import type { Item, Lookup } from "./items.js";
-import { KeyPointer } from "./key-pointers.js";
-import type { RecordFormat } from "./tree/records.js";
-import { SortedList } from "./tree/sorted-list.js";
+import type { Int64 } from "../../etcd-commands.js";
+import { fromByteString } from "../../keys.js";
+import type { Item, Lookup } from "../items/items.js";
+import { KeyPointer } from "../key-pointers.js";
+import type { RecordFormat } from "../tree/records.js";
+import { SortedList } from "../tree/sorted-list.js";
 
 /** A group of leases whose TTLs count from the same time, so that one checkpoint entry starts them all; see leases.ts. */
 export interface Epoch {

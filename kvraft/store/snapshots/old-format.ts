@@ -1,6 +1,6 @@
-import { decode, encode, InvariantError } from "../../runtime/index.js";
-import { EntryKind, type OldFormat, type SessionRow } from "../../service/internal.js";
-import type { WriteOp } from "../commands.js";
+import { decode, encode, InvariantError } from "../../../runtime/index.js";
+import { EntryKind, type OldFormat, type SessionRow } from "../../../service/internal.js";
+import type { WriteOp } from "../../commands.js";
 import { FORMAT, ChunkKind, type SnapshotHeader } from "./store-snapshot.js";
 
 /** The kinds of entries in the log of version 0.1. */

@@ -10,8 +10,8 @@
 // The last stamp may come from a wall clock that was behind, whose correction then looks like downtime. So from cluster version 4
 // on, each TTL goes by the stamp of its own write (wall-deadlines.ts), and this clock adds only the downtime that counts for all.
 
-import { MAX_TTL_MS } from "../commands.js";
-import type { ConfirmedTime, Stamp } from "../stamps.js";
+import { MAX_TTL_MS } from "../../commands.js";
+import type { ConfirmedTime, Stamp } from "../../stamps.js";
 import type { Epoch } from "./granted.js";
 import { WallDeadlines, type CohortRow } from "./wall-deadlines.js";
 

@@ -5,10 +5,10 @@
 // Without a floor, the new cluster's next write would also be version 8, and that client's compare-and-swap would
 // overwrite a value that it has never seen. With a floor of 5000, the key has version 5000, and the comparison fails.
 
-import { decode } from "../../runtime/index.js";
-import { fromByteString } from "../keys.js";
-import type { Item } from "./items.js";
-import type { KvStore } from "./kv-store.js";
+import { decode } from "../../../runtime/index.js";
+import { fromByteString } from "../../keys.js";
+import type { Item } from "../items/items.js";
+import type { KvStore } from "../kv-store.js";
 import { encodeChunks, FORMAT, type SnapshotHeader } from "./store-snapshot.js";
 
 function headerOf(store: KvStore): SnapshotHeader {

@@ -4,8 +4,8 @@
 // it counts every item as objects on V8's heap, because a peer may hold it so. From version 4 on, a short item counts as a record:
 // its `ITEM_BYTES` stand for its metadata and the slack of its page, and little of it is on the heap.
 
-import { supports } from "../../service/internal.js";
-import { isQueueKey } from "../commands.js";
+import { supports } from "../../../service/internal.js";
+import { isQueueKey } from "../../commands.js";
 import { isShort } from "./item-record.js";
 import { ITEM_BYTES, LONG_TEXT_HEAP_BYTES, offHeapBytesOf, Surcharge, surchargeOf, type Item } from "./items.js";
 import { isStoredText, LONG_TEXT_BYTES, type StoredValue } from "./stored-value.js";

@@ -15,16 +15,16 @@
 // From cluster version 3 on, the lease of a key with a TTL counts by another clock, which includes downtime (ttl-clock.ts). Those
 // leases are packed into pages (ttl-leases.ts), and all others are objects.
 
-import { charge, mustPause, runToEnd, type Steps } from "../../runtime/index.js";
+import { charge, mustPause, runToEnd, type Steps } from "../../../runtime/index.js";
 import { bareItemOf, Granted, type Epoch } from "./granted.js";
-import type { Int64 } from "../etcd-commands.js";
-import { fromByteString, toVersion1Key } from "../keys.js";
-import type { ConfirmedTime } from "../stamps.js";
-import { IdMap } from "./id-map.js";
-import type { Item, Lookup } from "./items.js";
-import type { KeyPointer } from "./key-pointers.js";
-import type { KeyRefs } from "./key-refs.js";
-import type { KeyEncoder } from "./stored-commands.js";
+import type { Int64 } from "../../etcd-commands.js";
+import { fromByteString, toVersion1Key } from "../../keys.js";
+import type { ConfirmedTime } from "../../stamps.js";
+import { IdMap } from "../id-map.js";
+import type { Item, Lookup } from "../items/items.js";
+import type { KeyPointer } from "../key-pointers.js";
+import type { KeyRefs } from "../key-refs.js";
+import type { KeyEncoder } from "../stored-commands.js";
 import { TtlClock, ttlStartOf } from "./ttl-clock.js";
 import { isTtlLease, TtlLeases } from "./ttl-leases.js";
 

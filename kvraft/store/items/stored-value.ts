@@ -1,9 +1,9 @@
 // The form in which the store holds a value. V8 limits its heap to about 4 GB on any machine, and a string lives there. So long
 // text is held as UTF-8 in a buffer, as bytes are, and decoded when it is read. The form shows in no result or snapshot.
 
-import { BytePool, chargeBytes, isWellFormed, utf8Length } from "../../runtime/index.js";
-import type { Value } from "../values.js";
-import { asPageBytes } from "./tree/records.js";
+import { BytePool, chargeBytes, isWellFormed, utf8Length } from "../../../runtime/index.js";
+import type { Value } from "../../values.js";
+import { asPageBytes } from "../tree/records.js";
 
 export type StoredValue = Value | LongText;
 

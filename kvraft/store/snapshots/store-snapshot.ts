@@ -3,18 +3,18 @@
 // UTF-8, and otherwise as bytes. From cluster version 4 on, a chunk may instead hold a page of records (tree/saved-pages.ts), which
 // is much faster to write and to load. A shard always moves as rows, because its target may run an earlier release.
 
-import { encodeBriefly } from "../../runtime/index.js";
-import { supports } from "../../service/internal.js";
-import type { Value } from "../commands.js";
-import { decodeUtf8, isAscii } from "../keys.js";
-import type { Past } from "./change-log.js";
-import { costOf, ITEM_BYTES, type Item } from "./items.js";
-import { withLongKeysUnpacked } from "./key-refs.js";
-import type { Keyspace } from "./keyspace.js";
-import type { TimedLeaseRow } from "./leases.js";
-import { fromStored } from "./stored-value.js";
-import { savedPages } from "./tree/saved-pages.js";
-import type { CohortRow } from "./wall-deadlines.js";
+import { encodeBriefly } from "../../../runtime/index.js";
+import { supports } from "../../../service/internal.js";
+import type { Value } from "../../commands.js";
+import { decodeUtf8, isAscii } from "../../keys.js";
+import type { Past } from "../history/change-log.js";
+import { costOf, ITEM_BYTES, type Item } from "../items/items.js";
+import { withLongKeysUnpacked } from "../key-refs.js";
+import type { Keyspace } from "../keyspace.js";
+import type { TimedLeaseRow } from "../leases/leases.js";
+import { fromStored } from "../items/stored-value.js";
+import { savedPages } from "../tree/saved-pages.js";
+import type { CohortRow } from "../leases/wall-deadlines.js";
 
 /**
  * The first chunk of a snapshot. `historyRevisions` counts the revisions in the history. Cluster version 2 adds the lease

@@ -1,7 +1,7 @@
-import { chargeBytes, InvariantError, utf8Length } from "../../runtime/index.js";
-import { Field, type Condition, type KeyValue, type Value } from "../commands.js";
-import type { Int64 } from "../etcd-commands.js";
-import { fromByteString } from "../keys.js";
+import { chargeBytes, InvariantError, utf8Length } from "../../../runtime/index.js";
+import { Field, type Condition, type KeyValue, type Value } from "../../commands.js";
+import type { Int64 } from "../../etcd-commands.js";
+import { fromByteString } from "../../keys.js";
 import { fromStored, isStoredText, LONG_TEXT_BYTES, type StoredValue } from "./stored-value.js";
 
 /** A stored key with its value and metadata. */

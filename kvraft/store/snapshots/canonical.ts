@@ -3,13 +3,13 @@
 // A snapshot will not do. Replicas keep different amounts of history, and collect deleted items at different times. That changes
 // where a snapshot's chunks end, the order of its leases, and whether it still has the lease of a deleted key.
 
-import { encodeBriefly } from "../../runtime/index.js";
-import { extendChecksum } from "../../service/internal.js";
-import { costOf, ITEM_BYTES, type Item } from "./items.js";
-import type { Keyspace } from "./keyspace.js";
-import type { TimedLeaseRow } from "./leases.js";
-import { PackedMap } from "./packed-map.js";
-import { fromStored } from "./stored-value.js";
+import { encodeBriefly } from "../../../runtime/index.js";
+import { extendChecksum } from "../../../service/internal.js";
+import { costOf, ITEM_BYTES, type Item } from "../items/items.js";
+import type { Keyspace } from "../keyspace.js";
+import type { TimedLeaseRow } from "../leases/leases.js";
+import { PackedMap } from "../packed-map.js";
+import { fromStored } from "../items/stored-value.js";
 import { headerOf } from "./store-snapshot.js";
 
 /** A chunk takes well under a millisecond. */

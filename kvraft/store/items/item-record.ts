@@ -1,12 +1,12 @@
 // An item as a record in a page (tree/records.ts). After the key come the varints `version`, `modified`, `created`, `base` and the
 // flags, then the lease's id if there is one, and last the value. Snapshots of cluster version 4 hold these records.
 
-import { isWellFormed } from "../../runtime/index.js";
-import type { Int64 } from "../etcd-commands.js";
+import { isWellFormed } from "../../../runtime/index.js";
+import type { Int64 } from "../../etcd-commands.js";
 import type { Item } from "./items.js";
 import { LONG_TEXT_BYTES, LongText, type StoredValue } from "./stored-value.js";
-import { damagedPage, MAX_PACKED_KEY } from "./tree/records.js";
-import type { RecordFormat, RecordReader, RecordWriter } from "./tree/records.js";
+import { damagedPage, MAX_PACKED_KEY } from "../tree/records.js";
+import type { RecordFormat, RecordReader, RecordWriter } from "../tree/records.js";
 
 /** The flags are the sum of `BYTES_VALUE`, if the value is not text, and one of the forms of a lease's id. */
 const BYTES_VALUE = 1;

@@ -7,7 +7,7 @@
 // take 900 MB, it may borrow only 100 MB. The same sum is done for V8's heap, and the lower result applies.
 
 import type { History } from "./history.js";
-import type { Keyspace } from "./keyspace.js";
+import type { Keyspace } from "../keyspace.js";
 
 /** The memory that a replica's keys and its additional history share. */
 export interface Retention {

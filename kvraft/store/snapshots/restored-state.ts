@@ -3,20 +3,20 @@
 // To start sooner from its own snapshot, a node decodes the first 16 MiB of the history only afterwards. It defers
 // nothing if the history lasts until etcd's Compact.
 
-import { decodePooled, InvariantError, KeySet, runToEnd } from "../../runtime/index.js";
-import { SINCE, supports } from "../../service/internal.js";
-import type { Value } from "../commands.js";
-import { toVersion1Key, utf8Of } from "../keys.js";
-import { pastOf, type Past } from "./change-log.js";
-import { History, MAX_UNPACKED_BYTES } from "./history.js";
-import { sizeOf, type Item } from "./items.js";
-import { Keyspace } from "./keyspace.js";
-import type { Granted, LeaseRow, TimedLeaseRow } from "./leases.js";
-import { spareBytes, type Retention } from "./retention.js";
+import { decodePooled, InvariantError, KeySet, runToEnd } from "../../../runtime/index.js";
+import { SINCE, supports } from "../../../service/internal.js";
+import type { Value } from "../../commands.js";
+import { toVersion1Key, utf8Of } from "../../keys.js";
+import { pastOf, type Past } from "../history/change-log.js";
+import { History, MAX_UNPACKED_BYTES } from "../history/history.js";
+import { sizeOf, type Item } from "../items/items.js";
+import { Keyspace } from "../keyspace.js";
+import type { Granted, LeaseRow, TimedLeaseRow } from "../leases/leases.js";
+import { spareBytes, type Retention } from "../history/retention.js";
 import { ChunkKind, FORMAT, ITEM_CELLS, ItemAt, LEASE_CELLS, PAST_CELLS } from "./store-snapshot.js";
 import { CHUNK_BYTES, TIMED_LEASE_CELLS, type Cell, type SnapshotHeader } from "./store-snapshot.js";
-import { toStored } from "./stored-value.js";
-import { damagedPage } from "./tree/records.js";
+import { toStored } from "../items/stored-value.js";
+import { damagedPage } from "../tree/records.js";
 
 /** A restore drops the single-key leases whose key is gone. It scans this many leases per step, in a few milliseconds. */
 const SLICE_LEASES = 4096;

@@ -15,8 +15,8 @@
 // An upgrade from cluster version 3 derives the deadlines from the leader's last reading of the clocks. A shard that
 // moves to a group at version 3 loses them, so its keys can regain time.
 
-import { bisect } from "../../runtime/index.js";
-import type { ConfirmedTime } from "../stamps.js";
+import { bisect } from "../../../runtime/index.js";
+import type { ConfirmedTime } from "../../stamps.js";
 
 /** The offsets within a cohort differ by at most this. All its keys get the highest, so no deadline is early. */
 const TOLERANCE_MS = 100;

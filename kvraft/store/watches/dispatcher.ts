@@ -5,8 +5,8 @@
 // watches, must not block the event loop. A dispatch first collects the revision's changes per group, and then delivers each
 // group's changes to its subscribers. A subclass defines what a change is, how many a group may collect, and how they are delivered.
 
-import { Queue, type WorkBudget } from "../../runtime/index.js";
-import type { ByteString } from "../etcd-commands.js";
+import { Queue, type WorkBudget } from "../../../runtime/index.js";
+import type { ByteString } from "../../etcd-commands.js";
 import { RangeTree, type Range } from "./range-tree.js";
 
 /** The subscribers of one range. */

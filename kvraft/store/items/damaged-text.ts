@@ -2,7 +2,7 @@
 // logs have the whole text. So if a client has read damaged text and then compared it, the comparison held for the old
 // release, and fails in a replay. No decision may change, because 0.6.0 has decided such comparisons as this code does.
 
-import type { Value } from "../values.js";
+import type { Value } from "../../values.js";
 import type { Item } from "./items.js";
 import { isStoredText, LONG_TEXT_BYTES, undecoded } from "./stored-value.js";
 

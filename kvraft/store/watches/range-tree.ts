@@ -1,7 +1,7 @@
 // An interval tree: an AVL tree of half-open key ranges, ordered by their start, in which each node knows the highest end below it.
 // Finding the ranges that contain a key takes logarithmic time per match, however many other ranges there are.
 
-import type { ByteString } from "../etcd-commands.js";
+import type { ByteString } from "../../etcd-commands.js";
 
 /** The keys in [from, to). */
 export interface Range {

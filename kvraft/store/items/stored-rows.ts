@@ -1,8 +1,8 @@
 // Changes on their way to the Clerk's watches. Their long text is decoded only when it is sent, because each watch would otherwise
 // queue a copy of its own on the heap.
 
-import { KeyValueAt, type ChangeRow, type RevisionRow } from "../commands.js";
-import { fromByteString } from "../keys.js";
+import { KeyValueAt, type ChangeRow, type RevisionRow } from "../../commands.js";
+import { fromByteString } from "../../keys.js";
 import type { Item, UnknownRevision } from "./items.js";
 import { LongText, type StoredValue } from "./stored-value.js";
 

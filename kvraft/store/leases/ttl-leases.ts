@@ -7,15 +7,15 @@
 // For example, a TTL of 60 s that starts at 100 s weighs -160,000. One of 5 s that starts at 120 s weighs -125,000. The
 // second is heavier, so `nextEndMs` is 125,000.
 
-import type { Int64 } from "../etcd-commands.js";
-import type { ConfirmedTime } from "../stamps.js";
+import type { Int64 } from "../../etcd-commands.js";
+import type { ConfirmedTime } from "../../stamps.js";
 import { Granted } from "./granted.js";
-import type { Lookup } from "./items.js";
-import type { KeyRefs } from "./key-refs.js";
-import type { Leaf } from "./tree/leaf.js";
-import { PriorityList } from "./tree/priority-list.js";
-import { MAX_PACKED_KEY, type RecordFormat, type RecordReader, type RecordWriter } from "./tree/records.js";
-import { checkedRecord, readPage } from "./tree/saved-pages.js";
+import type { Lookup } from "../items/items.js";
+import type { KeyRefs } from "../key-refs.js";
+import type { Leaf } from "../tree/leaf.js";
+import { PriorityList } from "../tree/priority-list.js";
+import { MAX_PACKED_KEY, type RecordFormat, type RecordReader, type RecordWriter } from "../tree/records.js";
+import { checkedRecord, readPage } from "../tree/saved-pages.js";
 import { ttlEpochAt, ttlStartOf, type TtlClock } from "./ttl-clock.js";
 
 /**

@@ -1,7 +1,7 @@
-import { chargeBytes, KeyMap, mustPause, type Steps } from "../../runtime/index.js";
+import { chargeBytes, KeyMap, mustPause, type Steps } from "../../../runtime/index.js";
 import { pastOf, type Past } from "./change-log.js";
-import type { RemovedItems } from "./item-map.js";
-import type { Item } from "./items.js";
+import type { RemovedItems } from "../item-map.js";
+import type { Item } from "../items/items.js";
 
 /** The keys that one bulk delete has removed. They are not copied, so that the delete costs little for any number of them. */
 export interface Removal {

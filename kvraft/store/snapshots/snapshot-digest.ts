@@ -1,5 +1,5 @@
-import { decode, encodeBriefly } from "../../runtime/index.js";
-import { extendChecksum } from "../../service/internal.js";
+import { decode, encodeBriefly } from "../../../runtime/index.js";
+import { extendChecksum } from "../../../service/internal.js";
 import { ChunkKind, FORMAT, ITEM_CELLS, TIMED_LEASE_CELLS } from "./store-snapshot.js";
 
 const HISTORY_REVISIONS_AT = 3;

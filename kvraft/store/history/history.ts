@@ -4,8 +4,8 @@
 // is in the order of revisions, and a second index lists the changes of each key. That index is built only when a read needs it,
 // so plain writes do not pay for it; reads of the last few changes scan the log instead.
 
-import { bisect, charge, KeyMap, KeySet, mustPause, type Steps } from "../../runtime/index.js";
-import { isVersion1Key, prefixEnd, upgradedKey } from "../keys.js";
+import { bisect, charge, KeyMap, KeySet, mustPause, type Steps } from "../../../runtime/index.js";
+import { isVersion1Key, prefixEnd, upgradedKey } from "../../keys.js";
 import {
   ChangeLog,
   itemBeforeAppend,
@@ -15,9 +15,9 @@ import {
   type PastChanges,
   type Summary,
 } from "./change-log.js";
-import type { Item, Lookup } from "./items.js";
-import type { RecordFormat } from "./tree/records.js";
-import { SortedList } from "./tree/sorted-list.js";
+import type { Item, Lookup } from "../items/items.js";
+import type { RecordFormat } from "../tree/records.js";
+import { SortedList } from "../tree/sorted-list.js";
 
 /** The positions of one key's changes in the log, ascending. Those before `first` are compacted. */
 interface KeyChanges {

@@ -1,12 +1,12 @@
 // The changes of the history by position. They lie in segments, each of which can become a byte page once all its changes are there.
 
-import { ChunkedArray } from "../../runtime/index.js";
-import { utf16LengthOf } from "../keys.js";
-import { ITEM_RECORD } from "./item-record.js";
-import { costOf, offHeapBytesOf, sizeOf, surchargeOf, type Item } from "./items.js";
-import { beforeAppend, type StoredValue } from "./stored-value.js";
-import { Packer, Page } from "./tree/page.js";
-import { allocate, reader, type RecordFormat, type RecordReader, type RecordWriter } from "./tree/records.js";
+import { ChunkedArray } from "../../../runtime/index.js";
+import { utf16LengthOf } from "../../keys.js";
+import { ITEM_RECORD } from "../items/item-record.js";
+import { costOf, offHeapBytesOf, sizeOf, surchargeOf, type Item } from "../items/items.js";
+import { beforeAppend, type StoredValue } from "../items/stored-value.js";
+import { Packer, Page } from "../tree/page.js";
+import { allocate, reader, type RecordFormat, type RecordReader, type RecordWriter } from "../tree/records.js";
 
 /** A key as it was just before a revision changed it. A revision has one for each key that it changed. */
 export interface Past {

@@ -1,8 +1,8 @@
-import type { Value } from "../values.js";
-import type { ChangeRow, QueryResult } from "../commands.js";
+import type { Value } from "../../values.js";
+import type { ChangeRow, QueryResult } from "../../commands.js";
 import type { Fanout, Subscriber } from "./fanout.js";
-import type { Item } from "./items.js";
-import type { StoredRevision } from "./stored-rows.js";
+import type { Item } from "../items/items.js";
+import type { StoredRevision } from "../items/stored-rows.js";
 
 /** An item and a change as `Watchers.tell` takes them. Their keys are text. */
 type ToldItem = Omit<Item, "base" | "value"> & { readonly value: Value };
