@@ -10,26 +10,26 @@ export {
   NO_INODES,
   withAdvice,
 } from "./errors.js";
-export { isOutOfInodes } from "./diagnosis.js";
+export { isOutOfInodes } from "./directory/diagnosis.js";
 export { extendChecksum } from "./checksum.js";
-export { DeferredStorage } from "./deferred.js";
+export { DeferredStorage } from "./recovery/deferred.js";
 export { coalesce, Directory, KEPT_PREFIX, writeAll } from "./files.js";
-export { formatInspection, inspect, type Describer, type Inspection } from "./inspect.js";
+export { formatInspection, inspect, type Describer, type Inspection } from "./recovery/inspect.js";
 export { sizeOf, sizeOfRow } from "./contents.js";
 export { segmentLayoutOf, snapshotPaddingOf, type ByteRange, type SegmentLayout } from "./layout.js";
 export { storageLimits } from "./limits.js";
 export { isRealDisk, nodeDisk, realDiskFor } from "./node-disk.js";
 export { openStorage, type StorageOptions } from "./open.js";
 export { PagedBytes, type ChunkWrite, type IncomingChunk } from "./paging.js";
-export { Reserve } from "./reserve.js";
+export { Reserve } from "./directory/reserve.js";
 export { Persister } from "./persister.js";
 export type { LogWitness } from "./open.js";
 export type { DurableStorage, RecoveryReport, StorageHealth, StorageStats } from "./durable-storage.js";
 export * from "./types.js";
-export { openStored, readStored, type OpenedState } from "./read.js";
-export { discard, hideClusterFromGit, hideNodeFromGit, IGNORE_FILE, storesIn } from "./git-ignore.js";
+export { openStored, readStored, type OpenedState } from "./recovery/read.js";
+export { discard, hideClusterFromGit, hideNodeFromGit, IGNORE_FILE, storesIn } from "./directory/git-ignore.js";
 export { absolutePath, joinPath } from "./paths.js";
-export { FILES_ARE_GONE, FilesGoneError, FileWatch } from "./file-watch.js";
-export { checkUnlocked, socketAddressesIn, untilHoldersRun } from "./directory-lock.js";
-export { inheritOwner } from "./file-owner.js";
-export type { ChangedFile } from "./inventory.js";
+export { FILES_ARE_GONE, FilesGoneError, FileWatch } from "./directory/file-watch.js";
+export { checkUnlocked, socketAddressesIn, untilHoldersRun } from "./directory/directory-lock.js";
+export { inheritOwner } from "./directory/file-owner.js";
+export type { ChangedFile } from "./directory/inventory.js";

@@ -2,7 +2,7 @@
 
 import { CorruptLogError } from "./errors.js";
 import { ALIGNMENT, checksum, FRAME_HEADER_BYTES, frameBytes } from "./format.js";
-import { scanSegment } from "./replay.js";
+import { scanSegment } from "./log/replay.js";
 
 /** The positions from `start` up to, but not including, `end`. */
 export type ByteRange = readonly [start: number, end: number];

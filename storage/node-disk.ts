@@ -2,11 +2,11 @@ import * as fs from "node:fs";
 import { dirname } from "node:path";
 
 import { Internal, type Disk, type DiskFile, type DiskLock, type FileProbe, type FileStamp } from "../runtime/index.js";
-import { diagnose } from "./diagnosis.js";
-import { lockDirectory, type DirectoryLock } from "./directory-lock.js";
+import { diagnose } from "./directory/diagnosis.js";
+import { lockDirectory, type DirectoryLock } from "./directory/directory-lock.js";
 import { isAbsence, isDiskFull, NO_DIRECTORY_SYNC, noteDiagnosis } from "./errors.js";
-import { inheritOwner, isOfOtherUser } from "./file-owner.js";
-import { freeBytesOf } from "./free-space.js";
+import { inheritOwner, isOfOtherUser } from "./directory/file-owner.js";
+import { freeBytesOf } from "./directory/free-space.js";
 
 type Callback<T> = (error: NodeJS.ErrnoException | null, value?: T) => void;
 

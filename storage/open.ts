@@ -14,17 +14,17 @@ import { Directory, KEPT_PREFIX, writeAll } from "./files.js";
 import { checksum, oldSnapshotName, segmentName, snapshotName } from "./format.js";
 import { type Checksum, EMPTY, wholeOf, type Paging, type PagingOptions, type StoredState } from "./types.js";
 import { storageLimits, type StorageLimits } from "./limits.js";
-import type { LogReader } from "./log-reader.js";
+import type { LogReader } from "./log/log-reader.js";
 import { nodeDisk } from "./node-disk.js";
-import { encodeArrival, encodeRevocation, encodeWrites } from "./records.js";
-import { unsealedFrom, type ScannedSegment } from "./replay.js";
-import { Snapshots, writeSnapshot } from "./snapshots.js";
+import { encodeArrival, encodeRevocation, encodeWrites } from "./log/records.js";
+import { unsealedFrom, type ScannedSegment } from "./log/replay.js";
+import { Snapshots, writeSnapshot } from "./snapshots/snapshots.js";
 import type { DurableStorage, StorageHealth } from "./durable-storage.js";
-import type { RecoveredStorage } from "./recovered.js";
+import type { RecoveredStorage } from "./recovery/recovered.js";
 import { WalStorage } from "./storage.js";
-import { survey, type Found, type Survey } from "./survey.js";
-import { readVersion1 } from "./version-1.js";
-import { createSegment, Wal, type WalTools } from "./wal.js";
+import { survey, type Found, type Survey } from "./recovery/survey.js";
+import { readVersion1 } from "./recovery/version-1.js";
+import { createSegment, Wal, type WalTools } from "./log/wal.js";
 
 /** The options of `openStorage`. */
 export interface StorageOptions extends Partial<StorageLimits> {

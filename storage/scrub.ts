@@ -7,9 +7,9 @@ import { CorruptLogError, FormatTooNewError, isUnreadable } from "./errors.js";
 import { CHUNK_BYTES, type Directory } from "./files.js";
 import { checksum, decodeFrame, decodeHeader, FRAME_HEADER_BYTES, frameBytes, HEADER_BYTES } from "./format.js";
 import { segmentName, snapshotName } from "./format.js";
-import { readAt } from "./snapshot-file.js";
-import { checkSnapshot, type Snapshots } from "./snapshots.js";
-import type { Segment, Wal } from "./wal.js";
+import { readAt } from "./snapshots/snapshot-file.js";
+import { checkSnapshot, type Snapshots } from "./snapshots/snapshots.js";
+import type { Segment, Wal } from "./log/wal.js";
 
 /** Is awaited after each read, with its size. It limits the rate of a scrub, and ends it by rejecting. */
 export type Pace = (bytes: number) => Promise<void>;

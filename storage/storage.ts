@@ -5,14 +5,14 @@ import { DiskFailedError, DiskFullError, StorageClosedError, type CorruptLogErro
 import { KEPT_PREFIX, type Directory } from "./files.js";
 import { segmentName, snapshotName } from "./format.js";
 import type { StorageLimits } from "./limits.js";
-import type { RecoveredStorage } from "./recovered.js";
+import type { RecoveredStorage } from "./recovery/recovered.js";
 import { chunkOf } from "./paging.js";
-import { encodeArrival, encodeRevocation, encodeWrites } from "./records.js";
+import { encodeArrival, encodeRevocation, encodeWrites } from "./log/records.js";
 import { scrub, type Pace } from "./scrub.js";
-import type { Snapshots } from "./snapshots.js";
+import type { Snapshots } from "./snapshots/snapshots.js";
 import { IdleTimer, Pauses } from "./timers.js";
 import { wholeOf, type Paging, type StoredSnapshot, type StorageWrite, type StoredState } from "./types.js";
-import type { Wal } from "./wal.js";
+import type { Wal } from "./log/wal.js";
 import {
   advanceSnapshot,
   bytesToWrite,
@@ -22,7 +22,7 @@ import {
   hasSnapshot,
   hasTwoInstallations,
   type PendingWrite,
-} from "./write-queue.js";
+} from "./log/write-queue.js";
 
 // Durable storage: a write-ahead log (WAL) with group commit, and snapshot files beside it. Writes are queued, and one loop
 // appends them in groups, with one sync per group. A local snapshot is saved in the background, and then the segments that

@@ -1,4 +1,4 @@
-// While its files are gone (storage/file-watch.ts), a node suspends its groups. It keeps running, because
+// While its files are gone (storage/directory/file-watch.ts), a node suspends its groups. It keeps running, because
 // its memory may be the last copy of the data. A change to any other data file starts a scrub, and so a repair.
 //
 // A closing node tries such a repair once within its timeout, and warns if the repair fails.

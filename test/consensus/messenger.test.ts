@@ -5,7 +5,7 @@ import { describe, expect, test } from "vitest";
 import { Messenger } from "../../consensus/messenger.js";
 import { SnapshotBlob } from "../../runtime/index.js";
 import { HEADER_BYTES } from "../../storage/format.js";
-import { BlockChecksums, DataFile } from "../../storage/snapshot-file.js";
+import { BlockChecksums, DataFile } from "../../storage/snapshots/snapshot-file.js";
 
 const BYTES = Uint8Array.of(1, 2, 3);
 const ENGINE = {

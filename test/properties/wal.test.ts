@@ -14,9 +14,9 @@ import {
   type StorageWrite,
   type StoredState,
 } from "../../storage/index.js";
-import { encodeBase, encodeWrites } from "../../storage/records.js";
-import { Replay, type ScannedSegment, scanSegment } from "../../storage/replay.js";
-import { openSnapshot, writeSnapshot } from "../../storage/snapshots.js";
+import { encodeBase, encodeWrites } from "../../storage/log/records.js";
+import { Replay, type ScannedSegment, scanSegment } from "../../storage/log/replay.js";
+import { openSnapshot, writeSnapshot } from "../../storage/snapshots/snapshots.js";
 import { HandDisk } from "../harness/core/hand-disk.js";
 import { bitsOf, flipped, outcome } from "./bits.js";
 import { holds, holdsAsync } from "./property.js";

@@ -5,8 +5,8 @@ import { Server } from "node:net";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 
 import type { Disk } from "../../runtime/index.js";
-import { diagnose } from "../../storage/diagnosis.js";
-import { freeBytesOf, type FileSystemStats } from "../../storage/free-space.js";
+import { diagnose } from "../../storage/directory/diagnosis.js";
+import { freeBytesOf, type FileSystemStats } from "../../storage/directory/free-space.js";
 import { DiskFailedError, DiskFullError, nodeDisk, openStorage, Reserve } from "../../storage/index.js";
 import { needs } from "../harness/platform.js";
 import { scratch } from "../harness/process/nodes.js";

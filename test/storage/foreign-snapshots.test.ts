@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 
 import { encodeFrames } from "../../storage/format.js";
-import { encodeArrival } from "../../storage/records.js";
+import { encodeArrival } from "../../storage/log/records.js";
 import { change, inWorld, save, SEGMENT, snapshotAt, write } from "./world.js";
 
 /** The record that confirms a snapshot's installation. */

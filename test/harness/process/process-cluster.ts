@@ -9,7 +9,7 @@ import { connect, type GroupStatus, type KvClient, type NodeConfig } from "../..
 import { Directory } from "../../../storage/files.js";
 import { parseNames } from "../../../storage/format.js";
 import { nodeDisk } from "../../../storage/index.js";
-import { openSnapshot } from "../../../storage/snapshots.js";
+import { openSnapshot } from "../../../storage/snapshots/snapshots.js";
 import { LocalCluster, until as poll, type Json, type ProgramOptions } from "../../../tools/launcher/index.js";
 import { byDepth } from "../runner/depth.js";
 import { until } from "../waiting.js";

@@ -3,10 +3,10 @@ import type { Mutant } from "../mutant.js";
 const FILES = "storage/files.ts";
 const FORMAT = "storage/format.ts";
 const OPEN = "storage/open.ts";
-const REPLAY = "storage/replay.ts";
+const REPLAY = "storage/log/replay.ts";
 const STORAGE = "storage/storage.ts";
-const SURVEY = "storage/survey.ts";
-const WAL = "storage/wal.ts";
+const SURVEY = "storage/recovery/survey.ts";
+const WAL = "storage/log/wal.ts";
 
 const storage = ["test/storage/storage.test.ts"];
 

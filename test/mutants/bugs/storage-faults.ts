@@ -23,7 +23,7 @@ export const storageFaultMutants: readonly Mutant[] = [
   {
     name: "backup-of-a-running-node",
     bug: "a running node's directory is read",
-    edits: [["storage/directory-lock.ts", "pid !== undefined && (await", "false && (await"]],
+    edits: [["storage/directory/directory-lock.ts", "pid !== undefined && (await", "false && (await"]],
     scripts: ["test/server/backup/commands.test.ts"],
   },
   {
@@ -43,7 +43,7 @@ export const storageFaultMutants: readonly Mutant[] = [
     bug: "a node records a log file before it exists, so after a power loss it reports the file as lost",
     edits: [
       [
-        "storage/wal.ts",
+        "storage/log/wal.ts",
         "    const { segment, file } = await createSegment(this.#directory, this.#tools, sequence + 1, base);\n",
         "    await this.#tools.noteSegment(sequence + 1, 0);\n    const { segment, file } = await createSegment(this.#directory, this.#tools, sequence + 1, base);\n",
       ],
@@ -53,7 +53,9 @@ export const storageFaultMutants: readonly Mutant[] = [
   {
     name: "overtaken-snapshot-stays",
     bug: "a local snapshot that an installed one has superseded stays on the disk",
-    edits: [["storage/snapshots.ts", "if (index <= (this.newest?.index ?? 0)) await", "if (index < 0) await"]],
+    edits: [
+      ["storage/snapshots/snapshots.ts", "if (index <= (this.newest?.index ?? 0)) await", "if (index < 0) await"],
+    ],
     scripts: ["test/storage/storage.test.ts"],
   },
   {
@@ -97,7 +99,7 @@ export const storageFaultMutants: readonly Mutant[] = [
   {
     name: "idle-log-not-sealed",
     bug: "damage in the last write of an idle log is taken for a torn tail",
-    edits: [["storage/wal.ts", "    await this.append([encodeSeal()]);\n", ""]],
+    edits: [["storage/log/wal.ts", "    await this.append([encodeSeal()]);\n", ""]],
     scripts: ["test/storage/seal.test.ts"],
   },
   {

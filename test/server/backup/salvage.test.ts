@@ -10,9 +10,9 @@ import { backupFromDirectory, openStore, restore, startNode } from "../../../ser
 import { SimDisk, simulate } from "../../../sim/index.js";
 import { checksum } from "../../../storage/format.js";
 import { Directory, NO_CHANGE, nodeDisk, openStorage } from "../../../storage/index.js";
-import { salvage } from "../../../storage/salvage.js";
-import { writeSnapshot } from "../../../storage/snapshots.js";
-import { survey } from "../../../storage/survey.js";
+import { salvage } from "../../../storage/recovery/salvage.js";
+import { writeSnapshot } from "../../../storage/snapshots/snapshots.js";
+import { survey } from "../../../storage/recovery/survey.js";
 import { collect, contentsOf } from "../../harness/backups.js";
 import { kvraft } from "../../harness/process/command-line.js";
 import { scratch } from "../../harness/process/nodes.js";

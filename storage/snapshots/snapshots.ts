@@ -1,6 +1,6 @@
-import { assert, SnapshotBlob, decode, encode, type DiskFile } from "../runtime/index.js";
-import { CorruptLogError } from "./errors.js";
-import { NewFile, CHUNK_BYTES, type Directory } from "./files.js";
+import { assert, SnapshotBlob, decode, encode, type DiskFile } from "../../runtime/index.js";
+import { CorruptLogError } from "../errors.js";
+import { NewFile, CHUNK_BYTES, type Directory } from "../files.js";
 import {
   checksum,
   decodeFrame,
@@ -9,10 +9,10 @@ import {
   encodeHeader,
   HEADER_BYTES,
   snapshotName,
-} from "./format.js";
-import type { IncomingChunk } from "./paging.js";
+} from "../format.js";
+import type { IncomingChunk } from "../paging.js";
 import { BlockChecksums, DataFile, readAt } from "./snapshot-file.js";
-import type { Row, StoredSnapshot } from "./types.js";
+import type { Row, StoredSnapshot } from "../types.js";
 
 // The layout of a snapshot file:
 //

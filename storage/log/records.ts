@@ -1,6 +1,6 @@
-import { decodePooled, encode, isCount } from "../runtime/index.js";
-import { sizeOfRow } from "./contents.js";
-import { fieldsOf, NO_CHANGE, type Row, type StorageWrite } from "./types.js";
+import { decodePooled, encode, isCount } from "../../runtime/index.js";
+import { sizeOfRow } from "../contents.js";
+import { fieldsOf, NO_CHANGE, type Row, type StorageWrite } from "../types.js";
 
 // The payloads of WAL frames. A segment starts with a base record: [last index, size of the previous segment, hard state]. Each
 // later record is [needs, change, change, ...], and a change is a write without its snapshot: [hard state, truncate from, first

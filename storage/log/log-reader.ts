@@ -1,13 +1,13 @@
 // Reads entries back from the log's segments. It remembers for each entry the extent in which it was last written: a run of whole
 // records, so that each read is checked against their checksums.
 
-import { ChunkedArray } from "../runtime/index.js";
-import { CorruptLogError, isUnreadable } from "./errors.js";
-import type { Directory } from "./files.js";
-import { decodeFrame, segmentName } from "./format.js";
+import { ChunkedArray } from "../../runtime/index.js";
+import { CorruptLogError, isUnreadable } from "../errors.js";
+import type { Directory } from "../files.js";
+import { decodeFrame, segmentName } from "../format.js";
 import { decodeRecord } from "./records.js";
-import { readAt } from "./snapshot-file.js";
-import type { Checksum, Row, StorageWrite } from "./types.js";
+import { readAt } from "../snapshots/snapshot-file.js";
+import type { Checksum, Row, StorageWrite } from "../types.js";
 
 /** Adjacent appends share an extent until it has this size, so that small entries are read many at a time. */
 const EXTENT_BYTES = 256 << 10;

@@ -1,13 +1,13 @@
-import { KvraftError } from "../runtime/index.js";
+import { KvraftError } from "../../runtime/index.js";
 import { skippingBadSectors } from "./bad-sectors.js";
-import { checkUnlocked } from "./directory-lock.js";
-import { CorruptLogError, DiskFailedError } from "./errors.js";
-import { Directory } from "./files.js";
-import { checksum, segmentName } from "./format.js";
-import { nodeDisk } from "./node-disk.js";
+import { checkUnlocked } from "../directory/directory-lock.js";
+import { CorruptLogError, DiskFailedError } from "../errors.js";
+import { Directory } from "../files.js";
+import { checksum, segmentName } from "../format.js";
+import { nodeDisk } from "../node-disk.js";
 import { salvage } from "./salvage.js";
 import { survey, type Survey } from "./survey.js";
-import { EMPTY, type PagingOptions, type Row, type StoredState } from "./types.js";
+import { EMPTY, type PagingOptions, type Row, type StoredState } from "../types.js";
 import { readVersion1 } from "./version-1.js";
 
 export interface SalvageOptions {

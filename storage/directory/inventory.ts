@@ -3,8 +3,8 @@
 
 import { basename, dirname } from "node:path";
 
-import type { Disk, FileInspector, FileStamp } from "../runtime/index.js";
-import { joinPath } from "./paths.js";
+import type { Disk, FileInspector, FileStamp } from "../../runtime/index.js";
+import { joinPath } from "../paths.js";
 
 const NEEDED = /^(wal-\d+\.log|snapshot-\d+\.data|node\.json)$/;
 /** No file has this stamp, so the next check reports a change. */

@@ -3,7 +3,7 @@
 //
 // If a busy log is overwritten with a copy that is less than a second old, only the next scrub may notice.
 
-import type { DiskFile } from "../runtime/index.js";
+import type { DiskFile } from "../../runtime/index.js";
 
 const SAMPLE_BYTES = 32;
 /**

@@ -6,12 +6,12 @@
 // For example, the snapshot reaches index 100, and the records of entries 50 and 150 are bad. The runs are 1 to 49, 51
 // to 149, and 151 onward. The result is the snapshot and entries 101 to 149.
 
-import { CorruptLogError } from "./errors.js";
-import { ALIGNMENT, checksum, decodeFrame, decodeHeader, FORMAT_VERSION, HEADER_BYTES } from "./format.js";
-import { decodeBase, decodeRecord, encodeBase } from "./records.js";
-import { Replay, type ScannedSegment } from "./replay.js";
+import { CorruptLogError } from "../errors.js";
+import { ALIGNMENT, checksum, decodeFrame, decodeHeader, FORMAT_VERSION, HEADER_BYTES } from "../format.js";
+import { decodeBase, decodeRecord, encodeBase } from "../log/records.js";
+import { Replay, type ScannedSegment } from "../log/replay.js";
 import type { Found, Survey } from "./survey.js";
-import type { StoredState } from "./types.js";
+import type { StoredState } from "../types.js";
 
 /** Good records without a gap, in the form of a segment. */
 type Run = ScannedSegment;

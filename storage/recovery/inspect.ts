@@ -1,12 +1,12 @@
-import { InvalidArgumentError, type Disk, type KvraftError } from "../runtime/index.js";
-import { withDeprecatedFields, type DeprecatedInspection } from "./deprecated.js";
-import { Directory } from "./files.js";
-import { checksum, segmentName } from "./format.js";
-import { nodeDisk } from "./node-disk.js";
-import { decodeRecord } from "./records.js";
-import { unsealedFrom, type ScannedSegment } from "./replay.js";
+import { InvalidArgumentError, type Disk, type KvraftError } from "../../runtime/index.js";
+import { withDeprecatedFields, type DeprecatedInspection } from "../deprecated.js";
+import { Directory } from "../files.js";
+import { checksum, segmentName } from "../format.js";
+import { nodeDisk } from "../node-disk.js";
+import { decodeRecord } from "../log/records.js";
+import { unsealedFrom, type ScannedSegment } from "../log/replay.js";
 import { survey, type Found } from "./survey.js";
-import type { PagingOptions, Row, StoredSnapshot } from "./types.js";
+import type { PagingOptions, Row, StoredSnapshot } from "../types.js";
 
 type Range = readonly [first: number, last: number];
 

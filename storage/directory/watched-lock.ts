@@ -1,5 +1,5 @@
-import { DirectoryLockedError, type Disk, type DiskLock, type FileInspector } from "../runtime/index.js";
-import { joinPath } from "./paths.js";
+import { DirectoryLockedError, type Disk, type DiskLock, type FileInspector } from "../../runtime/index.js";
+import { joinPath } from "../paths.js";
 
 const RESCUE = 'save its memory with "kvraft backup FILE" or backup() before you stop it';
 const OTHER_WRITER = `another writer has changed the directory since, so this node repairs nothing; ${RESCUE}`;

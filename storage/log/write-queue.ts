@@ -1,5 +1,5 @@
-import { chunkOf, joinIncoming, type IncomingChunk } from "./paging.js";
-import { NO_CHANGE, type StorageWrite } from "./types.js";
+import { chunkOf, joinIncoming, type IncomingChunk } from "../paging.js";
+import { NO_CHANGE, type StorageWrite } from "../types.js";
 
 export interface PendingWrite {
   readonly write: StorageWrite;

@@ -4,9 +4,9 @@
 //
 // If a block is damaged, the leader takes a new snapshot.
 
-import type { BlobFile, DiskFile } from "../runtime/index.js";
-import { CorruptLogError, StorageClosedError } from "./errors.js";
-import { checksum, HEADER_BYTES } from "./format.js";
+import type { BlobFile, DiskFile } from "../../runtime/index.js";
+import { CorruptLogError, StorageClosedError } from "../errors.js";
+import { checksum, HEADER_BYTES } from "../format.js";
 
 /** This is the default size of a snapshot chunk, so sending one reads one block. */
 const BLOCK_BYTES = 64 * 1024;

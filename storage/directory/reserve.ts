@@ -6,8 +6,8 @@
 // from the reserve, and succeeds. After 20 MB of those, appends get the disk's error. The other 80 MB are left for a
 // snapshot, and for the small log record that commits it.
 
-import type { Disk, DiskFile } from "../runtime/index.js";
-import { DiskFullError, isDiskFull } from "./errors.js";
+import type { Disk, DiskFile } from "../../runtime/index.js";
+import { DiskFullError, isDiskFull } from "../errors.js";
 
 /** The groups have their directories beside the file, and no group's name begins with an underscore. */
 const NAME = "_reserve";

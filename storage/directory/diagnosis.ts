@@ -4,7 +4,7 @@
 import { stat, statfs } from "node:fs/promises";
 import { dirname } from "node:path";
 
-import { NO_INODES, noteDiagnosis } from "./errors.js";
+import { NO_INODES, noteDiagnosis } from "../errors.js";
 import { lacksInodes } from "./free-space.js";
 
 type SystemError = Error & { readonly code?: string | undefined; readonly path?: string | undefined };

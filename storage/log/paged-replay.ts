@@ -1,7 +1,7 @@
-import { sizeOf } from "./contents.js";
+import { sizeOf } from "../contents.js";
 import type { LogReader } from "./log-reader.js";
-import { PagedBytes } from "./paging.js";
-import type { Field, PagingOptions, Row, StoredState } from "./types.js";
+import { PagedBytes } from "../paging.js";
+import type { Field, PagingOptions, Row, StoredState } from "../types.js";
 
 export const RECORDS_PER_HEAP_CHECK = 256;
 

@@ -26,10 +26,10 @@ import {
   type DiskFile,
   type DiskLock,
   type FileProbe,
-} from "../runtime/index.js";
-import { isAbsence } from "./errors.js";
+} from "../../runtime/index.js";
+import { isAbsence } from "../errors.js";
 import { Inventory, type ChangedFile } from "./inventory.js";
-import { joinPath } from "./paths.js";
+import { joinPath } from "../paths.js";
 import { WatchedLock } from "./watched-lock.js";
 import { WriteSamples } from "./write-samples.js";
 

@@ -13,9 +13,9 @@
 import { existsSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 
-import { emitWarning } from "../runtime/index.js";
+import { emitWarning } from "../../runtime/index.js";
 import { inheritOwner } from "./file-owner.js";
-import { parseNames } from "./format.js";
+import { parseNames } from "../format.js";
 
 /** A directory that has only this file counts as empty. */
 export const IGNORE_FILE = ".gitignore";

@@ -1,7 +1,7 @@
 // Reads files in spite of unreadable sectors, for a salvage. Such a sector reads as bytes that fail every checksum.
 
-import type { Disk, DiskFile } from "../runtime/index.js";
-import { isUnreadable } from "./errors.js";
+import type { Disk, DiskFile } from "../../runtime/index.js";
+import { isUnreadable } from "../errors.js";
 
 const SECTOR_BYTES = 4096;
 const FILLER = 0xff;

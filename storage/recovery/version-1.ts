@@ -1,10 +1,10 @@
-import { SnapshotBlob, decode } from "../runtime/index.js";
-import { CorruptLogError } from "./errors.js";
-import type { Directory } from "./files.js";
-import { checksum, HEADER_BYTES, oldSnapshotName, versionOf } from "./format.js";
-import { parseFrame } from "./replay.js";
+import { SnapshotBlob, decode } from "../../runtime/index.js";
+import { CorruptLogError } from "../errors.js";
+import type { Directory } from "../files.js";
+import { checksum, HEADER_BYTES, oldSnapshotName, versionOf } from "../format.js";
+import { parseFrame } from "../log/replay.js";
 import type { Survey } from "./survey.js";
-import type { Row, StoredSnapshot, StoredState } from "./types.js";
+import type { Row, StoredSnapshot, StoredState } from "../types.js";
 
 /** A record is a list of steps, each a tuple that starts with one of these tags. Entries are flattened: term, type, data, ... */
 const Tag = { base: 0, hardState: 1, entries: 2, reset: 3 } as const;

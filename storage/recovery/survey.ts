@@ -7,18 +7,18 @@
 //
 // The start renames such leftovers to `damaged-leftover-*`, and never deletes them.
 
-import { KvraftError } from "../runtime/index.js";
-import { CorruptLogError, isUnreadable } from "./errors.js";
-import type { Directory } from "./files.js";
-import { parseNames, segmentName, snapshotName, type Names } from "./format.js";
-import type { Checksum, PagingOptions, StoredSnapshot, StoredState } from "./types.js";
-import { LogReader } from "./log-reader.js";
-import { PagedReplay } from "./paged-replay.js";
-import { decodeBase, type LogEnd } from "./records.js";
-import { Replay, scanSegment, type ScannedSegment } from "./replay.js";
-import type { DataFile } from "./snapshot-file.js";
-import { openSnapshot, type FoundSnapshot } from "./snapshots.js";
-import type { Segment } from "./wal.js";
+import { KvraftError } from "../../runtime/index.js";
+import { CorruptLogError, isUnreadable } from "../errors.js";
+import type { Directory } from "../files.js";
+import { parseNames, segmentName, snapshotName, type Names } from "../format.js";
+import type { Checksum, PagingOptions, StoredSnapshot, StoredState } from "../types.js";
+import { LogReader } from "../log/log-reader.js";
+import { PagedReplay } from "../log/paged-replay.js";
+import { decodeBase, type LogEnd } from "../log/records.js";
+import { Replay, scanSegment, type ScannedSegment } from "../log/replay.js";
+import type { DataFile } from "../snapshots/snapshot-file.js";
+import { openSnapshot, type FoundSnapshot } from "../snapshots/snapshots.js";
+import type { Segment } from "../log/wal.js";
 
 /** A scanned file, with either its content or the error that makes it unusable. */
 export interface Found<T> {

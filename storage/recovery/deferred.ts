@@ -1,7 +1,7 @@
-import { assert, Internal, SnapshotBlob, type DiskLock } from "../runtime/index.js";
-import type { DurableStorage, RecoveryReport, StorageHealth, StorageStats } from "./durable-storage.js";
-import { StorageClosedError, type CorruptLogError } from "./errors.js";
-import { EMPTY, type Paging, type PagingOptions, type StorageWrite, type StoredState } from "./types.js";
+import { assert, Internal, SnapshotBlob, type DiskLock } from "../../runtime/index.js";
+import type { DurableStorage, RecoveryReport, StorageHealth, StorageStats } from "../durable-storage.js";
+import { StorageClosedError, type CorruptLogError } from "../errors.js";
+import { EMPTY, type Paging, type PagingOptions, type StorageWrite, type StoredState } from "../types.js";
 
 const NOTHING: StorageStats = {
   health: "ok",

@@ -4,9 +4,15 @@ import type { Server } from "node:net";
 import { tmpdir } from "node:os";
 import { resolve as absolute } from "node:path";
 
-import { DirectoryLockedError, InvalidArgumentError, onAbort, processWide, type DiskLock } from "../runtime/index.js";
+import {
+  DirectoryLockedError,
+  InvalidArgumentError,
+  onAbort,
+  processWide,
+  type DiskLock,
+} from "../../runtime/index.js";
 import { diagnose } from "./diagnosis.js";
-import { diagnosisOf, DiskFullError, isDiskFull } from "./errors.js";
+import { diagnosisOf, DiskFullError, isDiskFull } from "../errors.js";
 import { inheritOwner } from "./file-owner.js";
 
 /**

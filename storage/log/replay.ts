@@ -10,10 +10,10 @@
 // Installing a snapshot changes two files, and a crash can come between them. So the log first gets a record that
 // `needs` the snapshot. If the log ends with that record and the snapshot is missing, recovery revokes the record.
 
-import { Contents, sizeOf } from "./contents.js";
-import { CorruptLogError } from "./errors.js";
-import { decodeFrame, decodeHeader, findProofOfDamage, frameBytes, HEADER_BYTES } from "./format.js";
-import { type Checksum, fieldsOf, type Row } from "./types.js";
+import { Contents, sizeOf } from "../contents.js";
+import { CorruptLogError } from "../errors.js";
+import { decodeFrame, decodeHeader, findProofOfDamage, frameBytes, HEADER_BYTES } from "../format.js";
+import { type Checksum, fieldsOf, type Row } from "../types.js";
 import type { Extent } from "./log-reader.js";
 import { RECORDS_PER_HEAP_CHECK, type PagedReplay } from "./paged-replay.js";
 import { decodeBase, decodeRecord, isSeal, type LogRecord } from "./records.js";

@@ -1,9 +1,9 @@
-import type { DiskFile } from "../runtime/index.js";
-import { DiskFullError, isDiskFull } from "./errors.js";
-import { writeAll, type Directory } from "./files.js";
-import { encodeFrames, encodeHeader, HEADER_BYTES, segmentName } from "./format.js";
+import type { DiskFile } from "../../runtime/index.js";
+import { DiskFullError, isDiskFull } from "../errors.js";
+import { writeAll, type Directory } from "../files.js";
+import { encodeFrames, encodeHeader, HEADER_BYTES, segmentName } from "../format.js";
 import type { Extent, LogReader } from "./log-reader.js";
-import type { Checksum, StorageWrite } from "./types.js";
+import type { Checksum, StorageWrite } from "../types.js";
 import { encodeBase, encodeSeal, type Base, type LogEnd } from "./records.js";
 
 /** One file of the log. */
