@@ -1,4 +1,4 @@
-// Authentication on the etcd port, with the policy of the native handshake (transport/auth-policy.ts).
+// Authentication on the etcd port, with the policy of the native handshake (transport/auth/auth-policy.ts).
 //
 // With TLS, every caller needs a certificate. Without a secret, that certificate identifies it. With a secret, the caller must also
 // log in, and gets a token for its calls: as "root" with the node secret, under its own name with a user's secret, or as "default"

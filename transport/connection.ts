@@ -1,12 +1,12 @@
 import { Backoff, EncodeError, forkRandom, RingMap, type Clock, type TimerHandle } from "../runtime/index.js";
 import { RemoteError, type RemoteErrorCode } from "../labrpc/internal.js";
-import type { Channel } from "./channel.js";
-import type { Credential } from "./credentials.js";
+import type { Channel } from "./framing/channel.js";
+import type { Credential } from "./auth/credentials.js";
 import { Dial, type CalledNode, type DialOwner, type DialTarget } from "./dial.js";
 import { decodeSent, DisconnectedError, FrameError, RefusedError } from "./errors.js";
-import { FrameKind, HEAD_BYTES } from "./frames.js";
+import { FrameKind, HEAD_BYTES } from "./framing/frames.js";
 import type { Welcome } from "./handshake.js";
-import { NamedDial } from "./named-dial.js";
+import { NamedDial } from "./dns/named-dial.js";
 
 /** "idle": not connected, and no call needs a connection. "waiting": backing off after a failed attempt. */
 export type ConnectionStatus = "idle" | "connecting" | "ready" | "waiting" | "closed";

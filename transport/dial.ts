@@ -1,9 +1,9 @@
 import type { Socket } from "../runtime/index.js";
-import { chainOf, type Chain } from "./authorities.js";
-import { Channel, type ChannelOwner } from "./channel.js";
-import type { Credential } from "./credentials.js";
+import { chainOf, type Chain } from "./auth/authorities.js";
+import { Channel, type ChannelOwner } from "./framing/channel.js";
+import type { Credential } from "./auth/credentials.js";
 import { authorityWithdrawn, DisconnectedError, FrameError, RefusedError } from "./errors.js";
-import { FrameKind } from "./frames.js";
+import { FrameKind } from "./framing/frames.js";
 import {
   decodeChallenge,
   decodeRefusal,
@@ -17,7 +17,7 @@ import {
 } from "./handshake.js";
 import type { ClaimedCaller, Role, Welcome } from "./handshake.js";
 import { identityRefusal, instanceRefusal, isNamedRestore, type InstanceId } from "./instance.js";
-import type { NameCache } from "./name-cache.js";
+import type { NameCache } from "./dns/name-cache.js";
 import type { Endpoint } from "./settings.js";
 import { resolvedTo } from "./sockets.js";
 import { addressText } from "./text.js";

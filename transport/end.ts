@@ -8,8 +8,8 @@ import { SentRequest, Connection, type ConnectionStatus } from "./connection.js"
 import { ANY_INSTANCE, type InstanceId } from "./instance.js";
 import { silentLogger } from "./logger.js";
 import { LongPolls } from "./long-polls.js";
-import type { WatchedName } from "./name-cache.js";
-import { nameCacheFor } from "./resolver.js";
+import type { WatchedName } from "./dns/name-cache.js";
+import { nameCacheFor } from "./dns/resolver.js";
 import { checkName, resolveEndpoint, type EndpointOptions } from "./settings.js";
 import { addressText } from "./text.js";
 

@@ -8,10 +8,10 @@
 import type { TimerHandle } from "../runtime/index.js";
 import { RemoteError } from "../labrpc/internal.js";
 import { SentRequest, type Connection } from "./connection.js";
-import type { ConnectionBudget, CountedConnection } from "./connection-budget.js";
+import type { ConnectionBudget, CountedConnection } from "./limits/connection-budget.js";
 import type { NodeEnd } from "./end.js";
 import type { ClaimedCaller } from "./handshake.js";
-import { Held } from "./memory.js";
+import { Held } from "./limits/memory.js";
 import type { Endpoint } from "./settings.js";
 
 /** The first character of a method that is addressed to a node. */

@@ -1,5 +1,5 @@
 import { encode, isCount, randomBytes, type Runtime } from "../runtime/index.js";
-import { PROVINGS, type Proving } from "./credentials.js";
+import { PROVINGS, type Proving } from "./auth/credentials.js";
 import { decodeSent, FrameError, RefusedError, type RefusalReason } from "./errors.js";
 import type { InstanceId } from "./instance.js";
 import { clip, describeValue } from "./text.js";

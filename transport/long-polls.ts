@@ -1,7 +1,7 @@
 import { Queue, TimeSlicer, turnsOf, type Clock } from "../runtime/index.js";
 import type { LongPoll } from "../labrpc/internal.js";
 import { SentRequest, type Connection } from "./connection.js";
-import type { TransportLimits } from "./limits.js";
+import type { TransportLimits } from "./limits/limits.js";
 
 /** Long polls may use this fraction of the main connection's `maxInFlight`, so most clients never need a second connection. */
 const SHARED_FRACTION = 1 / 4;

@@ -1,13 +1,13 @@
 import { DecodeError, decodePooled, encode, valuesDecoded } from "../runtime/index.js";
 import { carryOut, RemoteError, type Caller, type Handler, type Services } from "../labrpc/internal.js";
-import type { Channel } from "./channel.js";
+import type { Channel } from "./framing/channel.js";
 import { FrameError } from "./errors.js";
 import { ADDRESS_MARK, type Forwarder } from "./forwarder.js";
-import { FrameKind, HEAD_BYTES } from "./frames.js";
-import { Held, holderOf, Reservation } from "./memory.js";
+import { FrameKind, HEAD_BYTES } from "./framing/frames.js";
+import { Held, holderOf, Reservation } from "./limits/memory.js";
 import type { Endpoint } from "./settings.js";
 import { clip } from "./text.js";
-import type { QueuedRequest, FairQueue, Flow } from "./fair-queue.js";
+import type { QueuedRequest, FairQueue, Flow } from "./limits/fair-queue.js";
 
 const MAX_ERROR_LENGTH = 2000;
 /**

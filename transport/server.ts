@@ -11,19 +11,19 @@ import {
   timeOfDay,
 } from "../runtime/index.js";
 import type { CallOptions, Listener, Socket } from "../runtime/index.js";
-import type { AuthPolicy, Users } from "./auth-policy.js";
-import { chainOf, type Chain } from "./authorities.js";
-import type { ConnectionBudget } from "./connection-budget.js";
+import type { AuthPolicy, Users } from "./auth/auth-policy.js";
+import { chainOf, type Chain } from "./auth/authorities.js";
+import type { ConnectionBudget } from "./limits/connection-budget.js";
 import { authorityWithdrawn, DisconnectedError, FrameError, RefusedError } from "./errors.js";
 import { MIN_PROTOCOL_VERSION, type Hello, type Role } from "./handshake.js";
-import { addressOf, HandshakeLimiter } from "./handshake-limiter.js";
-import { checkNodeSecret, type TransportTls } from "./keyring.js";
-import { portLimitsOf, type PortLimits } from "./limits.js";
+import { addressOf, HandshakeLimiter } from "./limits/handshake-limiter.js";
+import { checkNodeSecret, type TransportTls } from "./auth/keyring.js";
+import { portLimitsOf, type PortLimits } from "./limits/limits.js";
 import { listenOn } from "./listening.js";
 import { RateLimitedLogger } from "./logger.js";
 import { Session, type SessionHost } from "./session.js";
 import { checkBind, checkName, resolveEndpoint, type Endpoint, type EndpointOptions } from "./settings.js";
-import { FairQueue } from "./fair-queue.js";
+import { FairQueue } from "./limits/fair-queue.js";
 import { certificateRefusal, handshakeFailure, serverTls, type HandshakeFailure } from "./tls.js";
 
 export interface ListenOptions extends EndpointOptions {

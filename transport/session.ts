@@ -1,12 +1,19 @@
 import type { Socket, TimerHandle } from "../runtime/index.js";
 import type { Caller, Services } from "../labrpc/internal.js";
-import { authMethodsFor, claimFor, clientNamesOf, refusalBy, type AuthMethod, type AuthPolicy } from "./auth-policy.js";
-import type { Chain } from "./authorities.js";
-import { Channel, type ChannelOwner } from "./channel.js";
-import type { ConnectionBudget, CountedConnection } from "./connection-budget.js";
+import {
+  authMethodsFor,
+  claimFor,
+  clientNamesOf,
+  refusalBy,
+  type AuthMethod,
+  type AuthPolicy,
+} from "./auth/auth-policy.js";
+import type { Chain } from "./auth/authorities.js";
+import { Channel, type ChannelOwner } from "./framing/channel.js";
+import type { ConnectionBudget, CountedConnection } from "./limits/connection-budget.js";
 import { DisconnectedError, FrameError, RefusedError } from "./errors.js";
 import { Forwarder, type PeerOf } from "./forwarder.js";
-import { FrameKind } from "./frames.js";
+import { FrameKind } from "./framing/frames.js";
 import {
   decodeHello,
   decodeRefusal,
@@ -21,8 +28,8 @@ import {
 } from "./handshake.js";
 import type { ClaimedCaller, Hello, Role } from "./handshake.js";
 import { identityRefusal, instanceRefusal, isNamedRestore, trialRefusal } from "./instance.js";
-import { HANDSHAKE_FRAME_BYTES } from "./limits.js";
-import { holderOf } from "./memory.js";
+import { HANDSHAKE_FRAME_BYTES } from "./limits/limits.js";
+import { holderOf } from "./limits/memory.js";
 import { Requests, type RequestHost } from "./requests.js";
 import { addressText, clip, MAX_QUOTED_LENGTH } from "./text.js";
 

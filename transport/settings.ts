@@ -1,12 +1,12 @@
 import { InvalidArgumentError, type Runtime, type Sockets } from "../runtime/index.js";
 import { UnsafeBindError } from "./errors.js";
-import { checkSecret, type Secret } from "./credentials.js";
+import { checkSecret, type Secret } from "./auth/credentials.js";
 import { FIRST_ENGINE } from "./handshake.js";
 import type { InstanceId } from "./instance.js";
-import { Keyring, type TransportTls } from "./keyring.js";
-import { memoryFor, resolveLimits, type TransportLimits } from "./limits.js";
+import { Keyring, type TransportTls } from "./auth/keyring.js";
+import { memoryFor, resolveLimits, type TransportLimits } from "./limits/limits.js";
 import { silentLogger, type Logger } from "./logger.js";
-import type { Memory } from "./memory.js";
+import type { Memory } from "./limits/memory.js";
 import { nodeSockets } from "./sockets.js";
 
 /** The options that clients and servers have in common. */

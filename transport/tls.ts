@@ -8,11 +8,11 @@ import type { Socket } from "node:net";
 import type { ConnectionOptions, TlsOptions, TLSSocket } from "node:tls";
 
 import { isIP } from "../runtime/index.js";
-import { asTrustAnchors, oneLine, type Chain } from "./authorities.js";
-import { namesAnyNode, namesNode } from "./certificates.js";
+import { asTrustAnchors, oneLine, type Chain } from "./auth/authorities.js";
+import { namesAnyNode, namesNode } from "./auth/certificates.js";
 import { RefusedError } from "./errors.js";
-import { addressOf } from "./handshake-limiter.js";
-import type { Keyring, TransportTls } from "./keyring.js";
+import { addressOf } from "./limits/handshake-limiter.js";
+import type { Keyring, TransportTls } from "./auth/keyring.js";
 
 /**
  * Copies only `ca`, `cert` and `key`, so that no other property of `tls` can turn verification off. The server must ask

@@ -1,4 +1,4 @@
-// Tracks one call's reservations of the node's memory (transport/memory.ts). All are released when the call ends.
+// Tracks one call's reservations of the node's memory (transport/limits/memory.ts). All are released when the call ends.
 
 import { COVERED_BYTES, Reservation, type Memory } from "../../transport/index.js";
 import type { CallMemory } from "../rpc.js";

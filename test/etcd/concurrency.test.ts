@@ -8,7 +8,7 @@ import type { Replica } from "../../etcd/replica.js";
 import { watchService } from "../../etcd/watch/index.js";
 import { SnapshotBlob } from "../../runtime/index.js";
 import { buffersOf } from "../../server/backup/capture.js";
-import { Memory } from "../../transport/memory.js";
+import { Memory } from "../../transport/limits/memory.js";
 import { corruptItem } from "../harness/corrupt-item.js";
 import { range, RecordedStream, restrictedCall } from "../harness/sim/etcd-requests.js";
 import { callOf, etcdStory } from "../harness/sim/etcd-story.js";

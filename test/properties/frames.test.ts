@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 
 import { encode } from "../../runtime/index.js";
 import { FrameError, RefusedError } from "../../transport/errors.js";
-import { FrameDecoder, HEAD_BYTES, LENGTH_BYTES, PREFIX_BYTES } from "../../transport/frames.js";
+import { FrameDecoder, HEAD_BYTES, LENGTH_BYTES, PREFIX_BYTES } from "../../transport/framing/frames.js";
 import {
   decodeChallenge,
   decodeHello,

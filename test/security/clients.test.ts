@@ -6,7 +6,7 @@ import { decode, DecodeError } from "../../runtime/index.js";
 import { ENGINE_NAMES } from "../../server/config/settings.js";
 import { connect } from "../../server/index.js";
 import { type Process, simulate, startCluster } from "../../sim/index.js";
-import { FrameKind } from "../../transport/frames.js";
+import { FrameKind } from "../../transport/framing/frames.js";
 import { encodeHello } from "../../transport/handshake.js";
 import { listen } from "../../transport/index.js";
 import { TestNodes } from "../harness/process/nodes.js";

@@ -5,7 +5,7 @@ import { randomBytes } from "node:crypto";
 import { expect, test } from "vitest";
 
 import { connect } from "../../server/index.js";
-import { FrameKind } from "../../transport/frames.js";
+import { FrameKind } from "../../transport/framing/frames.js";
 import { PROTOCOL_VERSION } from "../../transport/handshake.js";
 import { TestNodes } from "../harness/process/nodes.js";
 import { LogBook, runtime, speak, until, World } from "../transport/world.js";

@@ -5,7 +5,7 @@ import { describe, expect, test } from "vitest";
 import type { KvClient } from "../../server/index.js";
 import { CLUSTER_VERSION } from "../../service/versions.js";
 import type { NodeCluster } from "../../tools/sweep/nodes/index.js";
-import { SigningKeys } from "../../transport/signing-keys.js";
+import { SigningKeys } from "../../transport/auth/signing-keys.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { nodeStory, withNodes } from "../harness/sim/node-story.js";
 import { Pool } from "../harness/sim/pool.js";

@@ -8,7 +8,7 @@ import { describe, expect, test } from "vitest";
 import { encode } from "../../runtime/index.js";
 import { connect as connectNodes, type NodeAddress } from "../../server/index.js";
 import { simulate, socketsOf } from "../../sim/index.js";
-import { FrameKind } from "../../transport/frames.js";
+import { FrameKind } from "../../transport/framing/frames.js";
 import { type Logger, RateLimitedLogger } from "../../transport/index.js";
 import { needs } from "../harness/platform.js";
 import { addresses, scratch, TestNodes } from "../harness/process/nodes.js";

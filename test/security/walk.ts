@@ -20,7 +20,7 @@ import { connect, type KvClient, type NodeAddress } from "../../server/index.js"
 import { MAX_COMMANDS } from "../../service/entries.js";
 import { Status } from "../../service/internal.js";
 import { ShardKind } from "../../shards/internal.js";
-import { FrameKind } from "../../transport/frames.js";
+import { FrameKind } from "../../transport/framing/frames.js";
 import { connectTo, type TcpEnd } from "../../transport/index.js";
 import { EtcdClient, joined } from "../harness/process/etcd-client.js";
 import { byDepth } from "../harness/runner/depth.js";

@@ -41,7 +41,7 @@ describe("docs/reference", () => {
   });
 
   test("lists the transport limits with their doc comments", async () => {
-    const limits = documented(transportLimits, "transport/limits.ts");
+    const limits = documented(transportLimits, "transport/limits/limits.ts");
     const rows = limits.map(({ path, standard, meaning }) => [`\`${path}\``, standard, meaning]);
     await expectTable("limits", "limit", rows);
   });

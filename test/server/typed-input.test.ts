@@ -12,7 +12,7 @@ import { combine, readConfigFile, unknownVariables } from "../../server/config/s
 import { commandFirst } from "../../tools/cli/index.js";
 import { duration, size } from "../../tools/cli/options.js";
 import { parseOptions } from "../../tools/demo/options.js";
-import { spellingsOf } from "../../transport/credentials.js";
+import { spellingsOf } from "../../transport/auth/credentials.js";
 import { randomUserSecret } from "../../transport/index.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { scratch } from "../harness/process/nodes.js";

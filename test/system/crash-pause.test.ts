@@ -5,7 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { beforeEach, expect } from "vitest";
 
 import type { EngineName } from "../../server/config/settings.js";
-import { transportLimits } from "../../transport/limits.js";
+import { transportLimits } from "../../transport/limits/limits.js";
 import { needs } from "../harness/platform.js";
 import { crashTest, MAX_RAFT_STATE, type Scene } from "../harness/process/crash-story.js";
 

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 
 import { simulate } from "../../sim/index.js";
-import { FairQueue, type QueuedRequest, type Flow } from "../../transport/fair-queue.js";
+import { FairQueue, type QueuedRequest, type Flow } from "../../transport/limits/fair-queue.js";
 import { SEED } from "../harness/runner/depth.js";
 
 describe("the fair queue", () => {

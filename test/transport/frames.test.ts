@@ -3,8 +3,8 @@ import { Duplex } from "node:stream";
 import { describe, expect, test } from "vitest";
 
 import { Backoff, realRuntime, SeededRandom } from "../../runtime/index.js";
-import { FrameDecoder } from "../../transport/frames.js";
-import { Outbox } from "../../transport/outbox.js";
+import { FrameDecoder } from "../../transport/framing/frames.js";
+import { Outbox } from "../../transport/framing/outbox.js";
 import { SEED } from "../harness/runner/depth.js";
 
 const atTurnEnd = realRuntime().atTurnEnd!;

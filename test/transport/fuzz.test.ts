@@ -10,10 +10,10 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 
 import { encode, SeededRandom } from "../../runtime/index.js";
 import { groupServices } from "../../server/protocol/group-routes.js";
-import { FairQueue } from "../../transport/fair-queue.js";
-import { FrameDecoder, FrameKind } from "../../transport/frames.js";
+import { FairQueue } from "../../transport/limits/fair-queue.js";
+import { FrameDecoder, FrameKind } from "../../transport/framing/frames.js";
 import { decodeChallenge, PROTOCOL_VERSION } from "../../transport/handshake.js";
-import { Keyring } from "../../transport/keyring.js";
+import { Keyring } from "../../transport/auth/keyring.js";
 import { Session, type SessionHost } from "../../transport/session.js";
 import { resolveEndpoint } from "../../transport/settings.js";
 import { cases, FIRST_SEEDS, FIXED_SEED, SEED } from "../harness/runner/depth.js";

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 
-import { NameCache, type WatchedName } from "../../transport/name-cache.js";
+import { NameCache, type WatchedName } from "../../transport/dns/name-cache.js";
 
 /** A resolver whose lookups end when the test says so. */
 class ManualResolver {

@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
 
 import { realRuntime } from "../../runtime/index.js";
-import { authMethodsFor, type AuthPolicy } from "../../transport/auth-policy.js";
-import { parseUserSecret, randomUserSecret, sharedSecret, userCredential } from "../../transport/credentials.js";
-import type { Credential, Secret } from "../../transport/credentials.js";
+import { authMethodsFor, type AuthPolicy } from "../../transport/auth/auth-policy.js";
+import { parseUserSecret, randomUserSecret, sharedSecret, userCredential } from "../../transport/auth/credentials.js";
+import type { Credential, Secret } from "../../transport/auth/credentials.js";
 import { decodeHello, encodeHello, type Role } from "../../transport/handshake.js";
-import { Keyring } from "../../transport/keyring.js";
+import { Keyring } from "../../transport/auth/keyring.js";
 
 const SECRET = "0123456789abcdef";
 const SPELLINGS = [SECRET, `${SECRET}\n`, `${SECRET}\r\n`];

@@ -4,7 +4,7 @@ import type { AddressInfo, Socket } from "node:net";
 import { TcpProxy } from "../harness/process/tcp-proxy.js";
 import { makeService, Server } from "../../labrpc/index.js";
 import type { Handler } from "../../labrpc/index.js";
-import { FrameDecoder } from "../../transport/frames.js";
+import { FrameDecoder } from "../../transport/framing/frames.js";
 import { connectTo, listen } from "../../transport/index.js";
 import type { ConnectOptions, ListenOptions, Logger, TcpEnd, TransportServer } from "../../transport/index.js";
 import { freePorts } from "../harness/process/nodes.js";

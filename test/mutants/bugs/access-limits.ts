@@ -53,7 +53,7 @@ export const accessLimitMutants: readonly Mutant[] = [
     bug: "if unauthenticated peers hold all handshake slots, new connections are closed, including those of clients",
     edits: [
       [
-        "transport/handshake-limiter.ts",
+        "transport/limits/handshake-limiter.ts",
         "    this.closeOldest();\n    return true;",
         "    socket.destroy();\n    return true;",
       ],
@@ -87,7 +87,7 @@ export const accessLimitMutants: readonly Mutant[] = [
   {
     name: "stuck-frame-stays",
     bug: "a client may keep most of a large frame in a node's memory for as long as it likes",
-    edits: [["transport/slow-frames.ts", "    return isStuck;\n", "    return false;\n"]],
+    edits: [["transport/framing/slow-frames.ts", "    return isStuck;\n", "    return false;\n"]],
     scripts: ["test/security/clients.test.ts"],
   },
   {
@@ -95,7 +95,7 @@ export const accessLimitMutants: readonly Mutant[] = [
     bug: "a client that sends a large value over a slow link receives nothing meanwhile, and times out",
     edits: [
       [
-        "transport/channel.ts",
+        "transport/framing/channel.ts",
         "else if (this.#decoder.pendingBytes > 0) this.send(FrameKind.pong, 0, null, null);",
         "",
       ],
@@ -105,7 +105,7 @@ export const accessLimitMutants: readonly Mutant[] = [
   {
     name: "heavy-client-first",
     bug: "a client that sends thousands of requests starves all others",
-    edits: [["transport/fair-queue.ts", "if (flow.queue.length === 0 && (", "if (request.cost > 0 || ("]],
+    edits: [["transport/limits/fair-queue.ts", "if (flow.queue.length === 0 && (", "if (request.cost > 0 || ("]],
     scripts: ["test/security/fairness.test.ts"],
   },
 ];

@@ -35,14 +35,20 @@ export const accessMutants: readonly Mutant[] = [
   {
     name: "any-name-for-a-node",
     bug: "a caller with the nodes' secret can claim a node id that is not in the cluster",
-    edits: [["transport/auth-policy.ts", "anyNodeId ? NODE_ID.test(name) : members?.includes(name) !== false", "true"]],
+    edits: [
+      ["transport/auth/auth-policy.ts", "anyNodeId ? NODE_ID.test(name) : members?.includes(name) !== false", "true"],
+    ],
     scripts: ["test/security/users.test.ts"],
   },
   {
     name: "certificate-of-another-node",
     bug: "a node's certificate also proves that it is another node",
     edits: [
-      ["transport/auth-policy.ts", "certificate !== undefined && !namesNode(certificate, name, nodeName)", "false"],
+      [
+        "transport/auth/auth-policy.ts",
+        "certificate !== undefined && !namesNode(certificate, name, nodeName)",
+        "false",
+      ],
     ],
     scripts: ["test/security/users.test.ts"],
   },
@@ -177,7 +183,7 @@ export const accessMutants: readonly Mutant[] = [
   {
     name: "user-certificate-as-node",
     bug: "a user's certificate passes for a node's",
-    edits: [["transport/auth-policy.ts", "anyNodeId ? NODE_ID.test(name) :", "anyNodeId ? true :"]],
+    edits: [["transport/auth/auth-policy.ts", "anyNodeId ? NODE_ID.test(name) :", "anyNodeId ? true :"]],
     scripts: ["test/transport/instances.test.ts"],
   },
   {
@@ -197,7 +203,7 @@ export const accessMutants: readonly Mutant[] = [
     bug: "a node accepts a forwarded user whose role or secret has changed",
     edits: [
       [
-        "transport/auth-policy.ts",
+        "transport/auth/auth-policy.ts",
         'if (name === "") return { role, name };',
         'if (name !== "-") return { role, name };',
       ],

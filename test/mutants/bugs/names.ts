@@ -6,7 +6,11 @@ export const nameMutants: readonly Mutant[] = [
     name: "lookup-per-attempt",
     bug: "each attempt to connect begins its own DNS lookup, inside the handshake's timeout",
     edits: [
-      ["transport/resolver.ts", "if (isIP(host) !== 0) return undefined;", "if (isIP(host) >= 0) return undefined;"],
+      [
+        "transport/dns/resolver.ts",
+        "if (isIP(host) !== 0) return undefined;",
+        "if (isIP(host) >= 0) return undefined;",
+      ],
     ],
     scenario: "nodes",
     sweep: 100,
@@ -16,7 +20,7 @@ export const nameMutants: readonly Mutant[] = [
     bug: "a name that has resolved is never looked up again, so a changed address is not followed",
     edits: [
       [
-        "transport/named-dial.ts",
+        "transport/dns/named-dial.ts",
         "this.#name.refresh();",
         "if (this.#name.addresses().length === 0) this.#name.refresh();",
       ],

@@ -1,4 +1,4 @@
-import { FrameError } from "./errors.js";
+import { FrameError } from "../errors.js";
 
 /** The first four bytes of an HTTP response, "HTTP", read as the length of a frame. */
 const HTTP_PREFIX = 0x48_54_54_50;

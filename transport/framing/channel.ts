@@ -1,7 +1,7 @@
-import type { Clock, Runtime, Socket, TimerHandle } from "../runtime/index.js";
-import { DisconnectedError, FrameError } from "./errors.js";
+import type { Clock, Runtime, Socket, TimerHandle } from "../../runtime/index.js";
+import { DisconnectedError, FrameError } from "../errors.js";
 import { FrameDecoder, FrameKind } from "./frames.js";
-import { Held, Memory } from "./memory.js";
+import { Held, Memory } from "../limits/memory.js";
 import { Outbox } from "./outbox.js";
 import { SlowFrameDetector } from "./slow-frames.js";
 

@@ -1,4 +1,4 @@
-import type { Socket } from "../runtime/index.js";
+import type { Socket } from "../../runtime/index.js";
 import { HEAD_BYTES, PREFIX_BYTES } from "./frames.js";
 
 /** Frames are copied into slabs, which double up to the second size. A payload above a quarter of that is not copied. */

@@ -1,7 +1,7 @@
-import type { TimerHandle } from "../runtime/index.js";
-import type { Credential } from "./credentials.js";
-import { Dial, type DialOwner, type DialTarget } from "./dial.js";
-import { DisconnectedError, RefusedError } from "./errors.js";
+import type { TimerHandle } from "../../runtime/index.js";
+import type { Credential } from "../auth/credentials.js";
+import { Dial, type DialOwner, type DialTarget } from "../dial.js";
+import { DisconnectedError, RefusedError } from "../errors.js";
 
 /** How long an address may stay silent before the next one is dialled too. RFC 8305 recommends this delay. */
 const STAGGER_MS = 250;

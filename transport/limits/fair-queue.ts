@@ -1,4 +1,4 @@
-import { getOrMake, type Clock, type TimerHandle } from "../runtime/index.js";
+import { getOrMake, type Clock, type TimerHandle } from "../../runtime/index.js";
 
 /** The fixed cost of a request, in byte equivalents, on top of the bytes of the request and its reply. */
 const REQUEST_COST = 2 << 10;

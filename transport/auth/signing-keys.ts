@@ -6,7 +6,7 @@
 
 import { createCipheriv, createDecipheriv, createHmac, type KeyObject } from "node:crypto";
 
-import { decode, encode } from "../runtime/index.js";
+import { decode, encode } from "../../runtime/index.js";
 import { publicKeyOfNodes, secretOfNodes, signingKeyOf, signingSeedOf, spellingsOf } from "./credentials.js";
 import type { Secret } from "./credentials.js";
 import { deriveKey } from "./passwords.js";

@@ -1,7 +1,7 @@
 import type { X509Certificate } from "node:crypto";
 
-import { Internal } from "../runtime/index.js";
-import type { Caller } from "../labrpc/internal.js";
+import { Internal } from "../../runtime/index.js";
+import type { Caller } from "../../labrpc/internal.js";
 import { alternativeNamesIn, commonNamesIn, namesAnyNode, namesNode, NODE_ID } from "./certificates.js";
 import {
   credentialForUser,
@@ -14,8 +14,8 @@ import {
 } from "./credentials.js";
 import type { Credential, Secret } from "./credentials.js";
 import type { Keyring } from "./keyring.js";
-import { RefusedError } from "./errors.js";
-import type { ClaimedCaller, Hello } from "./handshake.js";
+import { RefusedError } from "../errors.js";
+import type { ClaimedCaller, Hello } from "../handshake.js";
 
 export interface User {
   readonly role: "operator" | "client";

@@ -5,7 +5,7 @@ import {
   resolveSettings,
   type Setting,
   type Resolved,
-} from "../runtime/index.js";
+} from "../../runtime/index.js";
 import { ConnectionBudget } from "./connection-budget.js";
 import { Memory } from "./memory.js";
 

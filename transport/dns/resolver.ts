@@ -1,9 +1,9 @@
 // The system's resolver, and the choice of the cache through which an endpoint resolves a name.
 
-import { getOrMake, Internal, isIP, monotonicMs, processWide, type Resolver } from "../runtime/index.js";
+import { getOrMake, Internal, isIP, monotonicMs, processWide, type Resolver } from "../../runtime/index.js";
 import { NameCache } from "./name-cache.js";
-import type { Endpoint } from "./settings.js";
-import { nodeSockets } from "./sockets.js";
+import type { Endpoint } from "../settings.js";
+import { nodeSockets } from "../sockets.js";
 
 const DEFAULT_POOL_SIZE = 4;
 

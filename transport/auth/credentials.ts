@@ -8,7 +8,7 @@ import {
   type KeyObject,
 } from "node:crypto";
 
-import { InvalidArgumentError, isBytes, randomBytes, type Runtime } from "../runtime/index.js";
+import { InvalidArgumentError, isBytes, randomBytes, type Runtime } from "../../runtime/index.js";
 
 /** One secret for nodes and clients, or separate ones so that a client cannot impersonate a node. */
 export type Secret = string | Uint8Array | { readonly peer: string | Uint8Array; readonly client: string | Uint8Array };

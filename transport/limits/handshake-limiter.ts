@@ -1,6 +1,6 @@
-import { heaviestGroup, type Socket } from "../runtime/index.js";
+import { heaviestGroup, type Socket } from "../../runtime/index.js";
 import type { ConnectionBudget, CountedConnection } from "./connection-budget.js";
-import { addressText } from "./text.js";
+import { addressText } from "../text.js";
 
 /** The socket members that the limiter uses. The sockets of an HTTP server have them too. */
 type PendingSocket = Pick<Socket, "remoteAddress" | "remotePort" | "destroy"> & {

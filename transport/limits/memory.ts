@@ -4,7 +4,7 @@
 // that holds the most. The objects of a call lie in the heap and cannot be evicted, so they are reserved before they are made, from
 // limits that follow the heap's size and have a share for each user (runtime/shares.ts).
 
-import { Shares } from "../runtime/index.js";
+import { Shares } from "../../runtime/index.js";
 
 /** The fractions of the heap for each kind of reservation. With their reserves they take about a quarter of it. */
 const CALLS_FRACTION = 1 / 12;

@@ -4,7 +4,7 @@
 // most one lookup in flight, and the names whose last lookup has failed take turns on one thread, with exponential backoff. The queue
 // is kept here and not in Node, so that a lookup which no caller needs any more never starts. The cache sets no timer: callers retry.
 
-import { getOrMake, type Resolver } from "../runtime/index.js";
+import { getOrMake, type Resolver } from "../../runtime/index.js";
 
 const MIN_BACKOFF_MS = 100;
 const MAX_BACKOFF_MS = 2000;

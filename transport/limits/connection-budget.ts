@@ -4,7 +4,7 @@
 // Otherwise max-min fairness applies: it replaces the newest connection of the user that has the most on one port. Operators have
 // a reserve on top of the limit. Connections between nodes do not count.
 
-import { getOrMake } from "../runtime/index.js";
+import { getOrMake } from "../../runtime/index.js";
 
 export interface CountedConnection {
   /** Closes the connection, because another one needs its place. */

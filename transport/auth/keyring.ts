@@ -6,7 +6,7 @@
 
 import type { X509Certificate } from "node:crypto";
 
-import { InvalidArgumentError, type Clock, type TimerHandle } from "../runtime/index.js";
+import { InvalidArgumentError, type Clock, type TimerHandle } from "../../runtime/index.js";
 import { certificatesIn, isAmong, leadsTo, type Chain, type Pem } from "./authorities.js";
 import { checkSecret, isSameSecret, noCredential, parseUserSecret, secretOfNodes } from "./credentials.js";
 import { sharedSecret, userCredential, type Credential, type Secret } from "./credentials.js";

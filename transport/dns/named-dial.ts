@@ -2,13 +2,13 @@
 //
 // If a program passes its own `sockets` without TLS, they get the unresolved name.
 
-import type { TimerHandle } from "../runtime/index.js";
+import type { TimerHandle } from "../../runtime/index.js";
 import { AddressRace } from "./address-race.js";
-import type { Channel } from "./channel.js";
-import type { Credential } from "./credentials.js";
-import type { CalledNode, DialOwner, DialTarget } from "./dial.js";
-import { DisconnectedError, RefusedError } from "./errors.js";
-import type { Welcome } from "./handshake.js";
+import type { Channel } from "../framing/channel.js";
+import type { Credential } from "../auth/credentials.js";
+import type { CalledNode, DialOwner, DialTarget } from "../dial.js";
+import { DisconnectedError, RefusedError } from "../errors.js";
+import type { Welcome } from "../handshake.js";
 import type { NameCache, WatchedName } from "./name-cache.js";
 
 /** How long an attempt waits for a lookup before it relies on the previous one. A healthy resolver answers sooner. */
