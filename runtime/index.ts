@@ -1,5 +1,5 @@
-export { SnapshotBlob, type BlobFile } from "./snapshot-blob.js";
-export { BytePool, bytesIn, concatBytes, isBytes, utf8Length } from "./bytes.js";
+export { SnapshotBlob, type BlobFile } from "./encoding/snapshot-blob.js";
+export { BytePool, bytesIn, concatBytes, isBytes, utf8Length } from "./encoding/bytes.js";
 export { DirectoryLockedError } from "./disk.js";
 export {
   charge,
@@ -11,13 +11,13 @@ export {
   someInSteps,
   workDone,
   type Steps,
-} from "./work.js";
+} from "./scheduling/work.js";
 export { abortingOnReturn, interruptible } from "./iterators.js";
-export { KeyMap, KeySet, MAX_HASHED_LENGTH } from "./key-map.js";
+export { KeyMap, KeySet, MAX_HASHED_LENGTH } from "./collections/key-map.js";
 export type { Disk, DiskFile, DiskLock, FileInspector, FileProbe, FileStamp } from "./disk.js";
 export type { Listener, Resolver, Socket, Sockets } from "./sockets.js";
-export { afterMicrotasks } from "./after-microtasks.js";
-export { followingRuntime } from "./following-clock.js";
+export { afterMicrotasks } from "./time/after-microtasks.js";
+export { followingRuntime } from "./time/following-clock.js";
 export type {
   CallOptions,
   CallTracer,
@@ -41,8 +41,8 @@ export {
   TimeoutError,
   type LastReply,
 } from "./errors.js";
-export { HeapTooSmallError } from "./heap.js";
-export { guardHeap } from "./heap-guard.js";
+export { HeapTooSmallError } from "./memory/heap.js";
+export { guardHeap } from "./memory/heap-guard.js";
 export {
   alarmIn,
   closeWithin,
@@ -52,23 +52,30 @@ export {
   withDeadline,
   watchDeadline,
   within,
-} from "./deadlines.js";
-export { argument, endsArgument, hasMethod, replicaArguments, runtimeArgument, withArguments } from "./arguments.js";
-export type { Argument } from "./arguments.js";
-export { CALL_OPTIONS, checkIsOptions, checkOptions, checkSettingNames } from "./options.js";
-export { bisect, lowerBound } from "./bisect.js";
-export { getOrMake } from "./maps.js";
+} from "./time/deadlines.js";
+export {
+  argument,
+  endsArgument,
+  hasMethod,
+  replicaArguments,
+  runtimeArgument,
+  withArguments,
+} from "./options/arguments.js";
+export type { Argument } from "./options/arguments.js";
+export { CALL_OPTIONS, checkIsOptions, checkOptions, checkSettingNames } from "./options/options.js";
+export { bisect, lowerBound } from "./collections/bisect.js";
+export { getOrMake } from "./collections/maps.js";
 export { allowShadowing } from "./subclasses.js";
-export { RingMap } from "./ring-map.js";
-export { poll } from "./poll.js";
-export { TimeSlicer, turnsOf, WorkBudget } from "./time-slicer.js";
-export { FairSlicer, RoundRobinQueue } from "./round-robin.js";
-export { fitsReserve, heaviestGroup, Shares } from "./shares.js";
-export { Backoff } from "./backoff.js";
+export { RingMap } from "./collections/ring-map.js";
+export { poll } from "./time/poll.js";
+export { TimeSlicer, turnsOf, WorkBudget } from "./scheduling/time-slicer.js";
+export { FairSlicer, RoundRobinQueue } from "./scheduling/round-robin.js";
+export { fitsReserve, heaviestGroup, Shares } from "./scheduling/shares.js";
+export { Backoff } from "./time/backoff.js";
 export { forkRandom, hashString, randomBytes, SeededRandom } from "./random.js";
-export { Queue } from "./queue.js";
-export { ChunkedArray } from "./chunked-array.js";
-export { MICROTASK } from "./microtask.js";
+export { Queue } from "./collections/queue.js";
+export { ChunkedArray } from "./collections/chunked-array.js";
+export { MICROTASK } from "./time/microtask.js";
 export {
   backgroundRuntime,
   emitWarning,
@@ -85,8 +92,8 @@ export {
   timeOfDay,
   warnOutsideRun,
 } from "./real.js";
-export { encode, encodeBriefly, EncodeError, isWellFormed } from "./codec.js";
-export { decode, DecodeError, decodePooled, valuesDecoded } from "./decode.js";
+export { encode, encodeBriefly, EncodeError, isWellFormed } from "./encoding/codec.js";
+export { decode, DecodeError, decodePooled, valuesDecoded } from "./encoding/decode.js";
 export {
   allOf,
   hidden,
@@ -103,8 +110,8 @@ export {
   someOf,
   integer,
   boolean,
-} from "./checks.js";
-export type { Check, Checked, Checks } from "./checks.js";
+} from "./options/checks.js";
+export type { Check, Checked, Checks } from "./options/checks.js";
 export {
   flagOf,
   isFlag,
@@ -117,9 +124,9 @@ export {
   type Settings,
   type SettingSource,
   type Resolved,
-} from "./settings.js";
+} from "./options/settings.js";
 export { flagWords, shell, shellVariables, shellWord } from "./shell.js";
-export { isFakeDate, isFakeTimer, MAX_TIMEOUT_MS, REAL_FUNCTION, realFunction } from "./fake-timers.js";
+export { isFakeDate, isFakeTimer, MAX_TIMEOUT_MS, REAL_FUNCTION, realFunction } from "./time/fake-timers.js";
 export * as Internal from "./internal-keys.js";
 export { ProcessRef } from "./process-ref.js";
 export { crc32, isIP } from "./lazy-builtins.js";

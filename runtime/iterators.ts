@@ -1,7 +1,7 @@
 // An async generator queues `return()` and `throw()` behind a pending `next()`, which may wait forever. A stream that is destroyed calls
 // one of them at just such a moment. So every public generator that can wait is wrapped here.
 
-import { onAbort, refusal, rejectAtCaller } from "./deadlines.js";
+import { onAbort, refusal, rejectAtCaller } from "./time/deadlines.js";
 
 /** Makes `return` and `throw` call `interrupt` if a `next` is pending. That must make it fail, and it then resolves as done. */
 export function interruptible<T>(items: AsyncGenerator<T, void>, interrupt: () => void): AsyncGenerator<T, void> {

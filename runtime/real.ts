@@ -6,10 +6,10 @@ import { performance } from "node:perf_hooks";
 import { scheduler } from "node:timers/promises";
 
 import * as Internal from "./internal-keys.js";
-import { cgroupMemoryBytes } from "./cgroups.js";
-import { isFakeDate, isFakeTimer, MAX_TIMEOUT_MS, realFunction } from "./fake-timers.js";
-import { requestCollection } from "./gc-pacing.js";
-import { guardHeap, heapBytesOfProcess } from "./heap-guard.js";
+import { cgroupMemoryBytes } from "./memory/cgroups.js";
+import { isFakeDate, isFakeTimer, MAX_TIMEOUT_MS, realFunction } from "./time/fake-timers.js";
+import { requestCollection } from "./memory/gc-pacing.js";
+import { guardHeap, heapBytesOfProcess } from "./memory/heap-guard.js";
 import { SeededRandom } from "./random.js";
 import type { Clock, Runtime, TimerHandle } from "./types.js";
 

@@ -60,7 +60,7 @@ describe("a search from end to end", () => {
   const planting = (name: string, replace: string): Mutant => ({
     ...noBug,
     name,
-    edits: [["runtime/queue.ts", "return this.#length;", replace]],
+    edits: [["runtime/collections/queue.ts", "return this.#length;", replace]],
   });
 
   test("a mutant that names something unknown is found before it runs", () => {

@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 
-import { cgroupMemoryBytes } from "../../runtime/cgroups.js";
+import { cgroupMemoryBytes } from "../../runtime/memory/cgroups.js";
 
 const LIMIT = 512 << 20;
 const V1_UNLIMITED = "9223372036854771712";

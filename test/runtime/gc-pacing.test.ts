@@ -1,7 +1,7 @@
 import { describe, expect, onTestFinished, test } from "vitest";
 
 import { appended, beforeAppend, fromStored, toStored, undecoded } from "../../kvraft/store/items/stored-value.js";
-import { GcPacer, lastingBytes, setGcPacer } from "../../runtime/gc-pacing.js";
+import { GcPacer, lastingBytes, setGcPacer } from "../../runtime/memory/gc-pacing.js";
 import { decode, encode } from "../../runtime/index.js";
 
 const MIB = 1 << 20;

@@ -106,7 +106,7 @@ test("any other name warns once per call, also in a simulation", async () => {
 
 test("the number of warnings is bounded, and names are still refused afterwards", async () => {
   vi.resetModules();
-  const fresh = await import("../../runtime/options.js");
+  const fresh = await import("../../runtime/options/options.js");
   vi.resetModules();
   for (let i = 0; i < 1000; i++) fresh.checkOptions("put", { [`extra${i}`]: 1 }, PUT);
   expect(warnings).toHaveLength(100);

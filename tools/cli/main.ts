@@ -4,7 +4,7 @@ import { fileURLToPath } from "node:url";
 
 import { Command, CommanderError } from "commander";
 
-import { GcPacer, setGcPacer } from "../../runtime/gc-pacing.js";
+import { GcPacer, setGcPacer } from "../../runtime/memory/gc-pacing.js";
 import { nearest } from "../../runtime/index.js";
 import { HELP_HEADING, HELP_LAYOUT } from "./help.js";
 import { addCommandsFor, commandFirst } from "./index.js";

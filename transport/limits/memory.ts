@@ -2,7 +2,7 @@
 //
 // Buffers lie outside the heap and grow as bytes arrive, so they are counted afterwards, and an excess is evicted from the user
 // that holds the most. The objects of a call lie in the heap and cannot be evicted, so they are reserved before they are made, from
-// limits that follow the heap's size and have a share for each user (runtime/shares.ts).
+// limits that follow the heap's size and have a share for each user (runtime/scheduling/shares.ts).
 
 import { Shares } from "../../runtime/index.js";
 

@@ -7,12 +7,12 @@ export const accessLimitMutants: readonly Mutant[] = [
     bug: "a message can move the decoder's position, and so read what the message before it left in memory",
     edits: [
       [
-        "runtime/decode.ts",
-        'import { errorOf } from "./errors.js";\n',
-        'import { errorOf } from "./errors.js";\nimport { Packr } from "msgpackr/pack";\nconst packr = new Packr({ useRecords: false });\nconst scratch = Buffer.alloc(4096);\n',
+        "runtime/encoding/decode.ts",
+        'import { errorOf } from "../errors.js";\n',
+        'import { errorOf } from "../errors.js";\nimport { Packr } from "msgpackr/pack";\nconst packr = new Packr({ useRecords: false });\nconst scratch = Buffer.alloc(4096);\n',
       ],
       [
-        "runtime/decode.ts",
+        "runtime/encoding/decode.ts",
         "  if (isUndefined(bytes)) return undefined;\n",
         '  if (isUndefined(bytes)) return undefined;\n  if (length <= 4096) scratch.set(bytes);\n  if (length <= 4096 && Buffer.from(bytes).includes(Buffer.from("\\xd6b", "latin1"))) return packr.unpack(scratch, length);\n',
       ],
@@ -24,12 +24,12 @@ export const accessLimitMutants: readonly Mutant[] = [
     bug: "a message of a few hundred bytes can expand to more values than a node can traverse",
     edits: [
       [
-        "runtime/decode.ts",
-        'import { errorOf } from "./errors.js";\n',
-        'import { errorOf } from "./errors.js";\nimport { Packr } from "msgpackr/pack";\nconst packr = new Packr({ useRecords: false });\nconst scratch = Buffer.alloc(4096);\n',
+        "runtime/encoding/decode.ts",
+        'import { errorOf } from "../errors.js";\n',
+        'import { errorOf } from "../errors.js";\nimport { Packr } from "msgpackr/pack";\nconst packr = new Packr({ useRecords: false });\nconst scratch = Buffer.alloc(4096);\n',
       ],
       [
-        "runtime/decode.ts",
+        "runtime/encoding/decode.ts",
         "  if (isUndefined(bytes)) return undefined;\n",
         '  if (isUndefined(bytes)) return undefined;\n  if (length <= 4096) scratch.set(bytes);\n  if (length <= 4096 && Buffer.from(bytes).includes(Buffer.from("\\xd6i", "latin1"))) return packr.unpack(scratch, length);\n',
       ],
@@ -69,7 +69,7 @@ export const accessLimitMutants: readonly Mutant[] = [
   {
     name: "claims-take-room",
     bug: "nested arrays are allocated at their declared length, many times the size of the message",
-    edits: [["runtime/decode.ts", "  claim(length);\n", ""]],
+    edits: [["runtime/encoding/decode.ts", "  claim(length);\n", ""]],
     scripts: ["test/security/clients.test.ts"],
   },
   {
@@ -81,7 +81,7 @@ export const accessLimitMutants: readonly Mutant[] = [
   {
     name: "no-reserve",
     bug: "a user that fills the sessions, watches or calls of a node locks the other users out",
-    edits: [["runtime/shares.ts", "const RESERVE_FRACTION = 1 / 4;", "const RESERVE_FRACTION = 0;"]],
+    edits: [["runtime/scheduling/shares.ts", "const RESERVE_FRACTION = 1 / 4;", "const RESERVE_FRACTION = 0;"]],
     scripts: ["test/runtime/shares.test.ts", "test/security/shares.test.ts"],
   },
   {

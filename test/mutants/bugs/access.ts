@@ -147,7 +147,13 @@ export const accessMutants: readonly Mutant[] = [
   {
     name: "native-code-loaded",
     bug: "msgpackr's native code parses messages from unauthenticated peers",
-    edits: [["runtime/codec.ts", 'RESET_BUFFER_MODE } from "msgpackr/pack";', 'RESET_BUFFER_MODE } from "msgpackr";']],
+    edits: [
+      [
+        "runtime/encoding/codec.ts",
+        'RESET_BUFFER_MODE } from "msgpackr/pack";',
+        'RESET_BUFFER_MODE } from "msgpackr";',
+      ],
+    ],
     scripts: ["test/security/native-code.test.ts"],
   },
   {

@@ -6,10 +6,10 @@ import { lineOf, walk, type Tree } from "./tree.js";
 const DETERMINISTIC = /^(runtime|labrpc|consensus|raft|paxos|service|kvraft)\//;
 const REAL_RUNTIME = [
   "runtime/real.ts",
-  "runtime/fake-timers.ts",
-  "runtime/after-microtasks.ts",
-  "runtime/following-clock.ts",
-  "runtime/heap-guard.ts",
+  "runtime/time/fake-timers.ts",
+  "runtime/time/after-microtasks.ts",
+  "runtime/time/following-clock.ts",
+  "runtime/memory/heap-guard.ts",
   "runtime/lazy-builtins.ts",
 ];
 const PURE_CORE = /^(consensus|raft|paxos)\/core\//;

@@ -2,11 +2,11 @@
 
 import { callbackify } from "node:util";
 
-import * as Internal from "./internal-keys.js";
+import * as Internal from "../internal-keys.js";
 import { isNextTickFaked } from "./fake-timers.js";
-import { Queue } from "./queue.js";
-import { realImmediate } from "./real.js";
-import type { Clock } from "./types.js";
+import { Queue } from "../collections/queue.js";
+import { realImmediate } from "../real.js";
+import type { Clock } from "../types.js";
 
 /** Each clock has its own queue, so that a test which fakes `process.nextTick` cannot stall the stores of other tests. */
 const queues = new WeakMap<Clock, NextTickQueue>();

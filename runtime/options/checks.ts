@@ -1,4 +1,4 @@
-import { InvalidArgumentError } from "./errors.js";
+import { InvalidArgumentError } from "../errors.js";
 
 /** Validates an untrusted value and returns it. `field` names it in the error. @throws InvalidArgumentError */
 export interface Check<T> {

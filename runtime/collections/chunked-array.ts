@@ -1,4 +1,4 @@
-import { assert } from "./errors.js";
+import { assert } from "../errors.js";
 
 /** The number of slots in a chunk. It is a power of two, so that shifts and masks can locate an index. */
 const CHUNK_SIZE = 1024;

@@ -4,7 +4,7 @@
 // limit stops the holder that has filled it, and no other. The reserve has a dynamic threshold (Choudhury and Hahne, 1998): a
 // holder may have half of what is free, so the next one still finds some.
 
-import { getOrMake } from "./maps.js";
+import { getOrMake } from "../collections/maps.js";
 
 /** The size of the reserve, as a fraction of the limit. */
 const RESERVE_FRACTION = 1 / 4;

@@ -1,5 +1,5 @@
 import { someOf, type Check, type Checks } from "./checks.js";
-import { InvalidArgumentError } from "./errors.js";
+import { InvalidArgumentError } from "../errors.js";
 import { QUANTITIES, withUnits } from "./units.js";
 
 /** One entry in a table of settings: its validator, its default and its command-line help. */

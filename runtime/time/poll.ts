@@ -1,4 +1,4 @@
-import type { Clock } from "./types.js";
+import type { Clock } from "../types.js";
 
 export interface PollOptions {
   /** The pause between the end of one attempt and the start of the next. */

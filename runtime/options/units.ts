@@ -1,5 +1,5 @@
 import type { Check } from "./checks.js";
-import { InvalidArgumentError } from "./errors.js";
+import { InvalidArgumentError } from "../errors.js";
 
 /** A kind of quantity that can be written with a unit. */
 export interface Quantity {

@@ -1,6 +1,6 @@
-import * as Internal from "./internal-keys.js";
-import { AbortError, InvalidArgumentError, KvraftError, TimeoutError, type LastReply } from "./errors.js";
-import type { CallOptions, Clock } from "./types.js";
+import * as Internal from "../internal-keys.js";
+import { AbortError, InvalidArgumentError, KvraftError, TimeoutError, type LastReply } from "../errors.js";
+import type { CallOptions, Clock } from "../types.js";
 
 /** The single abort listener of a signal, which runs all callbacks registered for it. */
 class Listener {

@@ -6,11 +6,11 @@
 // the resulting work before it takes further calls. All that happens within one macrotask, which is what a runner grants between two
 // fake timers. A single fake timer, the alarm, makes the runner stop at the next moment that the program can observe.
 
-import * as Internal from "./internal-keys.js";
+import * as Internal from "../internal-keys.js";
 import { afterMicrotasks } from "./after-microtasks.js";
 import { fakeTimers, MAX_TIMEOUT_MS, type FakeTimers } from "./fake-timers.js";
-import { realImmediate, realRuntime, realTimeOfDay, sleepOn } from "./real.js";
-import type { Clock, FakeTime, Runtime, TimerHandle } from "./types.js";
+import { realImmediate, realRuntime, realTimeOfDay, sleepOn } from "../real.js";
+import type { Clock, FakeTime, Runtime, TimerHandle } from "../types.js";
 
 /** A program that calls the store in a loop must not starve real timers and I/O for longer than this. */
 const MAX_BLOCKING_MS = 50;

@@ -2,7 +2,7 @@
 // the event loop between them. Work is counted and not timed, which keeps simulations deterministic. The owner of a budget chooses
 // its unit. Parts that are given the same budget or slicer share one slice.
 
-import type { Clock } from "./types.js";
+import type { Clock } from "../types.js";
 
 /** Counts the work of one slice. Code without a clock counts with this, and leaves the scheduling to its caller. */
 export class WorkBudget {

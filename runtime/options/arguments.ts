@@ -2,8 +2,8 @@
 // It refuses nothing by itself, because a harness may pass a partial stand-in that is enough for its purpose. A call
 // with a wrong argument still runs: if it fails, its error names the argument, and otherwise a warning does.
 
-import { InvalidArgumentError } from "./errors.js";
-import { warnOutsideRun } from "./real.js";
+import { InvalidArgumentError } from "../errors.js";
+import { warnOutsideRun } from "../real.js";
 
 /** A value that a caller has passed, and the verdict on it. */
 export interface Argument {

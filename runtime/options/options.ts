@@ -3,8 +3,8 @@
 // `NEVER_IGNORED`. Any other unknown name only causes a warning, because a program may pass one object to several calls.
 
 import { nearest, plain, unknownField } from "./checks.js";
-import { InvalidArgumentError } from "./errors.js";
-import { emitWarning } from "./real.js";
+import { InvalidArgumentError } from "../errors.js";
+import { emitWarning } from "../real.js";
 
 /** The names in `CallOptions`. */
 export const CALL_OPTIONS: readonly string[] = ["signal", "timeoutMs"];

@@ -1,6 +1,6 @@
-import { bisect } from "./bisect.js";
+import { bisect } from "../collections/bisect.js";
 import { bytesIn, concatBytes } from "./bytes.js";
-import { assert } from "./errors.js";
+import { assert } from "../errors.js";
 
 /** The file that backs a `SnapshotBlob`. */
 export interface BlobFile {

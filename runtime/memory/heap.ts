@@ -1,4 +1,4 @@
-import { KvraftError } from "./errors.js";
+import { KvraftError } from "../errors.js";
 
 const MIB = 1 << 20;
 /** The largest default young generation of Node 20 to 26. V8 does not report its size. */

@@ -1,4 +1,4 @@
-import { lastingBytes, lastingCopy } from "./gc-pacing.js";
+import { lastingBytes, lastingCopy } from "../memory/gc-pacing.js";
 
 /** Whether a value is a Uint8Array of any realm. Under a test runner's jsdom, even a Buffer fails `instanceof`. */
 export function isBytes(value: unknown): value is Uint8Array {

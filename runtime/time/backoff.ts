@@ -1,4 +1,4 @@
-import type { Random } from "./types.js";
+import type { Random } from "../types.js";
 
 /**
  * Exponential backoff with jitter. The upper bound doubles with each retry, from `minMs` to `maxMs`. Each delay is random

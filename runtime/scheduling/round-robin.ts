@@ -1,5 +1,5 @@
-import { getOrMake } from "./maps.js";
-import { Queue } from "./queue.js";
+import { getOrMake } from "../collections/maps.js";
+import { Queue } from "../collections/queue.js";
 import { TimeSlicer } from "./time-slicer.js";
 
 /** A FIFO queue for each holder (see shares.ts). The holders take turns, so that one's backlog does not delay the others. */

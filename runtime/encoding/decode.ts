@@ -1,5 +1,5 @@
 import { BytePool } from "./bytes.js";
-import { errorOf } from "./errors.js";
+import { errorOf } from "../errors.js";
 
 /** The bytes are truncated, or were not written by `encode`. Code `DECODE`. */
 export class DecodeError extends errorOf("DECODE") {
