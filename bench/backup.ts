@@ -16,7 +16,7 @@ import { isLeader, Nodes, serving } from "./lib/nodes.js";
 import { PROGRAM } from "./lib/package.js";
 import { residentOf, takePeakOf } from "./lib/resident.js";
 import { describeLoad } from "./lib/sides.js";
-import { fillState, runSteadyLoad } from "./lib/steady-load.js";
+import { fillState, runSteadyLoad } from "./lib/stress/steady-load.js";
 
 const PROBE = new URL("./lib/probe.js", import.meta.url).href;
 const VALUE_BYTES = 4000;

@@ -13,7 +13,7 @@ import { finding, findingsTable, type Finding } from "./lib/goals.js";
 import { isLeader, Nodes, serving } from "./lib/nodes.js";
 import { INSTALLED, loadPackage, PROGRAM } from "./lib/package.js";
 import { etcdSide, kvraftSide, ratioOf, takeTurn, warmUp, watchHost, type Turn } from "./lib/sides.js";
-import { measureWatches } from "./lib/watches.js";
+import { measureWatches } from "./lib/stress/watches.js";
 
 const NODES = 3;
 /** The default heartbeat interval. */

@@ -7,14 +7,25 @@ import { parseArgs } from "node:util";
 
 import type * as Server from "../server/index.js";
 import { buildRelease, RELEASES } from "../tools/launcher/index.js";
-import { install, IOREDIS, keyOf, KEYS, KVRAFT, LMDB, newValue, OPEN, putAll, type Embedded } from "./lib/embedded.js";
-import { compareAdapters, compareWorkloads } from "./lib/embedded-mixes.js";
+import {
+  install,
+  IOREDIS,
+  keyOf,
+  KEYS,
+  KVRAFT,
+  LMDB,
+  newValue,
+  OPEN,
+  putAll,
+  type Embedded,
+} from "./lib/embedded/embedded.js";
+import { compareAdapters, compareWorkloads } from "./lib/embedded/embedded-mixes.js";
 import { grouped, markdownTable, percentile, timed } from "./lib/figures.js";
 import { INSTALLED } from "./lib/package.js";
-import { compareShared } from "./lib/shared.js";
+import { compareShared } from "./lib/embedded/shared.js";
 import { isWorkload, mixesOf } from "./lib/ycsb.js";
 
-const START_ONCE = fileURLToPath(new URL("./lib/embedded-start.js", import.meta.url));
+const START_ONCE = fileURLToPath(new URL("./lib/embedded/embedded-start.js", import.meta.url));
 const STORES = "kvraft,sqlite,lmdb";
 const WARM_UP_MS = 700;
 const TURN_MS = 300;

@@ -12,7 +12,7 @@ import { ask, finding, findingsTable, MB, storeOf, type Finding } from "./lib/go
 import { Nodes, serving } from "./lib/nodes.js";
 import { PROGRAM } from "./lib/package.js";
 import { describeLoad } from "./lib/sides.js";
-import { fillState, keyOf, runSteadyLoad } from "./lib/steady-load.js";
+import { fillState, keyOf, runSteadyLoad } from "./lib/stress/steady-load.js";
 
 const PROBE = new URL("./lib/probe.js", import.meta.url).href;
 const VALUE_BYTES = 4000;

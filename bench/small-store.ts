@@ -15,9 +15,9 @@ import { parseArgs } from "node:util";
 
 import { beginBenchmark } from "./lib/command.js";
 import { grouped, markdownTable, percentile } from "./lib/figures.js";
-import type { StepOptions, StepResults } from "./lib/small-store-step.js";
+import type { StepOptions, StepResults } from "./lib/embedded/small-store-step.js";
 
-const STEP = fileURLToPath(new URL("./lib/small-store-step.js", import.meta.url));
+const STEP = fileURLToPath(new URL("./lib/embedded/small-store-step.js", import.meta.url));
 const PUTS = 1_000_000;
 const IDLE_SECONDS = 90;
 const SMALL_HISTORY_BYTES = 100_000;

@@ -8,16 +8,16 @@ import { parseArgs } from "node:util";
 
 import { SeededRandom } from "../runtime/index.js";
 import type { NodeConfig } from "../server/index.js";
-import { measureCatchUp } from "./lib/catch-up.js";
+import { measureCatchUp } from "./lib/stress/catch-up.js";
 import { beginBenchmark } from "./lib/command.js";
-import { measureFairness } from "./lib/fairness.js";
+import { measureFairness } from "./lib/stress/fairness.js";
 import { findingsTable, type Finding } from "./lib/goals.js";
-import { measureMemory } from "./lib/memory.js";
+import { measureMemory } from "./lib/stress/memory.js";
 import { Nodes, serving } from "./lib/nodes.js";
 import { PROGRAM } from "./lib/package.js";
 import { describeLoad } from "./lib/sides.js";
-import { LARGE_VALUES, measureSlowLink, SMALL_VALUES } from "./lib/slow-link.js";
-import { measureSnapshots } from "./lib/snapshots.js";
+import { LARGE_VALUES, measureSlowLink, SMALL_VALUES } from "./lib/stress/slow-link.js";
+import { measureSnapshots } from "./lib/stress/snapshots.js";
 
 const PROBE = new URL("./lib/probe.js", import.meta.url).href;
 const NODES = 3;

@@ -8,7 +8,7 @@ import { makeRaft } from "../../raft/index.js";
 import { encode } from "../../runtime/index.js";
 import { startService, type ReplicatedService } from "../../service/index.js";
 import { simulate, type SimRuntime } from "../../sim/index.js";
-import { ServiceCluster } from "../../tools/labs/service-cluster.js";
+import { ServiceCluster } from "../../tools/labs/clusters/service-cluster.js";
 import { listOf } from "../harness/core/member-cluster.js";
 import { SEED } from "../harness/runner/depth.js";
 import { eventually } from "../harness/waiting.js";

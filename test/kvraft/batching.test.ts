@@ -4,7 +4,7 @@ import { OpKind, QueryKind, startKVServer, type KVServer, type KVServerOptions }
 import { MICROTASK, type Runtime } from "../../runtime/index.js";
 import { Status, type Reply } from "../../service/index.js";
 import { QueryHandler } from "../../service/server/queries.js";
-import { ServiceCluster } from "../../tools/labs/service-cluster.js";
+import { ServiceCluster } from "../../tools/labs/clusters/service-cluster.js";
 import { forSeeds } from "../harness/sim/seeds.js";
 import { track } from "../harness/waiting.js";
 

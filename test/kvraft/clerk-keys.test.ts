@@ -5,7 +5,7 @@ import { keyFromBytes, keyToBytes, makeClerk, OpKind, startKVServer } from "../.
 import type { Changes, Clerk, Entry } from "../../kvraft/index.js";
 import { StepKind, VERSION_GATE, type StoreClient } from "../../kvraft/internal.js";
 import { Client } from "../../service/index.js";
-import { ServiceCluster } from "../../tools/labs/service-cluster.js";
+import { ServiceCluster } from "../../tools/labs/clusters/service-cluster.js";
 import { clerkStory } from "../harness/sim/clerk-story.js";
 import { forSeeds } from "../harness/sim/seeds.js";
 import { Tap } from "../harness/sim/tapped-end.js";

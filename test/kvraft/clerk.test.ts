@@ -15,7 +15,7 @@ import {
 } from "../../runtime/index.js";
 import { type Reply, Status } from "../../service/index.js";
 import { simulate } from "../../sim/index.js";
-import { ServiceCluster } from "../../tools/labs/service-cluster.js";
+import { ServiceCluster } from "../../tools/labs/clusters/service-cluster.js";
 import { SEED } from "../harness/runner/depth.js";
 import { clerkStory } from "../harness/sim/clerk-story.js";
 import { forSeeds } from "../harness/sim/seeds.js";

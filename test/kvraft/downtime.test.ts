@@ -9,7 +9,7 @@ import { isWriteOp } from "../../kvraft/internal.js";
 import type { Clock, Runtime } from "../../runtime/index.js";
 import { Client, NO_LIMITS } from "../../service/index.js";
 import { simulate } from "../../sim/index.js";
-import { ServiceCluster } from "../../tools/labs/service-cluster.js";
+import { ServiceCluster } from "../../tools/labs/clusters/service-cluster.js";
 import { PAXOS, RAFT } from "../../tools/labs/subjects.js";
 import { SEED } from "../harness/runner/depth.js";
 import { shardStory, type ShardScene } from "../harness/sim/shard-story.js";

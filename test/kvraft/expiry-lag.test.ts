@@ -9,7 +9,7 @@ import { LeaseExpiry } from "../../kvraft/server/lease-expiry.js";
 import { TtlThrottle } from "../../kvraft/server/ttl-throttle.js";
 import { NO_LIMITS } from "../../service/index.js";
 import { simulate } from "../../sim/index.js";
-import { ServiceCluster } from "../../tools/labs/service-cluster.js";
+import { ServiceCluster } from "../../tools/labs/clusters/service-cluster.js";
 import { FIRST_SEEDS, FIXED_SEED, SEED } from "../harness/runner/depth.js";
 import { shardStory } from "../harness/sim/shard-story.js";
 import { etcdPut } from "./snapshots.js";

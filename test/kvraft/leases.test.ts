@@ -16,7 +16,7 @@ import { Leases } from "../../kvraft/store/leases/leases.js";
 import { type Clock, TimeoutError } from "../../runtime/index.js";
 import { Client, NO_LIMITS } from "../../service/index.js";
 import { simulate } from "../../sim/index.js";
-import { ServiceCluster } from "../../tools/labs/service-cluster.js";
+import { ServiceCluster } from "../../tools/labs/clusters/service-cluster.js";
 import { PAXOS, RAFT, type Subject } from "../../tools/labs/subjects.js";
 import { SEED } from "../harness/runner/depth.js";
 import { stamped } from "../harness/stamped-store.js";

@@ -19,7 +19,7 @@ import {
 import { KVServer as Server } from "../../kvraft/server/server.js";
 import { concatBytes, decode, encode } from "../../runtime/index.js";
 import { type ApplyContext, NO_LIMITS, type StateLimits } from "../../service/index.js";
-import { ServiceCluster } from "../../tools/labs/service-cluster.js";
+import { ServiceCluster } from "../../tools/labs/clusters/service-cluster.js";
 import { byDepth } from "../harness/runner/depth.js";
 import { forSeeds } from "../harness/sim/seeds.js";
 

@@ -2,7 +2,7 @@ import { makeClerk, startKVServer, type Clerk, type KVServer, type KVServerOptio
 import { Internal, poll, type Runtime } from "../../runtime/index.js";
 import { NO_LIMITS, type MakeLog } from "../../service/index.js";
 import { simulate } from "../../sim/index.js";
-import { ServiceCluster } from "../../tools/labs/service-cluster.js";
+import { ServiceCluster } from "../../tools/labs/clusters/service-cluster.js";
 import { SEED } from "../harness/runner/depth.js";
 
 export const SMALL = { work: 500, pauseMs: 5 };

@@ -7,7 +7,7 @@ import { OpKind, startKVServer } from "../../kvraft/index.js";
 import type { KVServer, KVServerOptions, WriteOp } from "../../kvraft/index.js";
 import { MAX_COMMANDS, NO_LIMITS, Status } from "../../service/index.js";
 import type { Reply } from "../../service/index.js";
-import { ServiceCluster } from "../../tools/labs/service-cluster.js";
+import { ServiceCluster } from "../../tools/labs/clusters/service-cluster.js";
 import { forSeeds } from "../harness/sim/seeds.js";
 import { eventually, track } from "../harness/waiting.js";
 

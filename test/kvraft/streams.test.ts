@@ -9,7 +9,7 @@ import { STREAM_TIMEOUT_MS } from "../../kvraft/server/stream-hub.js";
 import { isStreamQuery, REPEATS_SUFFIX, StreamKind } from "../../kvraft/stream-protocol.js";
 import { encode } from "../../runtime/index.js";
 import { NO_LIMITS } from "../../service/index.js";
-import { ServiceCluster } from "../../tools/labs/service-cluster.js";
+import { ServiceCluster } from "../../tools/labs/clusters/service-cluster.js";
 import { PAXOS, RAFT } from "../../tools/labs/subjects.js";
 import { clerkStory, type ClerkWorld } from "../harness/sim/clerk-story.js";
 import { forSeeds } from "../harness/sim/seeds.js";

@@ -2,9 +2,9 @@ import { describe, expect, test } from "vitest";
 
 import { shellVariables } from "../../runtime/index.js";
 import type { HistoryEvent } from "../../sim/index.js";
-import { CommitRecord, encodeSnapshot, FILLED } from "../../tools/labs/commit-record.js";
-import { checkAppends, marker } from "../../tools/labs/kv-checks.js";
-import { assertLinearizable } from "../../tools/labs/linearizable.js";
+import { CommitRecord, encodeSnapshot, FILLED } from "../../tools/labs/checks/commit-record.js";
+import { checkAppends, marker } from "../../tools/labs/checks/kv-checks.js";
+import { assertLinearizable } from "../../tools/labs/checks/linearizable.js";
 import { passedLine } from "../../tools/labs/run.js";
 import { pretendPlatform } from "../harness/platform.js";
 import { SEED } from "../harness/runner/depth.js";

@@ -10,7 +10,7 @@ import { makeRaft } from "../../raft/index.js";
 import { startNode } from "../../server/index.js";
 import { Client, ReplicatedService, Rsm, Sessions } from "../../service/index.js";
 import { simulate } from "../../sim/index.js";
-import { ServiceCluster } from "../../tools/labs/service-cluster.js";
+import { ServiceCluster } from "../../tools/labs/clusters/service-cluster.js";
 import { listener, withNodes } from "../harness/sim/node-story.js";
 import { socketsOf } from "../../sim/net/sockets.js";
 import { SEED } from "../harness/runner/depth.js";

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { makeRaft } from "../../raft/index.js";
 import { Client, startService, type ReplicatedService } from "../../service/index.js";
 import { simulate } from "../../sim/index.js";
-import { ServiceCluster } from "../../tools/labs/service-cluster.js";
+import { ServiceCluster } from "../../tools/labs/clusters/service-cluster.js";
 import { SEED } from "../harness/runner/depth.js";
 
 const RESULT_BYTES = 1 << 20;

@@ -5,7 +5,7 @@ import type { ClientEnd } from "../../labrpc/index.js";
 import { decode, encode, type Runtime } from "../../runtime/index.js";
 import { Client, startService, Status, type Reply, type StateMachine } from "../../service/index.js";
 import { HANDLERS } from "../../service/internal.js";
-import { ServiceCluster } from "../../tools/labs/service-cluster.js";
+import { ServiceCluster } from "../../tools/labs/clusters/service-cluster.js";
 import { ENGINES, type LabEngine } from "../../tools/labs/subjects.js";
 import { byDepth } from "../harness/runner/depth.js";
 import { forSeeds } from "../harness/sim/seeds.js";

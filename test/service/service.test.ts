@@ -14,7 +14,7 @@ import {
   startService,
   type StateMachine,
 } from "../../service/index.js";
-import { type NodeContext, ServiceCluster } from "../../tools/labs/service-cluster.js";
+import { type NodeContext, ServiceCluster } from "../../tools/labs/clusters/service-cluster.js";
 import { ENGINES } from "../../tools/labs/subjects.js";
 import { byDepth } from "../harness/runner/depth.js";
 import { forSeeds } from "../harness/sim/seeds.js";

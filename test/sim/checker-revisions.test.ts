@@ -12,7 +12,7 @@ import {
   type Reason,
   toJsonLines,
 } from "../../sim/index.js";
-import { ServiceCluster } from "../../tools/labs/service-cluster.js";
+import { ServiceCluster } from "../../tools/labs/clusters/service-cluster.js";
 import { byDepth, FIRST_SEEDS, FIXED_SEED, seedsOf } from "../harness/runner/depth.js";
 import { forSeeds } from "../harness/sim/seeds.js";
 import { explainsRevisions, revisedHistory, spoilRevisions } from "./revision-data.js";

@@ -1,6 +1,6 @@
 import type { Network } from "../../labrpc/internal.js";
 import { forkRandom, type Clock, type Random, type Runtime } from "../../runtime/index.js";
-import { Journal, type Watched } from "./journal.js";
+import { Journal, type Watched } from "./journal/journal.js";
 import { LabError } from "./lab-error.js";
 import { SafetyMonitor } from "./safety.js";
 import { titleFor, type Subject } from "./subjects.js";

@@ -1,12 +1,12 @@
 import type { Network } from "../../labrpc/internal.js";
 import type { ApplyMsg } from "../../consensus/index.js";
-import { CommitRecord, snapshotHint, encodeSnapshot, type Value } from "./commit-record.js";
+import { CommitRecord, snapshotHint, encodeSnapshot, type Value } from "./checks/commit-record.js";
 import type { Raft } from "./contract.js";
-import type { Interceptor } from "./interceptor.js";
-import type { Journal } from "./journal.js";
-import { largest, type Stored } from "./kv-checks.js";
+import type { Interceptor } from "./clusters/interceptor.js";
+import type { Journal } from "./journal/journal.js";
+import { largest, type Stored } from "./checks/kv-checks.js";
 import { type Lab, LabError, type Meter } from "./lab.js";
-import { ServiceCluster, type Node, type NodeContext } from "./service-cluster.js";
+import { ServiceCluster, type Node, type NodeContext } from "./clusters/service-cluster.js";
 
 /** In snapshot mode each server takes a snapshot at indices 9, 19, 29 ... */
 export const SNAPSHOT_INTERVAL = 10;

@@ -2,11 +2,11 @@ import { readFileSync } from "node:fs";
 
 import { type ObservedCall } from "../../labrpc/internal.js";
 import { describeData } from "../../sim/internal.js";
-import { ofType } from "./facts.js";
-import { hintsOf } from "./hints.js";
-import { nameOf, pathOf, type Fact, type Journal, type Sight } from "./journal.js";
+import { ofType } from "./journal/facts.js";
+import { hintsOf } from "./reports/hints.js";
+import { nameOf, pathOf, type Fact, type Journal, type Sight } from "./journal/journal.js";
 import { LabError } from "./lab.js";
-import { shownArgs, shownReply } from "./named-fields.js";
+import { shownArgs, shownReply } from "./reports/named-fields.js";
 import { PROMISES, type Promised } from "./promises.js";
 import type { Place } from "./student/evaluate.js";
 

@@ -2,9 +2,9 @@
 //
 // A violation fails the student's test, so every check is conservative: it relies on getState(), on the messages that were
 // delivered and on what was applied, and it accuses only if no correct Raft could have behaved in that way.
-import { lostEntryHint, undecided } from "./causes.js";
-import { ballotsOf, Elections } from "./elections.js";
-import { pathOf, type Fact, type FactOf } from "./facts.js";
+import { lostEntryHint, undecided } from "./reports/causes.js";
+import { ballotsOf, Elections } from "./journal/elections.js";
+import { pathOf, type Fact, type FactOf } from "./journal/facts.js";
 import { LabError } from "./lab-error.js";
 
 interface Member {

@@ -1,7 +1,7 @@
 import { randomBytes } from "node:crypto";
 
 import type { Clerk } from "../../../kvraft/index.js";
-import { keyOf } from "../steady-load.js";
+import { keyOf } from "../stress/steady-load.js";
 
 /** This many puts are in flight, unless they would exceed the bytes. */
 const MAX_CALLERS = 256;

@@ -5,7 +5,7 @@ import type { GroupStatus, NodeAddress } from "../../../server/index.js";
 import { ask, countElections, finding, megabytes, storeOf, type Finding } from "../goals.js";
 import { isLeader, type ArgumentsOf } from "../nodes.js";
 import { residentOf, takePeakOf } from "../resident.js";
-import { runSteadyLoad } from "../steady-load.js";
+import { runSteadyLoad } from "../stress/steady-load.js";
 import { prepareNodes, report, SLOW_CALL, untilRested } from "./nodes.js";
 import { putEach, type Data } from "./puts.js";
 

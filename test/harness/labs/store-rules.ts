@@ -1,7 +1,7 @@
 // The rules of §8 for sessions that a clerk registers, and for reads that bypass the log. The labs ask for neither, so
 // only the shipped store takes these tests.
 
-import { KVCluster, type LabClerk } from "../../../tools/labs/kv-cluster.js";
+import { KVCluster, type LabClerk } from "../../../tools/labs/clusters/kv-cluster.js";
 import { ELECTION_MS, LabError } from "../../../tools/labs/lab.js";
 import { type LabTest, Suite } from "../../../tools/labs/test.js";
 

@@ -1,7 +1,7 @@
 import { makeClerk, startKVServer } from "../../../kvraft/index.js";
 import type { Clerk, KVServer, KVServerOptions } from "../../../kvraft/index.js";
 import type { Runtime } from "../../../runtime/index.js";
-import { ServiceCluster } from "../../../tools/labs/service-cluster.js";
+import { ServiceCluster } from "../../../tools/labs/clusters/service-cluster.js";
 import { forSeeds } from "./seeds.js";
 import { Tap } from "./tapped-end.js";
 

@@ -3,7 +3,7 @@ import { makeRaft, Persister, type ApplyMsg, type Raft, type RaftConfig, type St
 import type { StorageWrite, StoredState } from "../../../raft/index.js";
 import type { Runtime } from "../../../runtime/index.js";
 import { simulate, type SimRuntime } from "../../../sim/index.js";
-import { ServiceCluster, type Node } from "../../../tools/labs/service-cluster.js";
+import { ServiceCluster, type Node } from "../../../tools/labs/clusters/service-cluster.js";
 import { SEED } from "../runner/depth.js";
 import { eventually } from "../waiting.js";
 

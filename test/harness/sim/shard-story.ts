@@ -4,7 +4,7 @@ import type { Runtime } from "../../../runtime/index.js";
 import { firstConfig, joinGroups, makeShardClerk, moveShard, ShardController } from "../../../shards/index.js";
 import { shardOf, startShardServer } from "../../../shards/index.js";
 import type { ShardOptions, ShardServer, ShardServerOptions } from "../../../shards/index.js";
-import { ServiceCluster } from "../../../tools/labs/service-cluster.js";
+import { ServiceCluster } from "../../../tools/labs/clusters/service-cluster.js";
 import { forSeeds } from "./seeds.js";
 
 export const SHARDS = 4;

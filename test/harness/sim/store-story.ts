@@ -3,7 +3,7 @@ import { makePaxos } from "../../../paxos/index.js";
 import { makeRaft } from "../../../raft/index.js";
 import type { Runtime } from "../../../runtime/index.js";
 import { NO_LIMITS, type MakeLog } from "../../../service/index.js";
-import { ServiceCluster } from "../../../tools/labs/service-cluster.js";
+import { ServiceCluster } from "../../../tools/labs/clusters/service-cluster.js";
 import { forSeeds } from "./seeds.js";
 
 /** A client whose process can crash, after which it neither sends nor receives. */

@@ -8,7 +8,7 @@ import type { BatchResults, PaxosCallback, PaxosStateMachine } from "../../../se
 import { GroupSender } from "../../../server/mypaxos/sender.js";
 import { startService } from "../../../service/index.js";
 import type { MakeLog } from "../../../service/index.js";
-import { ServiceCluster } from "../../../tools/labs/service-cluster.js";
+import { ServiceCluster } from "../../../tools/labs/clusters/service-cluster.js";
 
 const GROUP = "Group";
 

@@ -8,7 +8,7 @@ import type { SimulatedCluster } from "../../../testing/index.js";
 import { settingsOf } from "../../../testing/options.js";
 import { runOnce } from "../../../testing/run.js";
 import { Run } from "../../../tools/inspector/page/run.js";
-import { Visible } from "../../../tools/inspector/page/visible.js";
+import { Visible } from "../../../tools/inspector/page/timeline/visible.js";
 import { failureOf, recordOf, sleep, writeProgram } from "../../testing/helpers.js";
 import { Chromium, drawn, press } from "./browser.js";
 import { buildPage } from "./bundles.js";

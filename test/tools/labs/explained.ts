@@ -1,4 +1,4 @@
-import { hintsOf } from "../../../tools/labs/hints.js";
+import { hintsOf } from "../../../tools/labs/reports/hints.js";
 import type { Lab } from "../../../tools/labs/lab.js";
 import { messageOf } from "../../../tools/labs/report.js";
 import { runTest } from "../../../tools/labs/run.js";

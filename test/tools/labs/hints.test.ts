@@ -4,10 +4,10 @@ import { expect, test } from "vitest";
 
 import type { ObservedCall } from "../../../labrpc/index.js";
 import type { Clock } from "../../../runtime/index.js";
-import { UNDECIDED } from "../../../tools/labs/causes.js";
+import { UNDECIDED } from "../../../tools/labs/reports/causes.js";
 import type { Raft } from "../../../tools/labs/contract.js";
-import { hintsOf } from "../../../tools/labs/hints.js";
-import { Journal } from "../../../tools/labs/journal.js";
+import { hintsOf } from "../../../tools/labs/reports/hints.js";
+import { Journal } from "../../../tools/labs/journal/journal.js";
 import { type Lab, LabError } from "../../../tools/labs/lab.js";
 import { runTest } from "../../../tools/labs/run.js";
 import { subjectOf } from "../../../tools/labs/student/subject.js";

@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
 
-import { lastApplied } from "../../../tools/inspector/page/applied.js";
+import { lastApplied } from "../../../tools/inspector/page/panels/applied.js";
 import { classOf, fieldOf, roleName } from "../../../tools/inspector/page/format.js";
 import { Run } from "../../../tools/inspector/page/run.js";
 import { States } from "../../../tools/inspector/page/state.js";
 import { makeService, type RaftOptions } from "../../../tools/labs/index.js";
 import type { Lab } from "../../../tools/labs/lab.js";
-import { recordOf } from "../../../tools/labs/recording.js";
+import { recordOf } from "../../../tools/labs/reports/recording.js";
 import { runTest } from "../../../tools/labs/run.js";
 import { subjectOf } from "../../../tools/labs/student/subject.js";
 import { RAFT, type Subject } from "../../../tools/labs/subjects.js";

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 
 import type { Lab } from "../../../tools/labs/lab.js";
-import { recordOf } from "../../../tools/labs/recording.js";
+import { recordOf } from "../../../tools/labs/reports/recording.js";
 import { explain, messageOf } from "../../../tools/labs/report.js";
 import { runTest } from "../../../tools/labs/run.js";
 import { subjectOf } from "../../../tools/labs/student/subject.js";

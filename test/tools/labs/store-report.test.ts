@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
 
 import { makeClerk as makeShippedClerk, Persister, Network, Server, simulate, startKVServer } from "../../../index.js";
-import { lastApplied } from "../../../tools/inspector/page/applied.js";
+import { lastApplied } from "../../../tools/inspector/page/panels/applied.js";
 import { Run } from "../../../tools/inspector/page/run.js";
-import { ClerkLink } from "../../../tools/labs/clerk-link.js";
+import { ClerkLink } from "../../../tools/labs/clusters/clerk-link.js";
 import { defaultPoints, pointsOf } from "../../../tools/labs/grading/points.js";
 import type { Lab } from "../../../tools/labs/lab.js";
-import { recordOf } from "../../../tools/labs/recording.js";
+import { recordOf } from "../../../tools/labs/reports/recording.js";
 import { explain, messageOf } from "../../../tools/labs/report.js";
 import { runTest } from "../../../tools/labs/run.js";
 import { ENGINES, RAFT, type Subject } from "../../../tools/labs/subjects.js";

@@ -1,5 +1,5 @@
 import { App, showHeader } from "./app.js";
-import { Comparison } from "./compare.js";
+import { Comparison } from "./fork/compare.js";
 import { byId } from "./dom.js";
 import { action, listenToKeys, movesOf, showButtons } from "./keys.js";
 import { listenToMatrix, listenToOverview, listenToTimeline } from "./pointer.js";

@@ -2,7 +2,7 @@ import type { RunRecord } from "../../../sim/internal.js";
 import type { StageContent } from "../index.js";
 import { load } from "./app.js";
 import { byId } from "./dom.js";
-import { planOf } from "./fork.js";
+import { planOf } from "./fork/fork.js";
 import { Inspector } from "./inspector.js";
 import type { Loaded } from "./scene.js";
 import type { Lessons } from "./stage/address.js";

@@ -1,6 +1,6 @@
 import type { App } from "./app.js";
 import { byId } from "./dom.js";
-import { AXIS_HEIGHT, GUTTER } from "./lanes.js";
+import { AXIS_HEIGHT, GUTTER } from "./timeline/lanes.js";
 
 /** A press that moves at most this many pixels counts as a click, not a drag. */
 const CLICK_PX = 4;

@@ -1,10 +1,10 @@
 import type { Chain } from "./causal.js";
-import type { SwimLanes } from "./lanes.js";
+import type { SwimLanes } from "./timeline/lanes.js";
 import type { Message, Operation, Run } from "./run.js";
 import type { States } from "./state.js";
 import type { Theme } from "./theme.js";
-import type { Viewport } from "./viewport.js";
-import type { Visible } from "./visible.js";
+import type { Viewport } from "./timeline/viewport.js";
+import type { Visible } from "./timeline/visible.js";
 
 /** A run with the indexes that are derived from it. */
 export interface Loaded {

@@ -7,7 +7,7 @@ import { Persister } from "../../../storage/index.js";
 import type { VersionedClerk } from "../contract-2025.js";
 import type { Lab } from "../lab.js";
 import { randomText } from "../values.js";
-import { VersionedHistory } from "../versioned-history.js";
+import { VersionedHistory } from "../checks/versioned-history.js";
 import { CONFIG_STORE, type ShardClient } from "./client.js";
 import { check, isMember } from "./config-checks.js";
 import { FIRST_GROUP, SHARD_COUNT, shardOfKey, type ShardClientOptions } from "./contract.js";

@@ -3,11 +3,11 @@
 import { Network } from "../../../labrpc/internal.js";
 import type { ShardGroup } from "../../../shards/internal.js";
 import type { KVServer } from "../contract.js";
-import type { Journal } from "../journal.js";
-import { checkSizes } from "../kv-checks.js";
-import { journalApplied } from "../kv-cluster.js";
+import type { Journal } from "../journal/journal.js";
+import { checkSizes } from "../checks/kv-checks.js";
+import { journalApplied } from "../clusters/kv-cluster.js";
 import type { Lab } from "../lab.js";
-import { ServiceCluster } from "../service-cluster.js";
+import { ServiceCluster } from "../clusters/service-cluster.js";
 import { LAB_SIZES, type Extras } from "../subjects.js";
 import { ShardClient } from "./client.js";
 import type { ShardGroupOptions } from "./contract.js";

@@ -4,7 +4,7 @@
 import { getOrMake, type Clock } from "../../../runtime/index.js";
 import type { ShardConfig } from "../../../shards/internal.js";
 import { LabError } from "../lab.js";
-import { NotLinearizableError } from "../linearizable.js";
+import { NotLinearizableError } from "../checks/linearizable.js";
 import type { Promised } from "../promises.js";
 import { nameOfGroup, type Step } from "./steps.js";
 

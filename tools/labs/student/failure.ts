@@ -2,8 +2,8 @@ import { join } from "node:path";
 
 import { shellWord } from "../../../runtime/index.js";
 import { writeInspector } from "../../inspector/index.js";
-import type { Journal } from "../journal.js";
-import { recordOf } from "../recording.js";
+import type { Journal } from "../journal/journal.js";
+import { recordOf } from "../reports/recording.js";
 import { explain, messageOf } from "../report.js";
 import { placesOf } from "./evaluate.js";
 import type { Job } from "./job.js";

@@ -1,4 +1,4 @@
-import type { Value } from "../commit-record.js";
+import type { Value } from "../checks/commit-record.js";
 import { ELECTION_MS, type Lab, LabError } from "../lab.js";
 import { RaftCluster } from "../raft-cluster.js";
 import { RULE_TESTS } from "../rules/index.js";

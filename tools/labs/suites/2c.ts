@@ -1,5 +1,5 @@
 import { chance } from "../../sweep/index.js";
-import type { Value } from "../commit-record.js";
+import type { Value } from "../checks/commit-record.js";
 import { twoCandidates } from "./directed-elections.js";
 import { figure8 } from "./figure8.js";
 import { ELECTION_MS, type Lab, LabError } from "../lab.js";

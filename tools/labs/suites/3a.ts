@@ -1,5 +1,5 @@
-import { checkAppends, marker } from "../kv-checks.js";
-import { KVCluster } from "../kv-cluster.js";
+import { checkAppends, marker } from "../checks/kv-checks.js";
+import { KVCluster } from "../clusters/kv-cluster.js";
 import { Suite } from "../test.js";
 import { plainCalls, sessionRules } from "./clerk-rules.js";
 import { onePartitionTest } from "./kv-directed.js";

@@ -1,13 +1,13 @@
 // Rule tests of the stores. Each loses or repeats the messages of one clerk, so that a single rule decides the result.
 
-import { ClerkLink } from "../clerk-link.js";
+import { ClerkLink } from "../clusters/clerk-link.js";
 import type { PutResult } from "../contract-2025.js";
 import { within } from "../deadline.js";
-import { KVCluster, type LabClerk } from "../kv-cluster.js";
+import { KVCluster, type LabClerk } from "../clusters/kv-cluster.js";
 import { type Lab, LabError } from "../lab.js";
 import type { Promised } from "../promises.js";
 import type { Suite } from "../test.js";
-import type { RecordedClerk } from "../versioned-history.js";
+import type { RecordedClerk } from "../checks/versioned-history.js";
 
 /** A store that has a majority answers well within this time. */
 const CALL_TIMEOUT_MS = 20_000;

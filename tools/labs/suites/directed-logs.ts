@@ -1,4 +1,4 @@
-import { BY_MAJORITY, lostEntryHint, undecided, UP_TO_DATE } from "../causes.js";
+import { BY_MAJORITY, lostEntryHint, undecided, UP_TO_DATE } from "../reports/causes.js";
 import { ELECTION_MS, type Lab, LabError } from "../lab.js";
 import { DirectedCluster } from "./directed.js";
 

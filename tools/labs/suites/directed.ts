@@ -1,4 +1,4 @@
-import { Interceptor } from "../interceptor.js";
+import { Interceptor } from "../clusters/interceptor.js";
 import { ELECTION_MS, type Lab } from "../lab.js";
 import { RaftCluster } from "../raft-cluster.js";
 

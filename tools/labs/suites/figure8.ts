@@ -1,4 +1,4 @@
-import { PERSIST_LOG, undecided } from "../causes.js";
+import { PERSIST_LOG, undecided } from "../reports/causes.js";
 import { type Lab, LabError } from "../lab.js";
 import { RaftCluster } from "../raft-cluster.js";
 

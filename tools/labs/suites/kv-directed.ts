@@ -1,4 +1,4 @@
-import { checkSizes, largest } from "../kv-checks.js";
+import { checkSizes, largest } from "../checks/kv-checks.js";
 import { ELECTION_MS, type Lab, LabError } from "../lab.js";
 import type { Suite } from "../test.js";
 import type { Reader, Workload } from "./kv-workloads.js";

@@ -1,7 +1,7 @@
 import { forkRandom } from "../../../runtime/index.js";
 import { chance } from "../../sweep/index.js";
-import { checkSizes } from "../kv-checks.js";
-import type { StoreCluster } from "../kv-cluster.js";
+import { checkSizes } from "../checks/kv-checks.js";
+import type { StoreCluster } from "../clusters/kv-cluster.js";
 import { ELECTION_MS, type Lab, LabError } from "../lab.js";
 import type { Suite } from "../test.js";
 import type { GenericTest, Reader, Store, Workload } from "./kv-workloads.js";

@@ -1,10 +1,16 @@
 import { forkRandom } from "../../../runtime/index.js";
 import { chance } from "../../sweep/index.js";
-import { checkAppends, marker } from "../kv-checks.js";
-import { KVCluster, type KVClusterOptions, type LabClerk, type StoreCluster, VersionedCluster } from "../kv-cluster.js";
+import { checkAppends, marker } from "../checks/kv-checks.js";
+import {
+  KVCluster,
+  type KVClusterOptions,
+  type LabClerk,
+  type StoreCluster,
+  VersionedCluster,
+} from "../clusters/kv-cluster.js";
 import type { Lab } from "../lab.js";
-import { Race } from "../racing.js";
-import type { RecordedClerk } from "../versioned-history.js";
+import { Race } from "../checks/racing.js";
+import type { RecordedClerk } from "../checks/versioned-history.js";
 
 /** The parameters of the labs' GenericTest. */
 export interface GenericTest {

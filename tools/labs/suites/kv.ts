@@ -1,4 +1,4 @@
-import { VersionedCluster } from "../kv-cluster.js";
+import { VersionedCluster } from "../clusters/kv-cluster.js";
 import { Suite } from "../test.js";
 import { versionedRules } from "./clerk-rules.js";
 import { faultTests, genericTest, snapshotFaultTests, speedTest } from "./kv-generic.js";

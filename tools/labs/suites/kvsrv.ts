@@ -1,9 +1,9 @@
-import { KVSrvCluster } from "../kvsrv-cluster.js";
+import { KVSrvCluster } from "../clusters/kvsrv-cluster.js";
 import { LabError } from "../lab.js";
-import { Race } from "../racing.js";
+import { Race } from "../checks/racing.js";
 import { Suite } from "../test.js";
 import { randomText } from "../values.js";
-import { VersionedHistory } from "../versioned-history.js";
+import { VersionedHistory } from "../checks/versioned-history.js";
 import { versionedRules } from "./clerk-rules.js";
 
 export const suiteKvsrv = new Suite("kvsrv");

@@ -1,6 +1,6 @@
 import type { VersionedClerk } from "../contract-2025.js";
 import { within } from "../deadline.js";
-import { KVSrvCluster } from "../kvsrv-cluster.js";
+import { KVSrvCluster } from "../clusters/kvsrv-cluster.js";
 import { type Lab, LabError } from "../lab.js";
 import { Suite } from "../test.js";
 

@@ -1,6 +1,6 @@
-import { checkSizes } from "../kv-checks.js";
+import { checkSizes } from "../checks/kv-checks.js";
 import { type Lab, LabError } from "../lab.js";
-import { type PendingSubmit, RsmCluster } from "../rsm-cluster.js";
+import { type PendingSubmit, RsmCluster } from "../clusters/rsm-cluster.js";
 import { Suite } from "../test.js";
 
 export const suiteRsm = new Suite("rsm");

@@ -1,0 +1,42 @@
+// What the servers of a run have applied. It stands in for the logs if the run was recorded from outside of the servers.
+
+import { EventKind } from "../../../../sim/internal.js";
+import { el, fill } from "../dom.js";
+import type { Run } from "../run.js";
+import { termColor, type Theme } from "../theme.js";
+
+const MOST_ENTRIES = 6;
+const MOST_CHARACTERS = 16;
+
+/** Returns, by server, its last `apply` events up to the cursor. A restart begins the list anew. */
+export function lastApplied(run: Run, cursor: number): number[][] {
+  const events: number[][] = Array.from({ length: run.record.servers }, () => []);
+  const open = new Set(events.keys());
+  for (let event = Math.min(cursor, run.length - 1); event >= 0 && open.size > 0; event--) {
+    const kind = run.kind[event];
+    const server = run.a[event] as number;
+    if (kind === EventKind.start || kind === EventKind.crash) open.delete(server);
+    if (kind !== EventKind.apply || !open.has(server)) continue;
+    if ((events[server] as number[]).unshift(event) === MOST_ENTRIES) open.delete(server);
+  }
+  return events;
+}
+
+/** Lists the last messages on each server's applyCh. */
+export function showApplied(table: HTMLElement, run: Run, cursor: number, theme: Theme): void {
+  const cellOf = (event: number): HTMLElement => {
+    const [term] = run.data[event] as [number];
+    const command = run.subjectOf(event);
+    const attributes = {
+      style: `color:${termColor(theme, term)}`,
+      title: term === 0 ? command : `term ${term}: ${command}`,
+    };
+    const shown = command.length > MOST_CHARACTERS ? `${command.slice(0, MOST_CHARACTERS)}…` : command;
+    return el("td", attributes, `${run.b[event]}: ${shown}`);
+  };
+  const rows = lastApplied(run, cursor).map((events, server) =>
+    el("tr", {}, el("th", {}, `S${server}`), ...events.map(cellOf)),
+  );
+  const title = "Last on applyCh, as index: command. The logs themselves cannot be seen from outside.";
+  fill(table, el("caption", {}, title), el("tbody", {}, ...rows));
+}

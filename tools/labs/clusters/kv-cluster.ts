@@ -1,0 +1,263 @@
+import type { ApplyMsg } from "../../../consensus/index.js";
+import type { ClientEnd, Network } from "../../../labrpc/internal.js";
+import { forkRandom, type Random } from "../../../runtime/index.js";
+import { HistoryRecorder } from "../../../sim/internal.js";
+import type { Persister } from "../../../storage/index.js";
+import { shuffled } from "../../sweep/index.js";
+import { Channel } from "../channel.js";
+import { ClerkLink } from "./clerk-link.js";
+import type { VersionedClerk } from "../contract-2025.js";
+import type { Clerk, KVServer, Raft } from "../contract.js";
+import { checkingDoubts } from "./doubts.js";
+import type { Journal } from "../journal/journal.js";
+import { checkValue } from "../checks/kv-checks.js";
+import { type Lab, LabError, type Meter } from "../lab.js";
+import { assertLinearizable } from "../checks/linearizable.js";
+import { ServiceCluster } from "./service-cluster.js";
+import type { Sizes, Subject } from "../subjects.js";
+import { type RecordedClerk, VersionedHistory } from "../checks/versioned-history.js";
+
+export interface KVClusterOptions {
+  servers: number;
+  /** Requests and replies get lost. Default: a reliable network. */
+  unreliable?: boolean;
+  /** Bytes of Raft state at which a server takes a snapshot; -1, the default: never. */
+  maxRaftState?: number;
+}
+
+/** A clerk whose operations are counted and written into the history of the run. */
+export class LabClerk {
+  /** The clerk itself, for operations that are to be neither. */
+  readonly clerk: Clerk;
+  readonly #history: HistoryRecorder;
+  readonly #process: number;
+  readonly #count: () => void;
+  readonly #journal: Journal | null;
+
+  constructor(
+    clerk: Clerk,
+    history: HistoryRecorder,
+    process: number,
+    count: () => void,
+    journal: Journal | null = null,
+  ) {
+    this.clerk = clerk;
+    this.#journal = journal;
+    this.#history = history;
+    this.#process = process;
+    this.#count = count;
+  }
+
+  async get(key: string): Promise<string> {
+    return (await this.#noted("get", key, undefined, () => this.clerk.get(key))) as string;
+  }
+
+  async put(key: string, value: string): Promise<void> {
+    await this.#noted("put", key, value, () => this.clerk.put(key, value));
+  }
+
+  async append(key: string, value: string): Promise<void> {
+    await this.#noted("append", key, value, () => this.clerk.append(key, value));
+  }
+
+  async #noted(f: "get" | "put" | "append", key: string, value: string | undefined, call: () => Promise<unknown>) {
+    this.#count();
+    const token = this.#history.invoke(this.#process, f, key, value);
+    const invoked = this.#journal?.invoked(this.#process, f, key, value ?? "");
+    const result = (await call()) as string | undefined;
+    this.#history.ok(token, f === "get" ? result : undefined);
+    if (invoked) this.#journal?.returned(invoked, result ?? "");
+    return result;
+  }
+
+  /** Reads `key`, which must hold `expected`. */
+  async check(key: string, expected: string): Promise<void> {
+    checkValue(key, await this.get(key), expected);
+  }
+}
+
+/** Tells the journal what a server's Raft applies while `isCurrent`. The service, not the test, consumes `applyCh`. */
+export function journalApplied(
+  lab: Pick<Lab, "journal">,
+  server: number,
+  { applyCh }: Raft,
+  isCurrent: () => boolean,
+): void {
+  if (!(applyCh instanceof Channel)) return;
+  (applyCh as Channel<ApplyMsg>).onSend = (msg) => {
+    if (isCurrent()) lab.journal?.applied(server, msg);
+  };
+}
+
+/**
+ * The labs' cluster of KV servers with its clerks. All servers run and reach each other at first. Partitions cut servers
+ * from servers only: a clerk reaches both sides unless it was made for some servers only. Calls to servers that are down
+ * or cut off fail within 0.1 s. Everything that the clerks do is checked for linearizability when the simulation has ended.
+ */
+export abstract class StoreCluster<C> implements Meter {
+  readonly servers: number;
+  protected readonly lab: Lab;
+  /** Whether a message may have been lost so far. */
+  protected hasFaults: boolean;
+  readonly #random: Random;
+  readonly #cluster: ServiceCluster<KVServer>;
+
+  constructor(lab: Lab, options: KVClusterOptions, start: Subject["startKVServer"]) {
+    const { servers: size, unreliable, maxRaftState = -1 } = options;
+    const { runtime } = lab;
+    const onFailure = (error: Error): void => lab.fail(error);
+    this.servers = size;
+    this.lab = lab;
+    this.hasFaults = unreliable === true;
+    this.#random = forkRandom(runtime.random, "clerk ends");
+    this.#cluster = new ServiceCluster(runtime, size, (context) => {
+      const kv = start({ ...context, maxRaftState, runtime, onFailure });
+      journalApplied(lab, context.me, kv.raft, () => this.#cluster.nodes[context.me] === kv);
+      return kv;
+    });
+    this.#cluster.network.reliable(!unreliable);
+    lab.addMeter(this);
+    lab.watch(this.#cluster, this.servers);
+  }
+
+  /** Creates the subject's clerk on `ends`, and wraps it so that its operations are counted and recorded. */
+  protected abstract clerkOn(ends: readonly ClientEnd[]): C;
+
+  abstract operations(): number;
+
+  get net(): Network {
+    return this.#cluster.network;
+  }
+
+  get all(): number[] {
+    return this.#cluster.all;
+  }
+
+  protected get highestTerm(): number {
+    return Math.max(...this.#cluster.nodes.map((node) => node?.raft.getState().term ?? 0));
+  }
+
+  // ---- servers and links
+
+  /** Starts server i from what it left on disk. Does not connect it. */
+  startServer(i: number): void {
+    this.#cluster.start(i);
+  }
+
+  shutdownServer(i: number): void {
+    this.hasFaults = true;
+    this.#cluster.connect(i, false);
+    this.#cluster.shutdown(i);
+  }
+
+  connectAll(): void {
+    this.#cluster.heal();
+  }
+
+  /** Servers reach those on their own side only. Each server is on one of the two. */
+  partition(one: readonly number[], other: readonly number[]): void {
+    this.hasFaults = true;
+    this.#cluster.partition(one, other);
+  }
+
+  /** A majority without the leader, and a minority whose last member it is. */
+  makePartition(): { majority: number[]; minority: number[] } {
+    const leader = this.all.find((i) => this.#cluster.nodes[i]?.raft.getState().isLeader);
+    if (leader === undefined) throw new LabError("there is no leader to put into the minority");
+    const rest = this.all.filter((i) => i !== leader);
+    const size = Math.floor(this.servers / 2) + 1;
+    return { majority: rest.slice(0, size), minority: [...rest.slice(size), leader] };
+  }
+
+  // ---- clerks
+
+  /** A clerk with ends of its own to every server, in random order, of which those to `reachable` work. */
+  makeClerk(reachable: readonly number[] = this.all, link?: ClerkLink): C {
+    if (link !== undefined) this.hasFaults = true;
+    // The order is shuffled, so that no clerk can take a position for the number of a server.
+    const ends = this.#cluster.clientEnds(shuffled(this.#random, this.servers), reachable);
+    return this.clerkOn(link?.wrap(ends) ?? ends);
+  }
+
+  /** Lets all clerks reach every server. */
+  connectClerks(): void {
+    this.#cluster.connectClients();
+  }
+
+  /** Runs `count` clients with a clerk each, until all have ended. */
+  async withClients<T>(count: number, client: (number: number, clerk: C) => Promise<T>): Promise<T[]> {
+    return Promise.all(
+      Array.from({ length: count }, (_, number) => this.lab.spawn(() => client(number, this.makeClerk()))),
+    );
+  }
+
+  // ---- figures
+
+  /** What the servers may keep. */
+  get sizes(): Sizes {
+    return this.lab.subject.sizes;
+  }
+
+  get persisters(): readonly Persister[] {
+    return this.#cluster.persisters;
+  }
+
+  shutdown(): Promise<void> {
+    for (const kv of this.#cluster.nodes) kv?.kill();
+    this.net.cleanup();
+    return Promise.resolve();
+  }
+}
+
+/** The store of 3A and 3B, with get, put and append. */
+export class KVCluster extends StoreCluster<LabClerk> {
+  readonly #history: HistoryRecorder;
+  #operations = 0;
+  #clerks = 0;
+
+  constructor(lab: Lab, options: KVClusterOptions) {
+    super(lab, options, (server) => lab.subject.startKVServer(server));
+    this.#history = new HistoryRecorder(lab.clock);
+    lab.afterwards.push(() => assertLinearizable(this.#history.events));
+  }
+
+  protected clerkOn(ends: readonly ClientEnd[]): LabClerk {
+    const { subject, runtime, journal } = this.lab;
+    const clerk = subject.makeClerk(ends, { runtime });
+    return new LabClerk(clerk, this.#history, this.#clerks++, () => this.#operations++, journal);
+  }
+
+  operations(): number {
+    return this.#operations;
+  }
+}
+
+/** The store of the lab `kv`, with get and versioned put. */
+export class VersionedCluster extends StoreCluster<RecordedClerk> {
+  readonly history: VersionedHistory;
+
+  constructor(lab: Lab, options: KVClusterOptions) {
+    super(lab, options, (server) => lab.subject.solutions.startKVRsm(server));
+    this.history = new VersionedHistory(lab);
+  }
+
+  protected clerkOn(ends: readonly ClientEnd[]): RecordedClerk {
+    const { subject, runtime } = this.lab;
+    const link = new ClerkLink(runtime.clock);
+    const clerk = subject.solutions.makeKVRsmClerk(link.wrap(ends), { runtime });
+    // A clerk knows the leader once a get has returned. Before that, a follower's refusal can make it resend a put.
+    let knownTerm: number | undefined;
+    const get: VersionedClerk["get"] = async (key) => {
+      const term = this.highestTerm;
+      const result = await clerk.get(key);
+      knownTerm = term;
+      return result;
+    };
+    const isCalm = (): boolean => !this.hasFaults && knownTerm === this.highestTerm;
+    return this.history.record({ ...checkingDoubts(clerk, link, isCalm), get });
+  }
+
+  operations(): number {
+    return this.history.operations;
+  }
+}
