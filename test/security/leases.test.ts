@@ -8,7 +8,7 @@ import { makeRaft } from "../../raft/index.js";
 import type { KvClient } from "../../server/index.js";
 import type { NodeCluster } from "../../tools/sweep/nodes/index.js";
 import { nodeStory, withNodes } from "../harness/sim/node-story.js";
-import { deletes, fill, withServer } from "../kvraft/pausing-server.js";
+import { deletes, fill, withServer } from "../kvraft/server/pausing-server.js";
 import { DENIED, scene } from "./etcd-scene.js";
 import { folderAt, shardedStory } from "../harness/sim/sharded-nodes.js";
 

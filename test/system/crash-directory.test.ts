@@ -67,7 +67,7 @@ async function wipe({ cluster, load }: Scene): Promise<void> {
   await cluster.start(wiped);
 }
 
-// server/simulated/failover.test.ts shows that the two do not wait for the third.
+// server/simulated/group/failover.test.ts shows that the two do not wait for the third.
 crashTest(
   "two nodes work while the third has never started, and it joins when it starts",
   { settings: { timeout: TIMEOUT_MS }, startsLater: [3] },

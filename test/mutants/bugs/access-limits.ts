@@ -40,13 +40,13 @@ export const accessLimitMutants: readonly Mutant[] = [
     name: "survey-cursor-trusted",
     bug: "a survey begins at the caller's cursor, even if that lies before the prefix",
     edits: [["kvraft/server/survey-pages.ts", "cursor > start ? cursor : start", "cursor || start"]],
-    scripts: ["test/kvraft/survey.test.ts"],
+    scripts: ["test/kvraft/server/survey.test.ts"],
   },
   {
     name: "foreign-empty-leases-listed",
     bug: "a user learns the ids of other users' empty leases, and can then revoke them",
     edits: [["kvraft/server/survey-pages.ts", ' && (prefix === "" || isCallers(lease))', ""]],
-    scripts: ["test/server/survey-commands.test.ts"],
+    scripts: ["test/tools/cli/survey-commands.test.ts"],
   },
   {
     name: "newest-stranger-closed",

@@ -12,7 +12,7 @@ export const accessMutants: readonly Mutant[] = [
     name: "backup-file-is-public",
     bug: "other users can read the file",
     edits: [["tools/cli/backup/files.ts", '"wx", PRIVATE_FILE', '"wx"']],
-    scripts: ["test/server/backup/commands.test.ts"],
+    scripts: ["test/tools/cli/backup/commands.test.ts"],
   },
   {
     name: "message-in-anothers-name",
@@ -166,7 +166,7 @@ export const accessMutants: readonly Mutant[] = [
         "if (!isLocal && isStatusLocal && port === 0) {",
       ],
     ],
-    scripts: ["test/server/deployment.test.ts"],
+    scripts: ["test/server/config/deployment.test.ts"],
   },
   {
     name: "any-client-changes-members",
@@ -184,7 +184,7 @@ export const accessMutants: readonly Mutant[] = [
     name: "attached-to-anothers-lock",
     bug: "a user attaches its key to the lease of a lock that it may not write",
     edits: [["kvraft/server/lease-guard.ts", "checked.has(id) ?", "checked.size >= 0 ?"]],
-    scripts: ["test/kvraft/lease-guard.test.ts"],
+    scripts: ["test/kvraft/leases/lease-guard.test.ts"],
   },
   {
     name: "user-certificate-as-node",
@@ -196,13 +196,13 @@ export const accessMutants: readonly Mutant[] = [
     name: "foreign-key-takes-the-lease",
     bug: "a key is attached to a lease whose owner may not write it",
     edits: [["kvraft/server/lease-guard.ts", " ?? ofAttachment(caller, op)", ""]],
-    scripts: ["test/kvraft/lease-guard.test.ts"],
+    scripts: ["test/kvraft/leases/lease-guard.test.ts"],
   },
   {
     name: "lease-judged-before-catch-up",
     bug: "a new leader allows everything for a lease that it has not applied",
     edits: [["kvraft/server/lease-guard.ts", "(isCurrent() ||", "(true ||"]],
-    scripts: ["test/kvraft/lease-guard.test.ts"],
+    scripts: ["test/kvraft/leases/lease-guard.test.ts"],
   },
   {
     name: "forwarded-user-unchecked",
@@ -244,6 +244,6 @@ export const accessMutants: readonly Mutant[] = [
     name: "takes-half-a-bundle",
     bug: "a bundle that is cut off in its second certificate withdraws that authority",
     edits: [["server/config/tls-config.ts", "certificates.length < begunIn(next[part])", "begunIn(next[part]) < 0"]],
-    scripts: ["test/server/node-credentials.test.ts"],
+    scripts: ["test/server/users/node-credentials.test.ts"],
   },
 ];

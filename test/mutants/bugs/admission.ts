@@ -6,13 +6,13 @@ export const admissionMutants: readonly Mutant[] = [
     name: "sealed-founder-votes",
     bug: "a founder that has missed every change begins an added group with the vote of a removed one",
     edits: [["server/identity/admission.ts", "if (isFenced() && ", "if (!isFenced && "]],
-    scripts: ["test/server/simulated/added-groups.test.ts"],
+    scripts: ["test/server/simulated/membership/added-groups.test.ts"],
   },
   {
     name: "target-without-a-majority",
     bug: "a change is accepted although most of its voters are dead",
     edits: [["server/membership/member-change.ts", "2 * living > stage.length", "living > 0"]],
-    scripts: ["test/server/simulated/member-changes.test.ts"],
+    scripts: ["test/server/simulated/membership/member-changes.test.ts"],
   },
   {
     name: "instances-mix",
@@ -30,13 +30,13 @@ export const admissionMutants: readonly Mutant[] = [
     name: "message-for-another-incarnation",
     bug: "a node answers messages that are meant for its predecessor",
     edits: [["server/identity/admission.ts", "const isProven = to === incarnation && ", "const isProven = "]],
-    scripts: ["test/server/admission.test.ts"],
+    scripts: ["test/server/identity/admission.test.ts"],
   },
   {
     name: "successor-votes-in-first-list",
     bug: "a node that was added votes for its id in the bootstrapped list",
     edits: [["server/identity/admission.ts", "(incarnationsMatch && isFounder)", "incarnationsMatch"]],
-    scripts: ["test/server/admission.test.ts"],
+    scripts: ["test/server/identity/admission.test.ts"],
   },
   {
     name: "gate-lets-strangers-in",
@@ -48,13 +48,13 @@ export const admissionMutants: readonly Mutant[] = [
         "if (!takesPart(state)) {",
       ],
     ],
-    scripts: ["test/server/admission.test.ts"],
+    scripts: ["test/server/identity/admission.test.ts"],
   },
   {
     name: "absent-at-once",
     bug: "an empty node counts a peer as absent before that peer could have connected",
     edits: [["server/identity/admission.ts", " && clock.now() >= absentFrom) absent++;", ") absent++;"]],
-    scripts: ["test/server/admission.test.ts"],
+    scripts: ["test/server/identity/admission.test.ts"],
   },
   {
     name: "refusal-not-stored",
@@ -66,7 +66,7 @@ export const admissionMutants: readonly Mutant[] = [
         "return stored;",
       ],
     ],
-    scripts: ["test/server/simulated/admission.test.ts"],
+    scripts: ["test/server/simulated/membership/admission.test.ts"],
   },
   {
     name: "met-before-it-is-stored",
@@ -78,13 +78,13 @@ export const admissionMutants: readonly Mutant[] = [
         "      void this.#save({ ...this.#content, peers:",
       ],
     ],
-    scripts: ["test/server/admission.test.ts"],
+    scripts: ["test/server/identity/admission.test.ts"],
   },
   {
     name: "votes-before-its-copy",
     bug: "a node whose log is replaced takes part as if it had forgotten nothing",
     edits: [["server/identity/identity.ts", "incarnation, admitted: false, groups: Object", "groups: Object"]],
-    scripts: ["test/server/simulated/lost-files.test.ts", "test/server/simulated/old-copies.test.ts"],
+    scripts: ["test/server/simulated/identity/lost-files.test.ts", "test/server/simulated/identity/old-copies.test.ts"],
   },
   {
     name: "amnesia-taken-for-an-old-answer",

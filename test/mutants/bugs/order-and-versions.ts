@@ -20,7 +20,7 @@ export const orderAndVersionMutants: readonly Mutant[] = [
     name: "read-overtakes-own-range-delete",
     bug: "a read between two writes is answered before its client's earlier range delete has ended",
     edits: [["kvraft/client/forwarding/prober.ts", "this.#host.control.followsRange(read.call)", "false"]],
-    scripts: ["test/kvraft/popular-key.test.ts"],
+    scripts: ["test/kvraft/client/forwarding/popular-key.test.ts"],
   },
   {
     name: "job-runs-periods-before-its-creation",
@@ -46,7 +46,7 @@ export const orderAndVersionMutants: readonly Mutant[] = [
         "sortItems(items.sort((a, b) => (a.key < b.key ? -1 : 1)), SortTarget.version,",
       ],
     ],
-    scripts: ["test/kvraft/streams.test.ts"],
+    scripts: ["test/kvraft/client/watches/streams.test.ts"],
     sweep: 300,
   },
   {

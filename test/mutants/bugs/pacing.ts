@@ -112,7 +112,7 @@ export const pacingMutants: readonly Mutant[] = [
         "this.reply(request, message);",
       ],
     ],
-    scripts: ["test/server/simulated/disk-watch.test.ts"],
+    scripts: ["test/server/simulated/group/disk-watch.test.ts"],
   },
   {
     name: "leadership-for-a-dead-node",
@@ -178,7 +178,7 @@ export const pacingMutants: readonly Mutant[] = [
     name: "entry-fits-into-no-message",
     bug: "a command that is larger than a message enters the leader's log, where it blocks everything behind it",
     edits: [["consensus/driver.ts", "if (bytes.length > this.#maxEntryBytes) {", "if (bytes.length > Infinity) {"]],
-    scripts: ["test/server/simulated/largest.test.ts"],
+    scripts: ["test/server/simulated/client/largest.test.ts"],
   },
   {
     name: "log-keeps-whole-arenas",
@@ -196,6 +196,6 @@ export const pacingMutants: readonly Mutant[] = [
         "if (term !== state.term) return { index: 0, at: state.now };",
       ],
     ],
-    scripts: ["test/server/simulated/readiness.test.ts"],
+    scripts: ["test/server/simulated/monitoring/readiness.test.ts"],
   },
 ];

@@ -68,19 +68,19 @@ export const progressMutants: readonly Mutant[] = [
     edits: [
       ["service/server/proposer.ts", "this.propose(entry, onResults, false)", "this.propose(entry, onResults, true)"],
     ],
-    scripts: ["test/kvraft/slow-commits.test.ts"],
+    scripts: ["test/kvraft/client/slow-commits.test.ts"],
   },
   {
     name: "transaction-requeues-forever",
     bug: "a transaction joins its wait queue again each time that a slow commit costs it the lease",
     edits: [["kvraft/client/clerk.ts", "passed, true, false)", "passed, true, true)"]],
-    scripts: ["test/kvraft/slow-commits.test.ts"],
+    scripts: ["test/kvraft/client/slow-commits.test.ts"],
   },
   {
     name: "slow-clock-poll-counts-once",
     bug: "a late job makes all its polls of other clocks, however long each one takes",
     edits: [["kvraft/client/jobs/outage.ts", "this.#polls += Math.max(0,", "this.#polls += 0 * Math.max(0,"]],
-    scripts: ["test/kvraft/slow-commits.test.ts"],
+    scripts: ["test/kvraft/client/slow-commits.test.ts"],
   },
   {
     name: "slow-drop-times-out",
@@ -104,7 +104,7 @@ export const progressMutants: readonly Mutant[] = [
     name: "dead-log-freed-too-late",
     bug: "a log of overwritten values stays until the disk has no room for a burst",
     edits: [["server/space/keeper.ts", "HEADROOM_FACTOR = 8", "HEADROOM_FACTOR = 1"]],
-    scripts: ["test/server/simulated/disk-budget.test.ts"],
+    scripts: ["test/server/simulated/space/disk-budget.test.ts"],
   },
   {
     name: "checker-keeps-its-first-guesses",

@@ -24,7 +24,7 @@ export const regressionMutants: readonly Mutant[] = [
         "link.isAt(member) && member.id < 0) === true;",
       ],
     ],
-    scripts: ["test/server/names.test.ts"],
+    scripts: ["test/server/monitoring/names.test.ts"],
   },
   {
     name: "reverted-shard-histories",
@@ -48,7 +48,7 @@ export const regressionMutants: readonly Mutant[] = [
         "const listed = members.find((member) => member.id === id || mayBe(",
       ],
     ],
-    scripts: ["test/server/simulated/member-changes.test.ts"],
+    scripts: ["test/server/simulated/membership/member-changes.test.ts"],
   },
   {
     name: "reverted-text-encoder",
@@ -73,7 +73,7 @@ export const regressionMutants: readonly Mutant[] = [
         "server.raft.status().members.length === 0 &&",
       ],
     ],
-    scripts: ["test/server/simulated/unequal-memory.test.ts"],
+    scripts: ["test/server/simulated/membership/unequal-memory.test.ts"],
   },
   {
     name: "reverted-slow-disk-pause",
@@ -102,7 +102,7 @@ export const regressionMutants: readonly Mutant[] = [
     edits: [
       ["server/space/keeper.ts", "bytes) ? 0 : this.#logFloor()", "bytes) ? this.#logFloor() : this.#logFloor()"],
     ],
-    scripts: ["test/server/space-keeper.test.ts"],
+    scripts: ["test/server/space/space-keeper.test.ts"],
   },
   {
     name: "reverted-timer-spread",

@@ -11,8 +11,8 @@ const SEQUENCER = "service/server/sequencer.ts";
 const SESSIONS = "service/server/sessions.ts";
 const STATE = "consensus/core/server-state.ts";
 const reads = ["test/raft/reads.test.ts", "test/stories/reads.test.ts"];
-const store = ["test/kvraft/store.test.ts", "test/kvraft/server.test.ts"];
-const clerks = ["test/kvraft/clerk-sessions.test.ts", "test/kvraft/clerk.test.ts"];
+const store = ["test/kvraft/store/store.test.ts", "test/kvraft/server/server.test.ts"];
+const clerks = ["test/kvraft/client/clerk-sessions.test.ts", "test/kvraft/client/clerk.test.ts"];
 const pipeline = ["test/service/pipeline.test.ts"];
 const machine = ["test/service/rsm.test.ts", "test/rsm.test.ts"];
 
@@ -79,7 +79,7 @@ export const readMutants: readonly Mutant[] = [
     edits: [
       ["service/server/handlers.ts", "(): boolean => this.#rsm[Internal.access].isReadable;", "(): boolean => true;"],
     ],
-    scripts: ["test/kvraft/paused-entries.test.ts"],
+    scripts: ["test/kvraft/server/paused-entries.test.ts"],
   },
   {
     name: "lease-from-the-answer",
@@ -197,7 +197,7 @@ export const serviceMutants: readonly Mutant[] = [
     name: "writes-of-one-client-go-apart",
     bug: "a client that waits for a reply sends its next write in another session, which may overtake the first",
     edits: [[CLIENT, "this.#commands++ === 0 && this.#newestInDoubt", "this.#commands++ >= 0 && this.#newestInDoubt"]],
-    scripts: ["test/kvraft/clerks.test.ts"],
+    scripts: ["test/kvraft/client/clerks.test.ts"],
     sweep: 1000,
   },
   {

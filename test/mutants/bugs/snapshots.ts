@@ -5,8 +5,8 @@ const RSM = "service/server/rsm.ts";
 const SESSIONS = "service/server/sessions.ts";
 const STORE = "kvraft/store/kv-store.ts";
 const snapshots = ["test/raft/snapshot.test.ts", "test/raft/reconcile.test.ts", "test/stories/snapshots.test.ts"];
-const store = ["test/kvraft/store.test.ts", "test/kvraft/server.test.ts"];
-const clerks = ["test/kvraft/clerk-sessions.test.ts", "test/kvraft/clerk.test.ts"];
+const store = ["test/kvraft/store/store.test.ts", "test/kvraft/server/server.test.ts"];
+const clerks = ["test/kvraft/client/clerk-sessions.test.ts", "test/kvraft/client/clerk.test.ts"];
 const machine = ["test/service/rsm.test.ts", "test/rsm.test.ts"];
 
 /** Snapshots and compaction. */

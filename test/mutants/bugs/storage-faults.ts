@@ -18,13 +18,13 @@ export const storageFaultMutants: readonly Mutant[] = [
     name: "backup-past-a-hole",
     bug: "Paxos entries behind a hole are taken",
     edits: [["server/backup/directory.ts", "rows.slice(0, hole)", "rows.filter(Boolean)"]],
-    scripts: ["test/server/backup/commands.test.ts"],
+    scripts: ["test/tools/cli/backup/commands.test.ts"],
   },
   {
     name: "backup-of-a-running-node",
     bug: "a running node's directory is read",
     edits: [["storage/directory/directory-lock.ts", "pid !== undefined && (await", "false && (await"]],
-    scripts: ["test/server/backup/commands.test.ts"],
+    scripts: ["test/tools/cli/backup/commands.test.ts"],
   },
   {
     name: "missing-log-begun-anew",
@@ -36,7 +36,7 @@ export const storageFaultMutants: readonly Mutant[] = [
         "const isMissing = witness.newest < 0;",
       ],
     ],
-    scripts: ["test/server/simulated/lost-files.test.ts", "test/server/simulated/old-copies.test.ts"],
+    scripts: ["test/server/simulated/identity/lost-files.test.ts", "test/server/simulated/identity/old-copies.test.ts"],
   },
   {
     name: "noted-before-it-is-there",
@@ -48,7 +48,7 @@ export const storageFaultMutants: readonly Mutant[] = [
         "    await this.#tools.noteSegment(sequence + 1, 0);\n    const { segment, file } = await createSegment(this.#directory, this.#tools, sequence + 1, base);\n",
       ],
     ],
-    scripts: ["test/server/simulated/power-loss.test.ts"],
+    scripts: ["test/server/simulated/identity/power-loss.test.ts"],
   },
   {
     name: "overtaken-snapshot-stays",
@@ -88,13 +88,13 @@ export const storageFaultMutants: readonly Mutant[] = [
     name: "snapshot-installed-unverified",
     bug: "a snapshot that was damaged on its way is installed",
     edits: [["consensus/core/snapshots.ts", "expected !== this.#checksum) return null;", "expected < 0) return null;"]],
-    scripts: ["test/server/simulated/damage.test.ts"],
+    scripts: ["test/server/simulated/group/damage.test.ts"],
   },
   {
     name: "divergence-forgotten-at-restart",
     bug: "a diverged replica serves its wrong state again after a restart",
     edits: [["server/group/integrity.ts", "if (storage?.divergedFrom)", "if (storage?.divergedFrom?.includes(-1))"]],
-    scripts: ["test/server/simulated/divergence.test.ts"],
+    scripts: ["test/server/simulated/group/divergence.test.ts"],
   },
   {
     name: "idle-log-not-sealed",

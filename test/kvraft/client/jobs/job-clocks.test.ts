@@ -1,0 +1,396 @@
+// @module-tag slow
+
+import { describe, expect, test } from "vitest";
+
+import { nextPeriod } from "../../../../kvraft/client/jobs/schedule.js";
+import type { Clerk, EveryOptions, Job, JobRun } from "../../../../kvraft/index.js";
+import type { Runtime } from "../../../../runtime/index.js";
+import { simulate } from "../../../../sim/index.js";
+import { SEED } from "../../../harness/runner/depth.js";
+import { oneServer, type OneServer } from "../../../harness/sim/distant-clerks.js";
+
+const PERIOD = 20_000;
+const HOUR = 3_600_000;
+const DAY = 24 * HOUR;
+const START = Date.UTC(2026, 5, 1);
+const LAST = "every/job/.last";
+
+interface Process {
+  /** How far the wall clock is ahead. */
+  wrongMs: number;
+  readonly job: Job;
+}
+
+class Scene {
+  readonly runs: { dueMs: number; atMs: number }[] = [];
+  readonly reports: string[] = [];
+  readonly server: OneServer;
+  readonly clerk: Clerk;
+  readonly runtime: Runtime;
+  /** Lets the true time pass while no process is running. */
+  skippedMs = 0;
+
+  constructor(runtime: Runtime) {
+    this.runtime = runtime;
+    this.server = oneServer(runtime);
+    this.clerk = this.server.clerk();
+  }
+
+  now(): number {
+    return START + this.runtime.clock.now() + this.skippedMs;
+  }
+
+  async join(wrongMs = 0, options: EveryOptions = {}, periodMs = PERIOD): Promise<Process> {
+    const state = { wrongMs };
+    const clerk = this.server.clerk({ timeOfDay: () => this.now() + state.wrongMs });
+    const record = ({ dueMs }: JobRun): void => void this.runs.push({ dueMs, atMs: this.now() });
+    const onError = (error: unknown): void => void this.reports.push(String(error));
+    const job = clerk.every("job", periodMs, record, { onError, ...options });
+    await this.runtime.clock.sleep(1000);
+    return Object.assign(state, { job });
+  }
+
+  get periods(): number[] {
+    return this.runs.map(({ dueMs }) => (dueMs - START) / PERIOD);
+  }
+
+  pass(periods: number): Promise<void> {
+    return this.runtime.clock.sleep(periods * PERIOD);
+  }
+}
+
+/** Expects that the job has run once in every period since START, within seconds of its beginning. */
+function expectOnTime(s: Scene): void {
+  const count = Math.floor((s.now() - START) / PERIOD);
+  expect(s.runs.map(({ dueMs }) => (dueMs - START) / PERIOD)).toEqual(Array.from({ length: count }, (_, i) => i + 1));
+  expect(s.runs.filter(({ dueMs, atMs }) => Math.abs(atMs - dueMs) > 3000)).toEqual([]);
+}
+
+const scene = (tell: (scene: Scene) => Promise<void>): Promise<void> =>
+  simulate({ seed: SEED }, async (runtime) => {
+    const made = new Scene(runtime);
+    await made.clerk.put("warm", "");
+    await tell(made);
+  });
+
+describe.each([30 * DAY, -30 * DAY])("a job with one wall clock that is wrong by %d ms", (wrongMs) => {
+  test.each([0, 1, 2])("keeps its time through a jump, beside %d other processes", (others) =>
+    scene(async (s) => {
+      const first = await s.join();
+      for (let i = 0; i < others; i++) await s.join();
+      for (const each of [wrongMs, 0]) {
+        await s.pass(2);
+        first.wrongMs = each;
+      }
+      await s.pass(2.2);
+      expectOnTime(s);
+      expect(s.reports).toEqual(Array(2).fill(expect.stringMatching(/^ClockSkewError: job "job": .* jumped 30 days/)));
+    }),
+  );
+
+  test.each([0, 1, 2])("keeps its time when that process takes over, beside %d others", (others) =>
+    scene(async (s) => {
+      const first = await s.join();
+      await s.join(wrongMs);
+      for (let i = 0; i < others; i++) await s.join();
+      await s.pass(1.2);
+      await first.job.close();
+      await s.pass(3);
+      expectOnTime(s);
+      expect(s.reports.join()).toMatch(/this machine is 30 days/);
+    }),
+  );
+
+  test("is outvoted although it has created the job", () =>
+    scene(async (s) => {
+      for (const each of [wrongMs, 0, 0]) await s.join(each);
+      await s.pass(3.2);
+      expectOnTime(s);
+    }));
+
+  test("follows the correction of a clock that was wrong from the start", () =>
+    scene(async (s) => {
+      const first = await s.join(wrongMs);
+      await s.join();
+      first.wrongMs = 0;
+      await s.pass(3.2);
+      expectOnTime(s);
+    }));
+});
+
+describe.each([HOUR, 30 * DAY])("a job that was created by a clock that is %d ms behind", (behindMs) => {
+  test.each([1, 2])("runs no period from before its creation when one of %d others takes over", (others) =>
+    scene(async (s) => {
+      const first = await s.join(-behindMs);
+      for (let i = 0; i < others; i++) await s.join();
+      // The creator's lock ends before it has polled, as if its lease had run out.
+      const { entries } = await s.clerk.list("every/job/", { after: "every/job//" });
+      await s.clerk.delete(entries.sort((one, other) => one.created - other.created)[0]!.key);
+      first.wrongMs = 0;
+      await s.pass(3.2);
+      expectOnTime(s);
+    }),
+  );
+
+  test("catches up no such period if a majority forms only after its creator has left", () =>
+    scene(async (s) => {
+      const first = await s.join(-behindMs);
+      await s.join();
+      await s.pass(0.6);
+      await first.job.close();
+      // The successor must list the processes while it is still alone.
+      await s.pass(0.01);
+      await s.join();
+      await s.join();
+      await s.pass(2.6);
+      // One period passes by the creator's time before the majority forms.
+      expect(s.periods).toEqual([1 - behindMs / PERIOD, 1, 2, 3]);
+    }));
+});
+
+describe("a job whose creator sees its wall clock jump forward", () => {
+  test("reports the periods that seem older than the job, and runs the later ones", () =>
+    scene(async (s) => {
+      await s.join();
+      await s.pass(2.5);
+      s.skippedMs = 10 * PERIOD;
+      await s.join();
+      await s.pass(1);
+      expect(s.periods).toEqual([1, 2, 11, 12, 13]);
+      expect(s.reports.join()).toContain("from 2026-06-01T00:01:00.000Z to 2026-06-01T00:03:20.000Z will not run");
+    }));
+
+  test("runs every period if the job is older than the jump is large", () =>
+    scene(async (s) => {
+      await s.join();
+      await s.pass(4.5);
+      s.skippedMs = 3 * PERIOD;
+      await s.join();
+      await s.pass(1);
+      expect(s.periods).toEqual([1, 2, 3, 4, 5, 6, 7, 8]);
+    }));
+
+  test.each([PERIOD, HOUR])("runs no older period of %d ms after the creator has left", (periodMs) =>
+    scene(async (s) => {
+      const first = await s.join(-DAY, {}, periodMs);
+      first.wrongMs = 0;
+      await s.pass(2.2);
+      await first.job.close();
+      s.runs.length = 0;
+      for (let i = 0; i < 3; i++) await s.join(0, {}, periodMs);
+      await s.pass(1);
+      expect(s.periods).toEqual(periodMs === PERIOD ? [1, 2, 3] : []);
+      expect(s.reports.filter((report) => report.includes("will not run"))).toHaveLength(1);
+    }),
+  );
+
+  test.each([
+    ["is undone", 3 * PERIOD, 0],
+    ["is wrong", DAY, DAY],
+  ])("catches up after an outage if the jump %s", (_, jumpMs, finalMs) =>
+    scene(async (s) => {
+      const first = await s.join();
+      for (const wrongMs of [jumpMs, finalMs]) {
+        first.wrongMs = wrongMs;
+        await s.pass(0.6);
+      }
+      await first.job.close();
+      s.skippedMs = 4 * PERIOD;
+      for (let i = 0; i < 2; i++) await s.join();
+      await s.pass(0.5);
+      expect(s.periods).toEqual([1, 2, 3, 4, 5]);
+    }),
+  );
+});
+
+describe("a job", () => {
+  test.each([
+    [PERIOD, 30 * PERIOD],
+    [DAY, DAY],
+  ])("of %d ms runs nothing early if the first process to restart is %d ms ahead", (periodMs, aheadMs) =>
+    scene(async (s) => {
+      await (await s.join(0, {}, periodMs)).job.close();
+      await s.runtime.clock.sleep(5000);
+      await s.join(aheadMs, {}, periodMs);
+      await s.runtime.clock.sleep(1000);
+      for (let i = 0; i < 2; i++) await s.join(0, {}, periodMs);
+      await s.pass(2);
+      expect(s.periods).toEqual(periodMs === PERIOD ? [1, 2] : []);
+    }),
+  );
+
+  test("does not wait for other processes if it restarts just after a period has begun", () =>
+    scene(async (s) => {
+      await (await s.join()).job.close();
+      await s.pass(1);
+      await s.join();
+      expectOnTime(s);
+    }));
+
+  test("catches up after a long outage that no process can explain", () =>
+    scene(async (s) => {
+      await (await s.join()).job.close();
+      s.skippedMs = 200 * PERIOD;
+      await s.join();
+      await s.join();
+      await s.pass(2.2);
+      expect(s.runs.map(({ dueMs }) => (dueMs - START) / PERIOD)).toEqual(Array.from({ length: 202 }, (_, i) => i + 1));
+    }));
+
+  test.each([1000, 8000])("catches up after a long outage although its only worker is replaced every %d ms", (lifeMs) =>
+    scene(async (s) => {
+      await (await s.join()).job.close();
+      s.skippedMs = 200 * PERIOD;
+      for (let passedMs = 0; passedMs < 32_000; passedMs += lifeMs) {
+        const { job } = await s.join();
+        await s.runtime.clock.sleep(lifeMs - 1000);
+        await job.close();
+      }
+      expect([...new Set(s.periods)].slice(0, 200)).toEqual(Array.from({ length: 200 }, (_, i) => i + 1));
+    }),
+  );
+
+  test("does not count an earlier worker's wait for a clock that is far ahead of it", () =>
+    scene(async (s) => {
+      await (await s.join()).job.close();
+      s.skippedMs = 200 * PERIOD;
+      for (const wrongMs of [0, DAY]) {
+        const { job } = await s.join(wrongMs);
+        await s.runtime.clock.sleep(15_000);
+        await job.close();
+      }
+      expect(s.runs).toEqual([]);
+    }));
+
+  test("keeps its pace if its only process restarts with a clock that is behind", () =>
+    scene(async (s) => {
+      const first = await s.join();
+      await s.pass(1.2);
+      await first.job.close();
+      const second = await s.join(-30 * DAY);
+      await s.pass(2);
+      second.wrongMs = 0;
+      await s.pass(2);
+      expectOnTime(s);
+      expect(s.reports[0]).toMatch(/30 days ahead of this machine's clock/);
+    }));
+
+  test("waits for other processes before it believes in a long outage", () =>
+    scene(async (s) => {
+      await (await s.join()).job.close();
+      for (const wrongMs of [30 * DAY, 0]) await s.join(wrongMs);
+      await s.pass(2.2);
+      expectOnTime(s);
+    }));
+
+  test("accepts a jump that lasts", () =>
+    scene(async (s) => {
+      await s.join();
+      s.skippedMs = 3 * PERIOD;
+      await s.pass(5.2);
+      expect(s.runs.map(({ dueMs }) => (dueMs - START) / PERIOD)).toEqual([1, 2, 3, 4, 5, 6, 7, 8]);
+    }));
+
+  test("warns of a jump if it has no onError", () =>
+    scene(async (s) => {
+      const clerk = s.server.clerk({ timeOfDay: () => s.now(), warn: (message) => s.reports.push(message) });
+      clerk.every("job", PERIOD, () => {});
+      s.skippedMs = DAY;
+      await s.pass(1);
+      expect(s.reports).toEqual([expect.stringContaining("jumped 24 hours forward")]);
+    }));
+
+  test("recovers from a future period that an earlier release has stored", () =>
+    scene(async (s) => {
+      await s.clerk.put(LAST, String(START + 30 * DAY));
+      await s.join();
+      await s.pass(2.2);
+      expectOnTime(s);
+      expect(s.reports).toHaveLength(1);
+    }));
+
+  test("alternates with a client that knows only .last", () =>
+    scene(async (s) => {
+      const first = await s.join();
+      await s.pass(1.2);
+      await first.job.close();
+      expect(await s.clerk.get(LAST)).toBe(String(START + PERIOD));
+      await s.pass(1);
+      await s.clerk.put(LAST, String(START + 2 * PERIOD));
+      await s.pass(2);
+      await s.join();
+      await s.pass(0.3);
+      expect(s.periods).toEqual([1, 3, 4]);
+    }));
+
+  test.each([
+    [false, [1, 2, 3, 4, 5]],
+    [true, [5]],
+  ])("with skipMissed %s runs the periods %j after an outage", (skipMissed, expected) =>
+    scene(async (s) => {
+      await (await s.join()).job.close();
+      s.skippedMs = 5 * PERIOD;
+      await s.join(0, { skipMissed });
+      await s.pass(0.3);
+      expect(s.runs.map(({ dueMs }) => (dueMs - START) / PERIOD)).toEqual(expected);
+    }),
+  );
+});
+
+describe("a changed schedule", () => {
+  // All times are hours: the old period and offset, the last run, the new period and offset, the time of the change, the next run.
+  test.each([
+    ["a later offset", [24, 1], 1, [24, 2], 12, 26],
+    ["an earlier offset", [24, 2], 2, [24, 1], 12, 25],
+    ["an offset that passes midnight", [24, 23], 23, [24, 0], 23.5, 48],
+    ["an offset that goes back over midnight", [24, 0], 0, [24, 23], 12, 23],
+    ["a new offset after an outage", [24, 1], 1, [24, 2], 80, 26],
+    ["a shorter period", [168, 0], 0, [1, 0], 100.5, 101],
+    ["a shorter period after an outage", [24, 0], 0, [1, 0], 30.5, 30],
+    ["a longer period", [1, 0], 5, [24, 0], 5.5, 24],
+    ["a later offset than an unknown one", undefined, 1, [24, 2], 12, 26],
+    ["a shorter period than an unknown one", undefined, 0.5, [1, 0], 100.5, 100],
+  ])("continues correctly with %s", (_, old, last, now, changedAt, expected) => {
+    const scheduleOf = ([period, offset]: number[]) => ({ periodMs: period! * HOUR, offsetMs: offset! * HOUR });
+    const stored = { version: 1, lastMs: last * HOUR, schedule: old && scheduleOf(old), nextMs: undefined };
+    expect(nextPeriod(scheduleOf(now), last * HOUR, stored, changedAt * HOUR) / HOUR).toBe(expected);
+  });
+
+  test("is stored, so that periods missed after the change still run", () =>
+    scene(async (s) => {
+      await (await s.join(0, {}, DAY)).job.close();
+      s.skippedMs = 10 * HOUR;
+      await (await s.join(0, {}, HOUR)).job.close();
+      s.skippedMs = 12 * HOUR;
+      await s.join(0, {}, HOUR);
+      await s.pass(0.3);
+      expect(s.runs.map(({ dueMs }) => (dueMs - START) / HOUR)).toEqual([11, 12]);
+    }));
+});
+
+describe("closing a job", () => {
+  const forever = new Promise<void>(() => {});
+
+  test.each<[string, (s: Scene, job: Job) => unknown, number]>([
+    ["the cluster is gone", (s) => s.server.silence(), 7000],
+    ["the cluster is gone and the run hangs", (s) => (s.server.silence(), forever), 7000],
+    ["the run hangs", () => forever, 61_000],
+    ["the run awaits the close", (_, job) => job.close(), 61_000],
+  ])("returns if %s", (_, work, limitMs) =>
+    scene(async (s) => {
+      let run: JobRun | undefined;
+      const job: Job = s.clerk.every("job", 1000, (given) => ((run = given), work(s, job)), { ttlMs: 3000 });
+      await s.runtime.clock.sleep(3000);
+      const outcome = await Promise.race([job.close(), s.runtime.clock.sleep(limitMs).then(() => "still waiting")]);
+      expect([outcome, run?.signal.aborted]).toEqual([undefined, true]);
+    }),
+  );
+
+  test("waits for a long run if the caller sets a timeout, and records it", () =>
+    scene(async (s) => {
+      const job = s.clerk.every("job", PERIOD, () => s.pass(5));
+      await s.pass(1.1);
+      await job.close({ timeoutMs: Infinity });
+      expect(await s.clerk.get(LAST)).toBe(String(PERIOD));
+    }));
+});

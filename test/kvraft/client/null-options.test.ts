@@ -1,0 +1,77 @@
+// An option that is undefined is absent. One that is null is absent or refused, and never becomes text or a number.
+
+import { expect, test } from "vitest";
+
+import { Known } from "../../../kvraft/client/arguments.js";
+import { CALLS } from "../../../kvraft/client/call-table.js";
+import type { Clerk } from "../../../kvraft/index.js";
+import { listOptions, openStore } from "../../../server/index.js";
+import { simulate } from "../../../sim/index.js";
+import { SEED } from "../../harness/runner/depth.js";
+
+type Use = (kv: Clerk, options: object) => unknown;
+
+/** The arguments ahead of the options, for the calls that do not take just a key. */
+const ARGUMENTS: Record<string, unknown[]> = {
+  put: ["a", "2"],
+  putJSON: ["a", 2],
+  putIf: ["b", "2", 0],
+  append: ["a", "2"],
+  increment: ["b", 1],
+  touch: ["a", 5000],
+  transaction: [(tx) => tx.put("a", "2")],
+  compare: [[], [["delete", "a"]], []],
+  lease: [],
+  semaphore: ["a", 2],
+  elect: ["a", "me"],
+  every: ["a", 60_000, () => {}],
+  close: [],
+};
+
+function useOf(name: string): Use {
+  if (name === "withLock") return (kv, options) => kv.withLock("a", options, () => 1);
+  return (kv, options) => kv[name](...(ARGUMENTS[name] ?? ["a"]), options);
+}
+
+const ROWS: (readonly [string, readonly string[], Use])[] = [
+  ...Object.entries(CALLS).map(([name, { known }]) => [name, known, useOf(name)] as const),
+  ["tx.list", Known.listStep, (kv, options) => kv.transaction((tx) => tx.list("a", options))],
+  ["tx.put", Known.putStep, (kv, options) => kv.transaction((tx) => tx.put("a", "2", options))],
+  ["a put step", Known.putStep, (kv, options) => kv.compare([], [["put", "a", "2", options]])],
+  ["a deleteRange step", Known.deleteRangeStep, (kv, options) => kv.compare([], [["deleteRange", "a", options]])],
+];
+
+/** Returns the call's result and the keys that it leaves in a new store, or the code of its error. */
+function outcomeOf(use: Use, options: object): Promise<string> {
+  return simulate({ seed: SEED }, async (runtime) => {
+    const kv = await openStore({ runtime });
+    await kv.put("a", "1", { ttlMs: 60_000 });
+    let result = await use(kv, options);
+    const iterator = result?.[Symbol.asyncIterator]?.();
+    if (iterator) result = await Promise.race([iterator.next(), runtime.clock.sleep(100)]);
+    return JSON.stringify([result, await kv.list("", { withTtl: true }).catch((error) => error.code)]);
+  }).catch((error) => error.code ?? String(error));
+}
+
+test.each(ROWS)("%s gives null and undefined no accidental meaning", async (name, known, use) => {
+  const absent = await outcomeOf(use, {});
+  expect(absent).toMatch(/^\[/);
+  for (const option of known) {
+    expect(await outcomeOf(use, { [option]: undefined }), option).toBe(absent);
+    let allowed = [absent, "INVALID_ARGUMENT"];
+    if (["from", "after", "before"].includes(option)) {
+      // Releases replay the history for `from: null`, so a program without a checkpoint may rely on that.
+      if (name === "watch") allowed = [await outcomeOf(use, { from: 1 })];
+      else allowed = [name.includes("deleteRange") ? "INVALID_ARGUMENT" : absent];
+    }
+    expect(allowed, option).toContain(await outcomeOf(use, { [option]: null }));
+  }
+});
+
+test("listOptions takes an undefined bound, and keeps the options that an object inherits", async () => {
+  await using kv = await openStore();
+  for (const key of ["a/1", "a/2", "a/3"]) await kv.put(key, "");
+  const page = Object.assign(Object.create({ reverse: true, limit: 2 }), { after: undefined });
+  const { entries } = await kv.list("a/", listOptions(page));
+  expect(entries.map(({ key }) => key)).toEqual(["a/3", "a/2"]);
+});
