@@ -1,7 +1,7 @@
 #!/usr/bin/env node
-// The command `kvraft`. In a clone of the repository it first compiles what has changed, so that `npx kvraft` works right
-// after `npm ci`. The package has no sources, and nothing to compile.
-// SIGHUP must not end a node that is still loading its modules. It has nothing to reload until then.
+// The command `kvraft`. In a clone of the repository it first compiles what has changed, so that `npx kvraft` works
+// right after `npm ci`. The package has no sources, and nothing to compile. SIGHUP must not end a node that is still
+// loading its modules. It has nothing to reload until then.
 if (process.argv[2] === "serve") process.on("SIGHUP", () => {});
 
 const fs = require("node:fs");

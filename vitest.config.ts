@@ -14,8 +14,8 @@ const compile = fileURLToPath(new URL("./test/harness/runner/compiled.ts", impor
 const selection = selectionOf(process.argv.slice(2));
 
 /**
- * Simulated disks allocate so many buffers that V8 runs a full garbage collection about once a second. These flags prevent that.
- * They depend on V8's version, and worker threads refuse them.
+ * Simulated disks allocate so many buffers that V8 runs a full garbage collection about once a second. These flags
+ * prevent that. They depend on V8's version, and worker threads refuse them.
  */
 const gcFlags =
   process.versions.node.startsWith("26.") && !process.argv.some((arg) => /^(--pool=)?threads$/.test(arg))
@@ -48,12 +48,14 @@ const MODES: Readonly<Record<string, TestUserConfig>> = {
     include: ["test/**/*.release.ts"],
     globalSetup: fileURLToPath(new URL("./test/releases/setup.ts", import.meta.url)),
     isolate: false,
-    // TypeScript's checker and the modules of six builds fill the heap quickly, so a large one saves many garbage collections.
+    // TypeScript's checker and the modules of six builds fill the heap quickly, so a large one saves many garbage
+    // collections.
     execArgv: [...gcFlags, "--min-semi-space-size=32"],
     maxWorkers: 2,
     provide: { limitMs: 180_000 },
   },
-  // These need etcd's clients and programs that run on etcd. They often wait, but all at once would starve each other as they start.
+  // These need etcd's clients and programs that run on etcd. They often wait, but all at once would starve each other
+  // as they start.
   etcd: {
     include: ["test/**/*.judge.ts"],
     globalSetup: [compile, fileURLToPath(new URL("./test/etcd/judges/setup.ts", import.meta.url))],

@@ -1,5 +1,6 @@
 // Usage: node --import ./.ci/attw-cache.mjs ATTW ARGUMENT...
-// attw scans all files of the package whenever it looks for a directory, which takes half of its time. This memoizes the answers.
+// attw scans all files of the package whenever it looks for a directory, which takes half of its time. This memoizes
+// the answers.
 import { Package } from "@arethetypeswrong/core";
 
 const { directoryExists } = Package.prototype;

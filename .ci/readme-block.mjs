@@ -1,5 +1,5 @@
-// Prints the first code block of a language under a heading of README.md, or of another document, so that what is checked
-// is what is printed.
+// Prints the first code block of a language under a heading of README.md, or of another document, so that what is
+// checked is what is printed.
 import { readFileSync } from "node:fs";
 
 const [heading, language, file = "README.md"] = process.argv.slice(2);

@@ -19,9 +19,10 @@ export interface Hits {
 }
 
 /**
- * Counts each caller's requests across all processes, in a fixed window that begins with the first. The counters are under
- * "rate-limit/" by default. Give each limiter its own store and prefix. Of the stores without a prefix on one Clerk, all but the first
- * add their window's length, as in "rate-limit/60000/", so that a short window cannot reset the counter of a long one.
+ * Counts each caller's requests across all processes, in a fixed window that begins with the first. The counters are
+ * under "rate-limit/" by default. Give each limiter its own store and prefix. Of the stores without a prefix on one
+ * Clerk, all but the first add their window's length, as in "rate-limit/60000/", so that a short window cannot reset
+ * the counter of a long one.
  *
  * @example
  * app.use(rateLimit({ windowMs: 60_000, limit: 100, store: new RateLimitStore(clerk, { prefix: "rate/api/" }) }));
@@ -37,8 +38,8 @@ export class RateLimitStore {
   #hasWarnedOfOutage = false;
   #windowMs = 60_000;
   /**
-   * The reads in flight. A caller's concurrent requests share one, because each read holds up the next writes of its key.
-   * Only a request that began before the read can join it, so the read's timeout never ends a request early.
+   * The reads in flight. A caller's concurrent requests share one, because each read holds up the next writes of its
+   * key. Only a request that began before the read can join it, so the read's timeout never ends a request early.
    */
   readonly #reads = new Map<string, Promise<number>>();
   /** The reads of `get`. Unlike the window's end, a count must not come from a read that began before the call. */
@@ -83,7 +84,10 @@ export class RateLimitStore {
     });
   }
 
-  /** After `init`, an outage or a closed store causes only a warning, because older limiters do not catch this call's error. */
+  /**
+   * After `init`, an outage or a closed store causes only a warning, because older limiters do not catch this call's
+   * error.
+   */
   async decrement(caller: string | number): Promise<void> {
     try {
       await this.#keepOpen(async (keys) => {
@@ -130,7 +134,10 @@ export class RateLimitStore {
     );
   }
 
-  /** Returns the time left. A counter that other code has written without a TTL gets one, or it would block its caller forever. */
+  /**
+   * Returns the time left. A counter that other code has written without a TTL gets one, or it would block its caller
+   * forever.
+   */
   async #readWindow(keys: PrefixedKeys, caller: string): Promise<number> {
     const entry = await keys.entry(caller);
     if (entry === null) return 0;

@@ -50,8 +50,8 @@ const MAX_LAG_MS = 1000;
 const MAX_LAG_FRACTION = 0.1;
 
 /**
- * Returns a store that keeps each session as long as its cookie, by default under "sessions/". `expressSession` is the module
- * itself, because a store must extend its class `Store`.
+ * Returns a store that keeps each session as long as its cookie, by default under "sessions/". `expressSession` is the
+ * module itself, because a store must extend its class `Store`.
  *
  * @example
  * import session from "express-session";
@@ -136,7 +136,10 @@ export function sessionStore<Store extends object>(
   });
 }
 
-/** Passes a result to a callback. Without one an error is dropped, as in `session.save()`, so that an outage cannot end the process. */
+/**
+ * Passes a result to a callback. Without one an error is dropped, as in `session.save()`, so that an outage cannot end
+ * the process.
+ */
 function reply<T>(result: Promise<T>, done: Callback<T> | undefined): void {
   callbackify(() => result)(done ?? (() => {}));
 }

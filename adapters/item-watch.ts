@@ -73,7 +73,9 @@ export class ItemWatch {
     return revision;
   }
 
-  /** Reports the net effect of the changes that were missed. After an outage at the start, every item may have changed. */
+  /**
+   * Reports the net effect of the changes that were missed. After an outage at the start, every item may have changed.
+   */
   async #catchUp(clerk: Clerk): Promise<number> {
     const before = this.#modified;
     const revision = await this.#list(clerk);

@@ -14,7 +14,8 @@ import { prefixedKeys, textOf, type AdapterOptions, type PrefixedKeys } from "./
 export type { AdapterOptions };
 
 /**
- * Keeps the entries of one Keyv in a kvraft store, by default under "keyv/". It leaves the clerk open when Keyv disconnects.
+ * Keeps the entries of one Keyv in a kvraft store, by default under "keyv/". It leaves the clerk open when Keyv
+ * disconnects.
  *
  * @example
  * const cache = new Keyv({ store: new KeyvKvraft(clerk, { prefix: "cache/" }) });
@@ -26,7 +27,9 @@ export class KeyvKvraft extends EventEmitter {
   /** Keyv 5 offers `iterator()` only for the dialects that it knows. */
   readonly opts: Record<string, unknown> = { dialect: "etcd" };
   readonly #root: PrefixedKeys;
-  /** Namespaces keep stores apart too. Keyv sets one after the constructor, so the first call claims the default prefix. */
+  /**
+   * Namespaces keep stores apart too. Keyv sets one after the constructor, so the first call claims the default prefix.
+   */
   #mustClaim: boolean;
 
   /** @throws InvalidArgumentError */

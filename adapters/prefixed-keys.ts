@@ -1,8 +1,9 @@
 // The part of a store that one adapter owns.
 //
-// A name is stored as the prefix followed by the name, in which "/" and the prefix's last character are percent-encoded. So the
-// keys under "rate/" never mix with those under "rate/login/", whatever names the callers choose. And under a prefix without "/",
-// each name is a folder of its own, which spreads the names over the shards of a sharded store.
+// A name is stored as the prefix followed by the name, in which "/" and the prefix's last character are
+// percent-encoded. So the keys under "rate/" never mix with those under "rate/login/", whatever names the callers
+// choose. And under a prefix without "/", each name is a folder of its own, which spreads the names over the shards of
+// a sharded store.
 
 import {
   JOBS,
@@ -27,7 +28,10 @@ import type { ClerkSource } from "./clerk-source.js";
 
 /** The options that all adapters take. */
 export interface AdapterOptions {
-  /** The start of the adapter's keys. It ends with "/", or has no "/" and ends with ":", which spreads the keys over shards. */
+  /**
+   * The start of the adapter's keys. It ends with "/", or has no "/" and ends with ":", which spreads the keys over
+   * shards.
+   */
   readonly prefix?: string;
   /** Limits each call, and its wait for a promised Clerk. Default: the clerk's own limit. */
   readonly timeoutMs?: number;
@@ -35,7 +39,10 @@ export interface AdapterOptions {
 
 export const ADAPTER_OPTIONS = ["prefix", "timeoutMs"];
 
-/** The libraries take and give dates by the program's own wall clock. A simulation, which forbids `Date.now`, replaces this. */
+/**
+ * The libraries take and give dates by the program's own wall clock. A simulation, which forbids `Date.now`, replaces
+ * this.
+ */
 export const wallClock = { now: (): number => Date.now() };
 
 const CONCURRENT_DELETES = 512;
@@ -49,7 +56,9 @@ export class PrefixedKeys {
   readonly source: ClerkSource;
   readonly prefix: string;
   readonly limits: CallOptions;
-  /** Set if these keys may wait for another call's read: within `keepOpen`, and if the Clerk has its original `entry`. */
+  /**
+   * Set if these keys may wait for another call's read: within `keepOpen`, and if the Clerk has its original `entry`.
+   */
   readonly sharing: Pick<Shortcuts, "awaitEntry"> | undefined;
   readonly #separator: string;
 
@@ -70,7 +79,10 @@ export class PrefixedKeys {
     return this.source.use(work, this.limits);
   }
 
-  /** Runs an adapter call of several steps. If `work` uses the keys that it is given, the Clerk's `close` lets it finish. */
+  /**
+   * Runs an adapter call of several steps. If `work` uses the keys that it is given, the Clerk's `close` lets it
+   * finish.
+   */
   keepOpen<T>(work: (keys: PrefixedKeys) => Promise<T>): Promise<T> {
     return this.use((clerk) => {
       const shortcuts = KVClerk.shortcutsOf(clerk);
@@ -98,7 +110,10 @@ export class PrefixedKeys {
     return await this.use((clerk) => clerk.entry(this.keyOf(name), this.limits));
   }
 
-  /** Unlike `entry`, this stays fast among writes of the same key. A program's own or wrapped Clerk gets a plain `entry`. */
+  /**
+   * Unlike `entry`, this stays fast among writes of the same key. A program's own or wrapped Clerk gets a plain
+   * `entry`.
+   */
   async value(name: string): Promise<Value | null> {
     const entry = await this.use((clerk) => {
       const key = this.keyOf(name);
@@ -120,7 +135,10 @@ export class PrefixedKeys {
     return await this.use((clerk) => clerk.delete(this.keyOf(name), this.limits));
   }
 
-  /** Yields the names that begin with `start`, and their entries. If the history ends during a long scan, it goes on at a later revision. */
+  /**
+   * Yields the names that begin with `start`, and their entries. If the history ends during a long scan, it goes on at
+   * a later revision.
+   */
   async *scan(options: ScanOptions = {}): AsyncGenerator<readonly [name: string, entry: Entry], void> {
     const { start = "", ...rest } = options;
     const limits = { ...this.limits, ...(rest.signal && { signal: rest.signal }) };
@@ -140,7 +158,10 @@ export class PrefixedKeys {
     }
   }
 
-  /** Deletes the names that begin with `start`. It deletes them one by one, because a range would include longer prefixes. */
+  /**
+   * Deletes the names that begin with `start`. It deletes them one by one, because a range would include longer
+   * prefixes.
+   */
   clear(start = ""): Promise<void> {
     return this.keepOpen((keys) => keys.#clear(start));
   }

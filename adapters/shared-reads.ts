@@ -1,10 +1,10 @@
 // Read coalescing for a popular key.
 //
-// A Clerk's `entry` waits for its earlier writes of the key, and holds up its later ones. If reads and writes alternate,
-// each pair therefore costs a sync. So once a write waits behind a read, further reads wait here and share the next one.
-// No caller joins a read that has begun, because that could miss another process's write, such as a logout.
-// Each waiter has its own timeout. The reads of a wrapped Clerk are not shared, because its timeout and its `close` are
-// out of reach.
+// A Clerk's `entry` waits for its earlier writes of the key, and holds up its later ones. If reads and writes
+// alternate, each pair therefore costs a sync. So once a write waits behind a read, further reads wait here and share
+// the next one. No caller joins a read that has begun, because that could miss another process's write, such as a
+// logout. Each waiter has its own timeout. The reads of a wrapped Clerk are not shared, because its timeout and its
+// `close` are out of reach.
 
 import type { Entry } from "../kvraft/internal.js";
 import { getOrMake } from "../runtime/index.js";
@@ -34,8 +34,8 @@ export class SharedReads {
   readonly #states = new Map<string, State>();
 
   /**
-   * Returns the entry as it was at some moment during this call. Other callers may get the same object. `keys` come from
-   * `PrefixedKeys.keepOpen`.
+   * Returns the entry as it was at some moment during this call. Other callers may get the same object. `keys` come
+   * from `PrefixedKeys.keepOpen`.
    */
   entry(keys: PrefixedKeys, name: string): Read {
     if (keys.sharing === undefined) return keys.entry(name);

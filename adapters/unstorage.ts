@@ -51,8 +51,8 @@ export interface ConfiguredDriver extends KvraftDriver<Promise<Clerk>> {
 }
 
 /**
- * Returns a driver that keeps its items in a kvraft store, by default under "unstorage/". Its `watch` also reports the writes of
- * other processes, and expiries. Disposing of it leaves the clerk open.
+ * Returns a driver that keeps its items in a kvraft store, by default under "unstorage/". Its `watch` also reports the
+ * writes of other processes, and expiries. Disposing of it leaves the clerk open.
  *
  * @example
  * const storage = createStorage({ driver: kvraftDriver(clerk, { prefix: "cache/" }) });
@@ -105,7 +105,9 @@ function keysOf(name: string, source: ClerkSource, options: DriverOptions): Pref
   return prefixedKeys(name, source, options, { defaultPrefix: "unstorage/", known: DRIVER_OPTIONS });
 }
 
-/** An operation of several calls runs inside one `keys.keepOpen`, so that the Clerk does not count as idle meanwhile. */
+/**
+ * An operation of several calls runs inside one `keys.keepOpen`, so that the Clerk does not count as idle meanwhile.
+ */
 function driverOf<T>(keys: PrefixedKeys, options: DriverOptions, getInstance: () => T): KvraftDriver<T> {
   const defaultTtl = defaultTtlOf(options);
   const watches = new Set<ItemWatch>();

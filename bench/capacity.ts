@@ -1,4 +1,6 @@
-/** Fills nodes with gigabytes of values, and measures memory, CPU time, pauses and restarts, beside etcd. See --help. */
+/**
+ * Fills nodes with gigabytes of values, and measures memory, CPU time, pauses and restarts, beside etcd. See --help.
+ */
 import { mkdirSync } from "node:fs";
 import { loadavg } from "node:os";
 import { parseArgs } from "node:util";

@@ -1,6 +1,7 @@
 /**
- * Measures the linearizability checker on generated histories, each once as it is and once with a stale read near its end. For
- * each it prints the verdict, the number of search states, the median time of five runs, and the length of the counterexample.
+ * Measures the linearizability checker on generated histories, each once as it is and once with a stale read near its
+ * end. For each it prints the verdict, the number of search states, the median time of five runs, and the length of the
+ * counterexample.
  */
 import { SeededRandom } from "../runtime/index.js";
 import { checkLinearizable, type HistoryEvent } from "../sim/index.js";

@@ -1,6 +1,7 @@
 /**
- * Measures a real cluster's throughput, latency, failover time, and restart time with a long log. It runs three `kvraft serve`
- * processes with synced disks on loopback, and this process generates the load, with keys of 8 bytes. See --help.
+ * Measures a real cluster's throughput, latency, failover time, and restart time with a long log. It runs three `kvraft
+ * serve` processes with synced disks on loopback, and this process generates the load, with keys of 8 bytes. See
+ * --help.
  */
 import { mkdirSync, statfsSync, writeFileSync } from "node:fs";
 import { availableParallelism, cpus } from "node:os";

@@ -1,4 +1,7 @@
-/** Measures what idle connections cost one node, on both of its ports and in etcd, and how writes fare beside them. See --help. */
+/**
+ * Measures what idle connections cost one node, on both of its ports and in etcd, and how writes fare beside them. See
+ * --help.
+ */
 import { spawnSync } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";

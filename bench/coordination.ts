@@ -1,6 +1,7 @@
 /**
- * Measures locks, transactions and watches, and prints each figure beside its goal. It runs three processes with synced disks
- * on loopback, and this process generates the load. If etcd is installed, it is measured for comparison. See --help.
+ * Measures locks, transactions and watches, and prints each figure beside its goal. It runs three processes with synced
+ * disks on loopback, and this process generates the load. If etcd is installed, it is measured for comparison. See
+ * --help.
  */
 import { mkdirSync } from "node:fs";
 import { parseArgs } from "node:util";
@@ -47,8 +48,8 @@ const prepare = (): Promise<Nodes> => Nodes.prepare(PROGRAM, options.dir, NODES,
 const MIXES = ["put", "lock", "transaction"] as const;
 
 /**
- * Compares with etcd. Each round measures all three mixes on both clusters, so that a change in the machine's speed favours
- * none.
+ * Compares with etcd. Each round measures all three mixes on both clusters, so that a change in the machine's speed
+ * favours none.
  */
 async function besideEtcd(): Promise<Finding[]> {
   if (!(await hasEtcd())) return [finding(`beside etcd: not measured, because ${PACKAGES} are not installed`, "")];

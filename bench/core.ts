@@ -1,7 +1,7 @@
 /**
- * Measures the Raft and Paxos cores alone. Three cores call each other directly in one thread, with storage in memory. It
- * prints commits per second with 64 proposals in flight, for 1 and for 64 entries per message, and compares Raft's core with
- * etcd's.
+ * Measures the Raft and Paxos cores alone. Three cores call each other directly in one thread, with storage in memory.
+ * It prints commits per second with 64 proposals in flight, for 1 and for 64 entries per message, and compares Raft's
+ * core with etcd's.
  */
 import { execFileSync } from "node:child_process";
 

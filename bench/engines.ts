@@ -1,7 +1,7 @@
 /**
- * Compares Raft and Paxos under the same key/value servers, clients, network and disks. It counts the messages between servers
- * and measures the clients' latencies, for the table in docs/learn/paxos-and-raft.md. Time is virtual, so every machine gets the
- * same result.
+ * Compares Raft and Paxos under the same key/value servers, clients, network and disks. It counts the messages between
+ * servers and measures the clients' latencies, for the table in docs/learn/paxos-and-raft.md. Time is virtual, so every
+ * machine gets the same result.
  */
 
 import type { Clerk, MakeLog } from "../kvraft/index.js";

@@ -1,6 +1,6 @@
 /**
- * Compares this version with etcd or another version under the same loads. The two sides alternate about every second, because
- * a shared machine changes its speed from minute to minute. See --help.
+ * Compares this version with etcd or another version under the same loads. The two sides alternate about every second,
+ * because a shared machine changes its speed from minute to minute. See --help.
  */
 import { spawn, type ChildProcess } from "node:child_process";
 import { mkdirSync } from "node:fs";
@@ -170,8 +170,8 @@ const PARTS: Readonly<Record<string, (sides: readonly [Side, Side]) => AsyncIter
 };
 
 /**
- * Starts processes that compete for the CPU. Each is detached into its own session, because the scheduler shares CPU time by
- * session.
+ * Starts processes that compete for the CPU. Each is detached into its own session, because the scheduler shares CPU
+ * time by session.
  */
 function startPrograms(count: number): ChildProcess[] {
   const apart = { detached: true, stdio: "ignore" } as const;

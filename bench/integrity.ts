@@ -1,6 +1,6 @@
 /**
- * Measures scrubbing and comparing at a large state. Three `kvraft serve` processes with synced disks on loopback are restarted
- * with both off and with both running all the time, in alternating pairs. See --help.
+ * Measures scrubbing and comparing at a large state. Three `kvraft serve` processes with synced disks on loopback are
+ * restarted with both off and with both running all the time, in alternating pairs. See --help.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";

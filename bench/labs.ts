@@ -1,11 +1,12 @@
 // The CPU time in which an ordinary solution passes parts of the labs: `npm run bench -- labs [PART...]`.
-// The solution saves its whole log for each entry, as the skeleton asks. The time includes compiling and the test process.
+// The solution saves its whole log for each entry, as the skeleton asks. The time includes compiling and the test
+// process.
 import { spawnSync } from "node:child_process";
 
 const parts = process.argv.length > 2 ? process.argv.slice(2) : ["3A"];
 
-// The solution is copied, because a run leaves files beside it. POSIX's `times` prints the user and system time of the shell, and
-// then that of its children.
+// The solution is copied, because a run leaves files beside it. POSIX's `times` prints the user and system time of the
+// shell, and then that of its children.
 const SCRIPT = `
   folder=$(mktemp -d)
   cp examples/minimal/raft.ts examples/minimal/kv.ts "$folder"

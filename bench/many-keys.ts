@@ -1,4 +1,7 @@
-/** Fills one node with millions of small keys, and measures memory, CPU time, pauses and a restart, beside Redis and etcd. See --help. */
+/**
+ * Fills one node with millions of small keys, and measures memory, CPU time, pauses and a restart, beside Redis and
+ * etcd. See --help.
+ */
 import { mkdirSync } from "node:fs";
 import { parseArgs } from "node:util";
 

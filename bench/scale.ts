@@ -1,6 +1,7 @@
 /**
- * Shows whether the cost of an operation depends on how much else the store holds. Each load runs on three real nodes at a usual size
- * and at ten times that. The tables give the CPU time per operation, the longest pause, and the speed of mass expiry. See --help.
+ * Shows whether the cost of an operation depends on how much else the store holds. Each load runs on three real nodes
+ * at a usual size and at ten times that. The tables give the CPU time per operation, the longest pause, and the speed
+ * of mass expiry. See --help.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
@@ -80,8 +81,9 @@ async function measure(load: ScaleLoad, engine: (typeof ENGINE_NAMES)[number]): 
     await Promise.race([load.run({ nodes, client, clerks, meter, onExpiry }, size), timeout]);
     return meter.costs;
   };
-  // Without a warm-up V8 would compile during the usual size, and the ratios would look better than they are. It optimizes the code
-  // that runs once for each message only after thousands of them, and a single caller sends the most.
+  // Without a warm-up V8 would compile during the usual size, and the ratios would look better than they are. It
+  // optimizes the code that runs once for each message only after thousands of them, and a single caller sends the
+  // most.
   const warmUpMs = positive("warm-up") * 1000;
   await rateOf(1, warmUpMs, () => client.clerk.put("warm-up", SMALL_VALUE).then(() => client.clerk.get("warm-up")));
   const until = performance.now() + warmUpMs;

@@ -1,5 +1,5 @@
-// Measures the sharded store: simulated throughput over many shard groups and, on real processes, the cost of routing and the
-// pause of a move.
+// Measures the sharded store: simulated throughput over many shard groups and, on real processes, the cost of routing
+// and the pause of a move.
 //
 // Each simulated machine has one CPU, which takes 30 µs per request and 50 ns per byte sent or received. Its disk syncs
 // in 0.5 to 1 ms, and its links carry 1 Gbit/s with a delay of 0.25 ms.

@@ -1,7 +1,7 @@
 /**
- * Measures the simulator's speed in simulated seconds per real second, in one thread and on a reliable network. One load is
- * five idle servers. The other is five key/value servers with fifteen clients, which pause 0 to 200 ms between operations,
- * half of them gets.
+ * Measures the simulator's speed in simulated seconds per real second, in one thread and on a reliable network. One
+ * load is five idle servers. The other is five key/value servers with fifteen clients, which pause 0 to 200 ms between
+ * operations, half of them gets.
  */
 import { makeClerk, startKVServer } from "../kvraft/index.js";
 import { Network, Server, type ClientEnd, type Service } from "../labrpc/index.js";

@@ -1,6 +1,6 @@
 /**
- * Measures what a first-time user notices: the startup time of a command, and the memory of an idle node. Both are compared
- * with a bare Node process.
+ * Measures what a first-time user notices: the startup time of a command, and the memory of an idle node. Both are
+ * compared with a bare Node process.
  */
 import { execFileSync, spawn, spawnSync } from "node:child_process";
 import { cpSync, readdirSync, readFileSync, symlinkSync } from "node:fs";
@@ -53,7 +53,10 @@ function firstWrite(optionsOf: (round: number) => StoreOptions): { bareMs: numbe
   return { bareMs: median("bareMs"), storeMs: median("storeMs") };
 }
 
-/** Returns the time from `npm start` to the first leader on screen, in a copy of the sources in which nothing is compiled yet. */
+/**
+ * Returns the time from `npm start` to the first leader on screen, in a copy of the sources in which nothing is
+ * compiled yet.
+ */
 async function coldStartMs(copy: string): Promise<number> {
   const generated = ["build", "dist", "node_modules", ".git"];
   for (const name of readdirSync(ROOT)) {

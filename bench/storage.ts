@@ -1,7 +1,7 @@
 /**
- * Measures the rate and latency of durable log writes, and of a bare write and fdatasync for comparison. Each writer waits for
- * its write before it starts the next, and each write is one entry of 256 bytes. The files go into the directory that is given
- * as the argument, or else into the system's temporary directory.
+ * Measures the rate and latency of durable log writes, and of a bare write and fdatasync for comparison. Each writer
+ * waits for its write before it starts the next, and each write is one entry of 256 bytes. The files go into the
+ * directory that is given as the argument, or else into the system's temporary directory.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { open } from "node:fs/promises";

@@ -1,7 +1,7 @@
 /**
- * Compares the store's data structure with a plain Map. It prints the CPU time in microseconds for an operation on a random
- * key, and the memory per key. The argument is the number of keys, by default 1,000,000. Run node with --expose-gc to measure
- * the memory.
+ * Compares the store's data structure with a plain Map. It prints the CPU time in microseconds for an operation on a
+ * random key, and the memory per key. The argument is the number of keys, by default 1,000,000. Run node with
+ * --expose-gc to measure the memory.
  */
 import { OpKind } from "../kvraft/index.js";
 import { KvStore } from "../kvraft/store/kv-store.js";

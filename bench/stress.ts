@@ -1,7 +1,7 @@
 /**
- * Measures real clusters under stress: large states, slow and distant links, memory pressure and heavy clients. It runs three
- * `kvraft serve` processes with synced disks on loopback, and this process generates the load. Each figure is printed beside
- * its goal. See --help.
+ * Measures real clusters under stress: large states, slow and distant links, memory pressure and heavy clients. It runs
+ * three `kvraft serve` processes with synced disks on loopback, and this process generates the load. Each figure is
+ * printed beside its goal. See --help.
  */
 import { mkdirSync } from "node:fs";
 import { parseArgs } from "node:util";

@@ -1,6 +1,7 @@
 /**
- * Measures `simulateStore`: the CPU time of a seed with 20 virtual seconds of default faults, five servers and three busy workers,
- * and the heap in use as the seeds go by. The first third of the seeds warms up the compiler, and is reported apart.
+ * Measures `simulateStore`: the CPU time of a seed with 20 virtual seconds of default faults, five servers and three
+ * busy workers, and the heap in use as the seeds go by. The first third of the seeds warms up the compiler, and is
+ * reported apart.
  */
 import type { Clerk } from "../kvraft/index.js";
 import { integer, readText } from "../runtime/index.js";

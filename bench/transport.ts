@@ -1,7 +1,7 @@
 /**
  * Measures requests per second over the TCP transport, between two processes on loopback, with 1 and with 256 callers.
- * Requests have about 150 bytes, and replies about 20. It compares coalescing a tick's frames into one write, which is the
- * default, with one write per frame. The rounds alternate, so that other load on the machine affects both.
+ * Requests have about 150 bytes, and replies about 20. It compares coalescing a tick's frames into one write, which is
+ * the default, with one write per frame. The rounds alternate, so that other load on the machine affects both.
  */
 import { fork } from "node:child_process";
 import { once } from "node:events";

@@ -1,6 +1,6 @@
 /**
- * Measures the simulator's primitives on one core: the event heap, timers and sleeps, encoding and decoding, and a complete
- * call over a reliable network. It prints the best of five rounds.
+ * Measures the simulator's primitives on one core: the event heap, timers and sleeps, encoding and decoding, and a
+ * complete call over a reliable network. It prints the best of five rounds.
  */
 import { makeService, Network, Server } from "../labrpc/index.js";
 import { decode, encode } from "../runtime/index.js";

@@ -9,7 +9,8 @@ import type { EntryRun } from "./engine.js";
 import type { ApplyMessages, ApplyMsg } from "./types.js";
 
 /**
- * Maximum commands decoded ahead of the consumer. The rest stay in the log, so a slow consumer blocks nothing and fills no queue.
+ * Maximum commands decoded ahead of the consumer. The rest stay in the log, so a slow consumer blocks nothing and fills
+ * no queue.
  */
 const BATCH = 64;
 /** A batch of decoded commands also ends at this many bytes, because they take heap space. */
@@ -17,8 +18,8 @@ const BATCH_BYTES = 1 << 20;
 /** Paged entries are read ahead up to `BATCH_BYTES`, or up to this many. */
 const READ_ENTRIES = 8192;
 /**
- * The consumer's time slice, after which the channel yields to the event loop. Promises alone never yield, so a long log or
- * slow commands would delay heartbeats.
+ * The consumer's time slice, after which the channel yields to the event loop. Promises alone never yield, so a long
+ * log or slow commands would delay heartbeats.
  */
 const TIME_SLICE_MS = 5;
 
@@ -38,8 +39,9 @@ export interface PagedSource {
 }
 
 /**
- * applyCh: a pull-based iterator over the committed commands, in log order. Requesting a message acknowledges the previous
- * one, so `appliedIndex` follows the consumer. Entries without a command count as applied without being delivered.
+ * applyCh: a pull-based iterator over the committed commands, in log order. Requesting a message acknowledges the
+ * previous one, so `appliedIndex` follows the consumer. Entries without a command count as applied without being
+ * delivered.
  */
 export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, undefined> {
   /** The highest index that the consumer has finished applying (lastApplied in Figure 2). */
@@ -119,9 +121,9 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
   }
 
   /**
-   * Wakes the consumer at the very end of this event-loop tick. A follower learns of a commit in the same message as new entries.
-   * The leader is waiting for the new entries, so their disk write starts first, and the consumer applies the committed ones
-   * during that write.
+   * Wakes the consumer at the very end of this event-loop tick. A follower learns of a commit in the same message as
+   * new entries. The leader is waiting for the new entries, so their disk write starts first, and the consumer applies
+   * the committed ones during that write.
    */
   wakeLast(): void {
     const { atTurnEnd } = this.#runtime;

@@ -1,8 +1,9 @@
 // The I/O loop around a deterministic core, like the Ready loop of etcd's raft library.
 //
-// The loop turns timers and completed writes into events for the core, and executes the effects that the core returns. It writes
-// to storage itself, and hands all other effects to its host. An effect that depends on a write is held back until that write is
-// durable. The core makes all decisions. It is never re-entered, and no call into it spans an await.
+// The loop turns timers and completed writes into events for the core, and executes the effects that the core returns.
+// It writes to storage itself, and hands all other effects to its host. An effect that depends on a write is held back
+// until that write is durable. The core makes all decisions. It is never re-entered, and no call into it spans an
+// await.
 //
 // Messages go on to messenger.ts, and commits to apply-channel.ts.
 
@@ -158,7 +159,10 @@ export class CoreLoop<Q extends RequestMessage, A extends Message, S extends Rep
     this.run();
   };
 
-  /** Keeps a single timer for the core's deadline. If the deadline moves later, the timer fires early and is then set again. */
+  /**
+   * Keeps a single timer for the core's deadline. If the deadline moves later, the timer fires early and is then set
+   * again.
+   */
   #arm(): void {
     const at = this.#core.deadline();
     if (at >= this.#timerAt && this.#timer !== null) return;

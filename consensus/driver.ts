@@ -63,7 +63,10 @@ export function makeReplicatedLog<Q extends RequestMessage, A extends Message, S
   return new Driver(engine, options);
 }
 
-/** Connects a core's loop (core-loop.ts) to the service above it and to the other servers: calls in, applyCh and messages out. */
+/**
+ * Connects a core's loop (core-loop.ts) to the service above it and to the other servers: calls in, applyCh and
+ * messages out.
+ */
 class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState> implements ReplicatedLog {
   readonly id: number;
   readonly applyCh: ApplyMessages;
@@ -119,7 +122,8 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     const core = engine.makeCore(coreOptions);
     this.#core = this.#observer === undefined ? core : new ObservedCore(core, this.#observer);
     const { state } = this.#core;
-    // applyCh starts at the snapshot, not at the commit index: Paxos restores a commit index that the service has yet to reach.
+    // applyCh starts at the snapshot, not at the commit index: Paxos restores a commit index that the service has yet
+    // to reach.
     this.#channel = new ApplyChannel(state, state.snapshotIndex, runtime);
     this.applyCh = this.#channel;
     const paging = this.#storage[Internal.paging];
@@ -154,7 +158,8 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     this.#loop.start();
   }
 
-  // ---- the service's side -----------------------------------------------------------------------------------------------
+  // ---- the service's side
+  // -----------------------------------------------------------------------------------------------
 
   start(command: unknown): { index: number; term: number; isLeader: boolean } {
     const { state } = this.#core;
@@ -232,7 +237,8 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
       return await read(run);
     } catch (error) {
       if (run.firstIndex > this.#core.state.snapshotIndex) throw error;
-      // Storage need not keep the entries that the snapshot covers. Without them in the log, the peer gets the snapshot.
+      // Storage need not keep the entries that the snapshot covers. Without them in the log, the peer gets the
+      // snapshot.
       this.#core.dropRetained?.();
       throw new KvraftError("BUSY", `entry ${run.firstIndex} has just been compacted; ask again`, { cause: error });
     }
@@ -335,7 +341,8 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     this.#listeners.clear();
   }
 
-  // ---- the loop's side ------------------------------------------------------------------------------------------------------
+  // ---- the loop's side
+  // ------------------------------------------------------------------------------------------------------
 
   #now(): number {
     return this.#runtime.clock.now();
@@ -393,7 +400,8 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   }
 
   #onStorageFailed(cause: Error): void {
-    // After a failed write the file's contents are unknown (fsyncgate), so only a restart is safe. A failed read leaves a gap.
+    // After a failed write the file's contents are unknown (fsyncgate), so only a restart is safe. A failed read leaves
+    // a gap.
     const failure = new StorageFailedError(this.id, cause);
     this.#fail(failure);
     // Without a failure handler, raise an unhandled rejection so that the server does not stop silently.

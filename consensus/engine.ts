@@ -38,17 +38,21 @@ export interface EntryRun {
 /** The options that let the members of a log change. */
 export interface MemberOptions {
   /**
-   * Returns the endpoint of a member, or undefined if there is none yet. It replaces the endpoints in `peers`, and makes this
-   * server answer servers that it does not know. The endpoint must reach only the given incarnation, because a server that has
-   * lost its storage must not vote in its former place. The address is "" for the first members and for unknown servers.
+   * Returns the endpoint of a member, or undefined if there is none yet. It replaces the endpoints in `peers`, and
+   * makes this server answer servers that it does not know. The endpoint must reach only the given incarnation, because
+   * a server that has lost its storage must not vote in its former place. The address is "" for the first members and
+   * for unknown servers.
    */
   readonly endOf?: ((member: Member) => ClientEnd | undefined) | undefined;
-  /** Names this server's storage. The server campaigns only if its log names it with this incarnation. Default "": any. */
+  /**
+   * Names this server's storage. The server campaigns only if its log names it with this incarnation. Default "": any.
+   */
   readonly incarnation?: string | undefined;
   /**
-   * True for a server that is not one of the first members. It starts with no members, and waits until a leader adds it with
-   * its `incarnation`. Give the same value at every start from the same storage. An owner that decides only after the
-   * start gives a function: the server then starts with `peers` as its members, and asks whenever it might campaign.
+   * True for a server that is not one of the first members. It starts with no members, and waits until a leader adds it
+   * with its `incarnation`. Give the same value at every start from the same storage. An owner that decides only after
+   * the start gives a function: the server then starts with `peers` as its members, and asks whenever it might
+   * campaign.
    */
   readonly isJoining?: boolean | (() => boolean) | undefined;
 }
@@ -65,8 +69,8 @@ export interface LogOptions extends MemberOptions {
   readonly runtime: Runtime;
   readonly config?: Partial<ReplicaConfig>;
   /**
-   * Called once if the server stops itself because its storage failed (see `cause`) or an invariant is broken. Without this
-   * handler the error becomes an unhandled rejection, which ends the process.
+   * Called once if the server stops itself because its storage failed (see `cause`) or an invariant is broken. Without
+   * this handler the error becomes an unhandled rejection, which ends the process.
    */
   readonly onFailure?: (error: Error) => void;
   /** Called on the leader when a follower has lost entries, up to `index`, that it had acknowledged. */
@@ -75,11 +79,17 @@ export interface LogOptions extends MemberOptions {
   readonly onAmnesia?: (server: number, index: number) => void;
   /** @internal Whether all servers understand a checksum in the messages of a snapshot. Default: no. */
   readonly sendsChecksums?: () => boolean;
-  /** @internal Called when the snapshot up to `index` from `server` has arrived with a wrong checksum. It is transferred again. */
+  /**
+   * @internal Called when the snapshot up to `index` from `server` has arrived with a wrong checksum. It is transferred
+   * again.
+   */
   readonly onBadSnapshot?: (server: number, index: number) => void;
   /** @internal Backpressure: while this returns true, messages with entries wait. Heartbeats and votes do not. */
   readonly isFull?: () => boolean;
-  /** @internal The most compacted entries to retain for a follower that is away. Each takes heap, even if its data is on disk. */
+  /**
+   * @internal The most compacted entries to retain for a follower that is away. Each takes heap, even if its data is on
+   * disk.
+   */
   readonly maxLogEntries?: number | undefined;
 }
 

@@ -1,6 +1,8 @@
 import { KvraftError } from "../runtime/index.js";
 
-/** This server is not the leader, or lost leadership during the call. Code `NOT_LEADER`. Retry at `leader` if it is set. */
+/**
+ * This server is not the leader, or lost leadership during the call. Code `NOT_LEADER`. Retry at `leader` if it is set.
+ */
 export class NotLeaderError extends KvraftError {
   static override kvraftName = "NotLeaderError";
   readonly leader: number | null;

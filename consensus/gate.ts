@@ -20,7 +20,10 @@ export class Gate {
     return this.#waiting.length === 0 && !this.#isFull();
   }
 
-  /** Runs `work` once there is room. The condition is checked again after each, so `work` must add to the log synchronously. */
+  /**
+   * Runs `work` once there is room. The condition is checked again after each, so `work` must add to the log
+   * synchronously.
+   */
   hold<T>(work: () => T | Promise<T>): Promise<T> {
     this.#timer ??= this.#clock.setTimeout(this.#poll, POLL_MS);
     return new Promise((resolve, reject) => {

@@ -1,8 +1,8 @@
 import type { LeaderCommit } from "./core/index.js";
 
 /**
- * Measures replication lag as time. It samples the leader's commit index and waits until that index is applied, so a server that
- * keeps pace under constant load shows a small lag although it is always a few entries behind.
+ * Measures replication lag as time. It samples the leader's commit index and waits until that index is applied, so a
+ * server that keeps pace under constant load shows a small lag although it is always a few entries behind.
  */
 export class LagTracker {
   #pending: LeaderCommit | null = null;

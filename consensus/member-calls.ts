@@ -39,7 +39,9 @@ export class MemberCalls {
     return () => void this.#listeners.delete(listener);
   }
 
-  /** `begin` hands the change to the core and returns false if this server does not lead. `run` runs the core's effects. */
+  /**
+   * `begin` hands the change to the core and returns false if this server does not lead. `run` runs the core's effects.
+   */
   async change(next: MemberList, options: CallOptions, begin: () => boolean, run: () => void): Promise<void> {
     checkOptions("changeMembers", options, CALL_OPTIONS);
     const { id, promise } = this.#calls.open(options);

@@ -14,7 +14,10 @@ export function idsOf({ peers, me, ids = peers.map((_, i) => i) }: LogOptions): 
   return { me: id, ids };
 }
 
-/** The endpoints of the other servers. They come from `endOf` and follow the members, or else they are the fixed `peers`. */
+/**
+ * The endpoints of the other servers. They come from `endOf` and follow the members, or else they are the fixed
+ * `peers`.
+ */
 export class MemberEnds {
   readonly #state: ReplicaState;
   readonly #endOf: LogOptions["endOf"];
@@ -33,7 +36,9 @@ export class MemberEnds {
     return this.#endOf !== undefined;
   }
 
-  /** Whether to handle a request from server `id`. A lagging server must follow a leader that its log does not name yet. */
+  /**
+   * Whether to handle a request from server `id`. A lagging server must follow a leader that its log does not name yet.
+   */
   accepts(id: number): boolean {
     return this.isOpen || this.#ends.has(id);
   }

@@ -3,8 +3,8 @@ import type { FollowerStatus, Member, MemberList } from "./core/index.js";
 /** A server that a group should have. */
 export interface DesiredMember extends Member {
   /**
-   * Set on a server that was added, or that replaced another, after the cluster was bootstrapped. Such a server is never
-   * taken for the founder with the same id whose incarnation is unknown: it has none of that founder's votes.
+   * Set on a server that was added, or that replaced another, after the cluster was bootstrapped. Such a server is
+   * never taken for the founder with the same id whose incarnation is unknown: it has none of that founder's votes.
    */
   readonly hasJoined?: boolean;
 }
@@ -50,8 +50,8 @@ export function hasReached(members: MemberList, desired: DesiredMembers): boolea
 }
 
 /**
- * Returns the next step from a leader's committed `members` towards `desired`. A step changes at most one voter, and leaves a
- * living majority. In order of priority:
+ * Returns the next step from a leader's committed `members` towards `desired`. A step changes at most one voter, and
+ * leaves a living majority. In order of priority:
  *
  * 1. Remove an unwanted voter that is dead, because it only raises the quorum.
  * 2. Add and remove learners, and record addresses and incarnations.
@@ -114,8 +114,8 @@ function asLearner({ address, id, incarnation }: Member): Member {
 }
 
 /**
- * Removes a voter. A new incarnation takes its place as a learner. A voter that should be a learner is removed too, and added
- * by a later step, because a demoted server could hold the longest log without being allowed to campaign.
+ * Removes a voter. A new incarnation takes its place as a learner. A voter that should be a learner is removed too, and
+ * added by a later step, because a demoted server could hold the longest log without being allowed to campaign.
  */
 function without(voter: Member, present: readonly Member[], desired: DesiredMembers): readonly Member[] {
   const successor =

@@ -42,7 +42,10 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
   /** By peer, the last request that waits for its entries to be read. */
   readonly #reading = new Map<number, Promise<Q>>();
   readonly #step: (event: ReplicaEvent<Q, A>) => void;
-  /** Incoming RPCs whose reply is still pending, by request number. An RPC that is answered synchronously is never added. */
+  /**
+   * Incoming RPCs whose reply is still pending, by request number. An RPC that is answered synchronously is never
+   * added.
+   */
   readonly #open = new RingMap<OpenRequest>();
   /** The "Service.Method" name of each RPC, built once because a newly built string is slower to look up. */
   readonly #fullNames: ReadonlyMap<string, string>;
@@ -119,7 +122,8 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
     const reportLost = (): void => {
       if (!this.#isClosed) this.#step({ type: "unanswered", to, seq });
     };
-    // The log may name a member for which this server has no endpoint yet. The core hears that after its current step, and retries.
+    // The log may name a member for which this server has no endpoint yet. The core hears that after its current step,
+    // and retries.
     if (peer === undefined) return void MICROTASK.then(reportLost);
     const { wire } = this.#engine;
     const call = (sent: Q): Promise<unknown> =>
@@ -135,7 +139,8 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
           if (!this.#isClosed) this.#step(event);
         });
       },
-      // The peer refused the request or is not ready. Treat that as a lost reply, so that its fault cannot stop this server.
+      // The peer refused the request or is not ready. Treat that as a lost reply, so that its fault cannot stop this
+      // server.
       reportLost,
     );
   }
@@ -183,7 +188,9 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
   }
 }
 
-/** Reads a chunk of a snapshot. While its message waits for a write, a newer snapshot may make storage close the file. */
+/**
+ * Reads a chunk of a snapshot. While its message waits for a write, a newer snapshot may make storage close the file.
+ */
 async function read({ data, offset, length }: Slice): Promise<Uint8Array> {
   try {
     return await data.read(offset, length);

@@ -23,7 +23,9 @@ export type ReplicaInput<Q extends RequestMessage, A extends Message> =
   | { readonly type: "transfer"; readonly target: number | undefined }
   | { readonly type: "stepDown" };
 
-/** Observes the inputs and effects of a server's core, for tests and tools. It must not modify its arguments or throw. */
+/**
+ * Observes the inputs and effects of a server's core, for tests and tools. It must not modify its arguments or throw.
+ */
 export interface ReplicaObserver<Q extends RequestMessage, A extends Message, S extends ReplicaState> {
   /** Called once after the core is constructed, before its first input. */
   begins?(state: S): void;
@@ -33,10 +35,14 @@ export interface ReplicaObserver<Q extends RequestMessage, A extends Message, S 
   released(effect: ReplicaEffect<Q, A>, state: S): void;
 }
 
-/** The key of a runtime's `ObserverSource`. It is a symbol, because programs spread a simulated process into options. */
+/**
+ * The key of a runtime's `ObserverSource`. It is a symbol, because programs spread a simulated process into options.
+ */
 export const OBSERVER_SOURCE = Symbol("observer source");
 
-/** A runtime that records its servers, as a simulated process may. It observes those that have no observer of their own. */
+/**
+ * A runtime that records its servers, as a simulated process may. It observes those that have no observer of their own.
+ */
 export interface ObserverSource {
   readonly [OBSERVER_SOURCE]?: () => ReplicaObserver<RequestMessage, Message, ReplicaState> | undefined;
 }

@@ -9,7 +9,8 @@ export function pagingOf(memoryBytes: number, streamsSnapshot: boolean): PagingO
     streamsSnapshot,
     // The rows of both engines end with an entry's type and data.
     isPageable: (row) => row.at(-2) === EntryType.command && isBytes(row.at(-1)),
-    // Phase 1 of Paxos proposes again the votes that are not known to be chosen. Raft stores no such index, and needs no data.
+    // Phase 1 of Paxos proposes again the votes that are not known to be chosen. Raft stores no such index, and needs
+    // no data.
     residentFrom: (head) => ((head?.[HeadAt.chosen] as number | undefined) ?? Infinity) + 1,
   };
 }

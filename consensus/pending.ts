@@ -21,7 +21,9 @@ export class Pending<T> {
     this.#mayStillHappen = mayStillHappen;
   }
 
-  /** Whether call `id` is pending. False for a call that `open` rejected at once because of its timeout or abort signal. */
+  /**
+   * Whether call `id` is pending. False for a call that `open` rejected at once because of its timeout or abort signal.
+   */
   has(id: number): boolean {
     return this.#calls.has(id);
   }

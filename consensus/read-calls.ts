@@ -12,8 +12,8 @@ export class ReadCalls extends Pending<void> {
   constructor(clock: Clock, channel: ApplyChannel) {
     super(clock, "read barrier", false);
     this.#channel = channel;
-    // V8 allocates a function literal that is assigned directly to another object's property in the old generation. There it
-    // would retain the whole server until a major collection, so the callback is a class field instead.
+    // V8 allocates a function literal that is assigned directly to another object's property in the old generation.
+    // There it would retain the whole server until a major collection, so the callback is a class field instead.
     channel.onApplied = this.#release;
   }
 

@@ -16,7 +16,10 @@ const TRANSIENT_ERRORS = [NotLeaderError, TransferError, MembersBusyError, Kille
 export interface ReconcilerOptions {
   readonly log: ReplicatedLog;
   readonly clock: Clock;
-  /** Returns the members that the group should have, or null to leave them as they are. Call `wake` when the result changes. */
+  /**
+   * Returns the members that the group should have, or null to leave them as they are. Call `wake` when the result
+   * changes.
+   */
   readonly desired: () => DesiredMembers | null;
   /** The log's `electionTimeoutMinMs`. A learner is promoted once it lags by less. */
   readonly electionTimeoutMs?: number;
@@ -26,13 +29,16 @@ export interface ReconcilerOptions {
   readonly mayRemove?: () => boolean;
   /** Called before each change and each leadership transfer. */
   readonly onStep?: (step: MemberStep) => void;
-  /** Called if a step fails for another reason than a change of leader. The step is retried after an election timeout. */
+  /**
+   * Called if a step fails for another reason than a change of leader. The step is retried after an election timeout.
+   */
   readonly onError?: (error: Error) => void;
 }
 
 /**
  * A control loop that moves a group's members to the desired ones, one `nextStep` at a time, while its server leads. It
- * keeps nothing that a new leader would need. It has no timer unless its server leads a group that differs from the target.
+ * keeps nothing that a new leader would need. It has no timer unless its server leads a group that differs from the
+ * target.
  */
 export class Reconciler {
   readonly #options: ReconcilerOptions;

@@ -1,5 +1,5 @@
-// How a server learns that it was removed. The leader drops it at once, so it does not find that in its own log, and notices
-// only that no leader calls. While that lasts, it asks the members that it knows for their committed list.
+// How a server learns that it was removed. The leader drops it at once, so it does not find that in its own log, and
+// notices only that no leader calls. While that lasts, it asks the members that it knows for their committed list.
 import { isCount } from "../runtime/index.js";
 import { packMembers, unpackMembers, type MemberList, type ReplicaState } from "./core/index.js";
 import type { MemberCalls } from "./member-calls.js";
@@ -7,7 +7,9 @@ import type { MemberEnds } from "./member-ends.js";
 
 export const MEMBERS_METHOD = "Members";
 
-/** The reply to `MEMBERS_METHOD`: the commit index and the list that holds there, or no list if it has never changed. */
+/**
+ * The reply to `MEMBERS_METHOD`: the commit index and the list that holds there, or no list if it has never changed.
+ */
 export function reportMembers({ commitIndex, memberHistory }: ReplicaState): readonly unknown[] {
   const list = memberHistory.at(commitIndex);
   return list.generation === 0 ? [commitIndex] : [commitIndex, packMembers(list)];

@@ -5,7 +5,10 @@ import type { MemberList, MembersView, ServerStatus } from "./core/index.js";
 /** A message from a replicated log to its service. Messages arrive in index order. */
 export type ApplyMsg =
   | { type: "command"; index: number; term: number; command: unknown }
-  /** Reading `snapshot` makes a contiguous copy. `data` avoids the copy, and is valid until the next message is requested. */
+  /**
+   * Reading `snapshot` makes a contiguous copy. `data` avoids the copy, and is valid until the next message is
+   * requested.
+   */
   | { type: "snapshot"; index: number; term: number; snapshot: Uint8Array; data?: SnapshotBlob };
 
 /** Delivers each message once, in order. Requesting a message marks the previous one as applied. */
@@ -14,7 +17,9 @@ export interface ApplyMessages extends AsyncIterable<ApplyMsg> {
   poll?(): ApplyMsg | undefined;
 }
 
-/** A server's status, for monitoring and tests. It can be stale by the time it is read, so do not base decisions on it. */
+/**
+ * A server's status, for monitoring and tests. It can be stale by the time it is read, so do not base decisions on it.
+ */
 export interface ReplicaStatus extends ServerStatus {
   /** Highest index that the consumer of applyCh has finished with. */
   readonly appliedIndex: number;
@@ -23,7 +28,10 @@ export interface ReplicaStatus extends ServerStatus {
 
 /** How far the applied state of a server is behind its leader. */
 export interface Lag {
-  /** The lag: all that the leader had committed this many milliseconds ago is applied here. Infinity until first measured. */
+  /**
+   * The lag: all that the leader had committed this many milliseconds ago is applied here. Infinity until first
+   * measured.
+   */
   readonly ms: number;
   /** There is a leader, and everything that it has reported as committed is applied. */
   readonly isCurrent: boolean;
@@ -34,28 +42,30 @@ export interface ReplicatedLog {
   /** This server's id, as given by the `ids` option. */
   readonly id: number;
   /**
-   * Appends `command` to the leader's log, starts replication and returns immediately. The entry may never commit, because
-   * the leader may be deposed. On a non-leader, or after kill(), `index` is -1 and `isLeader` is false.
+   * Appends `command` to the leader's log, starts replication and returns immediately. The entry may never commit,
+   * because the leader may be deposed. On a non-leader, or after kill(), `index` is -1 and `isLeader` is false.
    * @throws EncodeError if the command cannot be encoded or exceeds `maxEntryBytes`.
    */
   start(command: unknown): { index: number; term: number; isLeader: boolean };
   getState(): { term: number; isLeader: boolean };
-  /** Committed commands in order; ends after kill(). Iterate it once. The consumer may call snapshot() inside its loop. */
+  /**
+   * Committed commands in order; ends after kill(). Iterate it once. The consumer may call snapshot() inside its loop.
+   */
   readonly applyCh: ApplyMessages;
   /**
-   * Stores the service's state as of `index` and compacts the log up to there. A single array is copied. A list of arrays is
-   * treated as their concatenation and is not copied, so the caller must not modify them afterwards.
+   * Stores the service's state as of `index` and compacts the log up to there. A single array is copied. A list of
+   * arrays is treated as their concatenation and is not copied, so the caller must not modify them afterwards.
    */
   snapshot(index: number, snapshot: Uint8Array | readonly Uint8Array[]): void;
   /**
-   * The streaming form of `snapshot`: with disk storage, the whole snapshot is never in memory. Each chunk is copied before
-   * the next is requested. Resolves once the log is compacted up to `index`.
+   * The streaming form of `snapshot`: with disk storage, the whole snapshot is never in memory. Each chunk is copied
+   * before the next is requested. Resolves once the log is compacted up to `index`.
    * @throws DiskFullError if the disk is full (nothing has changed; retry later), or any error that `chunks` throws.
    */
   saveSnapshot(index: number, chunks: AsyncIterable<Uint8Array>): Promise<void>;
   /**
-   * @internal Sends no snapshot up to `index` to another server any more, because the service has found its state wrong. A server
-   * that needs one waits for a later snapshot, or gets one elsewhere.
+   * @internal Sends no snapshot up to `index` to another server any more, because the service has found its state
+   * wrong. A server that needs one waits for a later snapshot, or gets one elsewhere.
    */
   [Internal.withholdSnapshots]?(index: number): void;
   /** @internal A suspended server is a follower that starts no election. The caller must keep messages from it. */
@@ -70,8 +80,8 @@ export interface ReplicatedLog {
   kill(): void;
 
   /**
-   * ReadIndex (dissertation §6.4): resolves once a local read is linearizable. By then this server has confirmed that it was
-   * the leader after the call began, and the consumer of applyCh has applied everything committed at that point.
+   * ReadIndex (dissertation §6.4): resolves once a local read is linearizable. By then this server has confirmed that
+   * it was the leader after the call began, and the consumer of applyCh has applied everything committed at that point.
    * @throws NotLeaderError if this server is not the leader or loses leadership; TimeoutError; AbortError.
    */
   readBarrier(options?: CallOptions): Promise<void>;
@@ -79,19 +89,22 @@ export interface ReplicatedLog {
   [Internal.confirmLeadership]?(): Promise<void>;
   /** The id of the last known leader, or null. Clients can use it as a redirect hint. */
   leaderHint(): number | null;
-  /** Calls `listener` when this server's term, role or leader changes, and on kill(). Returns a function that unsubscribes. */
+  /**
+   * Calls `listener` when this server's term, role or leader changes, and on kill(). Returns a function that
+   * unsubscribes.
+   */
   onStateChange(listener: () => void): () => void;
   /** Bytes of the persisted log and term/vote, without the snapshot. */
   stateSize(): number;
   status(): ReplicaStatus;
   /**
-   * Returns this server's replication lag. It needs `noopOnElection`, because the lag is unknown until the leader has committed an
-   * entry of its term.
+   * Returns this server's replication lag. It needs `noopOnElection`, because the lag is unknown until the leader has
+   * committed an entry of its term.
    */
   lag?(): Lag;
   /**
-   * Keeps followers and learners current for `durationMs`, so that they can serve reads. The leader sends them its commit index now
-   * and within milliseconds of each commit, and ignores `followerBatchMs`. Does nothing on a follower.
+   * Keeps followers and learners current for `durationMs`, so that they can serve reads. The leader sends them its
+   * commit index now and within milliseconds of each commit, and ignores `followerBatchMs`. Does nothing on a follower.
    */
   announceCommits?(durationMs: number): void;
   /**
@@ -108,16 +121,17 @@ export interface ReplicatedLog {
   /** The members as this server knows them. */
   members(): MembersView;
   /**
-   * Replaces the member list, and resolves once that is committed. Learners and addresses may change freely, but only one voter
-   * may come or go, and not the leader. Add a server as a learner, and promote it when it has caught up.
-   * @throws NotLeaderError, TimeoutError or AbortError, after which the change may still commit; MembersBusyError until the
-   * leader has committed an entry of its term and the last change; InvalidArgumentError if `next` is not a safe step.
+   * Replaces the member list, and resolves once that is committed. Learners and addresses may change freely, but only
+   * one voter may come or go, and not the leader. Add a server as a learner, and promote it when it has caught up.
+   * @throws NotLeaderError, TimeoutError or AbortError, after which the change may still commit; MembersBusyError until
+   * the leader has committed an entry of its term and the last change; InvalidArgumentError if `next` is not a safe
+   * step.
    */
   changeMembers(next: MemberList, options?: CallOptions): Promise<void>;
   /**
-   * Sets the members with which the log begins, for an owner that learns them only after the start. It is not stored, so repeat it
-   * after each start. All servers must get the same list, and no other list may ever have had a leader. A list of generation 1 or
-   * higher is final.
+   * Sets the members with which the log begins, for an owner that learns them only after the start. It is not stored,
+   * so repeat it after each start. All servers must get the same list, and no other list may ever have had a leader. A
+   * list of generation 1 or higher is final.
    */
   setFirstMembers(list: MemberList): void;
   /** Calls `listener` whenever the result of `members()` has changed. Returns a function that unsubscribes. */

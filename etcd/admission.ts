@@ -1,8 +1,8 @@
 // Admission control for expensive etcd calls.
 //
-// The store bounds the work of one transaction, but the node's client batches many into one log entry, and all other calls wait
-// for that entry. So a node keeps only about one transaction's maximum of estimated work in flight, and users take turns. Cheap
-// calls never wait here.
+// The store bounds the work of one transaction, but the node's client batches many into one log entry, and all other
+// calls wait for that entry. So a node keeps only about one transaction's maximum of estimated work in flight, and
+// users take turns. Cheap calls never wait here.
 
 import {
   boundsOfRange,
@@ -23,8 +23,8 @@ const KEY_WORK = 8;
 const BYTES_PER_WORK = MAX_TXN_RESULT_BYTES / MAX_TXN_WORK;
 
 /**
- * Estimates the work of a transaction from this replica's keys, as an integer in the units of `MAX_TXN_WORK`. It counts both
- * branches, and assumes that the keys of a range have the store's average size.
+ * Estimates the work of a transaction from this replica's keys, as an integer in the units of `MAX_TXN_WORK`. It counts
+ * both branches, and assumes that the keys of a range have the store's average size.
  */
 export function estimateWork(store: KvStore, txn: Branches): number {
   let work = 0;

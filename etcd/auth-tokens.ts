@@ -1,8 +1,9 @@
 // Stateless tokens, which are valid on every node and after a restart. They do not expire with time.
 //
-// A user's token is the user's own signature of its name and role, made at the login. It does not depend on the nodes' secret, so it
-// outlives a change of that secret, and a holder of that secret cannot forge it. The other tokens are an HMAC of name, role and
-// verifier, under a key derived from the nodes' secret. Users get such a token too while a node of release 0.2.0 may have to check it.
+// A user's token is the user's own signature of its name and role, made at the login. It does not depend on the nodes'
+// secret, so it outlives a change of that secret, and a holder of that secret cannot forge it. The other tokens are an
+// HMAC of name, role and verifier, under a key derived from the nodes' secret. Users get such a token too while a node
+// of release 0.2.0 may have to check it.
 
 import { createHmac, timingSafeEqual } from "node:crypto";
 
@@ -48,7 +49,10 @@ export class Tokens {
   }
 }
 
-/** The tokens that users have signed. Ed25519 is deterministic, so each secret and role has one, and it is verified once. */
+/**
+ * The tokens that users have signed. Ed25519 is deterministic, so each secret and role has one, and it is verified
+ * once.
+ */
 export class SignedTokens {
   readonly #clusterId: string;
   readonly #known = { client: new WeakMap<Uint8Array, Buffer>(), operator: new WeakMap<Uint8Array, Buffer>() };

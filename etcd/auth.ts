@@ -1,11 +1,13 @@
 // Authentication on the etcd port, with the policy of the native handshake (transport/auth/auth-policy.ts).
 //
-// With TLS, every caller needs a certificate. Without a secret, that certificate identifies it. With a secret, the caller must also
-// log in, and gets a token for its calls: as "root" with the node secret, under its own name with a user's secret, or as "default"
-// with the client secret, in which case a certificate that names a user takes precedence. The settings can make either
-// of the two enough (see `AuthHost`). A token then takes precedence over the certificate.
+// With TLS, every caller needs a certificate. Without a secret, that certificate identifies it. With a secret, the
+// caller must also log in, and gets a token for its calls: as "root" with the node secret, under its own name with a
+// user's secret, or as "default" with the client secret, in which case a certificate that names a user takes
+// precedence. The settings can make either of the two enough (see `AuthHost`). A token then takes precedence over the
+// certificate.
 //
-// While the node is confirming its users, it accepts a caller by those that it last confirmed, and waits before it refuses one.
+// While the node is confirming its users, it accepts a caller by those that it last confirmed, and waits before it
+// refuses one.
 
 import type { X509Certificate } from "node:crypto";
 
@@ -27,7 +29,10 @@ export type { AuthHost };
 /** The name with which the holder of the node secret logs in. It is the name of etcd's administrator. */
 const ROOT_USER = "root";
 
-/** A user's secret takes up to a millisecond to verify for the first time. One is verified per interval, and addresses take turns. */
+/**
+ * A user's secret takes up to a millisecond to verify for the first time. One is verified per interval, and addresses
+ * take turns.
+ */
 const VERIFY_INTERVAL_MS = 10;
 const MAX_WAITING_LOGINS = 256;
 const USER_KINDS = new Set<string | undefined>([TokenKind.clientSecret, TokenKind.userSecret, TokenKind.signed]);
@@ -47,7 +52,9 @@ interface Accepted {
 /** Why a caller is refused. The reason goes to the log only, and never holds text that the caller has chosen. */
 class Refusal {
   readonly reason: string;
-  /** The user that the caller has tried to be, if the cluster knows that name. Any other may be a misplaced password. */
+  /**
+   * The user that the caller has tried to be, if the cluster knows that name. Any other may be a misplaced password.
+   */
   readonly name: string | undefined;
 
   constructor(reason: string, name?: string) {

@@ -1,8 +1,8 @@
 // Retention by time, like etcd's periodic compactor.
 //
-// Revisions carry no time, so the node samples its revision at intervals, and compacts up to the newest sample that is old enough.
-// The samples are not stored, so a restart only delays compaction. Each node with the setting compacts, because the leader may have
-// no etcd port. The log orders their commands, and refuses those that come too late.
+// Revisions carry no time, so the node samples its revision at intervals, and compacts up to the newest sample that is
+// old enough. The samples are not stored, so a restart only delays compaction. Each node with the setting compacts,
+// because the leader may have no etcd port. The log orders their commands, and refuses those that come too late.
 //
 // A compaction may be late by a fifth of the retention time. For revisions from before its start, the node counts the
 // age from that start.
@@ -15,7 +15,10 @@ import type { Replica } from "./replica.js";
 const SAMPLES_PER_RETENTION = 10;
 const MAX_INTERVAL_MS = 3_600_000;
 
-/** Compacts the revisions that were replaced more than `retentionMs` ago. Runs until it rejects with the reason of `signal`. */
+/**
+ * Compacts the revisions that were replaced more than `retentionMs` ago. Runs until it rejects with the reason of
+ * `signal`.
+ */
 export async function compactPeriodically(replica: Replica, retentionMs: number, signal: AbortSignal): Promise<void> {
   const { clock } = replica.runtime;
   const { store } = replica;

@@ -1,5 +1,5 @@
-// etcd's Cluster and Maintenance services: the members, a node's status, alarms, defragmentation and leadership transfer.
-// Only MoveLeader needs a leader, so an operator can look at a cluster that has none.
+// etcd's Cluster and Maintenance services: the members, a node's status, alarms, defragmentation and leadership
+// transfer. Only MoveLeader needs a leader, so an operator can look at a cluster that has none.
 
 import { maxBytesOf, QueryKind } from "../kvraft/internal.js";
 import { hashString, KvraftError, poll, withDeadline } from "../runtime/index.js";
@@ -44,7 +44,9 @@ const FREE_FRACTION = 0.1;
 /** One page. etcd's database is never empty, and `etcdctl endpoint status` divides by its size from version 3.6 on. */
 const MIN_DB_BYTES = 4096;
 
-/** A member id is the node's id. Node 0 gets one that no node can have, because 0 means "no member" to etcd's clients. */
+/**
+ * A member id is the node's id. Node 0 gets one that no node can have, because 0 means "no member" to etcd's clients.
+ */
 export function memberIdOf(node: number): number {
   return node === 0 ? 2 ** 32 : node;
 }
@@ -62,7 +64,10 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
   /** The health check in flight. Concurrent checks share it, because they need no authentication. */
   let checking: Promise<boolean> | undefined;
 
-  /** The alarm is on while a key, or a request of the largest size, no longer fits, or the disk is full. It clears when space is freed. */
+  /**
+   * The alarm is on while a key, or a request of the largest size, no longer fits, or the disk is full. It clears when
+   * space is freed.
+   */
   const isFull = (): boolean => {
     const status = server.status();
     const { keys, bytes, limits } = status;
@@ -117,7 +122,8 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
     if (replica.leader !== host.id) throw etcdError("notLeader");
     if (target?.isVoter !== true) throw etcdError("badLeaderTransferee");
     await host.transfer(target.id, signal, deadlineMs - REPLY_MS).catch(rethrowAsEtcd);
-    // The transfer ends when this node steps down. As in etcd, the response waits until the target has won its election.
+    // The transfer ends when this node steps down. As in etcd, the response waits until the target has won its
+    // election.
     const hasWon = (): boolean => replica.leader === target.id;
     const isOver = (): boolean => hasWon() || server.raft.status().killed;
     await poll(clock, { intervalMs: POLL_MS, timeoutMs: REQUEST_TIMEOUT_MS }, isOver);

@@ -1,5 +1,6 @@
-// A follower normally hears of a commit with the next append or heartbeat, which is too late for its watchers. A ReadIndex query
-// makes the leader announce each commit at once for the next five seconds. So a follower repeats that query while it has clients.
+// A follower normally hears of a commit with the next append or heartbeat, which is too late for its watchers. A
+// ReadIndex query makes the leader announce each commit at once for the next five seconds. So a follower repeats that
+// query while it has clients.
 
 import type { TimerHandle } from "../runtime/index.js";
 import { reportTo, type Logger } from "../transport/index.js";
@@ -29,7 +30,8 @@ export class CommitNotices {
       const now = `${replica.leader} ${raft.getState().term}`;
       if (now === known) return;
       known = now;
-      // A new leader knows nothing of earlier queries. The timer keeps this call out of the engine, which is not reentrant.
+      // A new leader knows nothing of earlier queries. The timer keeps this call out of the engine, which is not
+      // reentrant.
       if (this.#timer !== undefined) this.#renewIn(0);
     });
   }

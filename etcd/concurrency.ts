@@ -1,8 +1,9 @@
 // etcd's Lock and Election services, with the protocol of its Go package `concurrency`.
 //
-// A contender puts the key `NAME/LEASE`, with the lease id in hex. The key with the lowest creation revision under `NAME/` holds the
-// lock, and every other contender waits until its predecessor is deleted. The Clerk's queues under `locks/` have the same order, so
-// the two exclude each other. Unlike the Clerk (`isInQueue`), etcd counts every key under the prefix, including nested locks.
+// A contender puts the key `NAME/LEASE`, with the lease id in hex. The key with the lowest creation revision under
+// `NAME/` holds the lock, and every other contender waits until its predecessor is deleted. The Clerk's queues under
+// `locks/` have the same order, so the two exclude each other. Unlike the Clerk (`isInQueue`), etcd counts every key
+// under the prefix, including nested locks.
 
 import { onAbort } from "../runtime/index.js";
 import { CompareResult, CompareTarget, OpKind, SortOrder, SortTarget, StepKind } from "../kvraft/internal.js";
@@ -150,15 +151,18 @@ class Queues {
     return lease || (await this.#leases.leaseGrant({ id: 0, ttl: DEFAULT_TTL }, call)).id;
   }
 
-  /** Joins a queue and waits until all earlier keys are gone. A second call with the same lease keeps the first one's position. */
+  /**
+   * Joins a queue and waits until all earlier keys are gone. A second call with the same lease keeps the first one's
+   * position.
+   */
   async acquire(kind: "mutex" | "election", request: M.CampaignRequest, call: Call): Promise<Holder> {
     const queue = queueOf(request.name);
     for (const right of ["read", "write"] as const) call.rights.check(right, queue.key, queue.rangeEnd);
     const lease = await this.leaseFor(request, call);
     const key = `${queue.key}${lease.toString(16)}`;
     const value = request.value;
-    // Unlike etcd, a second call writes the key again. The cleanup of a cancelled first call then leaves the key alone, and so cannot
-    // delete a lock that the second call has acquired.
+    // Unlike etcd, a second call writes the key again. The cleanup of a cancelled first call then leaves the key alone,
+    // and so cannot delete a lock that the second call has acquired.
     const { header: joined, prevKv } = await this.#kv.put({ ...PUT, key, value, lease, prevKv: true }, call);
     const written = joined.revision as number;
     const created = prevKv?.createRevision ?? written;
@@ -181,8 +185,9 @@ class Queues {
   }
 
   /**
-   * Reads a contender's key and its predecessor at one revision. A serializable read is enough: it includes the contender's own
-   * write, and no key can appear ahead of that later. A waiter therefore outlasts any time without a leader.
+   * Reads a contender's key and its predecessor at one revision. A serializable read is enough: it includes the
+   * contender's own write, and no key can appear ahead of that later. A waiter therefore outlasts any time without a
+   * leader.
    */
   async #position(
     queue: Span,
@@ -215,7 +220,10 @@ class Queues {
     }
   }
 
-  /** Yields the leader of an election, and then each new value or leader. It skips those that are gone before it gets to them. */
+  /**
+   * Yields the leader of an election, and then each new value or leader. It skips those that are gone before it gets to
+   * them.
+   */
   async *leaders(name: ByteString, call: Call, signal: AbortSignal): AsyncGenerator<M.LeaderResponse> {
     const queue = queueOf(name);
     let last: M.KeyValue | undefined;

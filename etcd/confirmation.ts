@@ -1,14 +1,19 @@
-// Tracks whether this node's replica of the users is confirmed, which means known to be current, and lets calls wait for that.
+// Tracks whether this node's replica of the users is confirmed, which means known to be current, and lets calls wait
+// for that.
 //
-// The users are a group of their own, with its own elections. So a node may apply keys while it cannot tell whether a user has been
-// removed. Calls wait then. The few that work without a majority use the last confirmed rights, and read at most `revision`.
+// The users are a group of their own, with its own elections. So a node may apply keys while it cannot tell whether a
+// user has been removed. Calls wait then. The few that work without a majority use the last confirmed rights, and read
+// at most `revision`.
 
 import { onAbort, type TimerHandle } from "../runtime/index.js";
 import { cancelledError, etcdError } from "./errors.js";
 import { REQUEST_TIMEOUT_MS, type Replica } from "./replica.js";
 
 const POLL_MS = 20;
-/** A refusal by the last confirmed rights waits this long, because an election usually ends sooner and may change the verdict. */
+/**
+ * A refusal by the last confirmed rights waits this long, because an election usually ends sooner and may change the
+ * verdict.
+ */
 const REFUSAL_DELAY_MS = 3000;
 /** This many calls resume in one turn of the event loop. */
 const WAKE_BATCH = 64;
@@ -46,7 +51,10 @@ export class Confirmation {
     return true;
   }
 
-  /** Whether a verdict by the present users needs no wait: they are confirmed, or the last confirmed rights allow the call. */
+  /**
+   * Whether a verdict by the present users needs no wait: they are confirmed, or the last confirmed rights allow the
+   * call.
+   */
   isFinal(isAllowed: boolean): boolean {
     return this.isConfirmed() || (isAllowed && this.#revision >= 0);
   }
@@ -56,7 +64,10 @@ export class Confirmation {
     if (!(await this.#wait(signal, timeoutMs))) throw etcdError("timeout");
   }
 
-  /** Waits until any verdict by the present users may stand. @throws EtcdError if the node has never confirmed its users. */
+  /**
+   * Waits until any verdict by the present users may stand. @throws EtcdError if the node has never confirmed its
+   * users.
+   */
   async awaitFinal(signal: AbortSignal): Promise<void> {
     await (this.#revision < 0 ? this.wait(signal) : this.#wait(signal, REFUSAL_DELAY_MS));
   }

@@ -1,4 +1,5 @@
-// How the services wait until the node has confirmed its users (confirmation.ts). A caller with every right never waits.
+// How the services wait until the node has confirmed its users (confirmation.ts). A caller with every right never
+// waits.
 //
 // Status, MemberList, Authenticate and serializable reads use the rights that the node last confirmed. If those rights
 // refuse the caller, the node waits up to 3 s for newer ones. If it has confirmed none since its start, these calls
@@ -49,8 +50,8 @@ export interface Read {
 }
 
 /**
- * Checks a read against the caller's rights, and runs it. The result is never newer than the confirmation of those rights. Only a
- * serializable read makes do with the last confirmed rights. @throws EtcdError
+ * Checks a read against the caller's rights, and runs it. The result is never newer than the confirmation of those
+ * rights. Only a serializable read makes do with the last confirmed rights. @throws EtcdError
  */
 export async function readAs(replica: Replica, read: Read, call: Call): Promise<EtcdTxnResult> {
   const { rights } = call;
@@ -95,7 +96,10 @@ async function readIfCovered(
   return mayBeOld ? await readAt(replica, branches, confirmation.revision, call) : undefined;
 }
 
-/** Reads ranges as of an earlier revision. Returns undefined for other steps, and if the history no longer has that revision. */
+/**
+ * Reads ranges as of an earlier revision. Returns undefined for other steps, and if the history no longer has that
+ * revision.
+ */
 async function readAt(
   replica: Replica,
   branches: Branches,

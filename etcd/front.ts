@@ -59,25 +59,35 @@ export interface Front {
   readonly compactPeriodically: (signal: AbortSignal) => Promise<void>;
   /** Returns the number of finished calls and streams, by method and then by the name of the gRPC status. */
   calls(): Record<string, Record<string, number>>;
-  /** Reports that the group is part of a sharded store. The open streams end, and every later call fails with the reason. */
+  /**
+   * Reports that the group is part of a sharded store. The open streams end, and every later call fails with the
+   * reason.
+   */
   refuseSharded(): void;
   /** Refuses new calls, ends the streams, and gives unary calls `timeoutMs` to finish. */
   close(timeoutMs: number): Promise<void>;
 }
 
 /**
- * Further unary calls fail with "too many requests". This is half of the port's limit, so that a user's backlog of them leaves room
- * for its keep-alives, watches and calls that wait for a lock. In a small heap they get three quarters of the calls that fit.
+ * Further unary calls fail with "too many requests". This is half of the port's limit, so that a user's backlog of them
+ * leaves room for its keep-alives, watches and calls that wait for a lock. In a small heap they get three quarters of
+ * the calls that fit.
  */
 const MAX_CALLS_IN_FLIGHT = 8192;
-/** Streams that require a leader end after this many election timeouts without one, as in etcd. A new stream waits as long. */
+/**
+ * Streams that require a leader end after this many election timeouts without one, as in etcd. A new stream waits as
+ * long.
+ */
 const LEADER_LOSS_TIMEOUTS = 3;
 const DEFAULT_MAX_WATCHES = 250_000;
 const HEAP_BYTES_PER_WATCH = 4096;
 
 const STATUS_NAMES = new Map<number, string>(Object.entries(Status).map(([name, status]) => [status, snakeCase(name)]));
 
-/** Serves etcd's API for one key/value group. The simulator replaces `openPort`, which needs real sockets. @throws ListenError */
+/**
+ * Serves etcd's API for one key/value group. The simulator replaces `openPort`, which needs real sockets. @throws
+ * ListenError
+ */
 export async function openFront(options: FrontOptions, openPort = listen): Promise<Front> {
   const { host, port, names, keyring, server, client, runtime, logger, memory } = options;
   const fitting = Math.floor((runtime.heapBytes ?? Infinity) / HEAP_BYTES_PER_WATCH);
@@ -192,7 +202,10 @@ export function bounded<T extends Record<string, Unary<never, unknown>>>(methods
   return Object.fromEntries(Object.entries(methods).map(([name, method]) => [name, wrap(method)])) as T;
 }
 
-/** Returns a count of the bytes that a store has overwritten or deleted. A snapshot from the leader replaces all of them. */
+/**
+ * Returns a count of the bytes that a store has overwritten or deleted. A snapshot from the leader replaces all of
+ * them.
+ */
 function replacedBytesOf(store: KvStore): () => number {
   const counted = new WeakMap<object, number>();
   let total = 0;

@@ -1,7 +1,7 @@
 // Hash and HashKV of etcd's Maintenance service.
 //
-// etcd hashes the revisions that a member stores. Replicas of kvraft keep different amounts of history, so this hashes the keys as
-// they were at one revision instead. The read and the checksum both run in slices.
+// etcd hashes the revisions that a member stores. Replicas of kvraft keep different amounts of history, so this hashes
+// the keys as they were at one revision instead. The read and the checksum both run in slices.
 
 import { EtcdTxnResultAt, SLICE_WORK, type RangeResult } from "../kvraft/internal.js";
 import { extendChecksum } from "../service/internal.js";

@@ -1,8 +1,9 @@
 // etcd's rule against writing a key twice in one transaction, checked in O(n log n) per level of nesting.
 //
-// A branch may not put a key twice, or put a key that it deletes. The two branches of a nested transaction exclude each other, so
-// they never conflict. etcd's check has two gaps, which clients may rely on and the store handles: it misses a delete with the
-// range end "\0", and a delete in a nested transaction that follows the nested transaction with the put.
+// A branch may not put a key twice, or put a key that it deletes. The two branches of a nested transaction exclude each
+// other, so they never conflict. etcd's check has two gaps, which clients may rely on and the store handles: it misses
+// a delete with the range end "\0", and a delete in a nested transaction that follows the nested transaction with the
+// put.
 
 import {
   DeleteStepAt,

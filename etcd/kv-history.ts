@@ -1,8 +1,9 @@
 // Transactions that write and also read at an earlier revision.
 //
-// Servers may differ in their history, so `apply` checks such a revision only against the replicated compaction mark, and this node
-// reads the range afterwards from its own history. By then the write has happened, so no error may say "compacted", which tells the
-// client that nothing was applied. A revision that is already missing here must therefore fail in `apply`, if its branch is chosen.
+// Servers may differ in their history, so `apply` checks such a revision only against the replicated compaction mark,
+// and this node reads the range afterwards from its own history. By then the write has happened, so no error may say
+// "compacted", which tells the client that nothing was applied. A revision that is already missing here must therefore
+// fail in `apply`, if its branch is chosen.
 
 import { branchesOf, EtcdTxnResultAt, OpKind, RangeStepAt, StepKind } from "../kvraft/internal.js";
 import type { Branches, EtcdStep, EtcdTxnResult, RangeResult, RangeStep } from "../kvraft/internal.js";
@@ -15,7 +16,10 @@ export function atRevision(step: RangeStep, revision: number): RangeStep {
   return step.with(RangeStepAt.revision, revision) as unknown as RangeStep;
 }
 
-/** Runs a transaction through the log, and then reads those of `oldRanges` that are in its chosen branches. @throws EtcdError */
+/**
+ * Runs a transaction through the log, and then reads those of `oldRanges` that are in its chosen branches. @throws
+ * EtcdError
+ */
 export async function writeWithOldRanges(
   replica: Replica,
   txn: Branches,
@@ -36,7 +40,10 @@ export async function writeWithOldRanges(
   return [result, new Map(steps.map((step, i) => [step, results[i] as RangeResult]))];
 }
 
-/** Submits the transaction with a future revision in place of each that only this replica lacks, which makes its branch fail. */
+/**
+ * Submits the transaction with a future revision in place of each that only this replica lacks, which makes its branch
+ * fail.
+ */
 async function submit(
   replica: Replica,
   txn: Branches,

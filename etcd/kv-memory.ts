@@ -13,7 +13,10 @@ import {
 import { PutFlag, PutStepAt, RangeFlag, RangeStepAt, StepAt, StepKind } from "../kvraft/internal.js";
 import type { ByteString, DeleteStep, KvStore, PutStep, RangeStep } from "../kvraft/internal.js";
 
-/** The heap of a step's result, of a key's result apart from its key and value, and of a pointer in an array that has grown. */
+/**
+ * The heap of a step's result, of a key's result apart from its key and value, and of a pointer in an array that has
+ * grown.
+ */
 const STEP_BYTES = 256;
 const ROW_BYTES = 200;
 const POINTER_BYTES = 12;
@@ -45,7 +48,10 @@ export function bytesOfReads(store: KvStore, ranges: readonly RangeStep[]): numb
   return ranges.length * STEP_BYTES + Math.min(rows, MAX_COPIED_ROWS) * (ROW_BYTES + copyBytes) + rows * POINTER_BYTES;
 }
 
-/** Estimates the results of a logged transaction's steps from this replica's keys, which may change before it is applied. */
+/**
+ * Estimates the results of a logged transaction's steps from this replica's keys, which may change before it is
+ * applied.
+ */
 export function bytesOfWrites(store: KvStore, steps: readonly (RangeStep | PutStep | DeleteStep)[]): number {
   let bytes = 0;
   let visited = 0;

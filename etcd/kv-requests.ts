@@ -1,7 +1,8 @@
 // Validates the requests of the KV service and converts them to the store's tuples.
 //
 // Clients see which error comes first, so the checks run in etcd's order. Every tuple that is returned passes
-// kvraft/etcd-checks.ts: the leader refuses a whole batch for one invalid command, and a batch holds the calls of many clients.
+// kvraft/etcd-checks.ts: the leader refuses a whole batch for one invalid command, and a batch holds the calls of many
+// clients.
 
 import { CompareResult, CompareTarget, MAX_TXN_DEPTH, MAX_TXN_STEPS, PutFlag, RangeFlag } from "../kvraft/internal.js";
 import { SortOrder, SortTarget, StepKind } from "../kvraft/internal.js";
@@ -27,9 +28,15 @@ export const LOCAL_RANGE: M.RangeRequest = {
   maxCreateRevision: 0,
 };
 
-/** etcd's default for `--max-txn-ops`. A nested transaction gets what the longest list of its parent leaves of this number. */
+/**
+ * etcd's default for `--max-txn-ops`. A nested transaction gets what the longest list of its parent leaves of this
+ * number.
+ */
 const MAX_TXN_OPS = 128;
-/** V8 hashes a string of over 16,383 characters by its length alone, so a Map of such keys would take quadratic time in `apply`. */
+/**
+ * V8 hashes a string of over 16,383 characters by its length alone, so a Map of such keys would take quadratic time in
+ * `apply`.
+ */
 export const MAX_KEY_BYTES = 8 << 10;
 
 const isUpTo = (value: number, max: number): boolean => value >= 0 && value <= max;
@@ -136,8 +143,8 @@ function compareOf(compare: M.Compare): EtcdCompare {
   const isKnownResult = isUpTo(result, CompareResult.notEqual);
   if (field !== undefined && isKnownResult)
     return [key, rangeEnd, target, result, field === "lease" ? compare.lease || 0 : compare[field]];
-  // In etcd an unknown target compares as equal, and an unknown result holds unless it is for the value of an absent key.
-  // Comparisons of the version express "never", "if the key exists" and "always".
+  // In etcd an unknown target compares as equal, and an unknown result holds unless it is for the value of an absent
+  // key. Comparisons of the version express "never", "if the key exists" and "always".
   if (isKnownResult && result !== CompareResult.equal)
     return [key, rangeEnd, CompareTarget.version, CompareResult.less, 0];
   return [key, rangeEnd, CompareTarget.version, CompareResult.greater, field === "value" ? 0 : -1];

@@ -114,7 +114,10 @@ export function txnResponseOf(
   return { header, succeeded, responses };
 }
 
-/** As in etcd, the header of a step has only the revision after that step, and the header of a nested transaction is empty. */
+/**
+ * As in etcd, the header of a step has only the revision after that step, and the header of a nested transaction is
+ * empty.
+ */
 function stepResponseOf(step: EtcdStep, result: StepResult, oldRanges: OldRanges | undefined): M.ResponseOp {
   const header = { revision: result[0] };
   switch (step[0]) {

@@ -1,5 +1,6 @@
-// etcd's KV service. A call is validated (kv-requests.ts), checked against the caller's rights, and then run: through the log if
-// any of its branches writes, and otherwise on this node's replica. The memory of its response is reserved first (kv-memory.ts).
+// etcd's KV service. A call is validated (kv-requests.ts), checked against the caller's rights, and then run: through
+// the log if any of its branches writes, and otherwise on this node's replica. The memory of its response is reserved
+// first (kv-memory.ts).
 
 import { getOrMake } from "../runtime/index.js";
 import {
@@ -27,7 +28,9 @@ import type { Call, KvService, Rights } from "./rpc.js";
 
 /** The ranges of one transaction may together return this many keys, or as many as the store has if that is more. */
 const MAX_TXN_ROWS = 500_000;
-/** A compaction affects all users, so it needs the right to write this key, in which Kubernetes records its compactions. */
+/**
+ * A compaction affects all users, so it needs the right to write this key, in which Kubernetes records its compactions.
+ */
 const COMPACTION_KEY = "compact_rev_key";
 
 export function kvService(replica: Replica, maxTxnOps?: number): KvService {
@@ -159,7 +162,9 @@ function settle({ memory }: Call, result: EtcdTxnResult, localBytes = 0): EtcdTx
   throw new EtcdError(Status.unknown, `kvraft: ${what}; do not repeat it, and read large values outside of a write`);
 }
 
-/** Refuses local reads whose result could exhaust the heap: a small request can name the whole store thousands of times. */
+/**
+ * Refuses local reads whose result could exhaust the heap: a small request can name the whole store thousands of times.
+ */
 async function checkRowCount(replica: Replica, ranges: readonly RangeStep[], call: Call): Promise<void> {
   const { store } = replica;
   const large = ranges.filter(

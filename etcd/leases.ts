@@ -1,5 +1,5 @@
-// etcd's Lease service. Grants and revocations go through the log. Only the leader knows the deadlines, so keep-alives and the time
-// to live are queries to it. Lists of leases and of their keys come from this node's replica, in slices.
+// etcd's Lease service. Grants and revocations go through the log. Only the leader knows the deadlines, so keep-alives
+// and the time to live are queries to it. Lists of leases and of their keys come from this node's replica, in slices.
 
 import { Queue } from "../runtime/index.js";
 import { LeaseTtlResultAt, MAX_TTL_MS, OpKind, QueryKind } from "../kvraft/internal.js";
@@ -13,7 +13,10 @@ import type { Call, Inbound, LeaseService, Outbound } from "./rpc.js";
 /** etcd's bounds for a TTL, in seconds. It raises a shorter one, and refuses a longer one. */
 const MIN_TTL = 2;
 const MAX_TTL = 9_000_000_000;
-/** A keep-alive stream stops reading while this many of its requests are unanswered, or its user's share of the heap is full. */
+/**
+ * A keep-alive stream stops reading while this many of its requests are unanswered, or its user's share of the heap is
+ * full.
+ */
 export const MAX_KEEP_ALIVES_IN_FLIGHT = 256;
 /** Estimates of the heap that an unanswered keep-alive takes, and a lease or a key in a list. */
 const KEEP_ALIVE_BYTES = 1536;
@@ -84,7 +87,10 @@ function checkListFits({ runtime }: Replica, bytes: number, what: string): void 
   throw new EtcdError(Status.resourceExhausted, `kvraft: a list of ${what} does not fit this node's heap; ${advice}`);
 }
 
-/** Lists the keys of a lease in order, or returns null if it has ended. A key that changes between two slices may be left out. */
+/**
+ * Lists the keys of a lease in order, or returns null if it has ended. A key that changes between two slices may be
+ * left out.
+ */
 async function keysOf(replica: Replica, id: Int64, { holder, memory, rights }: Call): Promise<ByteString[] | null> {
   const granted = replica.store.leases.get(id);
   // Each listed key is a copy. The estimate assumes that all are as long as the first.
@@ -128,7 +134,8 @@ async function leasesOf(replica: Replica, { holder, rights: { user } }: Call): P
     await replica.whenReadable(() => {
       for (let left = SLICE; left > 0 && next.done !== true; left--, next = all.next()) {
         const { id, isOwn, owner } = next.value;
-        // A lease that is dedicated to one key has ended with that key, but stays in the table until the key is garbage-collected.
+        // A lease that is dedicated to one key has ended with that key, but stays in the table until the key is
+        // garbage-collected.
         if ((user === "" || owner === user) && (!isOwn || replica.store.leaseOf(id) !== undefined)) leases.push({ id });
       }
     });
@@ -189,7 +196,8 @@ class KeepAliveStream implements Inbound<M.LeaseRequest> {
     const { rights } = this.#call;
     const waiting = untilConfirmed(this.#call);
     if (waiting !== undefined) await waiting;
-    // The check of a lease's keys waits for the backlog. Its owner has passed that check for each key when it was attached.
+    // The check of a lease's keys waits for the backlog. Its owner has passed that check for each key when it was
+    // attached.
     if (replica.server.isBacklogged && replica.store.leases.get(id)?.owner === rights.user) rights.checkGrant();
     else await rights.checkLease("write", id, this.#call);
     // The header is taken first, so that it never names a revision at which the lease had already ended.

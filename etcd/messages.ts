@@ -1,8 +1,9 @@
 // The messages of etcd's v3 API, as the services see them. wire/ converts them from and to protobuf and JSON.
 //
-// A decoded request has every field, with protobuf's default for an absent one. Keys are `ByteString`s, and a value is a string if
-// it is valid UTF-8. Lease and watch ids keep all 64 bits. Other integers are numbers, clamped to the safe range, and may be
-// negative. Enums are numbers, and may be unknown ones. A response may leave out the fields that have their default.
+// A decoded request has every field, with protobuf's default for an absent one. Keys are `ByteString`s, and a value is
+// a string if it is valid UTF-8. Lease and watch ids keep all 64 bits. Other integers are numbers, clamped to the safe
+// range, and may be negative. Enums are numbers, and may be unknown ones. A response may leave out the fields that have
+// their default.
 
 import type { ByteString, Int64, Value } from "../kvraft/internal.js";
 
@@ -36,7 +37,8 @@ export interface LazyKeyValues extends Iterable<KeyValue> {
   valueBytesAt(index: number): number;
 }
 
-// ---- KV -------------------------------------------------------------------------------------------------------------------------
+// ---- KV
+// -------------------------------------------------------------------------------------------------------------------------
 
 export interface RangeRequest {
   readonly key: ByteString;
@@ -128,7 +130,8 @@ export interface CompactionRequest {
   readonly physical: boolean;
 }
 
-// ---- Watch ----------------------------------------------------------------------------------------------------------------------
+// ---- Watch
+// ----------------------------------------------------------------------------------------------------------------------
 
 export const EventType = { put: 0, delete: 1 } as const;
 export const FilterType = { noPut: 0, noDelete: 1 } as const;
@@ -167,7 +170,8 @@ export interface WatchResponse extends Response {
   readonly events?: readonly WatchEvent[];
 }
 
-// ---- Lease: etcd spells these fields ID, TTL and grantedTTL -----------------------------------------------------------------------
+// ---- Lease: etcd spells these fields ID, TTL and grantedTTL
+// -----------------------------------------------------------------------
 
 /** The request of LeaseRevoke and LeaseKeepAlive. */
 export interface LeaseRequest {
@@ -197,7 +201,8 @@ export interface LeaseLeasesResponse extends Response {
   readonly leases: readonly LeaseRequest[];
 }
 
-// ---- Lock and Election ------------------------------------------------------------------------------------------------------------
+// ---- Lock and Election
+// ------------------------------------------------------------------------------------------------------------
 
 export interface LockRequest {
   readonly name: ByteString;
@@ -240,7 +245,8 @@ export interface LeaderResponse extends Response {
   readonly kv: KeyValue;
 }
 
-// ---- Cluster, Maintenance and Auth ------------------------------------------------------------------------------------------------
+// ---- Cluster, Maintenance and Auth
+// ------------------------------------------------------------------------------------------------
 
 export interface Member {
   readonly id: Int64;
@@ -314,7 +320,8 @@ export interface AuthenticateResponse extends Response {
   readonly token: string;
 }
 
-// ---- gRPC's health service --------------------------------------------------------------------------------------------------------
+// ---- gRPC's health service
+// --------------------------------------------------------------------------------------------------------
 
 export const ServingStatus = { serving: 1, notServing: 2, serviceUnknown: 3 } as const;
 

@@ -1,10 +1,11 @@
 // The node's replica of the store, as the etcd services use it.
 //
-// Writes go through the node's own client, so they work on any node and survive a change of leader. Reads come from the local
-// replica. A linearizable read first asks the leader for its applied index and waits until this replica has reached it (ReadIndex on
-// a follower, dissertation §6.4); all reads of one round trip share that query. The leader may answer a write before this replica
-// has applied it. The write then waits briefly for the replica, so that serializable reads need no leader to include it. If the
-// replica lags further, those reads wait instead, for the highest revision that this node has answered.
+// Writes go through the node's own client, so they work on any node and survive a change of leader. Reads come from the
+// local replica. A linearizable read first asks the leader for its applied index and waits until this replica has
+// reached it (ReadIndex on a follower, dissertation §6.4); all reads of one round trip share that query. The leader may
+// answer a write before this replica has applied it. The write then waits briefly for the replica, so that serializable
+// reads need no leader to include it. If the replica lags further, those reads wait instead, for the highest revision
+// that this node has answered.
 
 import {
   Internal,
@@ -54,7 +55,9 @@ const SLOW_WRITE_TIMEOUT_MS = 30_000;
 const APPLY_WAIT_MS = 250;
 /** Waiting reads are checked for their timeout at this interval. */
 const SWEEP_MS = 250;
-/** Maximum reads in progress that take several slices. Each may hold the keys that it sorts, and a copy of the history. */
+/**
+ * Maximum reads in progress that take several slices. Each may hold the keys that it sorts, and a copy of the history.
+ */
 const MAX_LARGE_READS = 4;
 
 /** A read that waits for this replica. */
@@ -93,14 +96,20 @@ export class Replica {
   onApplied: (() => void) | undefined;
   readonly #options: ReplicaOptions;
   #answered = 0;
-  /** A restarted node begins at its snapshot, so only its first barrier or write covers the writes that it answered before. */
+  /**
+   * A restarted node begins at its snapshot, so only its first barrier or write covers the writes that it answered
+   * before.
+   */
   #knowsAnswered = false;
   #beginning: Promise<unknown> | undefined;
   /** The ReadIndex query that has not been sent yet, so that further reads can join it. */
   #nextBarrier: Promise<void> | undefined;
   #waiters: Waiter[] = [];
   #timer: TimerHandle | undefined;
-  /** The large reads that wait for their next slice. They take turns, so that together they block the thread for one slice. */
+  /**
+   * The large reads that wait for their next slice. They take turns, so that together they block the thread for one
+   * slice.
+   */
   readonly #paused: FairSlicer;
   /** The work of the reads that have started since the last pause for that reason, and the reads that wait to start. */
   readonly #starting: FairSlicer;
@@ -136,7 +145,10 @@ export class Replica {
     return { clusterId: clusterId(), memberId, revision, raftTerm: this.server.raft.getState().term };
   }
 
-  /** Submits a command, and returns its result. @throws EtcdError, after which the command may still take effect if it timed out. */
+  /**
+   * Submits a command, and returns its result. @throws EtcdError, after which the command may still take effect if it
+   * timed out.
+   */
   async write<T extends number | EtcdTxnResult>(op: EtcdOp, holder = ""): Promise<T> {
     const work = op[0] === OpKind.etcdTxn ? estimateWork(this.store, branchesOf(op)) : 0;
     const start = { atMs: this.runtime.clock.now(), lastApplied: this.server.lastApplied };
@@ -184,7 +196,10 @@ export class Replica {
     });
   }
 
-  /** Waits for admission and then submits, both within one timeout. Earlier commands time out first, which ends the wait. */
+  /**
+   * Waits for admission and then submits, both within one timeout. Earlier commands time out first, which ends the
+   * wait.
+   */
   async #submitCostly(op: EtcdOp, start: WriteStart, work: number, holder: string): ReturnType<StoreClient["submit"]> {
     await this.#writeWork.take(holder, work);
     try {
@@ -201,7 +216,10 @@ export class Replica {
     return this.#options.client.query(query, options).catch(rethrowAsEtcd) as Promise<T>;
   }
 
-  /** The read barrier: resolves once this replica has applied every command that completed before the call. @throws EtcdError */
+  /**
+   * The read barrier: resolves once this replica has applied every command that completed before the call. @throws
+   * EtcdError
+   */
   linearize(): Promise<void> {
     return (this.#nextBarrier ??= new Promise<void>((resolve) => {
       const { atTurnEnd = queueMicrotask } = this.runtime;
@@ -224,7 +242,10 @@ export class Replica {
     this.#knowsAnswered = true;
   }
 
-  /** Passes the first barrier in the background, so that serializable reads work even if the first one comes during an outage. */
+  /**
+   * Passes the first barrier in the background, so that serializable reads work even if the first one comes during an
+   * outage.
+   */
   async warmUp(signal: AbortSignal): Promise<void> {
     const attempt = async (): Promise<boolean> => {
       if (this.#knowsAnswered || this.leader === null || !this.#hasBegun) return this.#knowsAnswered;
@@ -239,7 +260,8 @@ export class Replica {
   }
 
   /**
-   * Resolves once this replica has applied every write that this node has answered. It needs a leader once after a start.
+   * Resolves once this replica has applied every write that this node has answered. It needs a leader once after a
+   * start.
    * @throws EtcdError
    */
   async catchUp(): Promise<void> {
@@ -254,8 +276,8 @@ export class Replica {
   }
 
   /**
-   * Runs a read-only transaction at one revision of this replica, in slices if it is large. With `ignoresCompaction` it reads whatever
-   * the history still has. @throws EtcdError
+   * Runs a read-only transaction at one revision of this replica, in slices if it is large. With `ignoresCompaction` it
+   * reads whatever the history still has. @throws EtcdError
    */
   async read(txn: Branches, call?: Reader, ignoresCompaction = false): Promise<EtcdTxnResult> {
     const holder = call?.holder ?? "";
@@ -286,7 +308,10 @@ export class Replica {
     }
   }
 
-  /** Runs the first slice of a read. All reads behind one barrier resume together, so those over budget start in a later turn. */
+  /**
+   * Runs the first slice of a read. All reads behind one barrier resume together, so those over budget start in a later
+   * turn.
+   */
   #start(txn: Branches, holder: string, ignoresCompaction: boolean): Started {
     const begin = (): StartedRead => {
       const view = ignoresCompaction ? { ...this.store.view, compacted: -1 } : this.store.view;
@@ -316,7 +341,10 @@ export class Replica {
     return this.store.revision > 0 && supports(this.server.versions.cluster, "etcdApi");
   }
 
-  /** Raises an empty store to revision 1 with an empty transaction, so that no later change can get the revision of a reply. */
+  /**
+   * Raises an empty store to revision 1 with an empty transaction, so that no later change can get the revision of a
+   * reply.
+   */
   #begin(): Promise<unknown> {
     return (this.#beginning ??= this.write([OpKind.etcdTxn, [], [], []])
       .then(() => this.#until(() => this.#hasBegun))
@@ -327,7 +355,10 @@ export class Replica {
     return this.#until(() => this.store.revision >= revision, timeoutMs);
   }
 
-  /** Waits until a condition holds and the store is readable: it is empty during a restore, and half changed within an entry. */
+  /**
+   * Waits until a condition holds and the store is readable: it is empty during a restore, and half changed within an
+   * entry.
+   */
   #until(condition: () => boolean, timeoutMs = REQUEST_TIMEOUT_MS): Promise<void> | undefined {
     if (this.#isClosed) return Promise.reject(etcdError("stopped"));
     const isReady = (): boolean => this.server.isReadable && condition();

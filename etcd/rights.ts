@@ -1,7 +1,8 @@
-// Prefix permissions on the etcd port. The node's own client may do everything, so the services check each request here first.
+// Prefix permissions on the etcd port. The node's own client may do everything, so the services check each request here
+// first.
 //
-// The rules are those of the native port (server/users/access.ts and kvraft/server/lease-guard.ts). A user's prefixes are text, and keys
-// are bytes, so the prefixes are converted to bytes.
+// The rules are those of the native port (server/users/access.ts and kvraft/server/lease-guard.ts). A user's prefixes
+// are text, and keys are bytes, so the prefixes are converted to bytes.
 
 import { fromByteString, toByteString, type ByteString } from "../kvraft/internal.js";
 import type { Caller } from "../labrpc/internal.js";
@@ -38,7 +39,9 @@ function prefixesOf(user: AuthUser | undefined, right: Right): readonly Prefix[]
   return prefixes;
 }
 
-/** As in etcd, the last byte below 0xff is incremented. If there is none, the result has a character above every byte. */
+/**
+ * As in etcd, the last byte below 0xff is incremented. If there is none, the result has a character above every byte.
+ */
 export function endOf(start: ByteString): ByteString {
   const stem = start.replace(/\xff+$/, "") || start;
   return stem && stem.slice(0, -1) + String.fromCharCode(stem.charCodeAt(stem.length - 1) + 1);
@@ -176,7 +179,9 @@ export class CallerRights implements Rights {
     return { role: this.#login.user?.role ?? "operator", name: this.user, address: this.#address };
   }
 
-  /** @throws EtcdError, after which clients log in again, if the token rests on a secret that the nodes have dropped. */
+  /**
+   * @throws EtcdError, after which clients log in again, if the token rests on a secret that the nodes have dropped.
+   */
   #checkSecret(): void {
     const { secret } = this.#login;
     if (secret !== undefined && !this.#host.keyring.accepts(secret)) throw etcdError("invalidAuthToken");
@@ -206,7 +211,10 @@ export class CallerRights implements Rights {
     return verifiersOf(now, timeOfDay(this.#replica.runtime)).some((each) => Buffer.compare(each, own) === 0);
   }
 
-  /** Returns a key that a lease's owner may not write. With that key attached, the owner could no longer renew the lease. */
+  /**
+   * Returns a key that a lease's owner may not write. With that key attached, the owner could no longer renew the
+   * lease.
+   */
   #keyDeniedTo(owner: string | undefined, keys: readonly ByteString[]): ByteString | undefined {
     if (owner === undefined || owner === "" || keys.length === 0) return undefined;
     const prefixes = prefixesOf(this.#host.users?.find(owner), "write");

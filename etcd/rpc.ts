@@ -25,8 +25,8 @@ export interface UserLogin {
 }
 
 /**
- * A caller's rights. They are looked up at each check, so a change of the user applies to open streams too. The checks use the
- * users that the node has, so a service first waits until those are confirmed: see confirmed-calls.ts.
+ * A caller's rights. They are looked up at each check, so a change of the user applies to open streams too. The checks
+ * use the users that the node has, so a service first waits until those are confirmed: see confirmed-calls.ts.
  */
 export interface Rights {
   /** The user's name, or "" for a caller with every right. */
@@ -36,8 +36,9 @@ export interface Rights {
   /** Checks a range in etcd's form. @throws EtcdError if the range does not lie within one permitted prefix. */
   check(right: "read" | "write", key: ByteString, rangeEnd: ByteString): void;
   /**
-   * Checks that the caller may write (or, to list them, read) all keys of a lease, and that the lease's owner may write the keys in
-   * `attaching`. Returns undefined at once if there is nothing to check; otherwise it waits for a read barrier.
+   * Checks that the caller may write (or, to list them, read) all keys of a lease, and that the lease's owner may write
+   * the keys in `attaching`. Returns undefined at once if there is nothing to check; otherwise it waits for a read
+   * barrier.
    */
   checkLease(
     right: "read" | "write",
@@ -57,13 +58,19 @@ export type PendingRights = (signal: AbortSignal) => Promise<Rights>;
 /** The heap that a service takes for a call, beyond its request. The port gives it back when the call ends. */
 export interface CallMemory {
   /**
-   * Sets the size of the response. Call it before building one of more than a kilobyte. Returns a promise if it has to wait for
-   * room, which rejects if the call ends first.
+   * Sets the size of the response. Call it before building one of more than a kilobyte. Returns a promise if it has to
+   * wait for room, which rejects if the call ends first.
    */
   reserveResponse(bytes: number): Promise<void> | undefined;
-  /** Replaces that estimate with the size of a response that exists. Returns false if that is far beyond what the heap has left. */
+  /**
+   * Replaces that estimate with the size of a response that exists. Returns false if that is far beyond what the heap
+   * has left.
+   */
   correctResponse(bytes: number): boolean;
-  /** Counts the requests that a stream has received and not answered. Returns false if it should pause until it has none. */
+  /**
+   * Counts the requests that a stream has received and not answered. Returns false if it should pause until it has
+   * none.
+   */
   changeBacklog(by: number): boolean;
 }
 
@@ -86,13 +93,18 @@ export interface Call {
   readonly requiresLeader: boolean;
   /** The client's deadline, on the node's clock. */
   readonly deadlineMs?: number;
-  /** Aborts when the client cancels, its deadline passes or its connection closes. It is created on first use, which is slow. */
+  /**
+   * Aborts when the client cancels, its deadline passes or its connection closes. It is created on first use, which is
+   * slow.
+   */
   readonly signal: AbortSignal;
 }
 
 /** The server's side of a stream. */
 export interface Outbound<T> {
-  /** Queues a message. Returns false if the client is behind; send no more until `onDrain`. Does nothing after the end. */
+  /**
+   * Queues a message. Returns false if the client is behind; send no more until `onDrain`. Does nothing after the end.
+   */
   send(message: T): boolean;
   /** Stops or resumes the delivery of requests, as backpressure on the client. */
   pause(): void;

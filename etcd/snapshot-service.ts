@@ -1,6 +1,6 @@
-// Maintenance.Snapshot, which `etcdctl snapshot save` calls. After a read barrier, any node freezes its own replica, and encodes the
-// file as fast as the client reads. A frozen store pins the values that later writes replace, so the number of streams and their
-// idle time are bounded.
+// Maintenance.Snapshot, which `etcdctl snapshot save` calls. After a read barrier, any node freezes its own replica,
+// and encodes the file as fast as the client reads. A frozen store pins the values that later writes replace, so the
+// number of streams and their idle time are bounded.
 //
 // Each stream reserves 24 bytes per key, 96 per lease and 192 per change.
 
@@ -19,7 +19,10 @@ export const IDLE_MS = 120_000;
 const CHECK_MS = 1000;
 /** etcd's size of a blob. */
 const BLOB_BYTES = 32 << 10;
-/** One slice sends this many bytes. A chunk counts as at least `MIN_CHUNK_BYTES`, because an empty one has taken time too. */
+/**
+ * One slice sends this many bytes. A chunk counts as at least `MIN_CHUNK_BYTES`, because an empty one has taken time
+ * too.
+ */
 const SLICE_BYTES = 512 << 10;
 const MIN_CHUNK_BYTES = 64 << 10;
 

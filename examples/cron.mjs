@@ -1,8 +1,9 @@
-// A report that is written once a period, although three machines could write it. When the one that does it dies, another one
-// does the same period again. Guaranteed: no period is left out, and every further process has a higher token.
+// A report that is written once a period, although three machines could write it. When the one that does it dies,
+// another one does the same period again. Guaranteed: no period is left out, and every further process has a higher
+// token.
 //
-// A process may also fall asleep at its work (a long pause, a suspended machine) and finish when another one has done it again.
-// No lock can prevent that. So whatever the job changes remembers the highest token, and refuses lower ones.
+// A process may also fall asleep at its work (a long pause, a suspended machine) and finish when another one has done
+// it again. No lock can prevent that. So whatever the job changes remembers the highest token, and refuses lower ones.
 import assert from "node:assert/strict";
 import { realpathSync } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";

@@ -1,5 +1,5 @@
-// The same journal as in simulate.mjs, drawn: a page for the browser with every message, crash and operation of one run.
-// The first thing that cannot be explained is marked. Usage: node draw.mjs [page.html]
+// The same journal as in simulate.mjs, drawn: a page for the browser with every message, crash and operation of one
+// run. The first thing that cannot be explained is marked. Usage: node draw.mjs [page.html]
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,6 +1,6 @@
-// A web shop on three nodes that share their state, without a database beside them. Any node answers any request. One of them is
-// stopped in the middle of a sale, and nothing is sold twice: an order and what is left in stock change as one.
-// Needs Express: npm install express
+// A web shop on three nodes that share their state, without a database beside them. Any node answers any request. One
+// of them is stopped in the middle of a sale, and nothing is sold twice: an order and what is left in stock change as
+// one. Needs Express: npm install express
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";

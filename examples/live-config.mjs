@@ -1,5 +1,5 @@
-// Configuration that updates itself: every process follows the keys below "config/", and anybody may change some of them.
-// Guaranteed: every process sees the changes in order, and sees together what was changed together.
+// Configuration that updates itself: every process follows the keys below "config/", and anybody may change some of
+// them. Guaranteed: every process sees the changes in order, and sees together what was changed together.
 import assert from "node:assert/strict";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";

@@ -1,5 +1,5 @@
-// Five RaftKV servers and three Clerks on a lossy labrpc network. Between rounds of calls, the leader is cut off, the network
-// heals, and the next leader crashes and restarts. A checker then verifies everything that the Clerks saw.
+// Five RaftKV servers and three Clerks on a lossy labrpc network. Between rounds of calls, the leader is cut off, the
+// network heals, and the next leader crashes and restarts. A checker then verifies everything that the Clerks saw.
 //
 //   npm run partition -- 7      The same seed gives the same run. docs/use/layers.md explains the faults.
 //   npx tsx faults.mts 7        Runs your copy, named faults.mts.
@@ -11,7 +11,8 @@ import { checkLinearizable, HistoryRecorder, simulate, SimulationTimeout } from 
 const IDS = [0, 1, 2, 3, 4];
 const [seed = 1] = process.argv.slice(2).map(Number);
 
-// Without a majority the Clerks retry forever. The limit, in virtual time, then ends the run and lists the unanswered calls.
+// Without a majority the Clerks retry forever. The limit, in virtual time, then ends the run and lists the unanswered
+// calls.
 await simulate({ seed, limitMs: 120_000 }, async (runtime) => {
   const { clock } = runtime;
   const network = new Network(runtime);
@@ -30,7 +31,10 @@ await simulate({ seed, limitMs: 120_000 }, async (runtime) => {
     return { id, ends, persister, kv: start(id, ends, persister) };
   });
 
-  /** An end carries calls in one direction, so a partition disables two for each peer. The Clerks still reach both sides. */
+  /**
+   * An end carries calls in one direction, so a partition disables two for each peer. The Clerks still reach both
+   * sides.
+   */
   function setConnected(id: number, isConnected: boolean): void {
     for (const peer of IDS) {
       network.enable(`S${id} to S${peer}`, isConnected);

@@ -1,6 +1,6 @@
-// A test of your own protocol. Here: clients add lines to a journal, and ask again when no answer comes. The network loses a
-// tenth of all messages. Does each line end up in the journal once?
-// `simulate` runs it in virtual time, thousands of times a minute, and each seed gives the same run again.
+// A test of your own protocol. Here: clients add lines to a journal, and ask again when no answer comes. The network
+// loses a tenth of all messages. Does each line end up in the journal once? `simulate` runs it in virtual time,
+// thousands of times a minute, and each seed gives the same run again.
 import assert from "node:assert/strict";
 
 import { makeService } from "kvraft/labrpc";

@@ -1,6 +1,6 @@
 // A work queue: any process adds tasks, and each task goes to one worker at a time, in the order in which they are due.
-// A worker claims a task with a key on its lease. If the worker dies, its claims expire and others take the tasks. So a task can
-// start twice, but only the worker that still has the claim can finish it.
+// A worker claims a task with a key on its lease. If the worker dies, its claims expire and others take the tasks. So a
+// task can start twice, but only the worker that still has the claim can finish it.
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { realpathSync } from "node:fs";
@@ -18,12 +18,15 @@ const FIRST_RETRY_MS = 100;
 /** An idle worker reads the wall clock at least this often, because it may have been adjusted. */
 const MAX_WAIT_MS = 60_000;
 /**
- * A worker starts over after these errors. In an outage, calls time out if the Clerk has a `timeoutMs`. After a pause, the
- * servers may have dropped the worker's lease, its session, or the revision that it watches from.
+ * A worker starts over after these errors. In an outage, calls time out if the Clerk has a `timeoutMs`. After a pause,
+ * the servers may have dropped the worker's lease, its session, or the revision that it watches from.
  */
 const PASSING_ERRORS = ["TIMEOUT", "LEASE_ENDED", "SESSION_EXPIRED", "COMPACTED"];
 
-/** Returns the write that queues a job. Its slot starts with the due time, so delayed tasks sort behind those that are ready. */
+/**
+ * Returns the write that queues a job. Its slot starts with the due time, so delayed tasks sort behind those that are
+ * ready.
+ */
 function schedule(job, delayMs) {
   const dueMs = Math.ceil(Date.now() + delayMs);
   return ["put", taskKey(`${padded(dueMs)}-${job.id}-${job.attempt}`), JSON.stringify({ ...job, dueMs })];
@@ -90,7 +93,10 @@ function success(job, result) {
   }
 }
 
-/** Runs a job, and returns the write that records its outcome: a result, a retry with exponential backoff, or a dead letter. */
+/**
+ * Runs a job, and returns the write that records its outcome: a result, a retry with exponential backoff, or a dead
+ * letter.
+ */
 async function run(job, handle, signal) {
   const { task, attempt } = job;
   try {
@@ -124,7 +130,9 @@ export async function work(clerk, handle, signal) {
   while (!signal.aborted) await workUnderLease(clerk, handle, signal);
 }
 
-/** Handles tasks until its lease ends or a call times out, as in a pause or an outage. Its claims end with the lease. */
+/**
+ * Handles tasks until its lease ends or a call times out, as in a pause or an outage. Its claims end with the lease.
+ */
 async function workUnderLease(clerk, handle, signal) {
   const worker = randomUUID();
   let lease;

@@ -6,9 +6,9 @@ export { isText, isTtl, MAX_TTL_MS, type Value } from "./values.js";
 
 // The store's commands, queries and results. command-table.ts has the facts about each kind of command.
 //
-// They are sent and stored as positional tuples of numbers and strings, because a small cluster may limit its log to a few
-// thousand bytes. The numeric kinds are part of the log format and never change their meaning.
-// The constant beside each type, such as `PutAt`, names its positions: `op[PutAt.value]`.
+// They are sent and stored as positional tuples of numbers and strings, because a small cluster may limit its log to a
+// few thousand bytes. The numeric kinds are part of the log format and never change their meaning. The constant beside
+// each type, such as `PutAt`, names its positions: `op[PutAt.value]`.
 
 /** The kinds of writes. The kind is the first element of a write's tuple. */
 export const OpKind = {
@@ -31,8 +31,8 @@ export const OpKind = {
   /** Revokes leases whose TTL has run out. Only leaders propose it, from cluster version 2 on. */
   expire: 11,
   /**
-   * Advances the lease clock: the replicated elapsed time from which a new leader computes the remaining TTLs. Only leaders write
-   * it, from cluster version 2 on.
+   * Advances the lease clock: the replicated elapsed time from which a new leader computes the remaining TTLs. Only
+   * leaders write it, from cluster version 2 on.
    */
   checkpoint: 12,
   /** Adds an integer to the one that a key holds as text, from cluster version 2 on. */
@@ -46,8 +46,9 @@ export const OpKind = {
 export const FIRST_SHARD_KIND = 20;
 
 /**
- * A write to one key or a range of keys, which can stand alone or be part of a transaction. With `ttlMs`, `lease` is the id of a
- * new lease that is dedicated to the key. That form, and a putIf with any lease, need cluster version 2. `KEEP_LEASE` needs version 3.
+ * A write to one key or a range of keys, which can stand alone or be part of a transaction. With `ttlMs`, `lease` is
+ * the id of a new lease that is dedicated to the key. That form, and a putIf with any lease, need cluster version 2.
+ * `KEEP_LEASE` needs version 3.
  */
 export type SimpleOp =
   | readonly [kind: typeof OpKind.put, key: string, value: Value, lease?: number, ttlMs?: number]
@@ -66,12 +67,15 @@ export const PutIfAt = { key: 1, value: 2, version: 3, lease: 4, ttlMs: 5 } as c
 export const DeleteRangeAt = { prefix: 1, from: 2, to: 3 } as const;
 
 /**
- * The keys that start with `prefix`, from `from` (inclusive) to `to` (exclusive; "" means unbounded). Keys are ordered by
- * their bytes from cluster version 2 on, and before that by UTF-16 code units, as JavaScript compares strings.
+ * The keys that start with `prefix`, from `from` (inclusive) to `to` (exclusive; "" means unbounded). Keys are ordered
+ * by their bytes from cluster version 2 on, and before that by UTF-16 code units, as JavaScript compares strings.
  */
 export type Span = readonly [prefix: string, from: string, to: string];
 
-/** One comparison of a transaction. The `then` branch runs if all of them hold. An absent key has version and revisions 0. */
+/**
+ * One comparison of a transaction. The `then` branch runs if all of them hold. An absent key has version and revisions
+ * 0.
+ */
 export type Condition = readonly [key: string, field: Field, relation: Relation, operand: number | Value | null];
 export const ConditionAt = { key: 0, field: 1, relation: 2, operand: 3 } as const;
 export const Field = { version: 0, created: 1, modified: 2, value: 3 } as const;
@@ -79,8 +83,8 @@ export type Field = (typeof Field)[keyof typeof Field];
 /** Marks a `RangeCondition`, in the position of a condition's field. */
 export const RANGE = 4;
 /**
- * The condition that a range has not changed since `revision`, from cluster version 2 on: it still has `count` keys, and none of
- * them was modified later. An insert fails the second test, and a delete without an insert the first.
+ * The condition that a range has not changed since `revision`, from cluster version 2 on: it still has `count` keys,
+ * and none of them was modified later. An insert fails the second test, and a delete without an insert the first.
  */
 export type RangeCondition = readonly [
   prefix: string,
@@ -109,12 +113,14 @@ export type WriteOp =
       otherwise: readonly TransactionOp[],
     ]
   /**
-   * The client picks a random lease id. From cluster version 2 on the leader adds the caller as `owner`; clients may not send
-   * it.
+   * The client picks a random lease id. From cluster version 2 on the leader adds the caller as `owner`; clients may
+   * not send it.
    */
   | readonly [kind: typeof OpKind.grant, lease: number, ttlMs: number, owner?: string]
   | readonly [kind: typeof OpKind.revoke, lease: number]
-  /** With `ttlMs`, which needs cluster version 3, a key that the increment creates gets the new dedicated lease `lease`. */
+  /**
+   * With `ttlMs`, which needs cluster version 3, a key that the increment creates gets the new dedicated lease `lease`.
+   */
   | readonly [kind: typeof OpKind.increment, key: string, by: number, lease?: number, ttlMs?: number]
   | readonly [kind: typeof OpKind.touch, key: string, lease: number, ttlMs: number]
   /** If `queue` is given, the result also counts the other keys in the wait queue with that prefix. */
@@ -160,17 +166,26 @@ export const Refused = {
   sharded: 9,
 } as const;
 
-/** The result of a refused write. `wanted` is the number of bytes or keys that it would have reached, and `limit` the maximum. */
+/**
+ * The result of a refused write. `wanted` is the number of bytes or keys that it would have reached, and `limit` the
+ * maximum.
+ */
 export type Refusal = readonly [why: (typeof Refused)[keyof typeof Refused], wanted: number, limit: number];
 const RefusalAt = { why: 0, limit: 2 } as const;
 
-/** Returns whether a write was refused. With `why`, only that reason counts. No other result has a number in third place. */
+/**
+ * Returns whether a write was refused. With `why`, only that reason counts. No other result has a number in third
+ * place.
+ */
 export function isRefusal(result: unknown, why?: Refusal[0]): result is Refusal {
   if (!Array.isArray(result) || result.length !== 3 || typeof result[RefusalAt.limit] !== "number") return false;
   return why === undefined || result[RefusalAt.why] === why;
 }
 
-/** A transaction's result: whether its conditions held, the revision that it created or read, and each operation's result. */
+/**
+ * A transaction's result: whether its conditions held, the revision that it created or read, and each operation's
+ * result.
+ */
 export type TransactionResult = readonly [
   isTrue: boolean,
   revision: number,
@@ -188,7 +203,9 @@ export const TransactionResultAt = { isTrue: 0, revision: 1, results: 2 } as con
 export type Effect = number;
 type RevisionAndEffect = readonly [revision: number, effect: Effect];
 
-/** The result of each kind of write that is not refused; see `WriteResult`. A new kind does not compile without its row. */
+/**
+ * The result of each kind of write that is not refused; see `WriteResult`. A new kind does not compile without its row.
+ */
 interface WriteResults {
   [OpKind.put]: number;
   [OpKind.append]: number;
@@ -211,8 +228,8 @@ type PutInQueue = readonly [kind: typeof OpKind.putFor, ...fields: unknown[], qu
 export type ResultOf<Op extends WriteOp> = Op extends PutInQueue ? RevisionAndEffect : WriteResults[Op[0]];
 
 /**
- * The result of a write. It names the revision that the write created, or the current revision if it changed nothing. Plain
- * writes return nothing else, which keeps the results cached in sessions small.
+ * The result of a write. It names the revision that the write created, or the current revision if it changed nothing.
+ * Plain writes return nothing else, which keeps the results cached in sessions small.
  * - put, append, putFor: the revision.
  * - delete, touch: the revision, negated if the key was absent.
  * - putIf, deleteRange, putFor with a queue: the revision and the effect.
@@ -224,13 +241,14 @@ export type WriteResult = WriteResults[WriteOp[0]] | Refusal;
 /** The wire form of an `Entry`. The value is null in a keys-only list. */
 export type KeyValue = readonly [key: string, value: Value | null, version: number, created: number, modified: number];
 /**
- * A row with the time that its key has left, from cluster version 3 on. `ttlMs` is missing if the key's lease has ended since the
- * revision that was read, and `lease` if the lease is dedicated to the key.
+ * A row with the time that its key has left, from cluster version 3 on. `ttlMs` is missing if the key's lease has ended
+ * since the revision that was read, and `lease` if the lease is dedicated to the key.
  */
 export type TimedKeyValue = readonly [...KeyValue, remainingMs?: number, ttlMs?: number, lease?: number];
 export const KeyValueAt = { key: 0, value: 1, version: 2, created: 3, modified: 4 } as const;
 
-// ---- queries ----------------------------------------------------------------------------------------------------------------
+// ---- queries
+// ----------------------------------------------------------------------------------------------------------------
 
 /** The kinds of queries. The numbers from 5 to 8 belong to watch streams; see stream-protocol.ts. */
 export const QueryKind = {
@@ -247,8 +265,8 @@ export const QueryKind = {
 } as const;
 
 /**
- * A read-only request. A bare key reads its value and version. `at` is the revision to read at, or 0 for the latest. `changes`
- * is a long poll: it waits until a key with the prefix has changed at revision `from` or later.
+ * A read-only request. A bare key reads its value and version. `at` is the revision to read at, or 0 for the latest.
+ * `changes` is a long poll: it waits until a key with the prefix has changed at revision `from` or later.
  */
 export type Query =
   | string
@@ -257,14 +275,16 @@ export type Query =
   /** If `from` is 0, the query returns the next revision immediately, which is where a new watch starts. */
   | readonly [kind: typeof QueryKind.changes, prefix: string, from: number]
   /**
-   * A keep-alive: resets the lease to its full TTL and returns that, or 0 if it has ended. The replicated state does not
-   * change.
+   * A keep-alive: resets the lease to its full TTL and returns that, or 0 if it has ended. The replicated state does
+   * not change.
    */
   | readonly [kind: typeof QueryKind.renewLease, lease: Int64]
   /** These two return a page of a survey; see survey.ts. Release 0.2.0 takes them for malformed. */
   | readonly [kind: typeof QueryKind.sizes, prefix: string, cursor: string]
   | readonly [kind: typeof QueryKind.leases, prefix: string, cursor: string | number]
-  /** ReadIndex for a follower: returns the leader's applied index. A replica that has applied it may read linearizably. */
+  /**
+   * ReadIndex for a follower: returns the leader's applied index. A replica that has applied it may read linearizably.
+   */
   | readonly [kind: typeof QueryKind.readIndex]
   /** Returns the milliseconds that a lease has left and its full TTL, or null if it has ended. */
   | readonly [kind: typeof QueryKind.leaseTtl, lease: Int64];
@@ -289,13 +309,16 @@ export function revisionOf(query: Query): number {
 /** The result of reading one key: its value and version, or null if the key does not exist. */
 export type ReadResult = readonly [value: Value, version: number] | null;
 export const ReadResultAt = { value: 0, version: 1 } as const;
-/** From cluster version 2 on, a key with a lease also has that lease's TTL, and its id unless it is dedicated to the key. */
+/**
+ * From cluster version 2 on, a key with a lease also has that lease's TTL, and its id unless it is dedicated to the
+ * key.
+ */
 export type EntryResult = readonly [revision: number, row: TimedKeyValue | null, ttlMs?: number, lease?: number];
 /**
- * One page of a list, and the revision at which it was read. From cluster version 2 on, a full page at the latest revision also has
- * the number of keys in the whole span (0 means unknown). A server of that version sets `isByteOrder` if a bound or the page's last
- * key `dependsOnOrder`, so that a client notices when the order changes between two pages. After release 0.7.0, a keys-only
- * page with a limit of 1 counts as full.
+ * One page of a list, and the revision at which it was read. From cluster version 2 on, a full page at the latest
+ * revision also has the number of keys in the whole span (0 means unknown). A server of that version sets `isByteOrder`
+ * if a bound or the page's last key `dependsOnOrder`, so that a client notices when the order changes between two
+ * pages. After release 0.7.0, a keys-only page with a limit of 1 counts as full.
  */
 export type ListResult = readonly [
   revision: number,
@@ -346,13 +369,16 @@ export type QueryResultOf<Q extends Query> = Q extends readonly [keyof LatestRes
     ? QueryResults[Q[0]]
     : ReadResult;
 
-// ---- limits and properties ----------------------------------------------------------------------------------------------------
+// ---- limits and properties
+// ----------------------------------------------------------------------------------------------------
 
 export const MAX_TRANSACTION_OPS = 1024;
 /** Maximum range conditions in one transaction. Each costs a step per block of keys in its range. */
 export const MAX_TRANSACTION_RANGES = 128;
 export const MAX_TRANSACTION_BYTES = 16 << 20;
-/** Maximum bytes that the operations of one transaction may read, because every server caches the result in the session. */
+/**
+ * Maximum bytes that the operations of one transaction may read, because every server caches the result in the session.
+ */
 export const MAX_READ_BYTES = 1 << 20;
 
 export function isRange(condition: Condition | RangeCondition): condition is RangeCondition {
@@ -379,8 +405,8 @@ function leaseFieldOf(op: WriteOp | TransactionOp): number | undefined {
 }
 
 /**
- * The keys that a request reads and writes, for permission checks. A range is represented by its prefix. Lease operations list
- * no keys: server/lease-guard.ts checks them against the keys of the lease.
+ * The keys that a request reads and writes, for permission checks. A range is represented by its prefix. Lease
+ * operations list no keys: server/lease-guard.ts checks them against the keys of the lease.
  */
 export interface Touched {
   readonly read: readonly string[];

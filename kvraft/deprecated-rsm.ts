@@ -1,5 +1,5 @@
-// `startRsm` and `makeRsm` of 0.1.0 (format 1), on top of the `Rsm` class. They keep that release's stored format: each entry is
-// one bare command, and a snapshot is exactly the bytes that the state machine returned.
+// `startRsm` and `makeRsm` of 0.1.0 (format 1), on top of the `Rsm` class. They keep that release's stored format: each
+// entry is one bare command, and a snapshot is exactly the bytes that the state machine returned.
 
 import {
   CALL_OPTIONS,
@@ -20,7 +20,8 @@ import type { OnePieceStateMachine, LogPosition, Replicated, ServerOptions } fro
 export interface Rsm<C, R> {
   /**
    * Proposes a command and resolves to its result once it is applied on this server. It is never retried.
-   * @throws NotLeaderError, OverloadedError, LeadershipLostError, StoppedError, StateMachineError, TimeoutError, AbortError
+   * @throws NotLeaderError, OverloadedError, LeadershipLostError, StoppedError, StateMachineError, TimeoutError,
+   * AbortError
    */
   submit(command: C, options?: CallOptions): Promise<R>;
   /** Waits for the read barrier, then returns the result of `query`. */
@@ -64,7 +65,10 @@ export interface RsmOptions<C, R> extends Pick<
 
 type Writable<T> = { -readonly [K in keyof T]: T[K] };
 
-/** A snapshot is due when the log reaches this fraction of `maxRaftState`, and has grown by half of that since the last one. */
+/**
+ * A snapshot is due when the log reaches this fraction of `maxRaftState`, and has grown by half of that since the last
+ * one.
+ */
 const SNAPSHOT_FRACTION = 0.75;
 
 const COMMON_OPTIONS = ["stateMachine", "maxRaftState", "runtime", "maxPendingBytes", "onFailure"];
@@ -146,7 +150,8 @@ class OnePieceRsm<C, R> implements Rsm<C, R> {
   #compact(index: number): void {
     const state: unknown = this.#machine.snapshot();
     if (!isBytes(state)) {
-      // An async `snapshot()` is reported by the error below. Its promise must not cause an unhandled rejection as well.
+      // An async `snapshot()` is reported by the error below. Its promise must not cause an unhandled rejection as
+      // well.
       if (state instanceof Promise) state.catch(() => {});
       const found = Object.prototype.toString.call(state);
       throw new InvalidArgumentError(

@@ -11,15 +11,15 @@ export interface Entry {
   /** The store revision that last modified the key. */
   readonly modified: number;
   /**
-   * The lease that the key was put with. Pass it to `put` to keep the key attached. Only `entry()` reports it, from cluster version
-   * 2 on, and a list with `withTtl`.
+   * The lease that the key was put with. Pass it to `put` to keep the key attached. Only `entry()` reports it, from
+   * cluster version 2 on, and a list with `withTtl`.
    */
   readonly lease?: { readonly id: number };
   /** The full TTL of the key or of its lease. It is reported like `lease`. */
   readonly ttlMs?: number;
   /**
-   * The milliseconds until the key expires, unless its lease is renewed first. It is 0 if the key is overdue, and missing for a
-   * permanent key. Only `entry()` and a list with `withTtl` report it, from cluster version 3 on.
+   * The milliseconds until the key expires, unless its lease is renewed first. It is 0 if the key is overdue, and
+   * missing for a permanent key. Only `entry()` and a list with `withTtl` report it, from cluster version 3 on.
    */
   readonly remainingMs?: number;
 }

@@ -12,8 +12,8 @@ export class ValueTooLargeError extends KvraftError {
 }
 
 /**
- * The store has reached its limit of bytes or keys, so nothing was written. Code `STORE_FULL`. Reads, deletes and writes that
- * do not grow a value still work.
+ * The store has reached its limit of bytes or keys, so nothing was written. Code `STORE_FULL`. Reads, deletes and
+ * writes that do not grow a value still work.
  */
 export class StoreFullError extends KvraftError {
   static override kvraftName = "StoreFullError";
@@ -104,7 +104,10 @@ export class CompactedError extends KvraftError {
   }
 }
 
-/** Earlier pages of a read may have come from a replica that has diverged, so the read must start over. Code `COMPACTED`. */
+/**
+ * Earlier pages of a read may have come from a replica that has diverged, so the read must start over. Code
+ * `COMPACTED`.
+ */
 export class RecalledError extends CompactedError {
   static override kvraftName = "RecalledError";
 
@@ -125,8 +128,8 @@ export class TooManyWatchesError extends KvraftError {
 }
 
 /**
- * The lease has expired, was revoked, is about to expire, or never existed. A call that fails with this error has written
- * nothing. It is also the abort reason of a lease's `signal`. Code `LEASE_ENDED`.
+ * The lease has expired, was revoked, is about to expire, or never existed. A call that fails with this error has
+ * written nothing. It is also the abort reason of a lease's `signal`. Code `LEASE_ENDED`.
  */
 export class LeaseEndedError extends KvraftError {
   static override kvraftName = "LeaseEndedError";
@@ -145,7 +148,10 @@ export class CrossFolderError extends errorOf("CROSS_FOLDER") {
   static kvraftName = "CrossFolderError";
 }
 
-/** A write was sent to a group that has left the store and no longer replies, so its outcome is unknown. Code `GROUP_LEFT`. */
+/**
+ * A write was sent to a group that has left the store and no longer replies, so its outcome is unknown. Code
+ * `GROUP_LEFT`.
+ */
 export class GroupLeftError extends KvraftError {
   static override kvraftName = "GroupLeftError";
 
@@ -157,7 +163,9 @@ export class GroupLeftError extends KvraftError {
   }
 }
 
-/** Converts the store's refusal of a write into an error. `key` is undefined if any of several keys may be the cause. */
+/**
+ * Converts the store's refusal of a write into an error. `key` is undefined if any of several keys may be the cause.
+ */
 export function errorOfRefusal(call: string, key: string | undefined, [why, wanted, limit]: Refusal): KvraftError {
   switch (why) {
     case Refused.valueBytes:

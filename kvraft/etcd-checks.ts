@@ -1,4 +1,5 @@
-// Validates the commands of etcd-commands.ts before they enter the log. `apply` must be able to run every command that passes.
+// Validates the commands of etcd-commands.ts before they enter the log. `apply` must be able to run every command that
+// passes.
 
 import { isCount } from "../runtime/index.js";
 import {

@@ -1,5 +1,6 @@
-// The store's commands with etcd's semantics, from cluster version 2 on: nested transactions over ranges, compaction, and leases
-// with any 64-bit id. Like those in commands.ts they are positional tuples, whose numbers are part of the log format.
+// The store's commands with etcd's semantics, from cluster version 2 on: nested transactions over ranges, compaction,
+// and leases with any 64-bit id. Like those in commands.ts they are positional tuples, whose numbers are part of the
+// log format.
 
 import type { StoredValue } from "./store/items/stored-value.js";
 import type { Value } from "./values.js";
@@ -14,8 +15,9 @@ export type ByteString = string;
 export type Int64 = number | bigint;
 
 /**
- * A key with etcd's metadata. Its `version` is 1 at each creation, unlike the Clerk's. The value is a string if it is valid UTF-8,
- * and "" in a keys-only range. A local read leaves long text in its stored form; the result of a write is plain data.
+ * A key with etcd's metadata. Its `version` is 1 at each creation, unlike the Clerk's. The value is a string if it is
+ * valid UTF-8, and "" in a keys-only range. A local read leaves long text in its stored form; the result of a write is
+ * plain data.
  */
 export type EtcdRow = readonly [
   key: ByteString,
@@ -102,7 +104,9 @@ export type EtcdOp =
   | readonly [kind: typeof EtcdKind.etcdTxn, ...Branches]
   /** Moves the replicated compaction mark. Returns the store's revision. */
   | readonly [kind: typeof EtcdKind.compact, revision: number]
-  /** Returns the store's revision. `owner` is the user for which a node grants the lease, or "" for the cluster's owner. */
+  /**
+   * Returns the store's revision. `owner` is the user for which a node grants the lease, or "" for the cluster's owner.
+   */
   | readonly [kind: typeof EtcdKind.etcdGrant, lease: Int64, ttlMs: number, owner: string]
   /** Returns the store's revision. */
   | readonly [kind: typeof EtcdKind.etcdRevoke, lease: Int64];
@@ -133,8 +137,8 @@ export function isEtcdPut(op: readonly [kind: number, ...Branches]): op is EtcdP
 // Each step's result starts with the store's revision after that step.
 
 /**
- * `rows` is null for a range at an earlier revision inside a logged transaction. Servers may differ in their history, so `apply`
- * never reads it, and the caller reads that range afterwards.
+ * `rows` is null for a range at an earlier revision inside a logged transaction. Servers may differ in their history,
+ * so `apply` never reads it, and the caller reads that range afterwards.
  */
 export type RangeResult = readonly [revision: number, rows: readonly EtcdRow[] | null, more: boolean, count: number];
 export const RangeResultAt = { revision: 0, rows: 1, more: 2, count: 3 } as const;

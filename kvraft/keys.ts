@@ -1,8 +1,9 @@
 // Converts between a key's text, which the Clerk uses, and its bytes, which the store keeps and etcd's clients use.
 //
-// The conversion is one-to-one, so every Clerk call can name every key. The bytes of a text are its UTF-8, with one exception, as in
-// Python's "surrogateescape": the 128 private-use characters U+10FE80 to U+10FEFF stand for the bytes 0x80 to 0xFF if those are not
-// valid UTF-8. A run of such escapes that would spell an ordinary character is no escape, and stands for its own UTF-8.
+// The conversion is one-to-one, so every Clerk call can name every key. The bytes of a text are its UTF-8, with one
+// exception, as in Python's "surrogateescape": the 128 private-use characters U+10FE80 to U+10FEFF stand for the bytes
+// 0x80 to 0xFF if those are not valid UTF-8. A run of such escapes that would spell an ordinary character is no escape,
+// and stands for its own UTF-8.
 //
 // Cluster version 2 sorts keys by their bytes. When the version rises, each node reorders the keys with characters from
 // U+E000 on. They keep their values, leases and history, and watches continue. A list or a transaction in progress
@@ -65,7 +66,9 @@ export function toByteString(text: string): ByteString {
   return bytes.toString("latin1", 0, length);
 }
 
-/** Returns the text by which the Clerk names a stored key. It is the inverse of `toByteString` and of `toVersion1Key`. */
+/**
+ * Returns the text by which the Clerk names a stored key. It is the inverse of `toByteString` and of `toVersion1Key`.
+ */
 export function fromByteString(key: ByteString): string {
   if (isAscii(key)) return key;
   const bytes = Buffer.from(key, "latin1");
@@ -106,8 +109,8 @@ function unescapedAt(bytes: Uint8Array, at: number): number {
 }
 
 /**
- * Whether a non-empty run of bytes is written as escapes. It must hold no ordinary character. The UTF-8 of escape characters is
- * escaped too, if those characters already stand for other bytes.
+ * Whether a non-empty run of bytes is written as escapes. It must hold no ordinary character. The UTF-8 of escape
+ * characters is escaped too, if those characters already stand for other bytes.
  */
 function needsEscapes(bytes: Uint8Array, from: number, to: number): boolean {
   for (let at = from; at < to; at++) if (ordinaryLength(bytes, at) > 0) return false;
@@ -134,8 +137,9 @@ function ordinaryLength(bytes: Uint8Array, at: number): number {
 }
 
 /**
- * Returns the form in which cluster version 1 stores a key: its UTF-8, with 0x100 added to some bytes. That sorts U+E000 to U+FFFF
- * after the characters above them, as UTF-16 does, and marks every key that is stored differently in cluster version 2.
+ * Returns the form in which cluster version 1 stores a key: its UTF-8, with 0x100 added to some bytes. That sorts
+ * U+E000 to U+FFFF after the characters above them, as UTF-16 does, and marks every key that is stored differently in
+ * cluster version 2.
  */
 export function toVersion1Key(text: string): string {
   if (isAscii(text)) return text;
@@ -158,8 +162,8 @@ export function upgradedKey(key: string): ByteString {
 }
 
 /**
- * Returns the bytes of a key, as etcd's clients see them. They are the key's UTF-8, except that the characters U+10FE80 to U+10FEFF
- * stand for the bytes 0x80 to 0xFF of a key that is not valid UTF-8.
+ * Returns the bytes of a key, as etcd's clients see them. They are the key's UTF-8, except that the characters U+10FE80
+ * to U+10FEFF stand for the bytes 0x80 to 0xFF of a key that is not valid UTF-8.
  * @throws InvalidArgumentError
  */
 export function keyToBytes(key: string): Uint8Array {

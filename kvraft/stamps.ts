@@ -1,13 +1,14 @@
-// The leader's timestamps on log entries, from cluster version 3 on. With them a TTL also counts the time without a leader
-// (store/ttl-clock.ts). A stamp follows the last element of its command, where command-table.ts lets no client put one.
+// The leader's timestamps on log entries, from cluster version 3 on. With them a TTL also counts the time without a
+// leader (store/ttl-clock.ts). A stamp follows the last element of its command, where command-table.ts lets no client
+// put one.
 
 import { factsOf } from "./command-table.js";
 import { OpKind, type LeaderOp, type WriteOp } from "./commands.js";
 
 /**
- * A reading of the TTL clock by the leader of `term`. At that moment, the wall clocks of a majority showed at most `wallMs`, which
- * is 0 if the leader does not know them. From cluster version 4 on, a checkpoint has `confirmed` if the leader has just counted
- * downtime, or null in its place if the leader ignores downtime.
+ * A reading of the TTL clock by the leader of `term`. At that moment, the wall clocks of a majority showed at most
+ * `wallMs`, which is 0 if the leader does not know them. From cluster version 4 on, a checkpoint has `confirmed` if the
+ * leader has just counted downtime, or null in its place if the leader ignores downtime.
  */
 export type Stamp = readonly [term: number, clockMs: number, wallMs: number, confirmed?: ConfirmedTime | null];
 

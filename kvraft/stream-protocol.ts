@@ -1,9 +1,10 @@
 // The wire format of watch streams, which exist from cluster version 2 on.
 //
-// A stream multiplexes all watches and lock waiters of one client over a single long poll. It lives in the leader's memory and
-// is not replicated. The client names it by a random token, and the first subscription creates it. The server gives each stream
-// a random epoch, so a client notices when its stream was lost and created again. It then subscribes anew under another token.
-// Events are numbered from 0 and kept until a poll acknowledges them, so every query here can be retried.
+// A stream multiplexes all watches and lock waiters of one client over a single long poll. It lives in the leader's
+// memory and is not replicated. The client names it by a random token, and the first subscription creates it. The
+// server gives each stream a random epoch, so a client notices when its stream was lost and created again. It then
+// subscribes anew under another token. Events are numbered from 0 and kept until a poll acknowledges them, so every
+// query here can be retried.
 
 import { isCount } from "../runtime/index.js";
 import type { RevisionRow } from "./commands.js";
@@ -32,7 +33,10 @@ export type SubscribeQuery =
       isResumed: boolean,
     ];
 
-/** The positions that both kinds share: `key` is also a watch's prefix, and `revision` is its `from` or a waiter's `created`. */
+/**
+ * The positions that both kinds share: `key` is also a watch's prefix, and `revision` is its `from` or a waiter's
+ * `created`.
+ */
 export const SubscribeQueryAt = { token: 1, id: 2, key: 3, revision: 4 } as const;
 export const WatchQueryAt = { token: 1, id: 2, prefix: 3, from: 4, isResumed: 5 } as const;
 export const AwaitPermitQueryAt = { token: 1, id: 2, key: 3, created: 4, permits: 5, isResumed: 6 } as const;
@@ -48,7 +52,10 @@ export const StreamQueryAt = { token: 1 } as const;
 export const PollQueryAt = { token: 1, epoch: 2, received: 3 } as const;
 export const UnsubscribeQueryAt = { token: 1, ids: 2 } as const;
 
-/** The reply to a subscription: the stream's epoch (a random id), or 0 and `maxWatches` if the server has too many watches. */
+/**
+ * The reply to a subscription: the stream's epoch (a random id), or 0 and `maxWatches` if the server has too many
+ * watches.
+ */
 export type SubscribeResult = readonly [epoch: number, maxWatches?: number];
 
 /** Null if the stream is gone. `next`: each synced watch has now received all its changes before this revision. */
@@ -65,14 +72,17 @@ export const EventKind = {
 } as const;
 
 /**
- * A client that understands `EventKind.repeated` ends its tokens with this character, which no random token has. A further field
- * would not do, because release 0.4.0 refuses a query that has one.
+ * A client that understands `EventKind.repeated` ends its tokens with this character, which no random token has. A
+ * further field would not do, because release 0.4.0 refuses a query that has one.
  */
 export const REPEATS_SUFFIX = "~";
 
 export type StreamEvent =
   | readonly [id: number, kind: typeof EventKind.changes, changes: RevisionRow]
-  /** The watch has caught up with the store, and gets each further change as it is applied. `recall` names the last recall. */
+  /**
+   * The watch has caught up with the store, and gets each further change as it is applied. `recall` names the last
+   * recall.
+   */
   | readonly [id: number, kind: typeof EventKind.synced, recall?: number]
   /** The watch is no longer synced. It will catch up from the history, beginning at `next`. */
   | readonly [id: number, kind: typeof EventKind.lagging, next: number]
@@ -94,7 +104,9 @@ export const CompactedEventAt = { id: 0, kind: 1, wanted: 2, oldest: 3, recall: 
 export const RepeatedEventAt = { id: 0, kind: 1, position: 2 } as const;
 export const DeniedEventAt = { id: 0, kind: 1, why: 2 } as const;
 
-/** A leader that serves streams appends this to its reply to `[QueryKind.changes, prefix, 0]`. Older clients ignore it. */
+/**
+ * A leader that serves streams appends this to its reply to `[QueryKind.changes, prefix, 0]`. Older clients ignore it.
+ */
 export const HAS_STREAMS = 1;
 /** From cluster version 3 on, the cluster version follows that flag, at this position. */
 export const PROBE_VERSION_AT = 3;

@@ -8,7 +8,10 @@ export function checkSurplus(call: string, surplus: readonly unknown[]): void {
   throw new InvalidArgumentError(`${call} got an argument too many (of type ${typeof extra}); ${advice}`);
 }
 
-/** Whether a call's arguments are those that `Array.prototype.map` and `forEach` pass, as in `keys.map(clerk.get, clerk)`. */
+/**
+ * Whether a call's arguments are those that `Array.prototype.map` and `forEach` pass, as in `keys.map(clerk.get,
+ * clerk)`.
+ */
 export function isArrayCallback(first: unknown, index: unknown, array: unknown): boolean {
   return typeof index === "number" && Array.isArray(array) && array[index] === first;
 }

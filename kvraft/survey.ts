@@ -1,9 +1,12 @@
-// The results of the queries that survey a store: `sizes` and `leases`. Each page shows the latest revision, so no compaction can
-// interrupt a survey. A key or lease that stays unchanged meanwhile appears exactly once, except that an empty lease may repeat.
+// The results of the queries that survey a store: `sizes` and `leases`. Each page shows the latest revision, so no
+// compaction can interrupt a survey. A key or lease that stays unchanged meanwhile appears exactly once, except that an
+// empty lease may repeat.
 
 import type { Int64 } from "./etcd-commands.js";
 
-/** `next` is the cursor of the following page, or null after the last one. Only the server knows what a cursor means. */
+/**
+ * `next` is the cursor of the following page, or null after the last one. Only the server knows what a cursor means.
+ */
 export type SurveyPage<Row> = readonly [next: string | number | null, rows: readonly Row[]];
 
 /** `bytes` counts the key and its value. `memoryBytes` adds the overhead, as the limit of the store does. */

@@ -117,8 +117,8 @@ export class End implements ClientEnd {
 }
 
 /**
- * One call through an enabled endpoint to an existing server. It uses the network's modes as they were when it was made. Its
- * fields use TypeScript's `private`, because #-fields make a call 5 % slower and calls dominate a simulation.
+ * One call through an enabled endpoint to an existing server. It uses the network's modes as they were when it was
+ * made. Its fields use TypeScript's `private`, because #-fields make a call 5 % slower and calls dominate a simulation.
  */
 export class LabCall {
   readonly end: End;
@@ -180,9 +180,9 @@ export class LabCall {
   }
 
   /**
-   * Schedules a check for a disconnection. While a handler runs, the labs' network polls every 100 ms whether the endpoint was
-   * disabled or the server removed, and then fails the call. Checking only at the next such instant after a disconnection is
-   * equivalent: one that has healed by then goes unnoticed, as in the labs.
+   * Schedules a check for a disconnection. While a handler runs, the labs' network polls every 100 ms whether the
+   * endpoint was disabled or the server removed, and then fails the call. Checking only at the next such instant after
+   * a disconnection is equivalent: one that has healed by then goes unnoticed, as in the labs.
    */
   checkSoon(): void {
     if (this.checkPending) return;
@@ -212,7 +212,10 @@ export class LabCall {
     else this.arrive(reply);
   }
 
-  /** Decides whether the reply is lost. A server that was disconnected or replaced has run the handler, but cannot reply. */
+  /**
+   * Decides whether the reply is lost. A server that was disconnected or replaced has run the handler, but cannot
+   * reply.
+   */
   private isReplyLost(): boolean {
     return this.isCut() || (!this.reliable && this.state.random.int(0, 999) < DROPPED_IN_1000);
   }

@@ -21,19 +21,22 @@ import type { Server } from "./server.js";
 import type { ClientEnd } from "./types.js";
 
 /**
- * The simulated lossy network of the labs. An end (endpoint) is a one-way channel from one caller to one server, which works
- * only once it is connected and enabled. To cut a link in one direction, disable the ends of that direction.
+ * The simulated lossy network of the labs. An end (endpoint) is a one-way channel from one caller to one server, which
+ * works only once it is connected and enabled. To cut a link in one direction, disable the ends of that direction.
  *
  * A call uses the modes that are set when it is made:
- * - Reliable: no delay. Unreliable: a delay of 0-26 ms, and a tenth of the requests and a tenth of the replies are dropped. The
+ * - Reliable: no delay. Unreliable: a delay of 0-26 ms, and a tenth of the requests and a tenth of the replies are
+ *   dropped. The
  * caller then gets null at once.
  * - If the end is disabled or not connected, or there is no server: null after 0-99 ms, or 0-6999 ms with longDelays.
- * - If the end is disabled, or the server deleted or replaced, while the handler runs: null within 100 ms or when the handler
+ * - If the end is disabled, or the server deleted or replaced, while the handler runs: null within 100 ms or when the
+ *   handler
  * returns, although the handler has taken effect.
- * - With longReordering, two thirds of the replies take another 200-2199 ms, and then arrive whatever has happened meanwhile.
+ * - With longReordering, two thirds of the replies take another 200-2199 ms, and then arrive whatever has happened
+ *   meanwhile.
  *
- * Arguments and replies are serialized, so the two sides never share an object. A RemoteError from the server is delayed and
- * dropped like a reply.
+ * Arguments and replies are serialized, so the two sides never share an object. A RemoteError from the server is
+ * delayed and dropped like a reply.
  */
 export class Network {
   readonly #state: NetworkState;
@@ -52,7 +55,8 @@ export class Network {
   }
 
   /**
-   * Creates an end, which reaches no server before `connect` and `enable`. With `serverName` it is connected and enabled.
+   * Creates an end, which reaches no server before `connect` and `enable`. With `serverName` it is connected and
+   * enabled.
    * @throws InvalidArgumentError if an end of that name exists.
    */
   makeEnd(name: string, serverName?: string): ClientEnd {
@@ -73,7 +77,9 @@ export class Network {
     this.#disable(end);
   }
 
-  /** Points an end at the server of a name, which may be added later. @throws InvalidArgumentError for an unknown end. */
+  /**
+   * Points an end at the server of a name, which may be added later. @throws InvalidArgumentError for an unknown end.
+   */
   connect(endName: string, serverName: string): void {
     const args = { serverName: argument(serverName, "the name that addServer gets") };
     this.#end(endName).slot = withArguments("network.connect(endName, serverName)", args, () => this.#slot(serverName));

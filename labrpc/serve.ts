@@ -35,8 +35,8 @@ const MAX_QUOTED_LENGTH = 100;
 type Respond = (reply: Uint8Array | RemoteError) => void;
 
 /**
- * Dispatches one request. `respond` gets the encoded reply or the error for the caller: synchronously, or later if the handler
- * returns a promise. Returns true in the latter case. `server` is the server's name, for error messages.
+ * Dispatches one request. `respond` gets the encoded reply or the error for the caller: synchronously, or later if the
+ * handler returns a promise. Returns true in the latter case. `server` is the server's name, for error messages.
  */
 export function serve(
   services: Services,
@@ -76,7 +76,9 @@ export function carryOut(
   return false;
 }
 
-/** Responds once the handler's promise settles. It uses callbacks, because an async function costs three more promises. */
+/**
+ * Responds once the handler's promise settles. It uses callbacks, because an async function costs three more promises.
+ */
 function respondLater(result: PromiseLike<unknown>, method: string, server: string, respond: Respond): void {
   Promise.resolve(result).then(
     (reply) => respond(encodeReply(method, server, reply)),

@@ -74,7 +74,10 @@ export class Server {
     return this.#count;
   }
 
-  /** Counts a request for "Service.Method" and returns its handler. An unknown method returns an error and is not counted. */
+  /**
+   * Counts a request for "Service.Method" and returns its handler. An unknown method returns an error and is not
+   * counted.
+   */
   accept(method: string): Handler | RemoteError {
     const handler = this.#handlers.get(method);
     if (handler === undefined) return this.#unknown(method);

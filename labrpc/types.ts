@@ -6,15 +6,18 @@ export interface LongPoll {
   setQueued(isQueued: boolean): void;
 }
 
-/** Tells an end how to schedule a call, which it may ignore. An "urgent" call is small, and should overtake a backlog. */
+/**
+ * Tells an end how to schedule a call, which it may ignore. An "urgent" call is small, and should overtake a backlog.
+ */
 export type CallHint = "urgent" | LongPoll;
 
 /** An RPC endpoint: one caller's channel to one server. */
 export interface ClientEnd {
   /**
-   * Calls `"Service.Method"`. Resolves to the reply, or to null if none arrived (where Go's Call returns false). In that case
-   * the handler may or may not have run.
-   * @throws RemoteError if the service or method does not exist or the handler threw; EncodeError if `args` cannot be encoded.
+   * Calls `"Service.Method"`. Resolves to the reply, or to null if none arrived (where Go's Call returns false). In
+   * that case the handler may or may not have run.
+   * @throws RemoteError if the service or method does not exist or the handler threw; EncodeError if `args` cannot be
+   * encoded.
    */
   call<Reply = unknown>(method: string, args: unknown, hint?: CallHint): Promise<Reply | null>;
   /** Optional. Returns the server's name and the current connection problem, if one is known, for error messages. */
@@ -25,24 +28,28 @@ export interface ClientEnd {
 export interface Caller {
   /** An operator may run a cluster's commands; a client may only use its stores. */
   readonly role: "node" | "operator" | "client";
-  /** The id of a node or the name of a user. It is "" for an operator who authenticated with the nodes' shared secret. */
+  /**
+   * The id of a node or the name of a user. It is "" for an operator who authenticated with the nodes' shared secret.
+   */
   readonly name: string;
   /** The remote address of the connection, for logs. */
   readonly address?: string;
   /**
-   * A handler calls this when it parks a request, such as a long poll, that may wait indefinitely. The request then stops
-   * counting against the limit of requests in progress.
+   * A handler calls this when it parks a request, such as a long poll, that may wait indefinitely. The request then
+   * stops counting against the limit of requests in progress.
    */
   readonly onParked?: () => void;
   /** @deprecated Use `onParked`. */
   readonly onRest?: () => void;
-  /** Returns false if the caller's budget for long polls is used up. The handler should then refuse instead of waiting. */
+  /**
+   * Returns false if the caller's budget for long polls is used up. The handler should then refuse instead of waiting.
+   */
   readonly canLongPoll?: () => boolean;
 }
 
 /**
- * A handler gets its own copy of the arguments and returns an object, never null or undefined. `caller` is absent if there is
- * no authentication: in the labs' network, and within a process.
+ * A handler gets its own copy of the arguments and returns an object, never null or undefined. `caller` is absent if
+ * there is no authentication: in the labs' network, and within a process.
  */
 // eslint-disable-next-line typescript/no-explicit-any -- the contract: a handler names the type that it expects
 export type Handler = (args: any, caller?: Caller) => unknown | Promise<unknown>;

@@ -37,9 +37,9 @@ const PAXOS: Engine<Request, Reply, PaxosState> = {
 };
 
 /**
- * Starts a Multi-Paxos server from the state in its storage. It runs until kill(). The interface and guarantees are those of
- * `makeRaft`, with the ballot, one number for (n, proposerId), as the term. The two engines cannot share storage or
- * messages.
+ * Starts a Multi-Paxos server from the state in its storage. It runs until kill(). The interface and guarantees are
+ * those of `makeRaft`, with the ballot, one number for (n, proposerId), as the term. The two engines cannot share
+ * storage or messages.
  * @throws InvalidArgumentError for invalid settings; InvariantError if the stored state is not an acceptor's.
  */
 export function makePaxos(options: PaxosOptions): ReplicatedLog {

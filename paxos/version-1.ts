@@ -4,12 +4,12 @@ import type { Row, StoredState } from "../storage/index.js";
 import { ballotOf, proposerOf } from "./core/index.js";
 
 /**
- * Converts an acceptor's state from version 0.1, whose storage was append-only. Its rows are a journal with one record per
- * vote, and the last vote of an instance counts. Its snapshot is at a journal position, which a mark record maps to an
- * instance.
+ * Converts an acceptor's state from version 0.1, whose storage was append-only. Its rows are a journal with one record
+ * per vote, and the last vote of an instance counts. Its snapshot is at a journal position, which a mark record maps to
+ * an instance.
  *
- * A record is a kind and four 6-byte integers. The first is the commit index. A vote continues with instance, ballot and
- * author, followed by the value's bytes. A mark continues with position, instance and author.
+ * A record is a kind and four 6-byte integers. The first is the commit index. A vote continues with instance, ballot
+ * and author, followed by the value's bytes. A mark continues with position, instance and author.
  *
  * A ballot in that format is n * servers + the proposer's index in `ids`, the ascending server ids. All ballots are
  * renumbered in the same order, because an old number could equal a new one of another proposer.

@@ -11,8 +11,8 @@ const ids = (value: unknown): Argument =>
 const byId = (value: unknown): Argument => argument(value, "a Map whose keys are server ids", hasMethod(value, "get"));
 
 /**
- * The highest index that a majority of `voters` has stored. A voter missing from `acked` counts as 0. With no voters the
- * result is Infinity, so that an empty half of a joint configuration does not hold back the other.
+ * The highest index that a majority of `voters` has stored. A voter missing from `acked` counts as 0. With no voters
+ * the result is Infinity, so that an empty half of a joint configuration does not hold back the other.
  */
 export function committedIndex(voters: Voters, acked: ReadonlyMap<number, number>): number {
   const args = { voters: ids(voters), acked: byId(acked) };
@@ -31,7 +31,10 @@ export function jointCommittedIndex(
   );
 }
 
-/** Tallies an election. One without voters is won, so that an empty half of a joint configuration does not block the other. */
+/**
+ * Tallies an election. One without voters is won, so that an empty half of a joint configuration does not block the
+ * other.
+ */
 export function voteResult(voters: Voters, votes: ReadonlyMap<number, boolean>): VoteResult {
   const args = { voters: ids(voters), votes: byId(votes) };
   return withArguments("voteResult(voters, votes)", args, () => Core.voteResult(voters, votes));

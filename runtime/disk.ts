@@ -1,14 +1,14 @@
 import { KvraftError } from "./errors.js";
 
 /**
- * The subset of a file system that durable storage needs. It is defined in the lowest layer, like Clock and Random, so that
- * storage runs unchanged on the real and the simulated disk without depending on either. Errors have Node's codes, such as
- * ENOSPC and EIO.
+ * The subset of a file system that durable storage needs. It is defined in the lowest layer, like Clock and Random, so
+ * that storage runs unchanged on the real and the simulated disk without depending on either. Errors have Node's codes,
+ * such as ENOSPC and EIO.
  */
 export interface Disk {
   /**
-   * Durably creates the directory and any missing parents. If `isPrivate` is true, only the owner may access the directory,
-   * even if it already existed.
+   * Durably creates the directory and any missing parents. If `isPrivate` is true, only the owner may access the
+   * directory, even if it already existed.
    */
   makeDirectory(path: string, isPrivate?: boolean): Promise<void>;
   /** Returns the names in a directory, in no particular order. */
@@ -35,13 +35,20 @@ export interface Disk {
 /** An open file of a `Disk`, which is read and written at explicit positions. */
 export interface DiskFile {
   size(): Promise<number>;
-  /** Reads `length` bytes at `position`, or fewer at the end of the file. It also works after the file has been unlinked. */
+  /**
+   * Reads `length` bytes at `position`, or fewer at the end of the file. It also works after the file has been
+   * unlinked.
+   */
   read(position: number, length: number): Promise<Uint8Array>;
-  /** Writes at `position` and returns the number of bytes written, which may be short. They are durable after `sync`. */
+  /**
+   * Writes at `position` and returns the number of bytes written, which may be short. They are durable after `sync`.
+   */
   write(bytes: Uint8Array, position: number): Promise<number>;
   /** Optional. Like `write`, but the written bytes are durable when it resolves, in a single system call. */
   writeSynced?(bytes: Uint8Array, position: number): Promise<number>;
-  /** Makes the content and size durable. After an error the state of the file is unknown, so never retry (fsyncgate). */
+  /**
+   * Makes the content and size durable. After an error the state of the file is unknown, so never retry (fsyncgate).
+   */
   sync(): Promise<void>;
   truncate(size: number): Promise<void>;
   close(): Promise<void>;

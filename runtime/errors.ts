@@ -1,4 +1,6 @@
-/** The base class of every error that this package throws on purpose. `code` is stable, and the message says what to do. */
+/**
+ * The base class of every error that this package throws on purpose. `code` is stable, and the message says what to do.
+ */
 export class KvraftError extends Error {
   /** @internal The name of the class, which no bundler changes. A user's subclass does not need one. */
   static kvraftName = "KvraftError";
@@ -108,14 +110,16 @@ export class InvalidArgumentError extends KvraftError {
   }
 }
 
-/** An invariant of the protocol does not hold: a bug, or damaged storage. Code `INVARIANT`. Never caught and ignored. */
+/**
+ * An invariant of the protocol does not hold: a bug, or damaged storage. Code `INVARIANT`. Never caught and ignored.
+ */
 export class InvariantError extends errorOf("INVARIANT") {
   static kvraftName = "InvariantError";
 }
 
 /**
- * Throws an InvariantError unless `condition` holds. Assertions stay on in production, because a corrupt state must stop a
- * server before it spreads. Pass an interpolated message as a function, so that it is built only on failure.
+ * Throws an InvariantError unless `condition` holds. Assertions stay on in production, because a corrupt state must
+ * stop a server before it spreads. Pass an interpolated message as a function, so that it is built only on failure.
  */
 export function assert(condition: boolean, message: string | (() => string)): asserts condition {
   if (!condition) throw new InvariantError(typeof message === "string" ? message : message());

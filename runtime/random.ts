@@ -22,8 +22,9 @@ function splitmix32(state: number): () => number {
 }
 
 /**
- * The sfc32 generator (Chris Doty-Humphrey, PractRand). It is implemented here and not in a dependency, because a seed in a bug
- * report must replay forever. `seed` is any safe integer, and `path` is the hash of the fork names that lead to this stream.
+ * The sfc32 generator (Chris Doty-Humphrey, PractRand). It is implemented here and not in a dependency, because a seed
+ * in a bug report must replay forever. `seed` is any safe integer, and `path` is the hash of the fork names that lead
+ * to this stream.
  */
 export class SeededRandom implements Random {
   readonly #seed: number;

@@ -13,7 +13,10 @@ import { guardHeap, heapBytesOfProcess } from "./memory/heap-guard.js";
 import { SeededRandom } from "./random.js";
 import type { Clock, Runtime, TimerHandle } from "./types.js";
 
-/** Test runners replace the methods of `scheduler` itself, but not these. They stand in for timer functions that are fake. */
+/**
+ * Test runners replace the methods of `scheduler` itself, but not these. They stand in for timer functions that are
+ * fake.
+ */
 const realScheduler = (): typeof scheduler => Object.getPrototypeOf(scheduler) as typeof scheduler;
 
 /** Like `setImmediate`, also while a test runner's fake timers are on. */
@@ -132,7 +135,8 @@ function endTick(): void {
   try {
     while (done < tickEndCallbacks.length) (tickEndCallbacks[done++] as () => void)();
   } finally {
-    // If a callback throws and an uncaughtException handler keeps the process alive, the remaining callbacks must still run.
+    // If a callback throws and an uncaughtException handler keeps the process alive, the remaining callbacks must still
+    // run.
     tickEndCallbacks = tickEndCallbacks.slice(done);
     if (tickEndCallbacks.length > 0) realImmediate(endTick);
   }
@@ -142,7 +146,10 @@ const ENTROPY_BUFFER_BYTES = 4096;
 let entropy: Uint8Array = new Uint8Array(0);
 let entropyUsed = 0;
 
-/** Returns random bytes from a buffer that is refilled in bulk, because each refill takes microseconds. No byte is used twice. */
+/**
+ * Returns random bytes from a buffer that is refilled in bulk, because each refill takes microseconds. No byte is used
+ * twice.
+ */
 function secureRandomBytes(count: number): Uint8Array {
   if (entropyUsed + count > entropy.length) {
     entropy = realFunction(randomFillSync)(new Uint8Array(Math.max(count, ENTROPY_BUFFER_BYTES)));
@@ -158,8 +165,8 @@ let bootOffsetMs = 0;
 let totalSuspendedMs = 0;
 
 /**
- * A suspend moves both the wall clock and the uptime ahead of the monotonic clock. The wall clock is cheap to read but can also be
- * set, so it only says when to read the uptime.
+ * A suspend moves both the wall clock and the uptime ahead of the monotonic clock. The wall clock is cheap to read but
+ * can also be set, so it only says when to read the uptime.
  */
 function suspendedMs(): number {
   const wall = realTimeOfDay() - monotonicMs();
@@ -200,7 +207,9 @@ export function emitWarning(message: string): void {
 /** The simulator sets `queue` while simulated code runs, and emits its messages after each batch of events. */
 export const heldWarnings = processWide<{ queue: string[] | null }>("heldWarnings", () => ({ queue: null }));
 
-/** Emits a warning whose listeners run outside any simulation, so that one which reads the clock cannot change a run. */
+/**
+ * Emits a warning whose listeners run outside any simulation, so that one which reads the clock cannot change a run.
+ */
 export function warnOutsideRun(message: string): void {
   if (heldWarnings.queue === null) emitWarning(message);
   else heldWarnings.queue.push(message);
@@ -209,16 +218,18 @@ export function warnOutsideRun(message: string): void {
 /** The simulator fills this in. See `Runtime`. */
 export const simulatorFence = processWide<{ refusal?: () => Error | undefined }>("simulatorFence", () => ({}));
 
-/** @throws KvraftError (NOT_DETERMINISTIC) if simulated code is about to start a node or a client on the real runtime. */
+/**
+ * @throws KvraftError (NOT_DETERMINISTIC) if simulated code is about to start a node or a client on the real runtime.
+ */
 export function refuseIfSimulated(runtime: Runtime): void {
   const error = runtime[Internal.refuseSimulated]?.();
   if (error !== undefined) throw error;
 }
 
 /**
- * Returns the production runtime: the monotonic clock of the process, and a random source seeded from the system's entropy.
- * `seed` fixes only `random`; the time and `randomBytes` stay real. A test runner's fake timers do not affect it, and neither
- * do a spy on `performance.now` or a simulation's virtual globals.
+ * Returns the production runtime: the monotonic clock of the process, and a random source seeded from the system's
+ * entropy. `seed` fixes only `random`; the time and `randomBytes` stay real. A test runner's fake timers do not affect
+ * it, and neither do a spy on `performance.now` or a simulation's virtual globals.
  */
 export function realRuntime(seed?: number): Runtime {
   return {
@@ -263,7 +274,10 @@ export function timeOfDay(runtime: Runtime): number {
   return Math.floor(runtime.timeOfDay?.() ?? runtime.clock.now());
 }
 
-/** Returns the process's one value of this name. It outlives hot reloading, which may evaluate this package's modules again. */
+/**
+ * Returns the process's one value of this name. It outlives hot reloading, which may evaluate this package's modules
+ * again.
+ */
 export function processWide<T>(name: string, make: () => T): T {
   return ((globalThis as Record<symbol, T | undefined>)[Symbol.for(`kvraft.${name}`)] ??= make());
 }

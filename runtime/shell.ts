@@ -2,7 +2,9 @@
 
 import { PLATFORM } from "./real.js";
 
-/** Quotes a word if a shell would split or expand it: for sh, bash and zsh, or on Windows for cmd.exe and PowerShell. */
+/**
+ * Quotes a word if a shell would split or expand it: for sh, bash and zsh, or on Windows for cmd.exe and PowerShell.
+ */
 export function shellWord(word: string, platform: string = PLATFORM): string {
   // zsh expands a leading "=", and PowerShell a leading "@".
   if (/^[\w/.:-][\w/.:=,@+-]*$/.test(word)) return word;
@@ -10,8 +12,8 @@ export function shellWord(word: string, platform: string = PLATFORM): string {
 }
 
 /**
- * A template tag for a command line. Each value becomes one word, or a part of one, whatever characters it has. An array becomes as
- * many words as it has elements, which may be none.
+ * A template tag for a command line. Each value becomes one word, or a part of one, whatever characters it has. An
+ * array becomes as many words as it has elements, which may be none.
  * @example
  * shell`kvraft get ${"a key"} ${["--group", "jobs"]}`; // kvraft get 'a key' --group jobs
  */

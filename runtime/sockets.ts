@@ -1,11 +1,14 @@
 import type * as Internal from "./internal-keys.js";
 
 /**
- * The subset of `node:net` that the transport needs. It is defined in the lowest layer, like Disk, so that the same transport
- * runs over real and simulated sockets. A socket of `node:net` or `node:tls` fits without an adapter.
+ * The subset of `node:net` that the transport needs. It is defined in the lowest layer, like Disk, so that the same
+ * transport runs over real and simulated sockets. A socket of `node:net` or `node:tls` fits without an adapter.
  */
 export interface Sockets {
-  /** Connects in the background: "connect" or "error" follows. Only kvraft's own sockets get the host's resolved `addresses`. */
+  /**
+   * Connects in the background: "connect" or "error" follows. Only kvraft's own sockets get the host's resolved
+   * `addresses`.
+   */
   connect(to: { readonly host: string; readonly port: number }, addresses?: readonly string[]): Socket;
   makeListener(): Listener;
   /** @internal The resolver of simulated sockets. Without one, `connect` gets only the name. */

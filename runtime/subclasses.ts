@@ -1,4 +1,7 @@
-/** Lets a subclass assign its own properties under the names of internal getters. Without a setter, `this.name = value` throws. */
+/**
+ * Lets a subclass assign its own properties under the names of internal getters. Without a setter, `this.name = value`
+ * throws.
+ */
 export function allowShadowing<T extends object>(prototype: T, names: readonly (keyof T)[]): void {
   for (const name of names) {
     Object.defineProperty(prototype, name, {

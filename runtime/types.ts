@@ -19,17 +19,26 @@ export interface Clock {
   [Internal.afterMicrotasks]?(fn: () => void): void;
 }
 
-/** @internal The part of a clock that follows a test runner's fake timers. Such a clock stands still, and then skips ahead. */
+/**
+ * @internal The part of a clock that follows a test runner's fake timers. Such a clock stands still, and then skips
+ * ahead.
+ */
 export interface FakeTime {
   /** Whether fake timers have been on at any time. */
   readonly isInUse: boolean;
   /** A clock that ignores them. */
   readonly realClock: Clock;
-  /** Makes the runner stop at the time that `timeOf` returns, which may change. Returns a function that removes the alarm. */
+  /**
+   * Makes the runner stop at the time that `timeOf` returns, which may change. Returns a function that removes the
+   * alarm.
+   */
   addAlarm(timeOf: () => number): () => void;
   /** Calls `listener` after each skip, before the overdue timers fire. Returns a function that removes it. */
   onSkip(listener: () => void): () => void;
-  /** Notes that the test uses the store. Only then do alarms stop the present fake timers, which may be those of another test. */
+  /**
+   * Notes that the test uses the store. Only then do alarms stop the present fake timers, which may be those of another
+   * test.
+   */
   onCall(): void;
   /** Returns a promise if the time has just skipped. A new call must wait for it, in order to see the effects. */
   settled(): Promise<void> | undefined;
@@ -42,8 +51,9 @@ export interface Random {
   /** A uniform integer between `lo` and `hi`, both ends included. */
   int(lo: number, hi: number): number;
   /**
-   * Returns an independent stream named `name`. It depends on the seed, the name and how often that name was forked before, but
-   * not on the numbers taken from the parent. So removing one consumer of randomness does not change the others' streams.
+   * Returns an independent stream named `name`. It depends on the seed, the name and how often that name was forked
+   * before, but not on the numbers taken from the parent. So removing one consumer of randomness does not change the
+   * others' streams.
    */
   fork?(name: string): Random;
 }
@@ -76,8 +86,8 @@ export interface Runtime {
   readonly clock: Clock;
   readonly random: Random;
   /**
-   * Optional. Runs `fn` after all I/O callbacks of the current event-loop tick, so that work from all connections can be
-   * batched. Without it, a tick is one message and the microtasks that it triggers.
+   * Optional. Runs `fn` after all I/O callbacks of the current event-loop tick, so that work from all connections can
+   * be batched. Without it, a tick is one message and the microtasks that it triggers.
    */
   atTurnEnd?(fn: () => void): void;
   /**
@@ -86,13 +96,13 @@ export interface Runtime {
    */
   randomBytes?(count: number): Uint8Array;
   /**
-   * Optional. Returns the wall-clock time in milliseconds since 1970. Use it only for calendar schedules: it may jump, and
-   * differs between machines. Without it, the time of `clock` is used.
+   * Optional. Returns the wall-clock time in milliseconds since 1970. Use it only for calendar schedules: it may jump,
+   * and differs between machines. Without it, the time of `clock` is used.
    */
   timeOfDay?(): number;
   /**
-   * Optional. Returns the total milliseconds for which the system was suspended and `clock` stood still, as it does on Linux.
-   * Leases count that time, so that a lock's `signal` aborts on resume.
+   * Optional. Returns the total milliseconds for which the system was suspended and `clock` stood still, as it does on
+   * Linux. Leases count that time, so that a lock's `signal` aborts on resume.
    */
   suspendedMs?(): number;
   /** Optional. Reports a problem that no call can return and for which the program has set no handler. */
@@ -111,7 +121,9 @@ export interface Runtime {
   readonly heapBytes?: number;
   /** @internal See heap-guard.ts. */
   readonly [Internal.guardHeap]?: (progress?: () => number, followingBytes?: () => number) => () => void;
-  /** @internal Returns an error if the caller is simulated code, which must not reach a real store. Its run then fails. */
+  /**
+   * @internal Returns an error if the caller is simulated code, which must not reach a real store. Its run then fails.
+   */
   readonly [Internal.refuseSimulated]?: () => Error | undefined;
   /** @internal Starts an incremental garbage collection. */
   readonly [Internal.collectGarbage]?: () => unknown;
@@ -122,7 +134,10 @@ export interface Runtime {
    * simulation calls it only if it is stuck. Returns a function that unregisters it.
    */
   describeWaiting?(reporter: () => string[]): () => void;
-  /** @internal Simulation only. The work after which the apply loop pauses, and for how long, so that small entries pause too. */
+  /**
+   * @internal Simulation only. The work after which the apply loop pauses, and for how long, so that small entries
+   * pause too.
+   */
   readonly [Internal.applySlice]?: { readonly work: number; readonly pauseMs: number } | undefined;
   /** Simulation only. Mixes a number into the run hash, so that two runs can be compared. */
   note?(value: number): void;

@@ -1,5 +1,5 @@
-// Generates the API reference from the doc comments with TypeDoc: docs/reference/api.md, and one page for each import path in
-// docs/reference/api/. It documents the names in test/repo/exports.txt that are not deprecated.
+// Generates the API reference from the doc comments with TypeDoc: docs/reference/api.md, and one page for each import
+// path in docs/reference/api/. It documents the names in test/repo/exports.txt that are not deprecated.
 //
 //   node scripts/api-reference.mjs            writes the pages
 //   node scripts/api-reference.mjs --check    fails if a page is stale
@@ -11,7 +11,10 @@ import { parseArgs } from "node:util";
 
 const REFERENCE = "docs/reference";
 const SCRATCH = "build/api";
-/** A name that several import paths export is documented under the first of them in this order, and linked from the others. */
+/**
+ * A name that several import paths export is documented under the first of them in this order, and linked from the
+ * others.
+ */
 const ORDER = ["labrpc", "raft", "paxos", "service", "kvraft", "shards", "server", "sim", "testing", "index", "labs"];
 /** Matches a table of parameters without descriptions, or a return type without one. */
 const BARE_SECTION =
@@ -51,7 +54,8 @@ const OPTIONS = {
   tableColumnSettings: { hideInherited: true, hideModifiers: true, hideOverrides: true, hideSources: true },
 };
 
-// TypeDoc imports "typescript" for the compiler API, which only version 6 has. `overrides` in package.json lets npm install it.
+// TypeDoc imports "typescript" for the compiler API, which only version 6 has. `overrides` in package.json lets npm
+// install it.
 const HOOK = `export const resolve = (name, context, next) => next(name === "typescript" ? "@typescript/typescript6" : name, context);`;
 register(`data:text/javascript,${encodeURIComponent(HOOK)}`);
 const { Application, Comment, Converter, ReflectionKind, TSConfigReader } = await import("typedoc");
@@ -63,7 +67,10 @@ const pages = await generate();
 if (flags.check) check();
 else write();
 
-/** Returns each import path with its page, its entry point, the summary at the top of that file, and its documented names. */
+/**
+ * Returns each import path with its page, its entry point, the summary at the top of that file, and its documented
+ * names.
+ */
 function publishedModules() {
   const exported = read("test/repo/exports.txt")
     .split("\n")
@@ -118,8 +125,8 @@ function prune(project) {
 }
 
 /**
- * Describes each inherited member once. If its base type is published, the "Extends" section links there. Otherwise the first type
- * that extends the base keeps the member, and later types link to that one.
+ * Describes each inherited member once. If its base type is published, the "Extends" section links there. Otherwise the
+ * first type that extends the base keeps the member, and later types link to that one.
  */
 function linkInherited(project) {
   const firstHeirs = new Map();
@@ -152,7 +159,10 @@ function publishedBaseOf(base) {
   return base.reflection;
 }
 
-/** Returns the members of `inherited` that `sibling` has with the same types, and names them in the comment of `type` with a link. */
+/**
+ * Returns the members of `inherited` that `sibling` has with the same types, and names them in the comment of `type`
+ * with a link.
+ */
 function linkToSibling(type, inherited, sibling) {
   const known = new Set(sibling.children?.map(shapeOf));
   const shared = inherited.filter((member) => !member.kindOf(ReflectionKind.Constructor) && known.has(shapeOf(member)));
@@ -187,7 +197,9 @@ function overview() {
   );
 }
 
-/** Replaces TypeDoc's title with the import path and its summary, and drops the sections that only repeat a signature. */
+/**
+ * Replaces TypeDoc's title with the import path and its summary, and drops the sections that only repeat a signature.
+ */
 function pageOf({ path, page, summary }) {
   const body = read(`${OPTIONS.out}/${page}.md`)
     .replace(/^# .*\n+/, "")
@@ -196,7 +208,9 @@ function pageOf({ path, page, summary }) {
   return `# ${path}\n\n${summary} Part of the [API reference](../api.md).\n\n${body}`;
 }
 
-/** A doc comment links to a page of the manual by its file name. Returns the path to that page from the generated pages. */
+/**
+ * A doc comment links to a page of the manual by its file name. Returns the path to that page from the generated pages.
+ */
 function linkTo(target) {
   if (modules.some(({ page }) => target === `${page}.md`)) return target;
   const name = posix.basename(target);

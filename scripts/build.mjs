@@ -1,4 +1,5 @@
-// An incremental build without a type check (`npm run check` does that). It is fast enough for every npm script to call it first.
+// An incremental build without a type check (`npm run check` does that). It is fast enough for every npm script to call
+// it first.
 //
 //   node scripts/build.mjs                    compiles and bundles what the package ships, into dist/
 //   node scripts/build.mjs --package          the same from scratch, with type declarations and the notices file
@@ -106,7 +107,8 @@ async function compile(paths) {
       throw new Error(`${path}: Node 20 lacks what needs ${helper}; write \`using\` as try and finally`);
     replaceFile(compiled(path), code + writeMap(path, map));
     if (code.startsWith("#!")) chmodSync(compiled(path), 0o755);
-    // The output gets its source's modification time. Testing for equality also detects an older version that git restores.
+    // The output gets its source's modification time. Testing for equality also detects an older version that git
+    // restores.
     const seconds = timeOf(path) / 1000;
     utimesSync(compiled(path), seconds, seconds);
   }

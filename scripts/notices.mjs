@@ -44,7 +44,9 @@ function componentOf({ name, version, license }) {
   return { type: "library", "bom-ref": purl, name, version, purl, licenses: [{ expression: license }] };
 }
 
-/** Returns a CycloneDX list of the inlined and the installed libraries. It has no date or serial, so builds are equal. */
+/**
+ * Returns a CycloneDX list of the inlined and the installed libraries. It has no date or serial, so builds are equal.
+ */
 export function sbomOf(moduleIds) {
   const { packages } = JSON.parse(readFileSync("package-lock.json", "utf8"));
   const installed = Object.entries(packages)

@@ -1,8 +1,9 @@
-// npm's `postprepare` script. To install a package from a git URL, npm clones it, runs `npm install` in the clone and packs the
-// result without running `prepack`, so that `npm install` must build the package. A script named `prepare` would do that too, but
-// npm asks everyone who installs the package to approve it.
+// npm's `postprepare` script. To install a package from a git URL, npm clones it, runs `npm install` in the clone and
+// packs the result without running `prepack`, so that `npm install` must build the package. A script named `prepare`
+// would do that too, but npm asks everyone who installs the package to approve it.
 //
-// npm also runs this script for `npm ci`, which needs no build: the other scripts and the `kvraft` command compile what they need.
+// npm also runs this script for `npm ci`, which needs no build: the other scripts and the `kvraft` command compile what
+// they need.
 import { execSync } from "node:child_process";
 import { existsSync } from "node:fs";
 

@@ -1,8 +1,8 @@
 import type { Plugin } from "rolldown";
 
 /**
- * Returns a plugin that rewrites the text of modules. `edit` gets each module's path with forward slashes. The build fails if no
- * module changes, because an update of a library could otherwise turn a rewrite off unnoticed.
+ * Returns a plugin that rewrites the text of modules. `edit` gets each module's path with forward slashes. The build
+ * fails if no module changes, because an update of a library could otherwise turn a rewrite off unnoticed.
  */
 export function rewrite(name: string, edit: (code: string, path: string) => string): Plugin {
   let hasMatched = false;

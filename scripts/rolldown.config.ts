@@ -56,7 +56,10 @@ function inScript(code: string): string {
   return code.replaceAll("</script", "<\\/script").replaceAll("<!--", "<\\!--");
 }
 
-/** Puts styles and script into the page.html of `folder`. With `exportName`, page.js exports a function that returns the page. */
+/**
+ * Puts styles and script into the page.html of `folder`. With `exportName`, page.js exports a function that returns the
+ * page.
+ */
 function writePage(folder: string, styles: readonly string[], exportName?: string): Plugin {
   return {
     name: "write-page",
@@ -120,7 +123,9 @@ const dashboard = defineConfig({
   },
 });
 
-/** Writes the declarations for `require`. They re-export those of the ES modules, so that each class has one type too. */
+/**
+ * Writes the declarations for `require`. They re-export those of the ES modules, so that each class has one type too.
+ */
 const requireTypes: Plugin = {
   name: "require-types",
   generateBundle(_options, bundle) {

@@ -89,7 +89,10 @@ export class KvClient implements AsyncDisposable {
 
   /** Use `connect`. */
   constructor(options: SeedOptions);
-  /** @internal Creates a client with the credentials of another, or of a node. It believes only the cluster with this identity. */
+  /**
+   * @internal Creates a client with the credentials of another, or of a node. It believes only the cluster with this
+   * identity.
+   */
   constructor(options: SeedOptions, keyring: Keyring | undefined, identity?: string);
   constructor(options: SeedOptions, keyring?: Keyring, identity?: string) {
     configured(() => checkSettingNames("connect", options, CLIENT_OPTIONS));
@@ -158,8 +161,8 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
-   * Waits until there is a connection to at least one node, and the client has learned the members. Calling this before other
-   * methods is optional.
+   * Waits until there is a connection to at least one node, and the client has learned the members. Calling this before
+   * other methods is optional.
    * @throws RefusedError if most nodes refuse this client; UnavailableError with the reason for each node.
    */
   async ready(options: { timeoutMs?: number } = {}): Promise<void> {
@@ -212,8 +215,8 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
-   * Returns the status of each node, sorted by id. A node that does not reply in time has an `error` instead. If all of `nodes`
-   * have ids and the members have never changed, only those nodes are reported.
+   * Returns the status of each node, sorted by id. A node that does not reply in time has an `error` instead. If all of
+   * `nodes` have ids and the members have never changed, only those nodes are reported.
    * @throws RefusedError or UnavailableError if the client has no address with an id, and reaches no node.
    */
   async status(options: { timeoutMs?: number } = {}): Promise<Sample[]> {
@@ -316,8 +319,8 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
-   * Has every node of this cluster hash its state and read its files back, and resolves to what they have found. Only operators may.
-   * A replica that a majority contradicts rebuilds itself, and a node replaces its damaged files.
+   * Has every node of this cluster hash its state and read its files back, and resolves to what they have found. Only
+   * operators may. A replica that a majority contradicts rebuilds itself, and a node replaces its damaged files.
    * @throws VersionError below cluster version 3; RequestRefusedError, UnavailableError, TimeoutError, AbortError
    * @example
    * const { isIntact, replicas } = await client.verify();
@@ -431,13 +434,14 @@ function accepted(reply: AdminReply): AdminReply & { ok: true } {
 const statusOf = (reply: AdminReply): NodeStatus => accepted(reply).status;
 
 /**
- * Creates a client of a cluster that runs in other processes. One address is enough: the client learns the members from it, and
- * that node forwards its calls while it cannot reach the leader. Without addresses, it uses the cluster that the command line
- * would find: `KVRAFT_*` variables, the file in `KVRAFT_CONFIG`, or a `kvraft cluster` in the working directory.
+ * Creates a client of a cluster that runs in other processes. One address is enough: the client learns the members from
+ * it, and that node forwards its calls while it cannot reach the leader. Without addresses, it uses the cluster that
+ * the command line would find: `KVRAFT_*` variables, the file in `KVRAFT_CONFIG`, or a `kvraft cluster` in the working
+ * directory.
  *
- * It connects in the background and returns at once. If it cannot connect, its calls fail: with RefusedError (REFUSED) if most
- * nodes refuse it, for example for a wrong secret or clusterId, and with UnavailableError (UNAVAILABLE) if no node was reached
- * within `connectTimeoutMs`.
+ * It connects in the background and returns at once. If it cannot connect, its calls fail: with RefusedError (REFUSED)
+ * if most nodes refuse it, for example for a wrong secret or clusterId, and with UnavailableError (UNAVAILABLE) if no
+ * node was reached within `connectTimeoutMs`.
  * @throws ConfigError naming the field.
  * @example
  * await using client = connect("127.0.0.1:7001");

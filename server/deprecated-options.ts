@@ -1,4 +1,5 @@
-// Node options and names that "kvraft/server" had in 0.1.0 (format 1). docs/reference/deprecated.md lists their replacements.
+// Node options and names that "kvraft/server" had in 0.1.0 (format 1). docs/reference/deprecated.md lists their
+// replacements.
 
 import type { Rsm } from "../kvraft/internal.js";
 import type { Service } from "../labrpc/internal.js";
@@ -12,9 +13,9 @@ type MakeService = (rsm: Rsm<any, any>) => Service;
 /* eslint-enable typescript/no-explicit-any */
 
 /**
- * The deprecated state machine interface, whose snapshot is one array, for use in a union with the current one. `apply` and
- * `restore` have no call signatures, because TypeScript infers the parameter types of an object literal's methods only if one
- * member of the union declares them.
+ * The deprecated state machine interface, whose snapshot is one array, for use in a union with the current one. `apply`
+ * and `restore` have no call signatures, because TypeScript infers the parameter types of an object literal's methods
+ * only if one member of the union declares them.
  */
 export interface OpaqueOnePieceMachine {
   readonly apply: CallableFunction;
@@ -35,7 +36,9 @@ export interface DeprecatedNodeOptions {
   readonly services?: Readonly<Record<string, MakeService>>;
 }
 
-/** Registers the custom RPC services of the deprecated option `services`, for peers and clients. Skips key/value groups. */
+/**
+ * Registers the custom RPC services of the deprecated option `services`, for peers and clients. Skips key/value groups.
+ */
 export function addServices(
   { services = {} }: DeprecatedNodeOptions,
   groups: ReadonlyMap<string, Offering & { readonly own: object | null }>,
@@ -50,8 +53,8 @@ export function addServices(
 }
 
 /**
- * @deprecated Nothing throws it: `submit` throws the same error classes on every node. Test `code` and `maybeApplied` of
- * `KvraftError` instead.
+ * @deprecated Nothing throws it: `submit` throws the same error classes on every node. Test `code` and `maybeApplied`
+ * of `KvraftError` instead.
  */
 export class ForwardedError extends KvraftError {
   static override kvraftName = "ForwardedError";

@@ -1,5 +1,5 @@
-// `listen` and `connectTo` as "kvraft/server" exports them: those of transport/, plus the group options of 0.1.0 (format 1).
-// A group is a prefix of the method name, as on a node (see group-routes.ts).
+// `listen` and `connectTo` as "kvraft/server" exports them: those of transport/, plus the group options of 0.1.0
+// (format 1). A group is a prefix of the method name, as on a node (see group-routes.ts).
 
 import type { CallHint, Server } from "../labrpc/internal.js";
 import { CALL_OPTIONS, checkOptions, InvalidArgumentError, type CallOptions } from "../runtime/index.js";
@@ -32,7 +32,10 @@ const CONNECT_OPTIONS = [
 
 /** The options of `listen`, which serves RPCs over TCP. */
 export interface ListenOptions extends Omit<transport.ListenOptions, "server"> {
-  /** The services that callers reach by "Service.Method": one server for all, or one for each role. Required without `groups`. */
+  /**
+   * The services that callers reach by "Service.Method": one server for all, or one for each role. Required without
+   * `groups`.
+   */
   server?: transport.ListenOptions["server"];
   /** @deprecated Use `server`, with a distinct name for each service. */
   groups?: Readonly<Record<string, Server | { readonly peer: Server; readonly client: Server }>>;
@@ -40,7 +43,10 @@ export interface ListenOptions extends Omit<transport.ListenOptions, "server"> {
 
 /** The options of `connectTo`, which connects to one server. */
 export interface ConnectOptions extends transport.ConnectOptions {
-  /** @deprecated Leave it out and call "group/Service.Method", or "Service.Method" if the other side listens with `server`. */
+  /**
+   * @deprecated Leave it out and call "group/Service.Method", or "Service.Method" if the other side listens with
+   * `server`.
+   */
   group?: string;
 }
 
@@ -66,8 +72,8 @@ export interface TransportServer extends transport.TransportServer {
 
 /**
  * Listens, and serves labrpc services to callers that prove to belong to the cluster.
- * @throws InvalidArgumentError for wrong options; UnsafeBindError (UNSAFE_BIND) for an address that other machines can reach
- * without tls, secret or `allowUnauthenticated`; ListenError (LISTEN_FAILED) if the address cannot be bound.
+ * @throws InvalidArgumentError for wrong options; UnsafeBindError (UNSAFE_BIND) for an address that other machines can
+ * reach without tls, secret or `allowUnauthenticated`; ListenError (LISTEN_FAILED) if the address cannot be bound.
  */
 export async function listen(given: ListenOptions): Promise<TransportServer> {
   checkOptions("listen", given, LISTEN_OPTIONS);
@@ -146,8 +152,8 @@ class SharedEnd implements TcpEnd {
 }
 
 /**
- * Returns a ClientEnd to one server. It connects at once, and reconnects with backoff whenever the connection is lost; `state()`,
- * `ready()` and the logger report on that.
+ * Returns a ClientEnd to one server. It connects at once, and reconnects with backoff whenever the connection is lost;
+ * `state()`, `ready()` and the logger report on that.
  * @throws InvalidArgumentError for wrong options.
  */
 export function connectTo(given: ConnectOptions): TcpEnd {

@@ -1,5 +1,6 @@
-// Ends the leases that an earlier `openStore` of the same directory has granted. Their only holder was in that store's process, and
-// the directory's lock shows that the store is closed. Without this, each short run would give a dead holder's lock its whole TTL.
+// Ends the leases that an earlier `openStore` of the same directory has granted. Their only holder was in that store's
+// process, and the directory's lock shows that the store is closed. Without this, each short run would give a dead
+// holder's lock its whole TTL.
 
 import { isLocalLeaseId, type Granted, type KVServer } from "../kvraft/internal.js";
 import type { ClientEnd } from "../labrpc/internal.js";
@@ -14,7 +15,9 @@ export const isOfClosedStore = ({ id, owner }: Granted): boolean => isLocalLease
 /** An endpoint that says whether it still holds calls back. */
 export type GatedEnd = ClientEnd & { readonly isOpen: () => boolean };
 
-/** Returns an endpoint that passes no call on until those leases have ended. So it never ends a lease of its own clerk. */
+/**
+ * Returns an endpoint that passes no call on until those leases have ended. So it never ends a lease of its own clerk.
+ */
 export function afterLocalLeases(end: ClientEnd, server: KVServer): GatedEnd {
   let isDone = false;
   let attempt: Promise<void> | undefined;

@@ -1,5 +1,6 @@
-// The read path of `openStore`. Its clerk runs in the process of the only replica, so a read needs no request, no read barrier and
-// no copy of text. If any condition for that is in doubt, the clerk sends the query as it would to a cluster.
+// The read path of `openStore`. Its clerk runs in the process of the only replica, so a read needs no request, no read
+// barrier and no copy of text. If any condition for that is in doubt, the clerk sends the query as it would to a
+// cluster.
 
 import { minVersionOfQuery, QueryKind, type Query, type QueryResult } from "../kvraft/internal.js";
 import { decode, encode, ignoreExpected, Internal, type Runtime } from "../runtime/index.js";
@@ -8,8 +9,9 @@ import type { NodeShardServer } from "../shards/internal.js";
 import type { Group } from "./group/group.js";
 
 /**
- * A loop of reads that are answered at once would starve the timers that renew locks and expire keys. So after this long, one read
- * is sent, which lets the event loop turn. The count bounds a slice under a clock that stands still meanwhile, such as a virtual one.
+ * A loop of reads that are answered at once would starve the timers that renew locks and expire keys. So after this
+ * long, one read is sent, which lets the event loop turn. The count bounds a slice under a clock that stands still
+ * meanwhile, such as a virtual one.
  */
 const SLICE_MS = 1;
 const SLICE_READS = 1024;

@@ -72,14 +72,17 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     return this.clerkOf(first);
   }
 
-  /** Returns the client of a key/value group, the same one each time. Closing the node fails its pending calls with STOPPED. */
+  /**
+   * Returns the client of a key/value group, the same one each time. Closing the node fails its pending calls with
+   * STOPPED.
+   */
   clerkOf(group: string): Clerk {
     return this.#parts.clients.clerkOf(this.#parts.group(group));
   }
 
   /**
-   * Returns the client of a group in `stateMachines`, the same one each time. It is closed with the node. Commands, queries and
-   * results are plain data. `submit` and `query` work on any node, and wait until there is a leader.
+   * Returns the client of a group in `stateMachines`, the same one each time. It is closed with the node. Commands,
+   * queries and results are plain data. `submit` and `query` work on any node, and wait until there is a leader.
    */
   rsm<C, R, Q = never, A = unknown>(group: string): GroupClient<C, R, Q, A> {
     return this.#parts.clients.clientOf(this.#parts.group(group)) as unknown as GroupClient<C, R, Q, A>;
@@ -96,8 +99,8 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
 
   /**
    * Reads the node's secrets and certificates from their files again, or takes them from `settings`. If a secret or an
-   * authority is no longer accepted, the connections that may rest on it are closed, and their callers connect again. Renewed
-   * certificate files also take effect without this call.
+   * authority is no longer accepted, the connections that may rest on it are closed, and their callers connect again.
+   * Renewed certificate files also take effect without this call.
    * @throws ConfigError or InvalidArgumentError, after which the node keeps its credentials.
    * @example
    * node.reload({ secret: newSecret, previousSecret: oldSecret });
@@ -107,7 +110,10 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     this.#parts.rotation.reload(settings);
   }
 
-  /** Returns the metrics in Prometheus format. Latencies are measured only if `httpPort`, `etcdPort` or `measure` is set. */
+  /**
+   * Returns the metrics in Prometheus format. Latencies are measured only if `httpPort`, `etcdPort` or `measure` is
+   * set.
+   */
   metrics(): Promise<string> {
     return (this.#parts.metrics ?? this.#parts.makeMetrics()).text();
   }
@@ -188,9 +194,9 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
   }
 
   /**
-   * Shuts down gracefully: transfers leadership and finishes the requests in flight within `timeoutMs` (default `closeTimeout`),
-   * then waits up to `diskTimeoutMs` (default 5000, or eight slow syncs) for the disk. Acknowledged writes are durable.
-   * Repeated calls return the same promise.
+   * Shuts down gracefully: transfers leadership and finishes the requests in flight within `timeoutMs` (default
+   * `closeTimeout`), then waits up to `diskTimeoutMs` (default 5000, or eight slow syncs) for the disk. Acknowledged
+   * writes are durable. Repeated calls return the same promise.
    * @throws CloseTimeoutError (CLOSE_TIMEOUT) if the disk hangs. Everything else is closed by then.
    */
   close(options: CloseOptions = {}): Promise<void> {

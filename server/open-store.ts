@@ -96,16 +96,17 @@ export function openStore<Url extends URL>(
   options?: Omit<WithUnits<StoreOptions>, "dataDir"> & { readonly dataDir?: string | URL | Url | undefined },
 ): Promise<Store>;
 /**
- * Opens a key/value store in this process: one node, with no port and no replicas. It is in memory unless `dataDir` is given.
- * Close the clerk, or the process does not exit; that also stops the node and releases the directory. If the log is long, closing
- * first replaces it with a snapshot, so that the next start is quick.
+ * Opens a key/value store in this process: one node, with no port and no replicas. It is in memory unless `dataDir` is
+ * given. Close the clerk, or the process does not exit; that also stops the node and releases the directory. If the log
+ * is long, closing first replaces it with a snapshot, so that the next start is quick.
  *
  * TTLs also run while the directory is closed. The leases and locks of an earlier `openStore` of it end at once.
  *
  * With `shared: true`, several processes use one directory. Closing is then optional, and ends only this handle. The
  * locks of a process that has died end after their TTL.
  *
- * A store in memory follows the fake timers of vitest, Jest and node:test: advancing them expires its keys and runs its jobs.
+ * A store in memory follows the fake timers of vitest, Jest and node:test: advancing them expires its keys and runs its
+ * jobs.
  *
  * To serve the directory to other processes later, run `kvraft serve --nodes 1=127.0.0.1:7001 --myid 1 --data-dir DIR`.
  * If the disk fails or the files are gone, calls fail with STOPPED, and the error's `cause` is the reason. The data is
@@ -135,7 +136,8 @@ export async function openStore(given: GivenOptions = {}): Promise<Store> {
     [Internal.runningJobs]: new Map(),
   };
   const node = makeNode(nodeOptionsOf(options, runtime));
-  // The caller cannot listen to the node, so a failure is reported by the clerk's calls instead of crashing the process.
+  // The caller cannot listen to the node, so a failure is reported by the clerk's calls instead of crashing the
+  // process.
   node.on("error", () => {});
   await node.start({ hasPort: false });
   if (dataDir !== undefined && hasOtherVoters(node)) {
@@ -215,7 +217,9 @@ function checkStoreOptions(options: GivenOptions): void {
     throw new ConfigError("shared", `shared must be true or false, not ${JSON.stringify(shared)}`);
 }
 
-/** Returns a clerk of the node's store. Closing it closes the node too, even if its pending calls do not finish in time. */
+/**
+ * Returns a clerk of the node's store. Closing it closes the node too, even if its pending calls do not finish in time.
+ */
 function owningClerk(node: KvNode, runtime: Runtime): Clerk {
   const owner = { name: "the store", isClosed: false };
   const group = node.groupOf(DEFAULT_GROUP);

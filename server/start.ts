@@ -9,19 +9,25 @@ import type { AnyOnePieceMachine } from "./deprecated-options.js";
 import type { GroupSettings } from "./group/group.js";
 import { KvNode } from "./node.js";
 
-/** The options of the deprecated `startNode` overload, which types inline state machines whose snapshot is a single array. */
+/**
+ * The options of the deprecated `startNode` overload, which types inline state machines whose snapshot is a single
+ * array.
+ */
 interface OnePieceNodeOptions extends Omit<NodeOptions, "stateMachines"> {
   readonly stateMachines: Readonly<Record<string, AnyOnePieceMachine & { readonly query?: never }>>;
 }
 
-/** @deprecated Give each state machine the shape of `StateMachine` in "kvraft/service": `query`, and snapshots in chunks. */
+/**
+ * @deprecated Give each state machine the shape of `StateMachine` in "kvraft/service": `query`, and snapshots in
+ * chunks.
+ */
 export function startNode(options: OnePieceNodeOptions): Promise<KvNode>;
 /**
- * Starts one node of a cluster in this process: opens its data directory, connects to its peers and listens. It does not wait for
- * a quorum; client calls do.
- * @throws ConfigError (CONFIG) naming the field; UnsafeBindError (UNSAFE_BIND); ListenError (LISTEN_FAILED); DirectoryLockedError
- * (DIRECTORY_LOCKED); WrongDirectoryError (WRONG_DIRECTORY); CorruptLogError (CORRUPT_LOG), FormatTooNewError (FORMAT_TOO_NEW),
- * DiskFullError (DISK_FULL), DiskFailedError (DISK_FAILED).
+ * Starts one node of a cluster in this process: opens its data directory, connects to its peers and listens. It does
+ * not wait for a quorum; client calls do.
+ * @throws ConfigError (CONFIG) naming the field; UnsafeBindError (UNSAFE_BIND); ListenError (LISTEN_FAILED);
+ * DirectoryLockedError (DIRECTORY_LOCKED); WrongDirectoryError (WRONG_DIRECTORY); CorruptLogError (CORRUPT_LOG),
+ * FormatTooNewError (FORMAT_TOO_NEW), DiskFullError (DISK_FULL), DiskFailedError (DISK_FAILED).
  */
 export function startNode(options: WithUnits<NodeOptions>): Promise<KvNode>;
 export async function startNode(options: WithUnits<NodeOptions>): Promise<KvNode> {
@@ -46,7 +52,10 @@ const NODE_OPTIONS = [
   "openEtcdFront",
 ];
 
-/** Creates a node without starting it, so that the caller can attach listeners before the first event. @throws ConfigError */
+/**
+ * Creates a node without starting it, so that the caller can attach listeners before the first event. @throws
+ * ConfigError
+ */
 export function makeNode(options: NodeOptions): KvNode {
   if (typeof options !== "object" || options === null || Array.isArray(options)) {
     const example = '{ nodes: [{ id: 1, host: "127.0.0.1", port: 7001 }], myid: 1 }';
@@ -118,8 +127,8 @@ const GROUP_SETTINGS: readonly (keyof GroupSettings)[] = [
 const NEAR_MAX_RULES = /^max[-_]?(rules?|(machine)?version)$/i;
 
 /**
- * Checks the names in `groupSettings`. It is strictest with `maxRules`, the cap on a group's state machine version: that version
- * never decreases, so an ignored cap could not be repaired later.
+ * Checks the names in `groupSettings`. It is strictest with `maxRules`, the cap on a group's state machine version:
+ * that version never decreases, so an ignored cap could not be repaired later.
  * @throws ConfigError
  */
 function checkGroupSettings(groupSettings: NonNullable<NodeOptions["groupSettings"]>, groups: readonly string[]): void {

@@ -3,7 +3,10 @@ import { InvariantError, Queue, type SnapshotBlob } from "../runtime/index.js";
 /** The size of a read from a snapshot's file. */
 const READ_BYTES = 1 << 20;
 
-/** Reads a snapshot's bytes in order, and keeps none that it has passed. Those in a file must be buffered before they are taken. */
+/**
+ * Reads a snapshot's bytes in order, and keeps none that it has passed. Those in a file must be buffered before they
+ * are taken.
+ */
 export class BlobReader {
   readonly length: number;
   /** The bytes that have not been taken. */

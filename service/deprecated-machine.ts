@@ -1,8 +1,8 @@
-// Support for state machines in the shape of 0.1.0 (format 1), whose snapshot is one Uint8Array instead of a list of chunks.
-// Both shapes have the same method names, and `query` does not tell them apart: JavaScript allows it to be missing from a
-// current machine, and an old one may have a method of that name. So the shape is taken from what `snapshot()` returns. If a
-// restore comes before the first snapshot, `snapshot()` is called once to find out. An old snapshot is stored as a single
-// chunk, so a machine can move to the current shape and keep its data.
+// Support for state machines in the shape of 0.1.0 (format 1), whose snapshot is one Uint8Array instead of a list of
+// chunks. Both shapes have the same method names, and `query` does not tell them apart: JavaScript allows it to be
+// missing from a current machine, and an old one may have a method of that name. So the shape is taken from what
+// `snapshot()` returns. If a restore comes before the first snapshot, `snapshot()` is called once to find out. An old
+// snapshot is stored as a single chunk, so a machine can move to the current shape and keep its data.
 //
 // If that call throws, the node assumes the current shape only if the machine has `query`. A wrong guess stops the
 // group with STATE_MACHINE.
@@ -12,7 +12,8 @@ import type { LogPosition, StateMachine } from "./state-machine.js";
 
 /**
  * A state machine whose snapshot is a single byte string.
- * @deprecated Use `StateMachine` of "kvraft/service": return `[bytes]` from `snapshot`, take `[bytes]` in `restore`, and add `query`.
+ * @deprecated Use `StateMachine` of "kvraft/service": return `[bytes]` from `snapshot`, take `[bytes]` in `restore`,
+ * and add `query`.
  */
 export interface OnePieceStateMachine<C, R> {
   apply(command: C, context: LogPosition): R;
@@ -24,7 +25,9 @@ export interface OnePieceStateMachine<C, R> {
 
 type Machine = Pick<StateMachine<never, unknown>, "apply" | "snapshot" | "restore" | "hasStableSnapshots">;
 
-/** Whether a state machine's snapshot is one Uint8Array or chunks. "unknown": `snapshot()` threw, as it may if empty. */
+/**
+ * Whether a state machine's snapshot is one Uint8Array or chunks. "unknown": `snapshot()` threw, as it may if empty.
+ */
 type Shape = "single" | "chunks" | "unknown";
 
 const shapes = new WeakMap<Machine, Shape>();
@@ -51,8 +54,8 @@ export function restoreInto(machine: Machine, chunks: Iterable<Uint8Array>): voi
 }
 
 /**
- * Returns whether each command must get its own log entry. 0.1.0 (format 1) did not batch commands, so an old machine that takes
- * the context of `apply` may use `index` as the id of a command.
+ * Returns whether each command must get its own log entry. 0.1.0 (format 1) did not batch commands, so an old machine
+ * that takes the context of `apply` may use `index` as the id of a command.
  */
 export function needsUniqueIndexes(machine: Machine): boolean {
   // `apply.length` is 0 for `apply(...args)`, which may read the context argument too.
@@ -66,8 +69,8 @@ function assumedShapeOf(machine: Machine): Shape {
 }
 
 function shapeOf(machine: Machine): Shape {
-  // Only state machines with chunked snapshots define `hasStableSnapshots`, so no trial `snapshot()` call is needed to learn their
-  // format. Avoid that call: a point-in-time snapshot may hold resources until it is read.
+  // Only state machines with chunked snapshots define `hasStableSnapshots`, so no trial `snapshot()` call is needed to
+  // learn their format. Avoid that call: a point-in-time snapshot may hold resources until it is read.
   if (machine.hasStableSnapshots !== undefined && !shapes.has(machine)) return "chunks";
   return shapes.get(machine) ?? probe(machine);
 }

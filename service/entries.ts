@@ -26,25 +26,35 @@ export type Batch<C> = readonly [
 ];
 export const BatchAt = { session: 1, token: 2, firstSeq: 3, slots: 4 } as const;
 
-/** A log entry of a replicated service: clients' commands of type `C`, or a change to its sessions, limits or versions. */
+/**
+ * A log entry of a replicated service: clients' commands of type `C`, or a change to its sessions, limits or versions.
+ */
 export type Entry<C> =
-  /** Opens a session, whose id is the index of this entry. The entry includes the limit, so that all replicas decide alike. */
+  /**
+   * Opens a session, whose id is the index of this entry. The entry includes the limit, so that all replicas decide
+   * alike.
+   */
   | readonly [kind: typeof EntryKind.open, token: string, maxSessions: number]
   | readonly [kind: typeof EntryKind.end, session: number, token: Proof]
   | Batch<C>
-  /** Requests that reached the leader in the same event-loop tick. They are applied in order, each in its own session. */
+  /**
+   * Requests that reached the leader in the same event-loop tick. They are applied in order, each in its own session.
+   */
   | readonly [kind: typeof EntryKind.bundle, batches: readonly Batch<C>[]]
   /** A no-op. In the read mode "log", queries wait until it is applied. */
   | readonly [kind: typeof EntryKind.pass]
-  /** Makes each replica hash its state, and changes nothing. It is urgent if an operator waits for it. It needs cluster version 3. */
+  /**
+   * Makes each replica hash its state, and changes nothing. It is urgent if an operator waits for it. It needs cluster
+   * version 3.
+   */
   | readonly [kind: typeof EntryKind.compare, isUrgent: boolean]
   /** A command without a session, proposed by the server itself or written by release 0.1. */
   | readonly [kind: typeof EntryKind.plain, command: C]
   /** Advances the log time to the leader's value, and sets the size limits for later entries. */
   | readonly [kind: typeof EntryKind.settings, timeMs: number, ...limits: WrittenLimits]
   /**
-   * Sets the state machine version. This entry's kind is a string, not a number, because before the first such entry a log may hold
-   * any value.
+   * Sets the state machine version. This entry's kind is a string, not a number, because before the first such entry a
+   * log may hold any value.
    */
   | readonly [kind: typeof EntryKind.rules, rules: number]
   /** Sets the cluster version and the state machine version. This form is used from cluster version 2 on. */
@@ -60,8 +70,8 @@ export const CompareEntryAt = { isUrgent: 1 } as const;
 export const PlainEntryAt = { command: 1 } as const;
 
 /**
- * Precedes the state machine version in version entries and snapshots, from cluster version 2 on. A server of version 1 reads
- * `label` as an unknown state machine version, so it stops and quotes the label.
+ * Precedes the state machine version in version entries and snapshots, from cluster version 2 on. A server of version 1
+ * reads `label` as an unknown state machine version, so it stops and quotes the label.
  */
 export type ClusterTag = readonly [label: string, clusterVersion: number];
 
@@ -101,8 +111,8 @@ const TOKEN_BYTES = 16;
 const TOKEN_LENGTH = Math.ceil((TOKEN_BYTES * 4) / 3);
 
 /**
- * Returns a session token: 16 random bytes that a client must present to write in its session. It is a string, because every
- * request includes it: MessagePack takes three times as long for bytes, and strings compare with `===`.
+ * Returns a session token: 16 random bytes that a client must present to write in its session. It is a string, because
+ * every request includes it: MessagePack takes three times as long for bytes, and strings compare with `===`.
  */
 export function randomToken(runtime: Runtime): string {
   // Use btoa, because the simulation also runs in browsers, which have no Buffer.
@@ -122,7 +132,10 @@ export const REQUEST: readonly Check[] = [isNumber, isToken, isNumber, Array.isA
 export const REGISTER: readonly Check[] = [isToken];
 /** Arguments of the method "EndSession". */
 export const END_SESSION: readonly Check[] = [isNumber, isToken];
-/** Dummy "EndSession" arguments with which a client probes for the leader. No real session id (a log index) is this high. */
+/**
+ * Dummy "EndSession" arguments with which a client probes for the leader. No real session id (a log index) is this
+ * high.
+ */
 export const NO_SESSION = [Number.MAX_SAFE_INTEGER, "-".repeat(TOKEN_LENGTH)] as const;
 /** Another session that never exists. Ending it takes a log entry without an effect, under a leader of any release. */
 export const NEVER_OPENED = [Number.MAX_SAFE_INTEGER - 1, "-".repeat(TOKEN_LENGTH)] as const;

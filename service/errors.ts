@@ -1,15 +1,15 @@
 import { errorOf, KvraftError } from "../runtime/index.js";
 
 /**
- * The server that accepted a command lost its leadership before it applied the command. Code `LEADERSHIP_LOST`. Clients retry
- * with the same sequence number, so the command is applied once.
+ * The server that accepted a command lost its leadership before it applied the command. Code `LEADERSHIP_LOST`. Clients
+ * retry with the same sequence number, so the command is applied once.
  */
 export class LeadershipLostError extends KvraftError {
   static override kvraftName = "LeadershipLostError";
 
   /**
-   * True if a later leader may still commit the command, or a snapshot that this server installed may include it. False if
-   * another command was committed at its index, so that it is never applied.
+   * True if a later leader may still commit the command, or a snapshot that this server installed may include it. False
+   * if another command was committed at its index, so that it is never applied.
    */
   override maybeApplied: boolean;
 
@@ -20,8 +20,8 @@ export class LeadershipLostError extends KvraftError {
 }
 
 /**
- * Backpressure: too many bytes are waiting to be committed, because the disk of this server, or those of a majority, are too
- * slow. Nothing was proposed. Code `OVERLOADED`. Clients retry automatically.
+ * Backpressure: too many bytes are waiting to be committed, because the disk of this server, or those of a majority,
+ * are too slow. Nothing was proposed. Code `OVERLOADED`. Clients retry automatically.
  */
 export class OverloadedError extends KvraftError {
   static override kvraftName = "OverloadedError";
@@ -35,7 +35,9 @@ export class OverloadedError extends KvraftError {
   }
 }
 
-/** The server, node or client was stopped while a call was pending, so the call's outcome is unknown. Code `STOPPED`. */
+/**
+ * The server, node or client was stopped while a call was pending, so the call's outcome is unknown. Code `STOPPED`.
+ */
 export class StoppedError extends KvraftError {
   static override kvraftName = "StoppedError";
 
@@ -47,9 +49,9 @@ export class StoppedError extends KvraftError {
 }
 
 /**
- * The state machine threw in apply, snapshot or restore, so its server has stopped for good. Otherwise the replica would
- * diverge, or its log would grow without bound. Code `STATE_MACHINE`; `cause` is the thrown value. A client throws this error
- * once it has happened on a majority of the servers.
+ * The state machine threw in apply, snapshot or restore, so its server has stopped for good. Otherwise the replica
+ * would diverge, or its log would grow without bound. Code `STATE_MACHINE`; `cause` is the thrown value. A client
+ * throws this error once it has happened on a majority of the servers.
  */
 export class StateMachineError extends KvraftError {
   static override kvraftName = "StateMachineError";
@@ -67,14 +69,16 @@ export class NotPermittedError extends errorOf("NOT_PERMITTED") {
   static kvraftName = "NotPermittedError";
 }
 
-/** The call needs a higher cluster or state machine version than is in force. Nothing was done. Code `VERSION_TOO_LOW`. */
+/**
+ * The call needs a higher cluster or state machine version than is in force. Nothing was done. Code `VERSION_TOO_LOW`.
+ */
 export class VersionError extends errorOf("VERSION_TOO_LOW") {
   static kvraftName = "VersionError";
 }
 
 /**
- * The client's session has expired, and with it the record of which commands were applied. Code `SESSION_EXPIRED`. Read the
- * state to find out whether this call took effect. Later calls open a new session.
+ * The client's session has expired, and with it the record of which commands were applied. Code `SESSION_EXPIRED`. Read
+ * the state to find out whether this call took effect. Later calls open a new session.
  */
 export class SessionExpiredError extends KvraftError {
   static override kvraftName = "SessionExpiredError";

@@ -1,4 +1,7 @@
-/** The cluster version with which each feature takes effect. Code asks for a feature by name, and never compares a number. */
+/**
+ * The cluster version with which each feature takes effect. Code asks for a feature by name, and never compares a
+ * number.
+ */
 export const SINCE = {
   /** The log records the cluster version. */
   versionEntries: 2,

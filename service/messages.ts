@@ -19,7 +19,10 @@ export const Method = {
   endSession: "EndSession",
   /** Returns a `VersionReport`. Takes `[]`, which any server answers, or `[true]`, which only the leader answers. */
   rules: "Rules",
-  /** Takes `[]`, and returns the server's wall-clock time, or null if it has none. Leaders send it from cluster version 3 on. */
+  /**
+   * Takes `[]`, and returns the server's wall-clock time, or null if it has none. Leaders send it from cluster version
+   * 3 on.
+   */
   clock: "Clock",
 } as const;
 
@@ -41,10 +44,11 @@ export const Status = {
 } as const;
 
 /**
- * The index of a denied command or query in its request, and the reason. `isVersion` means that it needs a higher version. With
- * `code`, the service takes no such call from any caller. `hasMap` means that it holds a shard map, by which the client can route.
- * A text in place of `isVersion` is the code of a condition that passes, so an earlier copy of the request may have been applied.
- * Release 0.2.0 reports that as NOT_PERMITTED; with `code` it would claim that nothing was applied.
+ * The index of a denied command or query in its request, and the reason. `isVersion` means that it needs a higher
+ * version. With `code`, the service takes no such call from any caller. `hasMap` means that it holds a shard map, by
+ * which the client can route. A text in place of `isVersion` is the code of a condition that passes, so an earlier copy
+ * of the request may have been applied. Release 0.2.0 reports that as NOT_PERMITTED; with `code` it would claim that
+ * nothing was applied.
  */
 export type Denial = readonly [
   index: number,
@@ -56,13 +60,14 @@ export type Denial = readonly [
 export const DenialAt = { index: 0, why: 1, isVersion: 2, code: 3, hasMap: 4 } as const;
 
 /**
- * The reply of every method. `server` is the id of the replying server. A client's endpoints may be in any order, so it needs
- * these ids to map a leader hint to an endpoint.
+ * The reply of every method. `server` is the id of the replying server. A client's endpoints may be in any order, so it
+ * needs these ids to map a leader hint to an endpoint.
  */
 export type Reply =
   /**
-   * A successful reply. `answers` is shorter than the request if the remaining results did not fit. For queries, `open` lists the
-   * indexes that the client must resend one by one. For commands, it is LEAVE if the client should release its session.
+   * A successful reply. `answers` is shorter than the request if the remaining results did not fit. For queries, `open`
+   * lists the indexes that the client must resend one by one. For commands, it is LEAVE if the client should release
+   * its session.
    */
   | readonly [status: typeof Status.ok, server: number, answers: readonly unknown[], open?: readonly number[]]
   | readonly [status: typeof Status.notLeader, server: number, leader: number | null, why?: string]
@@ -79,8 +84,8 @@ export const DeniedReplyAt = { server: 1, denials: 2 } as const;
 export const StoppedReplyAt = { server: 1, why: 2, servers: 3 } as const;
 
 /**
- * Sent as `open` in a reply to commands: other clients are waiting for a session, so the client should end its own and open
- * another for its next command.
+ * Sent as `open` in a reply to commands: other clients are waiting for a session, so the client should end its own and
+ * open another for its next command.
  */
 export const LEAVE: readonly number[] = [-1];
 

@@ -4,8 +4,8 @@ import type { Field } from "../storage/index.js";
 // A state machine's result may alias its state and change with it, so every result is copied at once.
 
 /**
- * A command's result as its session caches it: a number is stored as it is, and anything else is encoded. Null means that the
- * command was applied or cancelled, but its result is unavailable.
+ * A command's result as its session caches it: a number is stored as it is, and anything else is encoded. Null means
+ * that the command was applied or cancelled, but its result is unavailable.
  */
 export type Result = number | Uint8Array | null;
 
@@ -13,16 +13,16 @@ export type Result = number | Uint8Array | null;
 const MAX_COPIED_DEPTH = 5;
 
 /**
- * Maximum bytes of results in one reply. A single result may exceed it, because the transport's frame limit is much larger. A request
- * is applied only this far, so all replicas must agree on it.
+ * Maximum bytes of results in one reply. A single result may exceed it, because the transport's frame limit is much
+ * larger. A request is applied only this far, so all replicas must agree on it.
  */
 export const MAX_REPLY_BYTES = 4 << 20;
 
 const LONG_STRING = 1024;
 
 /**
- * Returns as many results as fit into a reply, but at least one, and computes at most one more. It stops early once `isEnough`
- * returns true. The client asks again for the rest.
+ * Returns as many results as fit into a reply, but at least one, and computes at most one more. It stops early once
+ * `isEnough` returns true. The client asks again for the rest.
  */
 export function firstResults<T>(
   items: readonly T[],
@@ -50,7 +50,9 @@ function maxBytesOf(value: Field): number {
   return bytes;
 }
 
-/** Copies a query's result. Arrays of primitives stay arrays, so that they are encoded only once. @throws EncodeError */
+/**
+ * Copies a query's result. Arrays of primitives stay arrays, so that they are encoded only once. @throws EncodeError
+ */
 export function copyResult(result: unknown): Field {
   const copy = copyPlain(result, 0);
   return copy === undefined ? encodeResult(result) : copy;

@@ -10,25 +10,30 @@ import {
 import { BlobReader } from "./blob-reader.js";
 
 /**
- * The magic number of a chunked snapshot. Its first byte is invalid MessagePack, and no snapshot of release 0.1 began with it.
+ * The magic number of a chunked snapshot. Its first byte is invalid MessagePack, and no snapshot of release 0.1 began
+ * with it.
  */
 const MAGIC = Uint8Array.of(0xc1, 0x6b, 0x76, 0x72);
 const LENGTH_BYTES = 4;
 /** The end marker, which follows the last chunk instead of a length. */
 const END = 0xffff_ffff;
 /**
- * Snapshot chunks are buffered into writes of about this size: small enough to take a millisecond, large enough to be efficient on
- * disk.
+ * Snapshot chunks are buffered into writes of about this size: small enough to take a millisecond, large enough to be
+ * efficient on disk.
  */
 const WRITE_BYTES = 256 << 10;
-/** A snapshot that is behind makes its writes this many times as large, because each one waits for a tick of a busy event loop. */
+/**
+ * A snapshot that is behind makes its writes this many times as large, because each one waits for a tick of a busy
+ * event loop.
+ */
 const CATCH_UP_FACTOR = 8;
 /** The snapshot's write buffer is flushed early if filling it has taken this long. */
 const MAX_FILL_MS = 10;
 /** Throttles a snapshot: after each write, the writer sleeps this many times as long as the write took. */
 const THROTTLE_FACTOR = 6;
 /**
- * Caps the throttling sleep. A paused process or a stalled disk inflates the measured time, and the log grows during the sleep.
+ * Caps the throttling sleep. A paused process or a stalled disk inflates the measured time, and the log grows during
+ * the sleep.
  */
 const MAX_THROTTLE_MS = 1000;
 /** A restore yields to the event loop after this much work. */
@@ -36,7 +41,9 @@ const SLICE_MS = 5;
 /** A snapshot up to this size is restored in a few milliseconds, so it need not yield. */
 const SMALL_SNAPSHOT_BYTES = 1 << 20;
 
-/** Serializes a snapshot's chunks as a length-prefixed stream. Each chunk is copied once, into a buffer of its own size. */
+/**
+ * Serializes a snapshot's chunks as a length-prefixed stream. Each chunk is copied once, into a buffer of its own size.
+ */
 export function joinChunks(chunks: Iterable<Uint8Array>): Uint8Array[] {
   const stream: Uint8Array[] = [MAGIC];
   for (const chunk of checkChunks(chunks)) stream.push(uint32(chunk.length), concatBytes([chunk]));
@@ -45,9 +52,9 @@ export function joinChunks(chunks: Iterable<Uint8Array>): Uint8Array[] {
 }
 
 /**
- * Like `joinChunks`, but incremental and throttled, so that it does not block the event loop. `chunks` must be a point-in-time
- * view that later commands do not change. Each yielded buffer is valid only until the next one is requested. The throttle is off
- * while `isBehind` returns true.
+ * Like `joinChunks`, but incremental and throttled, so that it does not block the event loop. `chunks` must be a
+ * point-in-time view that later commands do not change. Each yielded buffer is valid only until the next one is
+ * requested. The throttle is off while `isBehind` returns true.
  */
 export async function* streamChunks(
   chunks: Iterable<Uint8Array>,
@@ -124,8 +131,9 @@ function notChunks(found: unknown): InvalidArgumentError {
 }
 
 /**
- * Iterates over the chunks of a stored snapshot. Each is a copy that the state machine may keep and modify. `for` reads them
- * synchronously, and `for await` yields to the event loop in between. A new loop resumes after the last chunk that was read.
+ * Iterates over the chunks of a stored snapshot. Each is a copy that the state machine may keep and modify. `for` reads
+ * them synchronously, and `for await` yields to the event loop in between. A new loop resumes after the last chunk that
+ * was read.
  */
 export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, AsyncIterable<Uint8Array> {
   readonly #bytes: BlobReader;
@@ -152,7 +160,10 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
     if (!this.isOld) this.#bytes.take(MAGIC.length);
   }
 
-  /** @internal Has the heap checked before each step of the restore. `logBytes` is the size of the log after the snapshot. */
+  /**
+   * @internal Has the heap checked before each step of the restore. `logBytes` is the size of the log after the
+   * snapshot.
+   */
   [Internal.guardHeap](guardHeap: Runtime[typeof Internal.guardHeap], logBytes?: () => number): void {
     this.#checkHeap = guardHeap?.(() => 1 - this.#bytes.left / this.#bytes.length, logBytes);
   }
@@ -222,8 +233,8 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
 }
 
 /**
- * Opens a snapshot that is only in its file. If `isStreamed`, the caller must use `for await`, or call `prefetch` before each chunk.
- * Otherwise the whole snapshot is read first.
+ * Opens a snapshot that is only in its file. If `isStreamed`, the caller must use `for await`, or call `prefetch`
+ * before each chunk. Otherwise the whole snapshot is read first.
  */
 export async function openChunks(data: SnapshotBlob, runtime: Runtime, isStreamed: boolean): Promise<SnapshotChunks> {
   const bytes = new BlobReader(data);

@@ -8,8 +8,8 @@ export interface LogPosition {
 }
 
 /**
- * The size limits of a state. The leader writes its limits into the log, so that every replica applies a command under the same
- * ones. Infinity means no limit.
+ * The size limits of a state. The leader writes its limits into the log, so that every replica applies a command under
+ * the same ones. Infinity means no limit.
  */
 export interface StateLimits {
   /** Maximum bytes of a single value. */
@@ -20,8 +20,8 @@ export interface StateLimits {
   /** Maximum bytes of change history that a state machine may retain. Default: 0, and 16 MiB with `startKVServer`. */
   readonly historyBytes?: number;
   /**
-   * Maximum bytes of the state on V8's heap: the keys, and all but large values. Below cluster version 3 it bounds the whole
-   * state, because an older replica may hold all of it there. Default: no limit.
+   * Maximum bytes of the state on V8's heap: the keys, and all but large values. Below cluster version 3 it bounds the
+   * whole state, because an older replica may hold all of it there. Default: no limit.
    */
   readonly heapBytes?: number;
   /** @internal It needs cluster version 4. */
@@ -39,7 +39,9 @@ export interface MemoryReport {
 /** @internal The facts from which a leader has derived the limits. The log keeps them for its successors. */
 export interface LimitBasis {
   readonly reports: readonly MemoryReport[];
-  /** Whether the leader's memory alone sets the limits, because the state was too large for a majority at its upgrade. */
+  /**
+   * Whether the leader's memory alone sets the limits, because the state was too large for a majority at its upgrade.
+   */
   readonly keepsOldLimit: boolean;
   /** The members whose memory sets `heapBytes` and `stateBytes`. */
   readonly heapNode: number;
@@ -89,8 +91,9 @@ export function limitsIn([
 /** What a state machine is told with each command: the command's log position, and the version and limits in force. */
 export interface ApplyContext extends LogPosition {
   /**
-   * The state machine version under which the command must be applied. A service raises its `rules` whenever `apply` changes
-   * its behaviour. The log records where each version starts, so a server that replays older entries reaches the same state.
+   * The state machine version under which the command must be applied. A service raises its `rules` whenever `apply`
+   * changes its behaviour. The log records where each version starts, so a server that replays older entries reaches
+   * the same state.
    */
   readonly rules: number;
   /** The size limits in force. A command that would exceed them must change nothing, and report that in its result. */
@@ -98,16 +101,17 @@ export interface ApplyContext extends LogPosition {
 }
 
 /**
- * The replicated state of a service. It must be deterministic: the same commands in the same order give the same state and
- * results on every server, so it may use no clock, randomness or I/O. If a method throws, its server stops and never calls the
- * state machine again.
+ * The replicated state of a service. It must be deterministic: the same commands in the same order give the same state
+ * and results on every server, so it may use no clock, randomness or I/O. If a method throws, its server stops and
+ * never calls the state machine again.
  */
 export interface StateMachine<C, R, Q = never, A = unknown> {
   /** Applies a command and returns its result, which must be plain data or undefined. */
   apply(command: C, context: ApplyContext): R;
   /**
-   * @internal Returns `apply` as steps, or undefined if `apply` is quick for this command. The entries of a state machine with this
-   * method may pause between commands too. It is not queried, and takes no snapshot, until the entry is applied.
+   * @internal Returns `apply` as steps, or undefined if `apply` is quick for this command. The entries of a state
+   * machine with this method may pause between commands too. It is not queried, and takes no snapshot, until the entry
+   * is applied.
    */
   [Internal.stepsOf]?(command: C, context: ApplyContext): Steps<R> | undefined;
   /** @internal Does the work of the following `onRules` in steps. */
@@ -118,15 +122,16 @@ export interface StateMachine<C, R, Q = never, A = unknown> {
    */
   query(query: Q): A | Promise<A>;
   /**
-   * Returns whether a query is a historical read, whose result is correct even if other servers have applied later commands.
-   * The leader then skips the read barrier. Default: false.
+   * Returns whether a query is a historical read, whose result is correct even if other servers have applied later
+   * commands. The leader then skips the read barrier. Default: false.
    */
   isHistorical?(query: Q): boolean;
   /** @deprecated Use `isHistorical`. */
   isTimeless?(query: Q): boolean;
   /**
-   * Returns the lowest state machine version (`rules`) that can apply a command. While a lower one is in force, the call fails
-   * with a VersionError and the command does not enter the log. Undefined, the default, stands for any version.
+   * Returns the lowest state machine version (`rules`) that can apply a command. While a lower one is in force, the
+   * call fails with a VersionError and the command does not enter the log. Undefined, the default, stands for any
+   * version.
    */
   minRules?(command: C): number | undefined;
   /** Called with the state machine version after each version entry and each restore, for queries that depend on it. */
@@ -137,21 +142,22 @@ export interface StateMachine<C, R, Q = never, A = unknown> {
   snapshot(): Iterable<Uint8Array>;
   /**
    * Set this to true if `snapshot()` returns a point-in-time view that later commands do not change, for example by
-   * copy-on-write. The server then reads the chunks incrementally while it applies commands. Otherwise it blocks to read them
-   * all at once.
+   * copy-on-write. The server then reads the chunks incrementally while it applies commands. Otherwise it blocks to
+   * read them all at once.
    */
   readonly hasStableSnapshots?: boolean;
   /**
-   * Lets the nodes of a cluster compare their replicas. Returns bytes that describe the state, and are identical on all correct
-   * replicas once concatenated. `snapshot` need not promise that, for example if it writes a Map in insertion order. The same
-   * rules apply as for `snapshot`, including `hasStableSnapshots`. Default: the replicas are not compared.
+   * Lets the nodes of a cluster compare their replicas. Returns bytes that describe the state, and are identical on all
+   * correct replicas once concatenated. `snapshot` need not promise that, for example if it writes a Map in insertion
+   * order. The same rules apply as for `snapshot`, including `hasStableSnapshots`. Default: the replicas are not
+   * compared.
    * @example
    * canonicalSnapshot() { return [Buffer.from(JSON.stringify([...this.accounts].sort()))]; }
    */
   canonicalSnapshot?(): Iterable<Uint8Array>;
   /**
-   * Replaces the whole state with the chunks that `snapshot` returned. For a large state, iterate with `for await`, which
-   * yields to the event loop. No other method is called until the restore has finished.
+   * Replaces the whole state with the chunks that `snapshot` returned. For a large state, iterate with `for await`,
+   * which yields to the event loop. No other method is called until the restore has finished.
    */
   restore(chunks: Iterable<Uint8Array>): void | Promise<void>;
   /** @internal Whether `restore` uses `for await` if the chunks `areMany`, so that they can be streamed from disk. */
@@ -165,7 +171,9 @@ export interface Replicated<E, R> {
   [Internal.applyInSteps]?(entry: E, position: LogPosition): Steps<R>;
   snapshot(): Iterable<Uint8Array>;
   readonly hasStableSnapshots?: boolean;
-  /** Point-in-time snapshots (`hasStableSnapshots`) are written in buffers of at least this many bytes. Default: 256 KB. */
+  /**
+   * Point-in-time snapshots (`hasStableSnapshots`) are written in buffers of at least this many bytes. Default: 256 KB.
+   */
   readonly pieceBytes?: number;
   /** Replaces the state with a snapshot whose last included entry is `index`. */
   restore(chunks: SnapshotChunks, index: number): void | Promise<void>;

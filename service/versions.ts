@@ -1,8 +1,9 @@
 // Versions of a replicated state, and how they rise.
 //
-// Replicas of different releases apply the same log during a rolling upgrade. So a change to entries, snapshots or `apply` never
-// takes effect with a release, but with a version entry in the log. The leader polls all members, and proposes that entry once
-// each of them supports the version. A new cluster has nothing to stay compatible with, and does not wait for absent servers.
+// Replicas of different releases apply the same log during a rolling upgrade. So a change to entries, snapshots or
+// `apply` never takes effect with a release, but with a version entry in the log. The leader polls all members, and
+// proposes that entry once each of them supports the version. A new cluster has nothing to stay compatible with, and
+// does not wait for absent servers.
 
 import { ignoreExpected, isCount, type Clock, type TimerHandle } from "../runtime/index.js";
 import { callPeer, type ClientEnd } from "../labrpc/internal.js";
@@ -27,7 +28,10 @@ export interface Versions {
 
 /** The version information that all consensus groups of a node share. */
 export interface ClusterView {
-  /** Whether this node started without data, and has since seen no sign that the cluster runs an older release or version. */
+  /**
+   * Whether this node started without data, and has since seen no sign that the cluster runs an older release or
+   * version.
+   */
   isNew(): boolean;
   /** The highest cluster version in any of the node's logs. Its other groups adopt it without polling their servers. */
   reachedVersion(): number;
@@ -89,13 +93,17 @@ export class Upgrader {
     return cluster < Math.max(max.cluster, view.reachedVersion()) || Math.max(rules, FIRST_RULES) < max.rules;
   }
 
-  /** Polls the servers for their supported versions and upgrades, until no version can rise or this server stops leading. */
+  /**
+   * Polls the servers for their supported versions and upgrades, until no version can rise or this server stops
+   * leading.
+   */
   #poll(): void {
     const { clock, log } = this.#options;
     if (this.#timer !== undefined) clock.clearTimeout(this.#timer);
     this.#timer = undefined;
     if (!log.getState().isLeader) return;
-    // Keep the upgrade timer even if `maxClusterVersion` holds this leader back: another group may reach a higher version.
+    // Keep the upgrade timer even if `maxClusterVersion` holds this leader back: another group may reach a higher
+    // version.
     if (this.#options.inForce().cluster >= CLUSTER_VERSION && !this.#canRise()) return;
     this.#timer = clock.setTimeout(() => this.#poll(), POLL_INTERVAL_MS);
     if (!this.#canRise()) return;
@@ -138,7 +146,8 @@ export class Upgrader {
     const reports = [this.report(), ...others];
     const isNewCluster = isEmpty() && 2 * reports.length > asked + 1 && reports.every(([, , isNew]) => isNew);
     const mayRise = others.length === asked || isNewCluster;
-    // Once a group of a new cluster has chosen the cluster version, the others follow it until all servers have answered.
+    // Once a group of a new cluster has chosen the cluster version, the others follow it until all servers have
+    // answered.
     const mayChoose = others.length === asked || (isNewCluster && view.reachedVersion() === FIRST_CLUSTER_VERSION);
     const cluster = mayChoose ? Math.min(...reports.map(([, max = FIRST_CLUSTER_VERSION]) => max)) : 0;
     const rules = mayRise ? Math.min(...reports.map(([max]) => max)) : 0;
@@ -157,7 +166,9 @@ export function limitsUnder(clusterVersion: number, limits: StateLimits): StateL
   return { ...others, stateBytes: Math.min(others.stateBytes, heapBytes) };
 }
 
-/** Returns the message of a VersionError. If `isCluster` is true, it names the cluster version, not the state machine's. */
+/**
+ * Returns the message of a VersionError. If `isCluster` is true, it names the cluster version, not the state machine's.
+ */
 export function versionTooLow(needed: number, inForce: number, isCluster: boolean): string {
   const [what, setting] = isCluster ? ["cluster version", "maxClusterVersion"] : ["state machine version", "maxRules"];
   return (

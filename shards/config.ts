@@ -13,8 +13,8 @@ export interface ShardGroup {
   /** The `clusterId` of the group's cluster, if it differs from that of the map's cluster. */
   readonly clusterId?: string;
   /**
-   * The identity of the group's cluster, once the map has recorded it. Nothing that another cluster says at the group's addresses
-   * counts. Placements have it; a configuration never does.
+   * The identity of the group's cluster, once the map has recorded it. Nothing that another cluster says at the group's
+   * addresses counts. Placements have it; a configuration never does.
    */
   readonly clusterIdentity?: string;
 }
@@ -93,7 +93,9 @@ export function firstConfig(count: number = DEFAULT_SHARDS): ShardConfig {
   return { number: 0, shards: new Array<null>(count).fill(null), groups: [] };
 }
 
-/** Returns the next configuration, rebalanced over these further groups. @throws InvalidArgumentError if one has joined. */
+/**
+ * Returns the next configuration, rebalanced over these further groups. @throws InvalidArgumentError if one has joined.
+ */
 export function joinGroups(config: ShardConfig, groups: readonly ShardGroup[]): ShardConfig {
   return rebalance(checkConfig({ ...config, number: config.number + 1, groups: [...config.groups, ...groups] }));
 }
@@ -105,15 +107,18 @@ export function leaveGroups(config: ShardConfig, names: readonly string[]): Shar
   return rebalance({ ...config, number: config.number + 1, groups });
 }
 
-/** Returns the next configuration, with one shard in another group. The next join or leave may undo that. @throws InvalidArgumentError */
+/**
+ * Returns the next configuration, with one shard in another group. The next join or leave may undo that. @throws
+ * InvalidArgumentError
+ */
 export function moveShard(config: ShardConfig, shard: number, name: string): ShardConfig {
   integer(0, config.shards.length - 1)(shard, "shard");
   return checkConfig({ ...config, number: config.number + 1, shards: config.shards.with(shard, name) });
 }
 
 /**
- * Spreads the shards evenly over the groups with the fewest moves, and keeps the configuration's number. Ties go to the shorter
- * name and then to the lower one, so numeric names count as numbers, and the order of `groups` does not matter.
+ * Spreads the shards evenly over the groups with the fewest moves, and keeps the configuration's number. Ties go to the
+ * shorter name and then to the lower one, so numeric names count as numbers, and the order of `groups` does not matter.
  */
 export function rebalance(config: ShardConfig): ShardConfig {
   const names = config.groups.map(({ name }) => name).sort((a, b) => a.length - b.length || (a < b ? -1 : 1));

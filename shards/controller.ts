@@ -37,8 +37,8 @@ const REPORT_TIMEOUT_MS = 3000;
 const PAUSE_POLL_MS = 100;
 
 /**
- * Changes the configuration of a sharded store, and moves its shards. It is a library without state: any number of controllers may run
- * at once, and any of them may die at any time. It has nothing to close.
+ * Changes the configuration of a sharded store, and moves its shards. It is a library without state: any number of
+ * controllers may run at once, and any of them may die at any time. It has nothing to close.
  * @example
  * const controller = new ShardController({ map, endsOf, runtime });
  * await controller.init(firstConfig(64));
@@ -56,8 +56,8 @@ export class ShardController {
   }
 
   /**
-   * Stores the first configuration, which fixes the number of shards. It calls no group: a mover creates the shards. `mapAddress`
-   * appears in the error that a client gets if it connects to one of the groups instead.
+   * Stores the first configuration, which fixes the number of shards. It calls no group: a mover creates the shards.
+   * `mapAddress` appears in the error that a client gets if it connects to one of the groups instead.
    * @throws AlreadyShardedError
    */
   async init(config: ShardConfig, options: CallOptions & { readonly mapAddress?: string } = {}): Promise<void> {
@@ -71,7 +71,10 @@ export class ShardController {
     });
   }
 
-  /** Returns the configuration with this number. Without a number, or if there is no such configuration, it returns the newest. */
+  /**
+   * Returns the configuration with this number. Without a number, or if there is no such configuration, it returns the
+   * newest.
+   */
   async query(number?: number, options: CallOptions = {}): Promise<ShardConfig> {
     if (number !== undefined) integer()(number, "the number of a configuration");
     return this.#within("query", options, async (call) => {
@@ -88,21 +91,26 @@ export class ShardController {
     });
   }
 
-  /** Returns the whole map: the newest configuration, and each shard's owner, epoch and move. @throws NotShardedError */
+  /**
+   * Returns the whole map: the newest configuration, and each shard's owner, epoch and move. @throws NotShardedError
+   */
   async state(options: CallOptions = {}): Promise<ShardMapState> {
     return this.#within("state", options, (call) => this.#map.read(call));
   }
 
   /**
-   * Stores a configuration, whose number must follow that of the newest, and returns without moving a shard. Returns false if another
-   * configuration has that number. Storing the same configuration twice succeeds twice.
+   * Stores a configuration, whose number must follow that of the newest, and returns without moving a shard. Returns
+   * false if another configuration has that number. Storing the same configuration twice succeeds twice.
    */
   async propose(config: ShardConfig, options: CallOptions = {}): Promise<boolean> {
     const next = checkConfig(config);
     return this.#within("propose", options, (call) => this.#propose(next, call));
   }
 
-  /** @internal Stores new addresses of a group that has left, but still has shards. Returns false if `state` is out of date. */
+  /**
+   * @internal Stores new addresses of a group that has left, but still has shards. Returns false if `state` is out of
+   * date.
+   */
   async readdress(state: ShardMapState, group: ShardGroup, options: CallOptions): Promise<boolean> {
     return this.#within("readdress", options, (call) => this.#map.readdress(state, group, call));
   }
@@ -137,7 +145,10 @@ export class ShardController {
     });
   }
 
-  /** Runs a background mover, which follows every new configuration and retries blocked moves. Resolves when `signal` is aborted. */
+  /**
+   * Runs a background mover, which follows every new configuration and retries blocked moves. Resolves when `signal` is
+   * aborted.
+   */
   async run(options: Omit<MoveOptions, "timeoutMs"> = {}): Promise<void> {
     checkOptions("run", options, ["signal", "onEvent"]);
     const { signal, onEvent } = options;
@@ -152,8 +163,9 @@ export class ShardController {
   }
 
   /**
-   * Checks that a group replies and can join under its name, and returns its report. Unless `dryRun` is set, the group then belongs to
-   * this store forever, and takes only routed calls. A mover does the same before it gives a group its first shard.
+   * Checks that a group replies and can join under its name, and returns its report. Unless `dryRun` is set, the group
+   * then belongs to this store forever, and takes only routed calls. A mover does the same before it gives a group its
+   * first shard.
    * @throws GroupInUseError; VersionError if the group runs an older release or cluster version.
    */
   async admit(group: ShardGroup, options: CallOptions & { readonly dryRun?: boolean } = {}): Promise<GroupReport> {
@@ -169,7 +181,10 @@ export class ShardController {
     });
   }
 
-  /** Asks the leader of each group in a map for its shards. A group that does not reply within `timeoutMs` has an `error` instead. */
+  /**
+   * Asks the leader of each group in a map for its shards. A group that does not reply within `timeoutMs` has an
+   * `error` instead.
+   */
   async reports(state: ShardMapState, options: CallOptions = {}): Promise<GroupSample[]> {
     checkOptions("reports", options, CALL_OPTIONS);
     const limits = { ...options, timeoutMs: options.timeoutMs ?? REPORT_TIMEOUT_MS };
@@ -187,8 +202,8 @@ export class ShardController {
   }
 
   /**
-   * Runs `work` while no shard moves, for example to back up all groups. It first waits for the moves that have begun, and for any other
-   * pause. `timeoutMs` limits that wait. If this process dies, the pause ends with its lease.
+   * Runs `work` while no shard moves, for example to back up all groups. It first waits for the moves that have begun,
+   * and for any other pause. `timeoutMs` limits that wait. If this process dies, the pause ends with its lease.
    * @throws MoveBlockedError if the pause was lost and a shard has moved during `work`.
    */
   async whilePaused<T>(work: (state: ShardMapState) => Promise<T>, options: CallOptions = {}): Promise<T> {

@@ -18,7 +18,10 @@ export class AlreadyShardedError extends errorOf("ALREADY_SHARDED") {
   static kvraftName = "AlreadyShardedError";
 }
 
-/** The group has keys of its own, belongs to another sharded store, or has joined under another name. Code `GROUP_IN_USE`. */
+/**
+ * The group has keys of its own, belongs to another sharded store, or has joined under another name. Code
+ * `GROUP_IN_USE`.
+ */
 export class GroupInUseError extends errorOf("GROUP_IN_USE") {
   static kvraftName = "GroupInUseError";
 }

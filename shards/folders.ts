@@ -1,5 +1,5 @@
-// Chooses the shard of a key. Only the key's folder counts, so that a lock's wait queue, a prefix and a transaction within one
-// folder stay in one store with one sequence of revisions.
+// Chooses the shard of a key. Only the key's folder counts, so that a lock's wait queue, a prefix and a transaction
+// within one folder stay in one store with one sequence of revisions.
 
 import { hashString } from "../runtime/index.js";
 import { JOBS, LOCKS, toByteString } from "../kvraft/internal.js";
@@ -12,7 +12,8 @@ function startOf(key: string): number {
 }
 
 /**
- * Returns the folder of a key: the text before its first "/", or the whole key. A leading "locks/" or "every/" is skipped.
+ * Returns the folder of a key: the text before its first "/", or the whole key. A leading "locks/" or "every/" is
+ * skipped.
  * @example
  * folderOf("acme/orders/7"); // "acme"
  * folderOf("locks/acme/billing/k3"); // "acme"
@@ -31,7 +32,10 @@ export function isWithinFolder(prefix: string): boolean {
 /** Returns the shard of a folder among `count` shards. */
 export type ShardOf = (folder: string, count: number) => number;
 
-/** The default `ShardOf`: the 32-bit FNV-1a hash of the folder's bytes, modulo the number of shards. Stored data depends on it. */
+/**
+ * The default `ShardOf`: the 32-bit FNV-1a hash of the folder's bytes, modulo the number of shards. Stored data depends
+ * on it.
+ */
 export const hashFolder: ShardOf = (folder, count) => hashString(toByteString(folder)) % count;
 
 /** Returns the shard of a key in a store with `count` shards. */

@@ -1,5 +1,6 @@
 /**
- * A key/value store that is spread over many replicated groups: its servers, its clerk, and the controller that moves shards.
+ * A key/value store that is spread over many replicated groups: its servers, its clerk, and the controller that moves
+ * shards.
  * @module kvraft/shards
  */
 export { makeShardClerk } from "./client/clerk.js";

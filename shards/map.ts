@@ -1,8 +1,8 @@
 // The shard map: the layout of its keys in an ordinary store, and the conditional writes that change them.
 //
-// A configuration is a goal, and a placement is a fact: the owner and the epoch that clients may use, and the target of a move that
-// has begun. One `list` reads all that a client or a mover needs, at one revision. Every write compares the versions that it was
-// based on, so movers and controllers need no lock.
+// A configuration is a goal, and a placement is a fact: the owner and the epoch that clients may use, and the target of
+// a move that has begun. One `list` reads all that a client or a mover needs, at one revision. Every write compares the
+// versions that it was based on, so movers and controllers need no lock.
 
 import type { CallOptions } from "../runtime/index.js";
 import { KVClerk } from "../kvraft/internal.js";
@@ -40,8 +40,9 @@ export interface StoreIdentity {
 }
 
 /**
- * The progress of a live move, which copies the shard while its owner serves. It leaves "copying" once, by compare-and-swap. Clients
- * get the next owner and epoch only when that group serves them, because a router takes a group's refusal of an epoch as final.
+ * The progress of a live move, which copies the shard while its owner serves. It leaves "copying" once, by
+ * compare-and-swap. Clients get the next owner and epoch only when that group serves them, because a router takes a
+ * group's refusal of an epoch as final.
  */
 export type MovePhase = "copying" | "published" | "cancelled";
 
@@ -50,7 +51,10 @@ export interface Placement {
   readonly shard: number;
   /** The group that clients may call, or null before the shard has been created. */
   readonly owner: ShardGroup | null;
-  /** Rises by one with each owner of the shard, and by two if a move is cancelled. A restore or the loss of its group raises it to the new first revision. */
+  /**
+   * Rises by one with each owner of the shard, and by two if a move is cancelled. A restore or the loss of its group
+   * raises it to the new first revision.
+   */
   readonly epoch: number;
   /** The target of the move that has begun, or null. */
   readonly to: ShardGroup | null;
@@ -129,7 +133,10 @@ export const put = (key: string, value: unknown): TxnOp => ["put", key, JSON.str
 /** The condition that a key has not been written since a state was read. It does not notice a deletion. */
 export const unchanged = (key: string, { revision }: ShardMapState): Comparison => [key, "modified", "<", revision + 1];
 
-/** Adds the fate of a shard's move to the problem that a mover has reported. `goal` is the group that should have the shard. */
+/**
+ * Adds the fate of a shard's move to the problem that a mover has reported. `goal` is the group that should have the
+ * shard.
+ */
 function problemOf({ cancelled, phase }: StoredPlacement, goal: string | null, reported: string | null): string | null {
   if (cancelled?.to === goal) return `${reported ?? cancelled.reason} (the last move was cancelled)`;
   return phase === "published" && reported !== null ? `${reported} (it is too late to cancel the move)` : reported;
@@ -144,7 +151,8 @@ export function stateOf(entries: readonly Pick<Entry, "key" | "value">[], revisi
   for (const entry of entries) {
     if (entry.key.startsWith(IDENTITIES)) identities.set(entry.key.slice(IDENTITIES.length), parse(entry) as string);
   }
-  // The newest configuration has the current addresses of a group. A group that left under release 0.2.0 has only those in its placements.
+  // The newest configuration has the current addresses of a group. A group that left under release 0.2.0 has only those
+  // in its placements.
   const newest = new Map(config.groups.map((group) => [group.name, identified({ identities }, group)]));
   const resolve = (group: ShardGroup): ShardGroup =>
     newest.get(group.name) ?? identified({ identities }, parse<ShardGroup>(byKey.get(DEPARTED + group.name)) ?? group);
@@ -173,7 +181,10 @@ export function stateOf(entries: readonly Pick<Entry, "key" | "value">[], revisi
   };
 }
 
-/** A `Clerk` of the store with the shard map. A program's own wrapper of a clerk need not have the calls that came after 0.2.0. */
+/**
+ * A `Clerk` of the store with the shard map. A program's own wrapper of a clerk need not have the calls that came after
+ * 0.2.0.
+ */
 export interface MapClerk
   extends
     Pick<Clerk, "get" | "getJSON" | "read" | "entry" | "list" | "scan" | "watch" | "observe">,
@@ -239,12 +250,17 @@ export class ShardMap {
     return this.#write([unchanged(CONFIG_KEY, state)], [...putConfig(config), ...obsolete, ...departed], options);
   }
 
-  /** Stores new addresses of a group that has left the configuration in `state`. Returns false if there is a newer one. */
+  /**
+   * Stores new addresses of a group that has left the configuration in `state`. Returns false if there is a newer one.
+   */
   readdress(state: ShardMapState, group: ShardGroup, options: CallOptions): Promise<boolean> {
     return this.#write([unchanged(CONFIG_KEY, state)], [put(DEPARTED + group.name, withoutIdentity(group))], options);
   }
 
-  /** Records the identity of a group's cluster, or that it has none. Returns false if that or the configuration has changed since `state`. */
+  /**
+   * Records the identity of a group's cluster, or that it has none. Returns false if that or the configuration has
+   * changed since `state`.
+   */
   identify(state: ShardMapState, { name, clusterIdentity }: ShardGroup, options: CallOptions): Promise<boolean> {
     const key = IDENTITIES + name;
     const op: TxnOp = clusterIdentity === undefined ? ["delete", key] : put(key, clusterIdentity);
@@ -257,8 +273,8 @@ export class ShardMap {
   }
 
   /**
-   * Records the target of a move. The configuration must still be the newest, or a slow mover could send the shard to a group that
-   * has left and is about to be switched off.
+   * Records the target of a move. The configuration must still be the newest, or a slow mover could send the shard to a
+   * group that has left and is about to be switched off.
    */
   begin(
     state: ShardMapState,
@@ -283,7 +299,9 @@ export class ShardMap {
     return this.#write(conditions, [put(key, placement), ["delete", PROBLEMS + shard]], options);
   }
 
-  /** Publishes a live move, whose target has the whole shard. Returns false if the move has left "copying" or has ended. */
+  /**
+   * Publishes a live move, whose target has the whole shard. Returns false if the move has left "copying" or has ended.
+   */
   publish(placement: Placement, options: CallOptions): Promise<boolean> {
     return this.#decide(placement, () => ({ phase: "published" }), options);
   }
@@ -305,8 +323,9 @@ export class ShardMap {
   }
 
   /**
-   * Ends a move: it points the clients to the group that now serves the shard, and records the other group's copy as a leftover.
-   * `phase` is the outcome that the caller has carried out. Returns false if the move has ended, or has another outcome.
+   * Ends a move: it points the clients to the group that now serves the shard, and records the other group's copy as a
+   * leftover. `phase` is the outcome that the caller has carried out. Returns false if the move has ended, or has
+   * another outcome.
    */
   finish(placement: Placement, phase: MovePhase | undefined, options: CallOptions): Promise<boolean> {
     const { shard, epoch } = placement;
@@ -324,8 +343,8 @@ export class ShardMap {
   }
 
   /**
-   * Changes the record of the move from `epoch` by compare-and-swap. The first write that `change` returns is that of the record.
-   * Returns false if the move has ended, or `change` returns null.
+   * Changes the record of the move from `epoch` by compare-and-swap. The first write that `change` returns is that of
+   * the record. Returns false if the move has ended, or `change` returns null.
    */
   async #changeMove(
     { shard, epoch }: Placement,
@@ -347,7 +366,10 @@ export class ShardMap {
     return entry !== null && swap(String(entry.value));
   }
 
-  /** Hides the leftover of a group that has left and does not reply, until the group joins again. It may still hold the copy then. */
+  /**
+   * Hides the leftover of a group that has left and does not reply, until the group joins again. It may still hold the
+   * copy then.
+   */
   async shelve(leftover: Leftover, options: CallOptions): Promise<void> {
     const key = `${LEFTOVERS}${leftover.shard}/${leftover.epoch}`;
     await this.#write(

@@ -5,10 +5,15 @@ import type { ShardGroup } from "./config.js";
 import type { ShardOf } from "./folders.js";
 import type { MapClerk } from "./map.js";
 
-/** The RPC endpoints of a group's servers. If the list has a `close` method, it is called when they are no longer needed. */
+/**
+ * The RPC endpoints of a group's servers. If the list has a `close` method, it is called when they are no longer
+ * needed.
+ */
 export type GroupEnds = readonly ClientEnd[] & {
   close?(): Promise<void>;
-  /** @internal Registers a function to call after the group was restored from a backup, and so has lost its sessions. */
+  /**
+   * @internal Registers a function to call after the group was restored from a backup, and so has lost its sessions.
+   */
   [Internal.onRestored]?(listener: () => void): void;
   /** @internal Registers a function to call when the last connection to the group is lost. */
   [Internal.onDisconnected]?(listener: () => void): void;
@@ -18,19 +23,24 @@ export type GroupEnds = readonly ClientEnd[] & {
 export interface ShardOptions extends Pick<ClerkOptions, "maxBytes" | "onWaiting"> {
   /** A client of the store that holds the shard map. Its creator must close it. */
   readonly map: MapClerk;
-  /** Returns the endpoints of a group. It is called when the group is first needed, and again if its addresses change. */
+  /**
+   * Returns the endpoints of a group. It is called when the group is first needed, and again if its addresses change.
+   */
   endsOf(group: ShardGroup): GroupEnds;
   readonly runtime: Runtime;
   /** Chooses the shard of a folder. All servers and clients of a store must use the same function. Default: FNV-1a. */
   readonly shardOf?: ShardOf | undefined;
   /**
-   * How long a write waits for the reply of a group that has left the store. It then fails with `GroupLeftError`, because only that
-   * group knows whether the write was applied. Default: 30,000.
+   * How long a write waits for the reply of a group that has left the store. It then fails with `GroupLeftError`,
+   * because only that group knows whether the write was applied. Default: 30,000.
    */
   readonly inDoubtMs?: number | undefined;
 }
 
-/** A group that has left may be switched off after this time. By then its clients have their replies, or have dropped their sessions. */
+/**
+ * A group that has left may be switched off after this time. By then its clients have their replies, or have dropped
+ * their sessions.
+ */
 export const LEAVE_GRACE_MS = 30_000;
 
 /** @throws InvalidArgumentError */

@@ -1,8 +1,8 @@
 // The commands and queries that a key/value group takes in addition to its own, from cluster version 2 on.
 //
 // A routed call wraps an ordinary write or query, and names a shard and its epoch, which rises with every move of the
-// shard. The other kinds are the mover's. Each may be repeated by any mover at any time. The kinds continue the numbering of
-// `OpKind` and `QueryKind`, and are part of the log format.
+// shard. The other kinds are the mover's. Each may be repeated by any mover at any time. The kinds continue the
+// numbering of `OpKind` and `QueryKind`, and are part of the log format.
 
 import { isBytes, isCount } from "../runtime/index.js";
 import { isCommandFor, isQuery, isShardKind, isStreamQuery, minClusterVersion, QueryKind } from "../kvraft/internal.js";
@@ -44,7 +44,10 @@ export function isRepairCommand(command: readonly unknown[]): command is RepairC
 export const MAP_SHARD = -1;
 export const MAP_EPOCH = 1;
 
-/** Returns the epoch at which an owner serves again after a cancelled move. It is above the one that the target was given. */
+/**
+ * Returns the epoch at which an owner serves again after a cancelled move. It is above the one that the target was
+ * given.
+ */
 export const resumedEpoch = (epoch: number): number => epoch + 2;
 
 /** The id of a sharded store, and a group's name in it. A group refuses the commands of any other store or name. */
@@ -55,11 +58,12 @@ export type Routed<T> = readonly [kind: typeof ShardKind.routed, shard: number, 
 export const RoutedAt = { shard: 1, epoch: 2, inner: 3 } as const;
 
 /**
- * One part of a shard's export, which `source` identifies. Exports of different leaders may differ in their history, so a target
- * takes the parts of one export only. Another export replaces it only from offset 0, and with a higher `attempt`.
+ * One part of a shard's export, which `source` identifies. Exports of different leaders may differ in their history, so
+ * a target takes the parts of one export only. Another export replaces it only from offset 0, and with a higher
+ * `attempt`.
  *
- * The last two fields need cluster version 3. `checksum` is the CRC-32 of the export up to the end of this part. With `isLive`, the
- * last part leaves the shard "installed", and it serves only after `activate`.
+ * The last two fields need cluster version 3. `checksum` is the CRC-32 of the export up to the end of this part. With
+ * `isLive`, the last part leaves the shard "installed", and it serves only after `activate`.
  */
 export type Install = readonly [
   kind: typeof ShardKind.install,
@@ -98,7 +102,10 @@ export type AdminCommand =
   | readonly [kind: typeof ShardKind.activate, member: Member, shard: number, epoch: number]
   /** Makes a shard that is serving or frozen at this epoch serve at `resumedEpoch`. It needs cluster version 3. */
   | readonly [kind: typeof ShardKind.resume, member: Member, shard: number, epoch: number]
-  /** Deletes a frozen shard, or from cluster version 3 on the copy of a cancelled move. The group keeps the epoch forever. */
+  /**
+   * Deletes a frozen shard, or from cluster version 3 on the copy of a cancelled move. The group keeps the epoch
+   * forever.
+   */
   | readonly [kind: typeof ShardKind.drop, member: Member, shard: number, epoch: number];
 
 /** Every command but `enroll` names a shard and an epoch after the member. */
@@ -111,11 +118,17 @@ export type ShardCommand = Routed<WriteOp> | AdminCommand;
 
 export type ShardQuery =
   | Routed<Query | StreamQuery>
-  /** Reserves disk space for a shard that will arrive at this epoch, and returns whether it fits. It needs cluster version 4. */
+  /**
+   * Reserves disk space for a shard that will arrive at this epoch, and returns whether it fits. It needs cluster
+   * version 4.
+   */
   | readonly [kind: typeof ShardKind.claim, shard: number, epoch: number, bytes: number]
   /** Returns a `GroupReport`. */
   | readonly [kind: typeof ShardKind.report]
-  /** Returns an `ExportPart` of a frozen shard, or from cluster version 3 on of a serving one. `needsVote` needs version 4. */
+  /**
+   * Returns an `ExportPart` of a frozen shard, or from cluster version 3 on of a serving one. `needsVote` needs version
+   * 4.
+   */
   | readonly [
       kind: typeof ShardKind.export,
       shard: number,
@@ -154,8 +167,8 @@ export type Outcome = (typeof Outcome)[keyof typeof Outcome];
 export type InstallResult = Outcome | number;
 
 /**
- * The checksums are the CRC-32 of the export up to the start and up to the end of the part. Release 0.2.0 sends none. Only a frozen
- * shard has a last part.
+ * The checksums are the CRC-32 of the export up to the start and up to the end of the part. Release 0.2.0 sends none.
+ * Only a frozen shard has a last part.
  */
 export type ExportPart = readonly [
   source: string,
@@ -178,7 +191,9 @@ export interface ShardReport {
   readonly bytes: number;
   /** The part of `bytes` that lies on V8's heap. Default: all. */
   readonly heapBytes?: number;
-  /** Both sizes in a group at cluster version 4 or later. If this is set, the two above are those at earlier versions. */
+  /**
+   * Both sizes in a group at cluster version 4 or later. If this is set, the two above are those at earlier versions.
+   */
   readonly packed?: { readonly bytes: number; readonly heapBytes: number };
   /** The size of the history, which moves with the shard. Releases before 0.4.0 omit it. */
   readonly historyBytes?: number;
@@ -192,7 +207,9 @@ export interface ShardReport {
 
 export interface GroupReport {
   readonly member: Member | null;
-  /** Null if the group holds no shard map. Otherwise the id of the map's store, or "" before its first configuration. */
+  /**
+   * Null if the group holds no shard map. Otherwise the id of the map's store, or "" before its first configuration.
+   */
   readonly mapOf: string | null;
   /** Whether the group has keys or leases that belong to no shard. */
   readonly hasPlainData: boolean;
@@ -201,7 +218,10 @@ export interface GroupReport {
   readonly freeKeys: number | null;
   /** The capacity that is left on V8's heap, if that has a limit of its own. */
   readonly freeHeapBytes?: number;
-  /** How many more bytes of state the disks of a majority can take, if they have a fixed size. Releases before 0.4.0 omit it. */
+  /**
+   * How many more bytes of state the disks of a majority can take, if they have a fixed size. Releases before 0.4.0
+   * omit it.
+   */
   readonly freeDiskBytes?: number;
   /** Set while the group refuses writes, and so installs, for lack of disk space. */
   readonly isDiskFull?: true;
@@ -217,7 +237,9 @@ export function isShardCall(what: unknown): what is ShardCommand | ShardQuery {
   return typeof what !== "string" && isShardKind((what as ShardCommand)[0]);
 }
 
-/** Returns the cluster version that a validated command of this file needs, or 0 if every group with shards accepts it. */
+/**
+ * Returns the cluster version that a validated command of this file needs, or 0 if every group with shards accepts it.
+ */
 export function minVersionOfShardCommand(command: ShardCommand): number {
   if (command[0] === ShardKind.routed) {
     const version = minClusterVersion(command[RoutedAt.inner]);
@@ -268,7 +290,10 @@ function hasFields(what: unknown, kinds: Fields): boolean {
   return fields?.length === what.length - 1 && fields.every((isValid, i) => isValid(what[i + 1]));
 }
 
-/** Checks all but the inner call. Routed calls bypass the tables, whose indirect calls would take longer than the checks. */
+/**
+ * Checks all but the inner call. Routed calls bypass the tables, whose indirect calls would take longer than the
+ * checks.
+ */
 function isRouted(what: unknown): what is Routed<unknown> {
   if (!Array.isArray(what) || what[0] !== ShardKind.routed || what.length !== 4) return false;
   return (isShard(what[RoutedAt.shard]) || what[RoutedAt.shard] === MAP_SHARD) && isEpoch(what[RoutedAt.epoch]);

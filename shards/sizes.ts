@@ -1,4 +1,5 @@
-// The memory that a shard takes depends on the cluster version of the group that holds it, and a move may cross versions.
+// The memory that a shard takes depends on the cluster version of the group that holds it, and a move may cross
+// versions.
 
 import type { KvStore } from "../kvraft/internal.js";
 import { SINCE, supports } from "../service/internal.js";

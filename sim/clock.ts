@@ -3,7 +3,9 @@ import { EventHeap, type SimEvent } from "./heap.js";
 
 /** Maximum chain of events at one instant. Each further event in the chain takes time, up to a millisecond. */
 const MAX_INSTANT_CHAIN = 1000;
-/** Ordinary code may yield once for each row of a job, so its events reach that millisecond only after this many more. */
+/**
+ * Ordinary code may yield once for each row of a job, so its events reach that millisecond only after this many more.
+ */
 export const VIRTUAL_GLOBALS_RAMP = 400_000;
 
 /** The virtual time of a simulation. It stands still while code runs, and jumps from event to event. */

@@ -1,6 +1,6 @@
 /**
- * Delta debugging (Zeller and Hildebrandt): leaves out halves, then quarters, down to single parts. `stillFails` runs a candidate
- * with the parts that are left, and adopts it if it fails in the same way.
+ * Delta debugging (Zeller and Hildebrandt): leaves out halves, then quarters, down to single parts. `stillFails` runs a
+ * candidate with the parts that are left, and adopts it if it fails in the same way.
  */
 export async function ddmin<T>(
   parts: readonly T[],

@@ -11,7 +11,10 @@ export class SimulationGuardError extends KvraftError {
   }
 }
 
-/** Thrown when `main` is waiting and no timer is left to wake it. Code `SIMULATION_DEADLOCK`; the message lists the waiters. */
+/**
+ * Thrown when `main` is waiting and no timer is left to wake it. Code `SIMULATION_DEADLOCK`; the message lists the
+ * waiters.
+ */
 export class SimulationDeadlock extends KvraftError {
   static override kvraftName = "SimulationDeadlock";
 
@@ -24,7 +27,10 @@ export class SimulationDeadlock extends KvraftError {
   }
 }
 
-/** Thrown when virtual time passes `limitMs` before `main` settles. Code `SIMULATION_TIMEOUT`; the message lists the waiters. */
+/**
+ * Thrown when virtual time passes `limitMs` before `main` settles. Code `SIMULATION_TIMEOUT`; the message lists the
+ * waiters.
+ */
 export class SimulationTimeout extends KvraftError {
   static override kvraftName = "SimulationTimeout";
 
@@ -56,8 +62,9 @@ const OWN_CODES: ReadonlySet<unknown> = new Set(["NOT_DETERMINISTIC", "SIMULATIO
 const SEED_LINE = /\n {4}in the simulation with seed -?\d+$/;
 
 /**
- * Adds the seed to a run's error, as a property and as the last line of the stack. A program's own error keeps its message and its
- * enumerable properties, which tests may compare. Returns false if the thrown value cannot carry the seed.
+ * Adds the seed to a run's error, as a property and as the last line of the stack. A program's own error keeps its
+ * message and its enumerable properties, which tests may compare. Returns false if the thrown value cannot carry the
+ * seed.
  */
 export function nameSeed(thrown: unknown, seed: number): boolean {
   if (typeof thrown !== "object" || thrown === null || !Object.isExtensible(thrown)) return false;

@@ -1,8 +1,8 @@
 // The guard replaces Node's clocks, timers and randomness with stubs while a simulation's code runs.
 //
-// In strict mode a stub throws. With virtual globals it serves the call from the calling machine (globals/table.ts). The guard also
-// diverts unhandled errors from the process to the run. It is up only during a batch of events, in which no foreign code runs, so
-// other simulations, the test runner and the rest of the process are unaffected.
+// In strict mode a stub throws. With virtual globals it serves the call from the calling machine (globals/table.ts).
+// The guard also diverts unhandled errors from the process to the run. It is up only during a batch of events, in which
+// no foreign code runs, so other simulations, the test runner and the rest of the process are unaffected.
 
 import { syncBuiltinESMExports } from "node:module";
 import { promisify } from "node:util";
@@ -40,10 +40,15 @@ type Callable = (...args: unknown[]) => unknown;
 /** The simulation whose code is running. */
 let running: GuardedRun | null = null;
 
-/** Marks a stub that serves virtual globals at the moment. Jest loads this module once for each test file, so it is process-wide. */
+/**
+ * Marks a stub that serves virtual globals at the moment. Jest loads this module once for each test file, so it is
+ * process-wide.
+ */
 const IS_VIRTUAL = Symbol.for("kvraft.isVirtual");
 
-/** p-retry reads the clock even if it has no time limit, so strict mode gives it the virtual time instead of an error. */
+/**
+ * p-retry reads the clock even if it has no time limit, so strict mode gives it the virtual time instead of an error.
+ */
 const P_RETRY = /[\\/]node_modules[\\/]p-retry[\\/]/;
 
 /** Returns the scopes of the running simulation, or null unless it has virtual globals. */
@@ -65,7 +70,9 @@ function refuseRealStore(): Error | undefined {
   return scopes === null ? undefined : refusalOf(scopes, REAL_STORE, refuseRealStore);
 }
 
-/** Keeps simulated code from real I/O, and from the real process. This stays for good, and leaves all other code alone. */
+/**
+ * Keeps simulated code from real I/O, and from the real process. This stays for good, and leaves all other code alone.
+ */
 export function fenceOffRealWorld(): void {
   installFence(callingRun);
   // A spy from an earlier run may have put the guard's `emit` back. A wrapper around that would call it in a loop.
@@ -130,7 +137,10 @@ const virtualDatePatches = (): Patch[] => [
   new Patch(Date.prototype, "constructor", VirtualDate),
 ];
 
-/** Stands in for `process.emit`. A listener would not do, because the test runner's own listeners would hear the error too. */
+/**
+ * Stands in for `process.emit`. A listener would not do, because the test runner's own listeners would hear the error
+ * too.
+ */
 function emit(this: unknown, event: string, ...args: unknown[]): unknown {
   if (running !== null && divert(running, event, args)) return true;
   return Reflect.apply(emitPatch.original as Callable, this, [event, ...args]);
@@ -211,16 +221,17 @@ export function uninstallGuard(): void {
 }
 
 /**
- * Leaves the stubs for the nondeterministic globals installed for the rest of this thread; outside a simulation they call the
- * originals. Use it in a thread that only runs simulations: installing the stubs for each batch costs as much as 100 events.
+ * Leaves the stubs for the nondeterministic globals installed for the rest of this thread; outside a simulation they
+ * call the originals. Use it in a thread that only runs simulations: installing the stubs for each batch costs as much
+ * as 100 events.
  */
 export function keepGuard(): void {
   if (keeping === "no") keeping = "from the next run";
 }
 
 /**
- * Wraps the globals for good, so that a library that saves one from now on follows virtual globals too. At all other times, also in a
- * strict simulation, a wrapper behaves as the function that it wraps.
+ * Wraps the globals for good, so that a library that saves one from now on follows virtual globals too. At all other
+ * times, also in a strict simulation, a wrapper behaves as the function that it wraps.
  */
 export function installStubsEarly(): void {
   const patches = GLOBAL_FUNCTIONS.flatMap(({ holder, key }) => {
@@ -254,7 +265,8 @@ function keepVirtualDate(): void {
   const original = Date;
   if (original === VirtualDate) return;
   install(virtualDatePatches());
-  // After `setSystemTime`, vitest puts back the Date that it saved at its own start. Other runners cannot cope with a setter here.
+  // After `setSystemTime`, vitest puts back the Date that it saved at its own start. Other runners cannot cope with a
+  // setter here.
   if (!("__vitest_worker__" in globalThis)) return;
   let present = VirtualDate;
   const set = (date: DateConstructor): void => void (present = date === original ? VirtualDate : date);

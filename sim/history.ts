@@ -1,8 +1,8 @@
 import { errorOf, isCount } from "../runtime/index.js";
 
 /**
- * The kind of an operation. `read` and `putif` use versions: a key's version counts its writes. A key never reuses a version, so
- * a key that is created after any deletion may start at any version above its earlier ones.
+ * The kind of an operation. `read` and `putif` use versions: a key's version counts its writes. A key never reuses a
+ * version, so a key that is created after any deletion may start at any version above its earlier ones.
  */
 export type HistoryFunction =
   | "get"
@@ -46,13 +46,19 @@ export interface HistoryRange {
   readonly at?: number;
 }
 
-/** The result of a list, in key order. Values are null in a keys-only list. `more` is true if the range has further keys. */
+/**
+ * The result of a list, in key order. Values are null in a keys-only list. `more` is true if the range has further
+ * keys.
+ */
 export interface HistoryList {
   readonly entries: readonly (readonly [key: string, value: string | null, version: number])[];
   readonly more: boolean;
 }
 
-/** One step of a transaction, in Jepsen's notation: "r" read the value and "w" writes it. Null means that the key is absent. */
+/**
+ * One step of a transaction, in Jepsen's notation: "r" read the value and "w" writes it. Null means that the key is
+ * absent.
+ */
 export type HistoryStep = readonly ["r" | "w", key: string, value: string | null];
 export const HistoryStepAt = { key: 1, value: 2 } as const;
 
@@ -69,8 +75,9 @@ export const HistoryStepAt = { key: 1, value: 2 } as const;
  * | read   | -                            | { value, version }, or null if the key was absent               |
  * | putif  | { value, version } (0 = new) | { ok, version }: the new version, or the stored one (0 = none)  |
  *
- * A result may include the store's `revision`: the one that a write created or that a read saw. Revisions count all changes of
- * the store, starting at 1. If one result includes a revision, all must. Such a history supports more operations:
+ * A result may include the store's `revision`: the one that a write created or that a read saw. Revisions count all
+ * changes of the store, starting at 1. If one result includes a revision, all must. Such a history supports more
+ * operations:
  *
  * | f         | key    | value of the invocation   | value of the "ok"                                      |
  * |-----------|--------|---------------------------|--------------------------------------------------------|
@@ -212,8 +219,9 @@ interface OperationLog {
 /**
  * Records client operations as a history for `checkLinearizable`. `clock.now()` must return milliseconds.
  *
- * A caller may keep its process number: after an `info` the recorder switches to a fresh number, as the format requires. An
- * operation that is never completed also counts as an unknown outcome, but its process must not invoke again.
+ * A caller may keep its process number: after an `info` the recorder switches to a fresh number, as the format
+ * requires. An operation that is never completed also counts as an unknown outcome, but its process must not invoke
+ * again.
  */
 export class HistoryRecorder {
   readonly events: HistoryEvent[] = [];
@@ -249,7 +257,10 @@ export class HistoryRecorder {
     this.#complete(token, "fail", token.value, revision);
   }
 
-  /** Records that the outcome is unknown: the operation may take effect at any later time. `value` holds a transaction's steps. */
+  /**
+   * Records that the outcome is unknown: the operation may take effect at any later time. `value` holds a transaction's
+   * steps.
+   */
   info(token: HistoryToken, value = token.value): void {
     this.#complete(token, "info", value);
     const caller = this.#callerOf.get(token.process) as number;

@@ -1,9 +1,9 @@
 // Runs the events of one simulation in order, and decides how it ends.
 //
-// Each event runs in a real setImmediate callback of its own. Between two of those, Node drains its microtasks and its nextTick queue,
-// and reports unhandled rejections, so all effects of an event happen before virtual time moves on. The callbacks are queued in
-// batches. Node runs a batch without any foreign callback in between, so the guard stays up for all of it. Between batches the event
-// loop turns, which keeps real timers, sockets and the test runner alive.
+// Each event runs in a real setImmediate callback of its own. Between two of those, Node drains its microtasks and its
+// nextTick queue, and reports unhandled rejections, so all effects of an event happen before virtual time moves on. The
+// callbacks are queued in batches. Node runs a batch without any foreign callback in between, so the guard stays up for
+// all of it. Between batches the event loop turns, which keeps real timers, sockets and the test runner alive.
 //
 // With virtual globals, a rejection needs its handler before the next event, as in Node. Strict mode looks for
 // unhandled rejections only every 2,000 events, and at the end.
@@ -24,9 +24,9 @@ export interface Pace {
   /** Milliseconds of virtual time between two pauses. */
   everyMs: number;
   /**
-   * Called every `everyMs` of virtual time. The simulation is paused until the promise resolves, and ends with the error if it
-   * rejects. The callback runs outside the simulation, so it may use the real clock and timers. It may read the simulated state,
-   * but must not change it.
+   * Called every `everyMs` of virtual time. The simulation is paused until the promise resolves, and ends with the
+   * error if it rejects. The callback runs outside the simulation, so it may use the real clock and timers. It may read
+   * the simulated state, but must not change it.
    */
   pause: (virtualMs: number) => Promise<void>;
 }
@@ -62,7 +62,10 @@ const MAX_BATCH = 2000;
 /** These steps run no event. They leave the batch, or drain a failed run. */
 const SPARE_STEPS = 8;
 
-/** Strict mode looks for unhandled rejections only after this many events, so a program may attach its handler a little late. */
+/**
+ * Strict mode looks for unhandled rejections only after this many events, so a program may attach its handler a little
+ * late.
+ */
 const REJECTION_CHECK_EVENTS = 2000;
 
 const WOKEN_FROM_OUTSIDE =
@@ -239,7 +242,10 @@ export class Scheduler implements GuardedRun {
     else this.fail(new KvraftError("NOT_DETERMINISTIC", WOKEN_FROM_OUTSIDE));
   }
 
-  /** An uncaught exception interrupts Node's tick queue. The remaining ticks may throw too, so they must still run under the guard. */
+  /**
+   * An uncaught exception interrupts Node's tick queue. The remaining ticks may throw too, so they must still run under
+   * the guard.
+   */
   #finishOnceDrained(): void {
     if (this.#isDrained || this.#stepsTaken === this.#batchSize + SPARE_STEPS) this.#finish();
     this.#isDrained = true;

@@ -42,11 +42,14 @@ export interface SimulateOptions {
   /** Any safe integer. The same seed gives the same run. */
   seed: number;
   /**
-   * What Node's timers, clocks and random functions do during the run. With "strict", the default, they throw. With "virtual", they
-   * belong to the simulated machine whose code calls them, so they pause, drift and die with it.
+   * What Node's timers, clocks and random functions do during the run. With "strict", the default, they throw. With
+   * "virtual", they belong to the simulated machine whose code calls them, so they pause, drift and die with it.
    */
   globals?: "strict" | "virtual" | undefined;
-  /** Ends the run with an AbortError. Pass your test's signal, so that a run does not go on after its test has timed out. */
+  /**
+   * Ends the run with an AbortError. Pass your test's signal, so that a run does not go on after its test has timed
+   * out.
+   */
   signal?: AbortSignal | undefined;
   /**
    * Rejects with SimulationTimeout if `main` has not settled by this virtual time, in ms. By default there is no limit,
@@ -55,15 +58,18 @@ export interface SimulateOptions {
   limitMs?: number;
   /** Pauses the run at regular intervals so that it can be observed. Pausing does not change the run. */
   pace?: Pace;
-  /** Called once when the run ends for any reason, before the promise settles. If it throws, `simulate` rejects with that error. */
+  /**
+   * Called once when the run ends for any reason, before the promise settles. If it throws, `simulate` rejects with
+   * that error.
+   */
   onEnd?: (report: SimReport) => void;
 }
 
 /**
- * Runs `main` in a deterministic simulation with virtual time: when nothing is runnable, the clock jumps to the next timer. The run
- * depends only on `seed`, provided that `main` takes time and randomness from its `runtime`. During the run the globals
- * that would break that (Date.now, Math.random, setTimeout, randomUUID and the like) throw a SimulationGuardError, unless `globals` is
- * "virtual".
+ * Runs `main` in a deterministic simulation with virtual time: when nothing is runnable, the clock jumps to the next
+ * timer. The run depends only on `seed`, provided that `main` takes time and randomness from its `runtime`. During the
+ * run the globals that would break that (Date.now, Math.random, setTimeout, randomUUID and the like) throw a
+ * SimulationGuardError, unless `globals` is "virtual".
  *
  * - Resolves with the value of `main`, or rejects with its error. An uncaught exception or an unhandled rejection
  *   ends the run too, and does not reach the process. The error gets a `seed` property. Remaining timers never run.

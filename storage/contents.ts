@@ -23,8 +23,8 @@ export function sizeOf(field: unknown): number {
 export const sizeOfRow = (row: Row | Packed): number => ("toRow" in row ? row.size : sizeOf(row));
 
 /**
- * Tracks the hard state and the entries that result from the writes so far. `keep` selects what is retained of each entry,
- * such as the entry itself or only its size.
+ * Tracks the hard state and the entries that result from the writes so far. `keep` selects what is retained of each
+ * entry, such as the entry itself or only its size.
  */
 export class Contents<T> {
   head: Row | null = null;
@@ -53,7 +53,8 @@ export class Contents<T> {
 
   /**
    * Applies a write and returns the size of its new entries.
-   * @throws InvariantError if its snapshot is not newer than the current one, or is a local one ahead of the stored entries.
+   * @throws InvariantError if its snapshot is not newer than the current one, or is a local one ahead of the stored
+   * entries.
    */
   note({ head, snapshot, isForeign, cutFrom, firstIndex, rows }: StorageWrite): number {
     const { base, last } = this.#rows;

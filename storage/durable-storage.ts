@@ -6,7 +6,9 @@ import type { Storage } from "./types.js";
 /** The health of the storage. Each change is passed to `onHealth`. */
 export type StorageHealth =
   | { readonly state: "ok" }
-  /** Writes wait for space and resume automatically. A leader should step down, because it cannot acknowledge anything. */
+  /**
+   * Writes wait for space and resume automatically. A leader should step down, because it cannot acknowledge anything.
+   */
   | { readonly state: "full"; readonly error: DiskFullError }
   /** The disk has failed, and so do all further writes. */
   | { readonly state: "failed"; readonly error: DiskFailedError };
@@ -22,7 +24,10 @@ export interface StorageStats {
   readonly snapshotBytes: number;
   /** Whether a newer snapshot is queued or being written. */
   readonly isSavingSnapshot: boolean;
-  /** The number of WAL syncs so far. `writes` counts the writes that they made durable, and `largestGroup` the most in one. */
+  /**
+   * The number of WAL syncs so far. `writes` counts the writes that they made durable, and `largestGroup` the most in
+   * one.
+   */
   readonly syncs: number;
   readonly writes: number;
   readonly largestGroup: number;
@@ -33,7 +38,10 @@ export interface StorageStats {
   readonly busyBytes: number;
   /** The age of the oldest pending write, which reveals a hung disk. */
   readonly oldestWaitMs: number;
-  /** The damaged files that are still in use, and all that were found since the storage was opened. Release 0.2.0 omits both. */
+  /**
+   * The damaged files that are still in use, and all that were found since the storage was opened. Release 0.2.0 omits
+   * both.
+   */
   readonly damagedFiles?: number;
   readonly damagedFilesFound?: number;
 }
@@ -58,18 +66,21 @@ export interface RecoveryReport {
 }
 
 /**
- * Storage on a disk, with group commit: a write completes when it is durable, and waiting writes share one sync. A write
- * with a local snapshot (not `isForeign`) completes with the log. The snapshot is saved in the background, and after a crash
- * before that the log still holds its entries.
+ * Storage on a disk, with group commit: a write completes when it is durable, and waiting writes share one sync. A
+ * write with a local snapshot (not `isForeign`) completes with the log. The snapshot is saved in the background, and
+ * after a crash before that the log still holds its entries.
  *
- * After a disk failure, all pending and later writes fail with the same DiskFailedError. A full disk fails no write: pending
- * writes resume when there is space.
+ * After a disk failure, all pending and later writes fail with the same DiskFailedError. A full disk fails no write:
+ * pending writes resume when there is space.
  */
 export interface DurableStorage extends Storage, AsyncDisposable {
   readonly recovery: RecoveryReport;
   readonly health: StorageHealth;
   stats(): StorageStats;
-  /** @internal Reads all files back, and reports damage to `onDamage`. It awaits `pace` after each read, and ends if that rejects. */
+  /**
+   * @internal Reads all files back, and reports damage to `onDamage`. It awaits `pace` after each read, and ends if
+   * that rejects.
+   */
   scrub?(pace: (bytes: number) => Promise<void>): Promise<void>;
   /** @internal Treats all present files as damaged, because the state that they hold has turned out wrong. */
   condemn?(): void;
@@ -81,17 +92,26 @@ export interface DurableStorage extends Storage, AsyncDisposable {
   readonly hasIntactSnapshot?: boolean;
   /** @internal Frees the space of removed snapshots that are still open because a follower has read them. */
   closeSuperseded?(): Promise<void>;
-  /** @internal The index that a snapshot must reach to replace all closed segments, or null until `shrink` has taken effect. */
+  /**
+   * @internal The index that a snapshot must reach to replace all closed segments, or null until `shrink` has taken
+   * effect.
+   */
   readonly closedIndex?: number | null;
   /** @internal Whether a write, a new segment or the saving of a snapshot is in progress, and none waits for space. */
   readonly isBusy?: boolean;
-  /** @internal Called once for each damaged file. The file is moved aside once a later write and snapshot have replaced it. */
+  /**
+   * @internal Called once for each damaged file. The file is moved aside once a later write and snapshot have replaced
+   * it.
+   */
   onDamage?: (error: CorruptLogError) => void;
   /**
    * Returns a copy of the snapshot that was found at opening, or null. Call it before the first write.
    * @deprecated Use `load().snapshot`.
    */
   readSnapshot(): Uint8Array | null;
-  /** Waits until all pending writes are durable or have failed, seals the log, and unlocks the directory. Later writes fail. */
+  /**
+   * Waits until all pending writes are durable or have failed, seals the log, and unlocks the directory. Later writes
+   * fail.
+   */
   close(): Promise<void>;
 }

@@ -2,7 +2,10 @@ import { KvraftError } from "../runtime/index.js";
 
 const LOST = "This server has lost entries and votes that it may have acknowledged, so it must neither vote nor serve";
 
-/** Returns an error's advice on how to restore a node that lost data. `remains` is the affected directory, if any of it is left. */
+/**
+ * Returns an error's advice on how to restore a node that lost data. `remains` is the affected directory, if any of it
+ * is left.
+ */
 function repair(remains: string | null): string {
   return (
     `To bring it back, while all other nodes are running, start this node once with --replace-lost-data: it ` +
@@ -13,8 +16,8 @@ function repair(remains: string | null): string {
 }
 
 /**
- * Replaces the advice in an error about damaged or missing files, and returns the error. With `keepsOld`, the old advice follows
- * the new one. Any other error stays as it is.
+ * Replaces the advice in an error about damaged or missing files, and returns the error. With `keepsOld`, the old
+ * advice follows the new one. Any other error stays as it is.
  */
 export function withAdvice(error: unknown, advice: string, keepsOld = false): unknown {
   if (!isDamage(error)) return error;
@@ -38,8 +41,8 @@ export function isUnreadable(error: unknown): boolean {
 const folderOf = (file: string): string => file.slice(0, file.lastIndexOf("/"));
 
 /**
- * Durable data is corrupt: a bad record followed by good ones, a missing file, or a bad snapshot. The directory was left
- * unchanged. Code `CORRUPT_LOG`.
+ * Durable data is corrupt: a bad record followed by good ones, a missing file, or a bad snapshot. The directory was
+ * left unchanged. Code `CORRUPT_LOG`.
  */
 export class CorruptLogError extends KvraftError {
   static override kvraftName = "CorruptLogError";
@@ -117,7 +120,10 @@ export function diagnosisOf(error: unknown): string | undefined {
   return diagnoses.get(error as object) ?? PROHIBITIONS[code] ?? SHORTAGES[code];
 }
 
-/** The remedy for each error code of resource exhaustion. With these codes the operation was refused and no data was harmed. */
+/**
+ * The remedy for each error code of resource exhaustion. With these codes the operation was refused and no data was
+ * harmed.
+ */
 const SHORTAGES: Readonly<Record<string, string>> = {
   ENOSPC: "no space is left; free some",
   EDQUOT: "the disk quota is used up; raise it or free some space",
@@ -128,8 +134,8 @@ const SHORTAGES: Readonly<Record<string, string>> = {
 };
 
 /**
- * The disk is full, a quota or file size limit is reached, or the system is out of memory or file descriptors. Pending writes are
- * kept and retried automatically. Code `DISK_FULL`.
+ * The disk is full, a quota or file size limit is reached, or the system is out of memory or file descriptors. Pending
+ * writes are kept and retried automatically. Code `DISK_FULL`.
  */
 export class DiskFullError extends KvraftError {
   static override kvraftName = "DiskFullError";
@@ -142,7 +148,10 @@ export class DiskFullError extends KvraftError {
   }
 }
 
-/** A disk operation failed, so the state on disk is unknown. Every later write fails with this error. Code `DISK_FAILED`. */
+/**
+ * A disk operation failed, so the state on disk is unknown. Every later write fails with this error. Code
+ * `DISK_FAILED`.
+ */
 export class DiskFailedError extends KvraftError {
   static override kvraftName = "DiskFailedError";
 

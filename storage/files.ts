@@ -4,7 +4,10 @@ import { TEMPORARY } from "./format.js";
 
 /** Large writes are split into chunks of this size, so that none blocks the event loop or the disk for long. */
 export const CHUNK_BYTES = 1024 * 1024;
-/** The prefixes of the files that a repair has set aside. No release reads them, and a node deletes only those of the last two. */
+/**
+ * The prefixes of the files that a repair has set aside. No release reads them, and a node deletes only those of the
+ * last two.
+ */
 export const KEPT_PREFIX = {
   any: "damaged-",
   leftover: "damaged-leftover-",
@@ -16,7 +19,10 @@ export const KEPT_PREFIX = {
 export class Directory {
   readonly path: string;
   readonly disk: Disk;
-  /** The names of the files that are known to be damaged, and are still in use, each with the prefix that it will be kept under. */
+  /**
+   * The names of the files that are known to be damaged, and are still in use, each with the prefix that it will be
+   * kept under.
+   */
   readonly damaged = new Map<string, string>();
   /** The names of those that have failed a read. The others are readable, but a rebuild has condemned them. */
   readonly corrupt = new Set<string>();
@@ -44,7 +50,8 @@ export class Directory {
   }
 
   /**
-   * Removes files durably and in order, so a crash leaves only the later ones. A damaged file is only moved aside, as evidence.
+   * Removes files durably and in order, so a crash leaves only the later ones. A damaged file is only moved aside, as
+   * evidence.
    * @throws DiskFullError if some remain; retry later. Some file systems need space to remove a file.
    */
   async remove(names: readonly string[]): Promise<void> {
@@ -79,7 +86,9 @@ export class Directory {
     await this.syncNames();
   }
 
-  /** Syncs the directory, which makes created, renamed and removed names durable. @throws DiskFullError; retry later. */
+  /**
+   * Syncs the directory, which makes created, renamed and removed names durable. @throws DiskFullError; retry later.
+   */
   async syncNames(): Promise<void> {
     // Only opening the directory can be retried. A failed fsync is fatal.
     await this.retryable(() => this.disk.syncDirectory(this.path), isOutOfFiles);
@@ -100,7 +109,10 @@ export class Directory {
     }
   }
 
-  /** Runs a step that is safe to repeat, and converts resource exhaustion into a DiskFullError so that the caller can retry. */
+  /**
+   * Runs a step that is safe to repeat, and converts resource exhaustion into a DiskFullError so that the caller can
+   * retry.
+   */
   async retryable<T>(step: () => Promise<T>, isShortage = isDiskFull): Promise<T> {
     try {
       return await step();

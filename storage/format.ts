@@ -8,7 +8,8 @@ export const FORMAT_VERSION = 2;
 
 export const checksum: Checksum = crc32;
 
-// ---- names ------------------------------------------------------------------------------------------------------------
+// ---- names
+// ------------------------------------------------------------------------------------------------------------
 
 const numbered = (number: number): string => String(number).padStart(16, "0");
 export const TEMPORARY = ".tmp";
@@ -41,7 +42,8 @@ export function parseNames(names: readonly string[]): Names {
   };
 }
 
-// ---- file headers -------------------------------------------------------------------------------------------------------
+// ---- file headers
+// -------------------------------------------------------------------------------------------------------
 //
 //   magic 8 | version 4 | salt 4 | number 6 | 0 6 | crc 4
 //
@@ -72,7 +74,9 @@ export function versionOf(kind: keyof typeof MAGIC, file: string, bytes: Buffer)
   throw new FormatTooNewError(file, version, FORMAT_VERSION);
 }
 
-/** Whether a header's checksum would match with a version that this release knows. No later release has written it then. */
+/**
+ * Whether a header's checksum would match with a version that this release knows. No later release has written it then.
+ */
 function hasKnownChecksum(bytes: Buffer): boolean {
   const header = Buffer.from(bytes.subarray(0, HEADER_CRC_AT));
   for (let version = 1; version <= FORMAT_VERSION; version++) {
@@ -97,14 +101,16 @@ export function decodeHeader(
   return { version, salt: bytes.readUInt32LE(12) };
 }
 
-// ---- frames ---------------------------------------------------------------------------------------------------------------
+// ---- frames
+// ---------------------------------------------------------------------------------------------------------------
 //
 //   length 4 | crc of the payload 4 | syncedEnd 4 | crc of these twelve bytes 4 | payload | zeros up to a multiple of 8
 //
-// The header's CRC is seeded with the segment's salt and the frame's offset, so bytes from another file, another offset or a
-// client's value never pass for a frame. `syncedEnd` is the segment's durable length when the frame was written, and
-// distinguishes a torn tail from corruption. Bytes written between two syncs may reach the disk in any order, so a good frame
-// after a bad one proves nothing by itself. But if its `syncedEnd` covers the bad frame, that frame was corrupted later.
+// The header's CRC is seeded with the segment's salt and the frame's offset, so bytes from another file, another offset
+// or a client's value never pass for a frame. `syncedEnd` is the segment's durable length when the frame was written,
+// and distinguishes a torn tail from corruption. Bytes written between two syncs may reach the disk in any order, so a
+// good frame after a bad one proves nothing by itself. But if its `syncedEnd` covers the bad frame, that frame was
+// corrupted later.
 
 export const FRAME_HEADER_BYTES = 16;
 export const ALIGNMENT = 8;
@@ -144,7 +150,10 @@ export interface Frame {
   readonly syncedEnd: number;
 }
 
-/** Decodes the frame at `position`, or returns a description of what is wrong with it. `bytes` begin at offset `start` of their file. */
+/**
+ * Decodes the frame at `position`, or returns a description of what is wrong with it. `bytes` begin at offset `start`
+ * of their file.
+ */
 export function decodeFrame(bytes: Buffer, position: number, salt: number, check: Checksum, start = 0): Frame | string {
   if (position + FRAME_HEADER_BYTES > bytes.length) return "the header of the record is cut short";
   const length = bytes.readUInt32LE(position);
@@ -161,8 +170,8 @@ export function decodeFrame(bytes: Buffer, position: number, salt: number, check
 }
 
 /**
- * Distinguishes corruption from a torn tail. Returns the offset of a later valid frame which proves that the bad frame at
- * `position` had been durable, or -1 if there is none.
+ * Distinguishes corruption from a torn tail. Returns the offset of a later valid frame which proves that the bad frame
+ * at `position` had been durable, or -1 if there is none.
  */
 export function findProofOfDamage(bytes: Buffer, position: number, salt: number, check: Checksum): number {
   for (let at = position + ALIGNMENT; at + FRAME_HEADER_BYTES <= bytes.length; at += ALIGNMENT) {

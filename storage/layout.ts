@@ -33,7 +33,10 @@ export function segmentLayoutOf(sequence: number, bytes: Uint8Array): SegmentLay
   }
 }
 
-/** Returns where the padding of a snapshot file may be. The file ends with one record, and with the four bytes of its length. */
+/**
+ * Returns where the padding of a snapshot file may be. The file ends with one record, and with the four bytes of its
+ * length.
+ */
 export function snapshotPaddingOf({ length }: Uint8Array): ByteRange {
   return [length - 4 - ALIGNMENT, length - 4];
 }

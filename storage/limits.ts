@@ -10,7 +10,10 @@ export const storageLimits = {
   recordBytes: setting(integer(1, 64 * MIB), MIB),
   /** The approximate maximum size of one group commit. */
   groupBytes: setting(integer(1, 256 * MIB), 2 * MIB),
-  /** After this long without a write, the log is sealed: damage in its last record then no longer looks like a torn tail. */
+  /**
+   * After this long without a write, the log is sealed: damage in its last record then no longer looks like a torn
+   * tail.
+   */
   sealAfterMs: setting(integer(1, 3_600_000), 200),
   /** The interval between retries while the disk is full. */
   diskFullRetryMs: setting(integer(1, 60_000), 500),

@@ -19,14 +19,17 @@ function call<T = void>(start: (callback: Callback<T>) => void): Promise<T> {
 }
 
 /**
- * On Linux, files are opened with O_DSYNC, so a write returns once it is durable. A separate sync through the thread pool
- * would add half of the disk's own latency. On other systems the flag is missing or does not flush the drive's cache.
+ * On Linux, files are opened with O_DSYNC, so a write returns once it is durable. A separate sync through the thread
+ * pool would add half of the disk's own latency. On other systems the flag is missing or does not flush the drive's
+ * cache.
  */
 const SYNCED = process.platform === "linux" ? fs.constants.O_DSYNC : 0;
 const { O_CREAT, O_EXCL, O_NOFOLLOW, O_RDONLY, O_RDWR, O_TRUNC } = fs.constants;
 const FLAGS = { create: O_RDWR | O_CREAT | O_TRUNC | SYNCED, existing: O_RDWR | SYNCED, read: O_RDONLY } as const;
 
-/** The minimum and maximum bytes that are preallocated at a time. Within these bounds, a file roughly doubles each time. */
+/**
+ * The minimum and maximum bytes that are preallocated at a time. Within these bounds, a file roughly doubles each time.
+ */
 const MIN_PREALLOCATION = 16 << 10;
 const MAX_PREALLOCATION = 512 << 10;
 const ZEROS = new Uint8Array(MAX_PREALLOCATION);
@@ -51,8 +54,8 @@ class NodeFile implements DiskFile {
   }
 
   /**
-   * Writes durably and preallocates the following blocks with zeros. A synced write to unallocated blocks takes two to three
-   * times as long, because the file system must also sync the allocation.
+   * Writes durably and preallocates the following blocks with zeros. A synced write to unallocated blocks takes two to
+   * three times as long, because the file system must also sync the allocation.
    */
   #writePreallocated(bytes: Uint8Array, position: number): Promise<number> {
     if (this.#failure !== null) return Promise.reject(this.#failure);
@@ -133,7 +136,10 @@ class NodeFile implements DiskFile {
     return call((callback) => fs.write(this.#fd, bytes, 0, bytes.length, position, callback));
   }
 
-  /** Uses fdatasync, which syncs a changed size but not the timestamps, and so saves a write to the file system's journal. */
+  /**
+   * Uses fdatasync, which syncs a changed size but not the timestamps, and so saves a write to the file system's
+   * journal.
+   */
   sync(): Promise<void> {
     return call((callback) => fs.fdatasync(this.#fd, callback));
   }
@@ -144,7 +150,10 @@ class NodeFile implements DiskFile {
     await call((callback) => fs.ftruncate(this.#fd, size, callback));
   }
 
-  /** Waits for preallocation first: a closed descriptor may be reused for another file, which must not receive the zeros. */
+  /**
+   * Waits for preallocation first: a closed descriptor may be reused for another file, which must not receive the
+   * zeros.
+   */
   async close(): Promise<void> {
     await this.#filling;
     const zeros = this.#zeros;
@@ -199,7 +208,9 @@ async function retryWhileInUse(operation: () => Promise<void>): Promise<void> {
 const PRIVATE = 0o700;
 const SHARED = 0o777;
 
-/** Restricts a directory to its owner. It stays unchanged if another user owns it or the file system has no permissions. */
+/**
+ * Restricts a directory to its owner. It stays unchanged if another user owns it or the file system has no permissions.
+ */
 async function restrictToOwner(path: string): Promise<void> {
   await call((callback) => fs.chmod(path, PRIVATE, callback)).catch(() => {});
 }

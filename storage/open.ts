@@ -35,26 +35,37 @@ export interface StorageOptions extends Partial<StorageLimits> {
   /** The clock and randomness for retries, statistics and salts. Default: the real runtime. */
   runtime?: Runtime;
   /**
-   * Converts the state that version 0.1 wrote, if the engine's layout differs from it. That version stored the hard state as
-   * [term, vote], entries as [term, type, data], and snapshot metadata as [term].
+   * Converts the state that version 0.1 wrote, if the engine's layout differs from it. That version stored the hard
+   * state as [term, vote], entries as [term, type, data], and snapshot metadata as [term].
    */
   upgrade?: (old: StoredState) => StoredState;
-  /** Records the newest segment number outside the log. Without it, the loss of the last or all segments goes undetected. */
+  /**
+   * Records the newest segment number outside the log. Without it, the loss of the last or all segments goes
+   * undetected.
+   */
   witness?: LogWitness;
   /** Called when the disk becomes full, has space again, or fails. */
   onHealth?: (health: StorageHealth) => void;
   /** @internal Keeps old entries and large snapshots out of memory. */
   paging?: PagingOptions | undefined;
-  /** @internal Stores what must be durable before a snapshot is. @throws DiskFullError, after which it is called again. */
+  /**
+   * @internal Stores what must be durable before a snapshot is. @throws DiskFullError, after which it is called again.
+   */
   lineageBarrier?: () => Promise<void>;
 }
 
 export interface LogWitness {
   /** The number of the newest WAL segment ever created, or 0 if there was none. */
   readonly newest: number;
-  /** The random salt in that segment's header, if it was stored. It tells the segment from another log's with the same number. */
+  /**
+   * The random salt in that segment's header, if it was stored. It tells the segment from another log's with the same
+   * number.
+   */
   readonly salt?: number | undefined;
-  /** Stores a new segment's number and salt durably outside the log. @throws DiskFullError; the storage then retries later. */
+  /**
+   * Stores a new segment's number and salt durably outside the log. @throws DiskFullError; the storage then retries
+   * later.
+   */
   note(newest: number, salt?: number): Promise<void>;
 }
 
@@ -72,10 +83,10 @@ const OPTION_NAMES = [
 const NO_WITNESS: LogWitness = { newest: 0, note: () => Promise.resolve() };
 
 /**
- * Opens a server's durable storage and recovers every acknowledged write, and possibly writes that were in flight when the
- * process stopped. A torn tail is truncated and reported in `recovery`.
- * @throws DirectoryLockedError; CorruptLogError, MissingLogError and FormatTooNewError, which leave the files unchanged;
- * DiskFullError; DiskFailedError; InvalidArgumentError.
+ * Opens a server's durable storage and recovers every acknowledged write, and possibly writes that were in flight when
+ * the process stopped. A torn tail is truncated and reported in `recovery`.
+ * @throws DirectoryLockedError; CorruptLogError, MissingLogError and FormatTooNewError, which leave the files
+ * unchanged; DiskFullError; DiskFailedError; InvalidArgumentError.
  */
 export function openStorage(options: StorageOptions): Promise<DurableStorage> {
   return openWith(options, checksum);
@@ -158,7 +169,8 @@ async function recover(
   const file = await directory.disk.open(name, "existing");
   await syncTail(file, last);
   const cut = tail === null ? null : { file: name, offset: end, bytes: last.bytes.length - end, reason: tail };
-  // A crash may have left the newest segment's number unrecorded outside the log. Record it before acknowledging a write.
+  // A crash may have left the newest segment's number unrecorded outside the log. Record it before acknowledging a
+  // write.
   if (last.number > witness.newest || salt !== (witness.salt ?? salt)) await witness.note(last.number, salt);
   const wal = new Wal(directory, tools, log, file);
   wal.isSealed = unsealedFrom(last.content as ScannedSegment) === null;
@@ -189,13 +201,14 @@ function pagingOf(wal: Wal, { memoryBytes }: PagingOptions): Paging {
 }
 
 /**
- * Reports a newest segment that begins with the block of another log, after a stale read or a misdirected write. All its checksums
- * are right, and the segment's own records after it would pass for a torn tail.
+ * Reports a newest segment that begins with the block of another log, after a stale read or a misdirected write. All
+ * its checksums are right, and the segment's own records after it would pass for a torn tail.
  */
 function foreignSegmentIn({ segments }: Survey, witness: LogWitness): CorruptLogError | null {
   const segment = segments.find(({ number }) => number === witness.newest)?.content;
   if (!segment || segment.salt === (witness.salt ?? segment.salt)) return null;
-  // A rotation that is repeated on a full disk creates its segment again, and may be interrupted before it has noted the new salt.
+  // A rotation that is repeated on a full disk creates its segment again, and may be interrupted before it has noted
+  // the new salt.
   if (segment.frames.length === 1 && segment.tail === null) return null;
   return new CorruptLogError(segment.file, 0, "its header is that of another log");
 }
@@ -226,9 +239,9 @@ async function createLog(directory: Directory, tools: WalTools, { names }: Surve
 }
 
 /**
- * Makes the recovered tail durable, because it may exist only in the page cache. Its writer may have died before syncing. Or
- * its sync may have failed, after which the kernel marks the pages clean and no later sync writes them. So the records of
- * the last group commit are written again.
+ * Makes the recovered tail durable, because it may exist only in the page cache. Its writer may have died before
+ * syncing. Or its sync may have failed, after which the kernel marks the pages clean and no later sync writes them. So
+ * the records of the last group commit are written again.
  */
 async function syncTail(file: DiskFile, { bytes, content }: Found<ScannedSegment>): Promise<void> {
   const { syncedEnd, end } = content as ScannedSegment;

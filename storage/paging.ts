@@ -1,5 +1,5 @@
-// Paging keeps large data out of memory: the payloads of old entries stay in the log's segments, and large snapshots in their files.
-// It is opt-in, because the owner of such a storage must read those data asynchronously.
+// Paging keeps large data out of memory: the payloads of old entries stay in the log's segments, and large snapshots in
+// their files. It is opt-in, because the owner of such a storage must read those data asynchronously.
 
 import type { SnapshotBlob } from "../runtime/index.js";
 import type { StorageWrite } from "./types.js";

@@ -14,8 +14,8 @@ import {
 } from "./types.js";
 
 /**
- * The labs' Persister: synchronous, in-memory stable storage. Restart a killed server from a `copy()` of its persister, so
- * that the old instance cannot write into its successor's storage.
+ * The labs' Persister: synchronous, in-memory stable storage. Restart a killed server from a `copy()` of its persister,
+ * so that the old instance cannot write into its successor's storage.
  */
 export class Persister implements Storage {
   readonly #contents = new Contents<Row | Packed>((row) => row, sizeOfRow);

@@ -1,13 +1,16 @@
-// The state that a student's Raft has saved. Such a Raft saves its whole log for each new entry, and encoding the log each time
-// takes most of a lab's time. So the elements of long arrays are encoded one by one, and only if they differ from the last save.
-// Elements are compared by value, because the caller may change them in place. Sizes and errors are those of `encode`.
+// The state that a student's Raft has saved. Such a Raft saves its whole log for each new entry, and encoding the log
+// each time takes most of a lab's time. So the elements of long arrays are encoded one by one, and only if they differ
+// from the last save. Elements are compared by value, because the caller may change them in place. Sizes and errors are
+// those of `encode`.
 import { decode, encode, isBytes } from "../runtime/index.js";
 
 /** A shorter array is encoded with the rest of the state. MessagePack's header of a longer one has 3 or 5 bytes. */
 const MIN_LENGTH = 16;
 const headerBytes = (length: number): number => (length < 65_536 ? 3 : 5);
 
-/** A private copy of an object: its keys and values in turn, in the object's order. Comparing with it needs no lookups. */
+/**
+ * A private copy of an object: its keys and values in turn, in the object's order. Comparing with it needs no lookups.
+ */
 class Fields {
   readonly pairs: readonly unknown[];
 

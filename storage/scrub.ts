@@ -14,7 +14,10 @@ import type { Segment, Wal } from "./log/wal.js";
 /** Is awaited after each read, with its size. It limits the rate of a scrub, and ends it by rejecting. */
 export type Pace = (bytes: number) => Promise<void>;
 
-/** Checks the snapshot and the segments, and notes their damage in `directory`. Writes and compaction may go on meanwhile. */
+/**
+ * Checks the snapshot and the segments, and notes their damage in `directory`. Writes and compaction may go on
+ * meanwhile.
+ */
 export async function scrub(directory: Directory, wal: Wal, snapshots: Snapshots, pace: Pace): Promise<void> {
   const snapshotIndex = (): number => snapshots.newest?.index ?? 0;
   const index = snapshotIndex();
@@ -36,7 +39,10 @@ export async function scrub(directory: Directory, wal: Wal, snapshots: Snapshots
   }
 }
 
-/** Opens a file by its name, as the next start would, and returns the damage that `check` finds. It rethrows other errors. */
+/**
+ * Opens a file by its name, as the next start would, and returns the damage that `check` finds. It rethrows other
+ * errors.
+ */
 async function examine(
   directory: Directory,
   name: string,

@@ -24,12 +24,14 @@ import {
   type PendingWrite,
 } from "./log/write-queue.js";
 
-// Durable storage: a write-ahead log (WAL) with group commit, and snapshot files beside it. Writes are queued, and one loop
-// appends them in groups, with one sync per group. A local snapshot is saved in the background, and then the segments that
-// it covers are removed. A snapshot from another server is installed atomically, in order with the other writes. A full disk
-// delays writes, which are retried; any other I/O error fails the storage for good.
+// Durable storage: a write-ahead log (WAL) with group commit, and snapshot files beside it. Writes are queued, and one
+// loop appends them in groups, with one sync per group. A local snapshot is saved in the background, and then the
+// segments that it covers are removed. A snapshot from another server is installed atomically, in order with the other
+// writes. A full disk delays writes, which are retried; any other I/O error fails the storage for good.
 
-/** After a snapshot, a segment of at least this fraction of `segmentBytes` is rotated, so that compaction can remove it. */
+/**
+ * After a snapshot, a segment of at least this fraction of `segmentBytes` is rotated, so that compaction can remove it.
+ */
 const ROTATE_FRACTION = 1 / 8;
 /** A smaller segment takes one block, like the one that would replace it. */
 const MIN_SHRINK_BYTES = 4096;
@@ -146,7 +148,8 @@ export class WalStorage implements DurableStorage {
 
   async scrub(pace: Pace): Promise<void> {
     if (this.#closing !== null || this.#health.state === "failed") return;
-    // A scrub skips the segments that the snapshot covers, but a start reads them. One remains if it was closed after the snapshot.
+    // A scrub skips the segments that the snapshot covers, but a start reads them. One remains if it was closed after
+    // the snapshot.
     await this.#cleanUp().catch((error: unknown) => this.#fail(error));
     await scrub(this.#directory, this.#wal, this.#snapshots, pace);
   }
@@ -209,11 +212,12 @@ export class WalStorage implements DurableStorage {
     return this.close();
   }
 
-  // ---- the log ------------------------------------------------------------------------------------------------------------
+  // ---- the log
+  // ------------------------------------------------------------------------------------------------------------
 
   /**
-   * Waits for the end of the event-loop tick, so that its writes share one group commit. This also lets a leader send its entries
-   * to the followers first, which takes longer than its own write.
+   * Waits for the end of the event-loop tick, so that its writes share one group commit. This also lets a leader send
+   * its entries to the followers first, which takes longer than its own write.
    */
   #tickEnd(): Promise<void> {
     const { atTurnEnd } = this.#runtime;
@@ -257,7 +261,10 @@ export class WalStorage implements DurableStorage {
     this.#queue = count === queue.length ? [] : queue.slice(count);
   }
 
-  /** Begins a new segment if `shrink` has asked for one, and seals the log. It does nothing while writes are in progress. */
+  /**
+   * Begins a new segment if `shrink` has asked for one, and seals the log. It does nothing while writes are in
+   * progress.
+   */
   #tidy(): void {
     if (this.#writing !== null || this.#closing !== null || this.#health.state !== "ok") return;
     this.#writing = this.#seal().then(() => this.#writeAll());
@@ -303,7 +310,8 @@ export class WalStorage implements DurableStorage {
     this.#wal.reader?.note(extent, writes);
   }
 
-  // ---- snapshots ----------------------------------------------------------------------------------------------------------
+  // ---- snapshots
+  // ----------------------------------------------------------------------------------------------------------
 
   /**
    * Installs a snapshot from another server atomically, in three steps: log an intent record, save the snapshot, log a
@@ -352,7 +360,10 @@ export class WalStorage implements DurableStorage {
     }
   }
 
-  /** Yields a snapshot's chunks until the storage closes or fails. Notes any error in `source`, to tell it from a disk error. */
+  /**
+   * Yields a snapshot's chunks until the storage closes or fails. Notes any error in `source`, to tell it from a disk
+   * error.
+   */
   async *#whileOpen(chunks: AsyncIterable<Uint8Array>, source: { error?: unknown }): AsyncGenerator<Uint8Array> {
     try {
       for await (const chunk of chunks) {
@@ -399,7 +410,10 @@ export class WalStorage implements DurableStorage {
     await this.#cleanUp();
   }
 
-  /** Serializes cleanups, because the write loop and the snapshot saver both start them, and each removes the oldest files. */
+  /**
+   * Serializes cleanups, because the write loop and the snapshot saver both start them, and each removes the oldest
+   * files.
+   */
   #cleanUp(): Promise<void> {
     this.#cleaning = this.#cleaning.then(() => this.#removeReplaced());
     return this.#cleaning;
@@ -416,9 +430,12 @@ export class WalStorage implements DurableStorage {
     }
   }
 
-  // ---- errors and shutdown ------------------------------------------------------------------------------------------------
+  // ---- errors and shutdown
+  // ------------------------------------------------------------------------------------------------
 
-  /** Waits for one retry interval. Returns false if the storage is closing or has failed, so that a retry is pointless. */
+  /**
+   * Waits for one retry interval. Returns false if the storage is closing or has failed, so that a retry is pointless.
+   */
   async #waitForSpace(): Promise<boolean> {
     if (this.#closing === null && this.#health.state !== "failed")
       await this.#pauses.wait(this.#limits.diskFullRetryMs);

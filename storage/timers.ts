@@ -2,7 +2,10 @@
 
 import type { Clock, TimerHandle } from "../runtime/index.js";
 
-/** Calls `onIdle` once `touch` has not been called for `idleMs`. A busy log costs one timer per period, not one per write. */
+/**
+ * Calls `onIdle` once `touch` has not been called for `idleMs`. A busy log costs one timer per period, not one per
+ * write.
+ */
 export class IdleTimer {
   readonly #clock: Clock;
   readonly #idleMs: number;

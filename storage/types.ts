@@ -42,14 +42,17 @@ export interface StorageWrite {
   /** The new snapshot, or null to keep the current one. Entries up to its index are discarded. */
   readonly snapshot: StoredSnapshot | null;
   /**
-   * Whether the snapshot comes from another server, so that the stored entries do not cover it. The write then completes
-   * only when the snapshot is durable too. A local snapshot may be lost in a crash, which loses no data. It may also
-   * be stored before earlier writes, if those change no entry that it covers.
+   * Whether the snapshot comes from another server, so that the stored entries do not cover it. The write then
+   * completes only when the snapshot is durable too. A local snapshot may be lost in a crash, which loses no data. It
+   * may also be stored before earlier writes, if those change no entry that it covers.
    */
   readonly isForeign: boolean;
   /** If not 0, the entries from this index on are truncated. */
   readonly cutFrom: number;
-  /** The index of `rows[0]`. Each row replaces the entry at its index; undefined leaves it unchanged. The log may have holes. */
+  /**
+   * The index of `rows[0]`. Each row replaces the entry at its index; undefined leaves it unchanged. The log may have
+   * holes.
+   */
   readonly firstIndex: number;
   readonly rows: readonly (Row | Packed | undefined)[];
 }
@@ -74,15 +77,16 @@ export interface Storage {
   /** Returns the stored state. Call it once, before the first write. */
   load(): StoredState;
   /**
-   * Makes `write` durable, then calls `done`, possibly synchronously. After an error the server must stop, because the state
-   * on disk is unknown.
+   * Makes `write` durable, then calls `done`, possibly synchronously. After an error the server must stop, because the
+   * state on disk is unknown.
    */
   write(write: StorageWrite, done: (error: Error | null) => void): void;
   /** Returns the stored size of the hard state and the entries in bytes, without the snapshot. */
   stateSize(): number;
   /**
-   * Optional. Streams the snapshot up to `index` to disk, so that it need not be held in memory. A `write` with the returned
-   * blob commits it; a later call or a restart discards it. With `isScratch`, the blob is only read, and stays until it is released.
+   * Optional. Streams the snapshot up to `index` to disk, so that it need not be held in memory. A `write` with the
+   * returned blob commits it; a later call or a restart discards it. With `isScratch`, the blob is only read, and stays
+   * until it is released.
    * @throws DiskFullError after discarding the partial snapshot.
    */
   take?(index: number, chunks: AsyncIterable<Uint8Array>, isScratch?: boolean): Promise<SnapshotBlob>;
@@ -108,7 +112,10 @@ export interface PagingOptions {
 export interface Paging extends Pick<PagingOptions, "memoryBytes"> {
   /** See `LogReader.read`. */
   read(from: number, to: number): Promise<(Row | undefined)[]>;
-  /** Keeps the entries after `index` readable even if a snapshot covers them, unless the disk is short of space or damaged. */
+  /**
+   * Keeps the entries after `index` readable even if a snapshot covers them, unless the disk is short of space or
+   * damaged.
+   */
   retainAfter(index: number): void;
 }
 
@@ -119,10 +126,14 @@ export function withWrite(inner: Storage, write: Storage["write"]): Storage {
     stateSize: () => inner.stateSize(),
     write,
     [Internal.paging]: inner[Internal.paging],
-    // Forward the optional `take`, which streams snapshots to disk. Without it, whole snapshots would be held in memory.
+    // Forward the optional `take`, which streams snapshots to disk. Without it, whole snapshots would be held in
+    // memory.
     ...(inner.take && { take: inner.take.bind(inner) }),
   };
 }
 
-/** Computes the CRC-32 of `bytes`, continuing from `seed`. It is injectable so that tests can show what fails without it. */
+/**
+ * Computes the CRC-32 of `bytes`, continuing from `seed`. It is injectable so that tests can show what fails without
+ * it.
+ */
 export type Checksum = (bytes: Uint8Array, seed: number) => number;

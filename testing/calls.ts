@@ -1,4 +1,5 @@
-// Observes the methods of a Clerk. The page shows the calls, and `chaos` learns from them when and for how long a fault hurts.
+// Observes the methods of a Clerk. The page shows the calls, and `chaos` learns from them when and for how long a fault
+// hurts.
 
 import { DEFAULT_TTL_MS, KVClerk, type Changes, type HeldLock, type Lock } from "../kvraft/internal.js";
 import type { MethodCall, CallFacts, Dispatch, Method } from "../kvraft/internal.js";
@@ -185,8 +186,9 @@ export class CallObserver {
 }
 
 /**
- * Observes a promise without changing the run. A derived promise would settle a microtask later, and a handler that is added at
- * once would hide an unhandled rejection. So this adds its handlers when the caller does: `await` and `then` read `constructor`.
+ * Observes a promise without changing the run. A derived promise would settle a microtask later, and a handler that is
+ * added at once would hide an unhandled rejection. So this adds its handlers when the caller does: `await` and `then`
+ * read `constructor`.
  */
 function observePromise<T>(
   promise: Promise<T>,

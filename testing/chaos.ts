@@ -1,8 +1,9 @@
 // The nemesis behind `cluster.chaos`.
 //
-// It plans two streams of faults, one for the servers and one for the programs. Each fault has a number and its own random
-// source, so that leaving some out, as shrinking does, keeps the others as they were. A fault of a program usually waits for a
-// moment that matters (moments.ts), and lasts a little less or a little more than one of that program's TTLs or timeouts.
+// It plans two streams of faults, one for the servers and one for the programs. Each fault has a number and its own
+// random source, so that leaving some out, as shrinking does, keeps the others as they were. A fault of a program
+// usually waits for a moment that matters (moments.ts), and lasts a little less or a little more than one of that
+// program's TTLs or timeouts.
 
 import { forkRandom, type Clock, type Random } from "../runtime/index.js";
 import type { LinkConditions } from "../sim/internal.js";
@@ -18,7 +19,10 @@ export const APP_FAULTS: readonly FaultKind[] = ["isolateApp", "crashApp", "paus
 
 type Range = readonly [min: number, max: number];
 
-/** The mean time between two faults is drawn for each call, because some mistakes show only in a calm and others in a storm. */
+/**
+ * The mean time between two faults is drawn for each call, because some mistakes show only in a calm and others in a
+ * storm.
+ */
 const STREAMS: readonly { readonly kinds: readonly FaultKind[]; readonly meanGapMs: Range }[] = [
   { kinds: SERVER_FAULTS, meanGapMs: [2000, 6000] },
   { kinds: APP_FAULTS, meanGapMs: [800, 3000] },

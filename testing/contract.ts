@@ -26,8 +26,8 @@ export interface RunOptions {
   /** The arguments that follow the file in `process.argv`. */
   readonly args?: readonly string[] | undefined;
   /**
-   * Replaces modules, by package name, built-in name or path. An object is the module's exports, and outlives the program's
-   * crashes. A path or URL names a file that each boot loads instead.
+   * Replaces modules, by package name, built-in name or path. An object is the module's exports, and outlives the
+   * program's crashes. A path or URL names a file that each boot loads instead.
    * @example
    * cluster.run("./server.js", { modules: { "./mailer.js": "./test/fake-mailer.js" } });
    */
@@ -69,7 +69,9 @@ export interface SimulatedProgram<T = unknown> extends SimulatedMachine {
 
 /** The machine of a service that `run` has started. */
 export interface SimulatedService extends SimulatedMachine {
-  /** The code with which the program has exited. It is null while the program runs, and after a crash or a fatal signal. */
+  /**
+   * The code with which the program has exited. It is null while the program runs, and after a crash or a fatal signal.
+   */
   readonly exitCode: number | null;
   /** The signal that has ended the program, or null. A crash counts as SIGKILL. */
   readonly signalCode: string | null;
@@ -101,12 +103,15 @@ export interface SimulatedCluster {
   readonly random: Random;
   /** Returns a new Clerk for the test itself. It reaches every running server, unless a partition names it. */
   clerk(): Clerk;
-  /** Runs a program on a machine of its own, with a new Clerk at each start. If it throws, or exits with a code other than 0, the seed fails. */
+  /**
+   * Runs a program on a machine of its own, with a new Clerk at each start. If it throws, or exits with a code other
+   * than 0, the seed fails.
+   */
   spawn<T>(program: (clerk: Clerk) => T, options?: SpawnOptions): SimulatedProgram<Awaited<T>>;
   /**
-   * Starts a machine that runs a Node program from its entry file: an ES module, CommonJS or TypeScript. Each start evaluates all
-   * its modules anew. From this call on, `fetch`, `node:http` and `node:net` reach the machines by name, also in the test's body.
-   * An uncaught error fails the seed, and an exit does not.
+   * Starts a machine that runs a Node program from its entry file: an ES module, CommonJS or TypeScript. Each start
+   * evaluates all its modules anew. From this call on, `fetch`, `node:http` and `node:net` reach the machines by name,
+   * also in the test's body. An uncaught error fails the seed, and an exit does not.
    *
    * @example
    * const web = cluster.run("./server.js", { name: "web", env: { PORT: "3000" } });
@@ -119,8 +124,8 @@ export interface SimulatedCluster {
   /** Waits until a leader is running and reaches a majority, and returns its number. */
   leader(): Promise<number>;
   /**
-   * Cuts each side off from all the rest, and returns a function that heals this partition. The servers and programs that no side
-   * names stay connected to each other.
+   * Cuts each side off from all the rest, and returns a function that heals this partition. The servers and programs
+   * that no side names stay connected to each other.
    *
    * @example
    * const heal = cluster.partition([await cluster.leader(), worker]);

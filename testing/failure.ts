@@ -20,8 +20,8 @@ const MAX_LINE_LENGTH = 400;
 const NO_FAULT = "It fails without any fault.";
 
 /**
- * A seed of `simulateStore` has failed, and `cause` is what was thrown. The code is `SEED_FAILED`, or `NOT_DETERMINISTIC` if the
- * test depends on something outside the simulation.
+ * A seed of `simulateStore` has failed, and `cause` is what was thrown. The code is `SEED_FAILED`, or
+ * `NOT_DETERMINISTIC` if the test depends on something outside the simulation.
  */
 export class SeedFailedError extends KvraftError {
   static override kvraftName = "SeedFailedError";
@@ -64,7 +64,8 @@ export function failureError(original: Run, shrunk: Shrunk, recorded: Run, pageD
   const { run } = shrunk;
   const { seed, onlyFaults } = run.plan;
   const source = run.failure?.program === undefined ? "" : ` in ${run.failure.program}`;
-  // Only a recorded run knows the calls that wait. But if the first run did real work, the recorded one may not even have failed.
+  // Only a recorded run knows the calls that wait. But if the first run did real work, the recorded one may not even
+  // have failed.
   const failed = { ...run, waiting: recorded.waiting };
   const thrown = errorLines(failed);
   const lines = [`seed ${seed} failed${source} at ${seconds(run.report.virtualMs)}: ${thrown.join("\n  ")}`];

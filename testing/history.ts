@@ -1,7 +1,8 @@
 // The history that is checked for linearizability at the end of a seed.
 //
-// It is recorded below the Clerk's methods, where each call has become a command or a query, so that no write can escape it. A
-// write that the checker's model of one key cannot express (a TTL, a lease, bytes, a range, a transaction) excludes its keys.
+// It is recorded below the Clerk's methods, where each call has become a command or a query, so that no write can
+// escape it. A write that the checker's model of one key cannot express (a TTL, a lease, bytes, a range, a transaction)
+// excludes its keys.
 
 import { AppendAt, DeleteAt, DeleteRangeAt, EntryQueryAt, OpKind, QueryKind } from "../kvraft/internal.js";
 import { isRefusal, touchedByWrite, TransactionAt } from "../kvraft/internal.js";

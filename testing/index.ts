@@ -19,5 +19,6 @@ export { SeedFailedError } from "./failure.js";
 export type { SimulateStoreOptions } from "./options.js";
 export { simulateStore } from "./simulate-store.js";
 
-// A library that is loaded after this module, and saves a global such as `setTimeout`, saves one that follows the simulation.
+// A library that is loaded after this module, and saves a global such as `setTimeout`, saves one that follows the
+// simulation.
 installStubsEarly();

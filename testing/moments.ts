@@ -34,7 +34,9 @@ const STARTUP_READS = 3;
 
 /** Detects the moments of the programs, and fires the triggers that wait for them. */
 export class Moments {
-  /** The waiting trigger of each moment. A later one replaces it, so that faults do not pile up while a moment is rare. */
+  /**
+   * The waiting trigger of each moment. A later one replaces it, so that faults do not pile up while a moment is rare.
+   */
   readonly #triggers = new Map<Moment, Trigger>();
   readonly #programsByHost = new Map<string, Program>();
   readonly #seen = new Set<Moment>();

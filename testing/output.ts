@@ -37,7 +37,9 @@ export class Output {
     for (const [member, text] of this.#unfinished) if (text !== "") this.write(member, "\n");
   }
 
-  /** The programs of `spawn` share the test's console. This copies what they log, until the returned function is called. */
+  /**
+   * The programs of `spawn` share the test's console. This copies what they log, until the returned function is called.
+   */
   copyConsole(callingProgram: () => Member | undefined): () => void {
     const restores = CONSOLE_METHODS.map((name) => {
       const original = console[name];

@@ -56,7 +56,8 @@ export interface Run {
 const journals = new WeakMap<RunPlan, Journal>();
 
 /**
- * Runs a test once, and checks its history. With `messagesFromMs`, the run is recorded, with the messages from that time on.
+ * Runs a test once, and checks its history. With `messagesFromMs`, the run is recorded, with the messages from that
+ * time on.
  * @throws AbortError if the signal aborts. Every other error is the run's `failure`.
  */
 export async function runOnce(

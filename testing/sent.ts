@@ -1,4 +1,5 @@
-// What the services of a run have sent or printed. If two runs of a seed differ, the first difference in it points to the cause.
+// What the services of a run have sent or printed. If two runs of a seed differ, the first difference in it points to
+// the cause.
 
 import { crc32 } from "node:zlib";
 

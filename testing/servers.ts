@@ -54,7 +54,9 @@ export class Servers {
     }));
   }
 
-  /** Returns the leader that reaches a majority in its term, if there is one. A deposed leader may not know that it is. */
+  /**
+   * Returns the leader that reaches a majority in its term, if there is one. A deposed leader may not know that it is.
+   */
   leader(): MachineMember | undefined {
     const awake = this.members.filter(({ machine }) => machine.isOn && !machine.isPaused);
     return awake.find((candidate) => {
@@ -105,7 +107,9 @@ function recorded<E, R>(state: Replicated<E, R>, server: number, recorder: RunRe
   };
 }
 
-/** Refunds the work of the recorder's own store. The server would pause earlier for it, and that would change the run. */
+/**
+ * Refunds the work of the recorder's own store. The server would pause earlier for it, and that would change the run.
+ */
 function unmetered(record: () => void): void {
   const before = workDone();
   record();

@@ -14,8 +14,8 @@ export interface Shrunk {
 }
 
 /**
- * Searches for the fewest faults with which the test fails in the same way. That means the same code from the same line, because
- * a message usually holds values that change with the faults.
+ * Searches for the fewest faults with which the test fails in the same way. That means the same code from the same
+ * line, because a message usually holds values that change with the faults.
  */
 export async function shrink(failed: Run, runWith: (faults: readonly number[]) => Promise<Run>): Promise<Shrunk> {
   const tried = new Set<string>();
@@ -33,8 +33,8 @@ export async function shrink(failed: Run, runWith: (faults: readonly number[]) =
     return best === run;
   };
   const latestFirst = chaosFaultsOf(failed).reverse();
-  // Single faults come first: leaving out one fault shifts all that follows, so a gradual search often keeps faults that matter
-  // only for the timing.
+  // Single faults come first: leaving out one fault shifts all that follows, so a gradual search often keeps faults
+  // that matter only for the timing.
   const singles = latestFirst.slice(0, MAX_SINGLE_FAULTS).map((fault) => [fault]);
   for (const kept of [[], ...singles]) if (await stillFails(kept)) return { run: best, isMinimal: true };
   await ddmin(latestFirst, stillFails, () => isOver);

@@ -9,8 +9,8 @@ import { shrink } from "./shrink.js";
 const MAX_PAGE_EVENTS = 100_000;
 
 /**
- * Runs `body` once for each seed, against a simulated cluster that has elected a leader. Node's timers, clocks and randomness
- * follow the simulation, so waiting takes no real time. `cluster.run` starts a service from its entry file.
+ * Runs `body` once for each seed, against a simulated cluster that has elected a leader. Node's timers, clocks and
+ * randomness follow the simulation, so waiting takes no real time. `cluster.run` starts a service from its entry file.
  *
  * The first seed and a failing seed run again, so `body` must create all the state that it changes.
  *

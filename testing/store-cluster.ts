@@ -48,7 +48,9 @@ export interface RunContext extends CallContext {
   readonly onProgramError: (name: string, error: unknown) => void;
 }
 
-/** The implementation of `SimulatedCluster`. It refuses every argument with which a test would run without its fault. */
+/**
+ * The implementation of `SimulatedCluster`. It refuses every argument with which a test would run without its fault.
+ */
 export class StoreCluster implements SimulatedCluster {
   readonly seed: number;
   readonly servers: readonly number[];

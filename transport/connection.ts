@@ -189,7 +189,8 @@ export class Connection implements DialOwner {
     );
   }
 
-  // ---- the connection -----------------------------------------------------------------------------------------------------
+  // ---- the connection
+  // -----------------------------------------------------------------------------------------------------
 
   #connect([credential, ...untried] = this.#target.keyring.credentials()): void {
     this.status = "connecting";
@@ -229,7 +230,8 @@ export class Connection implements DialOwner {
     const isRefused = this.status === "connecting" && error instanceof RefusedError && error.reason === "auth";
     if (isRefused && this.#untried.length > 0) return this.#connect(this.#untried);
     if (this.status !== "closed") {
-      // Reset the backoff only if the connection lasted. A server that accepts and hangs up must not cause a reconnect storm.
+      // Reset the backoff only if the connection lasted. A server that accepts and hangs up must not cause a reconnect
+      // storm.
       const hasLasted = wasReady && this.#clock.now() - this.#readyAtMs >= this.#target.limits.backoffMaxMs;
       if (hasLasted) this.#backoff.reset();
       // A node redials its peer at once, because a refusal tells it that the peer has died. Clients may be thousands.
@@ -286,7 +288,8 @@ export class Connection implements DialOwner {
     return unsent;
   }
 
-  // ---- the calls ----------------------------------------------------------------------------------------------------------
+  // ---- the calls
+  // ----------------------------------------------------------------------------------------------------------
 
   #transmit(channel: Channel, call: SentRequest): void {
     const id = this.#nextId;

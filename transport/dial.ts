@@ -146,8 +146,8 @@ export class Dial implements ChannelOwner {
     if (!isRejected || this.#hasTimedOut) return error;
     const what = `${error.message} before the server identified itself`;
     if (this.#target.keyring.tls !== undefined) {
-      // In TLS 1.3 the client finishes its handshake before the server checks the client's certificate, and a Node server that
-      // rejects it just hangs up.
+      // In TLS 1.3 the client finishes its handshake before the server checks the client's certificate, and a Node
+      // server that rejects it just hangs up.
       return new DisconnectedError(`${what}; does its ca accept our certificate?`, { cause: error });
     }
     // A TLS server hangs up on a plain hello. So does a proxy whose node is down, so this is a hint and not a refusal.

@@ -23,11 +23,14 @@ export interface ConnectOptions extends EndpointOptions {
   /** The id that the server must have. Any other node is refused, so that a wrong address cannot mix up two nodes. */
   expectNodeId?: string;
   /**
-   * Selects methods whose requests always use the bulk connection and have no RPC timeout, so that a slow reply does not
-   * make the caller resend a lot of data. By default, only a request's size selects the connection.
+   * Selects methods whose requests always use the bulk connection and have no RPC timeout, so that a slow reply does
+   * not make the caller resend a lot of data. By default, only a request's size selects the connection.
    */
   isBulk?: (method: string) => boolean;
-  /** @internal Selects methods that have no RPC timeout, because they may be slow and their caller has a deadline of its own. */
+  /**
+   * @internal Selects methods that have no RPC timeout, because they may be slow and their caller has a deadline of its
+   * own.
+   */
   isUntimed?: (method: string) => boolean;
   /** @internal A long poll that has no RPC timeout, and during which the connection may become dormant. */
   backgroundMethod?: string;
@@ -39,9 +42,14 @@ export interface ConnectOptions extends EndpointOptions {
 
 /** The current state of a `TcpEnd`'s connection to its server. */
 export interface EndState {
-  /** The status of the main connection. "waiting" means backing off, for at most `backoffMaxMs`, after a failed attempt. */
+  /**
+   * The status of the main connection. "waiting" means backing off, for at most `backoffMaxMs`, after a failed attempt.
+   */
   readonly status: Exclude<ConnectionStatus, "idle">;
-  /** The last connection error, or null while connected. A RefusedError usually means that the configuration must change. */
+  /**
+   * The last connection error, or null while connected. A RefusedError usually means that the configuration must
+   * change.
+   */
   readonly error: Error | null;
   /** The id and advertised address of the node that last completed a handshake. */
   readonly node: { readonly nodeId: string; readonly advertised: string } | null;
@@ -49,7 +57,9 @@ export interface EndState {
   readonly roundTripMs: number;
   /** The time that the last ping has taken. */
   readonly lastPingMs?: number;
-  /** The pings in a row that the server has not answered. This shows a cut link seconds before the idle timeout does. */
+  /**
+   * The pings in a row that the server has not answered. This shows a cut link seconds before the idle timeout does.
+   */
   readonly missedPings?: number;
   /** The number of calls that wait for a reply. */
   readonly inFlight: number;
@@ -78,21 +88,29 @@ export interface TcpEnd extends ClientEnd {
 export interface NodeEnd extends TcpEnd {
   /** Whether the main connection is ready and the server answers its pings. */
   readonly isResponsive: boolean;
-  /** The boot id in the last handshake of the main connection. It is "" before that, and for a node that cannot forward. */
+  /**
+   * The boot id in the last handshake of the main connection. It is "" before that, and for a node that cannot forward.
+   */
   readonly bootId: string;
-  /** The server's instance in the last handshake of the main connection. It is undefined before that, and for an empty node. */
+  /**
+   * The server's instance in the last handshake of the main connection. It is undefined before that, and for an empty
+   * node.
+   */
   readonly instanceId: InstanceId | undefined;
   /** The identity of the server's cluster in that handshake, or null if it showed none. */
   readonly clusterIdentity: string | null;
   /** @internal What DNS says of the server's host name. It is undefined if the transport does not resolve the host. */
   readonly dns?: Pick<WatchedName, "addresses" | "trouble" | "usableForMs"> | undefined;
-  /** Returns a new connection to the same peer, which treats its requests as those of `caller`. Only a node may use it. */
+  /**
+   * Returns a new connection to the same peer, which treats its requests as those of `caller`. Only a node may use it.
+   */
   connectFor(caller: ClaimedCaller, useReserve?: boolean): Connection;
   /** Replaces all connections, so that a load balancer picks a node again. Pending calls resolve with null. */
   reconnect(): void;
   /**
-   * @internal Ends the reconnect backoff early, because the server is known to be up. Unless that finds a restarted server, it works
-   * only once per `backoffMaxMs`. So a peer that keeps calling, but cannot be reached, is not dialled in a tight loop.
+   * @internal Ends the reconnect backoff early, because the server is known to be up. Unless that finds a restarted
+   * server, it works only once per `backoffMaxMs`. So a peer that keeps calling, but cannot be reached, is not dialled
+   * in a tight loop.
    */
   skipBackoff(): void;
   /** @internal Opens the bulk connection before its first use, if the main one is ready. */
@@ -103,8 +121,8 @@ export interface NodeEnd extends TcpEnd {
 interface Route {
   readonly bytes: Uint8Array;
   /**
-   * The number of this method's requests in flight on the bulk connection. While it is above 0, new ones go there too, to stay in
-   * order. It starts at 1 for a method that always uses that connection.
+   * The number of this method's requests in flight on the bulk connection. While it is above 0, new ones go there too,
+   * to stay in order. It starts at 1 for a method that always uses that connection.
    */
   bulk: number;
   readonly onBulkSettled: () => void;
@@ -125,14 +143,14 @@ const BACKLOG_REQUESTS = 16;
 const NO_OWNER = { onReady: (): void => {}, onLost: (): void => {} };
 
 /**
- * A client of one server that uses separate connections to avoid head-of-line blocking. Large requests and `isBulk` methods
- * use the bulk connection, so heartbeats and votes never queue behind them. Chunking on one connection would not help:
- * nothing can overtake the kernel's send buffer, which holds megabytes on a slow link.
+ * A client of one server that uses separate connections to avoid head-of-line blocking. Large requests and `isBulk`
+ * methods use the bulk connection, so heartbeats and votes never queue behind them. Chunking on one connection would
+ * not help: nothing can overtake the kernel's send buffer, which holds megabytes on a slow link.
  *
- * Requests of one method stay in order: while a large one is in flight, small ones follow it on the bulk connection, because
- * a request that overtakes its predecessor might be rejected and resent. Calls with a hint are unordered: long polls beyond
- * their share of the main connection, and urgent calls behind a backlog, each get a further connection. All connections but
- * the main one are opened on first use.
+ * Requests of one method stay in order: while a large one is in flight, small ones follow it on the bulk connection,
+ * because a request that overtakes its predecessor might be rejected and resent. Calls with a hint are unordered: long
+ * polls beyond their share of the main connection, and urgent calls behind a backlog, each get a further connection.
+ * All connections but the main one are opened on first use.
  */
 class MultiConnectionEnd implements NodeEnd {
   bootId = "";
@@ -223,8 +241,8 @@ class MultiConnectionEnd implements NodeEnd {
   }
 
   /**
-   * Picks the connection for an urgent call. A server queues fairly across connections but FIFO within one, so a backlog
-   * opens a dedicated connection. The main connection is used until that one is ready.
+   * Picks the connection for an urgent call. A server queues fairly across connections but FIFO within one, so a
+   * backlog opens a dedicated connection. The main connection is used until that one is ready.
    */
   #forUrgent(): Connection {
     const requests = this.#main.inFlight - this.#longPolls.onMain;
@@ -341,8 +359,8 @@ function closed(): DisconnectedError {
 }
 
 /**
- * Returns a ClientEnd for one server. It connects at once and reconnects with exponential backoff. Connection errors are not
- * thrown: see `state()`, `ready()` and the logger.
+ * Returns a ClientEnd for one server. It connects at once and reconnects with exponential backoff. Connection errors
+ * are not thrown: see `state()`, `ready()` and the logger.
  * @throws InvalidArgumentError for invalid options.
  */
 export function connectTo(options: ConnectOptions): NodeEnd {

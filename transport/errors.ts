@@ -8,7 +8,10 @@ export class FrameError extends errorOf("BAD_FRAME") {
   static kvraftName = "FrameError";
 }
 
-/** Decodes a value received from the remote side. @throws FrameError with the message `wrong` if the bytes are malformed. */
+/**
+ * Decodes a value received from the remote side. @throws FrameError with the message `wrong` if the bytes are
+ * malformed.
+ */
 export function decodeSent(bytes: Uint8Array, wrong: string): unknown {
   try {
     return decode(bytes);
@@ -22,8 +25,8 @@ export function decodeSent(bytes: Uint8Array, wrong: string): unknown {
 export type RefusalReason = "version" | "cluster" | "role" | "node" | "engine" | "auth" | "busy";
 
 /**
- * One side refused the handshake; both sides get the same reason and message. Code `REFUSED`. `reason` says what to change:
- * the version, cluster id, role, node id, engine, or the secret or certificate. "busy" means retry later.
+ * One side refused the handshake; both sides get the same reason and message. Code `REFUSED`. `reason` says what to
+ * change: the version, cluster id, role, node id, engine, or the secret or certificate. "busy" means retry later.
  */
 export class RefusedError extends KvraftError {
   static override kvraftName = "RefusedError";

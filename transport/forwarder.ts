@@ -1,9 +1,10 @@
 // Forwarding: a node passes a client's request on to another node, and relays the reply.
 //
-// A client asks for it by prefixing the method with "@<node id>/". Each client connection gets its own upstream connection to
-// that node, whose handshake names the client. The other node therefore treats it as the client's connection: permissions, fair
-// queuing and limits apply as usual, and heartbeats never wait behind it. Requests are passed on undecoded and are never
-// repeated here. A node ignores the prefix on such a connection, so a request takes at most one hop.
+// A client asks for it by prefixing the method with "@<node id>/". Each client connection gets its own upstream
+// connection to that node, whose handshake names the client. The other node therefore treats it as the client's
+// connection: permissions, fair queuing and limits apply as usual, and heartbeats never wait behind it. Requests are
+// passed on undecoded and are never repeated here. A node ignores the prefix on such a connection, so a request takes
+// at most one hop.
 
 import type { TimerHandle } from "../runtime/index.js";
 import { RemoteError } from "../labrpc/internal.js";
@@ -16,7 +17,10 @@ import type { Endpoint } from "./settings.js";
 
 /** The first character of a method that is addressed to a node. */
 export const ADDRESS_MARK = "@";
-/** An unused upstream connection closes after one to two times this long, because it counts against the other node's limits. */
+/**
+ * An unused upstream connection closes after one to two times this long, because it counts against the other node's
+ * limits.
+ */
 const IDLE_MS = 5000;
 
 /** Returns this node's connections to a peer, or undefined if it has no such peer. */
@@ -90,7 +94,10 @@ export class Forwarder {
     for (const upstream of this.#upstreams.values()) upstream.evict();
   }
 
-  /** Returns undefined if the budget has no room. It counts these apart from the clients, which could otherwise leave them none. */
+  /**
+   * Returns undefined if the budget has no room. It counts these apart from the clients, which could otherwise leave
+   * them none.
+   */
   #open(peer: NodeEnd): Upstream | undefined {
     const { claim, holder, mayUseReserve } = this.#client;
     const upstream: Upstream = {

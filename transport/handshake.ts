@@ -5,9 +5,10 @@ import type { InstanceId } from "./instance.js";
 import { clip, describeValue } from "./text.js";
 
 /**
- * Each side names the range of protocol versions that it speaks, and the connection uses the highest common one. The proofs cover
- * the exact bytes of both messages, so an attacker cannot force an older version. Version 4 knows no ranges: it requires a 4 in
- * the second field, where the lower bound now stands, and ignores the upper bound at the end.
+ * Each side names the range of protocol versions that it speaks, and the connection uses the highest common one. The
+ * proofs cover the exact bytes of both messages, so an attacker cannot force an older version. Version 4 knows no
+ * ranges: it requires a 4 in the second field, where the lower bound now stands, and ignores the upper bound at the
+ * end.
  */
 export const PROTOCOL_VERSION = 6;
 /** From this version on, the challenge has the identity of the cluster. Older callers could not decode it. */
@@ -22,8 +23,8 @@ const MAX_QUOTED_LENGTH = 60;
 
 export type Role = "peer" | "client";
 /**
- * The role in the hello of a node that forwards a client's requests. Release 0.1.0 refuses it. That release would ignore a mere
- * extra field, and grant the client the permissions of a node.
+ * The role in the hello of a node that forwards a client's requests. Release 0.1.0 refuses it. That release would
+ * ignore a mere extra field, and grant the client the permissions of a node.
  */
 const FORWARDER = "forwarder";
 
@@ -48,7 +49,9 @@ export interface Hello {
   /** The largest reply that the caller accepts. */
   readonly maxFrameBytes: number;
   readonly nonce: Uint8Array;
-  /** A peer's consensus algorithm. A hello without this field means Raft, the only engine of the versions that omit it. */
+  /**
+   * A peer's consensus algorithm. A hello without this field means Raft, the only engine of the versions that omit it.
+   */
   readonly engine: string;
   /** Set by a peer that opens this connection for a client. */
   readonly onBehalfOf?: ClaimedCaller | undefined;
@@ -64,7 +67,10 @@ export interface Hello {
   readonly protocol?: number;
 }
 
-/** The frame id of a hello that asks for the operators' reserve of connections. Others have 0. Older nodes ignore the id. */
+/**
+ * The frame id of a hello that asks for the operators' reserve of connections. Others have 0. Older nodes ignore the
+ * id.
+ */
 export const RESERVE_HELLO_ID = 1;
 
 export const FIRST_ENGINE = "raft";
@@ -99,14 +105,20 @@ export function makeNonce(runtime: Runtime): Uint8Array {
   return randomBytes(runtime, NONCE_BYTES);
 }
 
-/** Returns the bytes that both sides sign or HMAC: the exact hello and challenge, with a length that marks their boundary. */
+/**
+ * Returns the bytes that both sides sign or HMAC: the exact hello and challenge, with a length that marks their
+ * boundary.
+ */
 export function transcript(hello: Uint8Array, challenge: Uint8Array): Uint8Array {
   return Buffer.concat([Buffer.from(`${PROOF_LABEL} ${hello.length}\n`), hello, challenge]);
 }
 
 const CLAIM_FIELDS = 4;
 const PEER_FIELDS = 2;
-/** The positions in a hello. From `extra` on come a user's key, or a node's claim, instance and address. The identity is last. */
+/**
+ * The positions in a hello. From `extra` on come a user's key, or a node's claim, instance and address. The identity is
+ * last.
+ */
 const HelloAt = {
   minVersion: 1,
   clusterId: 2,

@@ -1,9 +1,13 @@
-// Two ids tell clusters apart that share a name, node ids and secrets. The identity is drawn when a cluster begins, and a restore
-// keeps it. The instance id tells a restored cluster from the one that was backed up. Nodes that differ in either refuse each other.
+// Two ids tell clusters apart that share a name, node ids and secrets. The identity is drawn when a cluster begins, and
+// a restore keeps it. The instance id tells a restored cluster from the one that was backed up. Nodes that differ in
+// either refuse each other.
 
 import { RefusedError } from "./errors.js";
 
-/** The id of a cluster's instance, or null if the cluster was never restored. Release 0.1.0 sends none, which means null. */
+/**
+ * The id of a cluster's instance, or null if the cluster was never restored. Release 0.1.0 sends none, which means
+ * null.
+ */
 export type InstanceId = string | null;
 
 /** The instance of an empty node. It talks to nodes of any instance, until a cluster admits it. */
@@ -28,8 +32,9 @@ export function isNamedRestore(id: InstanceId | undefined): boolean {
 }
 
 /**
- * Returns the error with which a trial restore refuses a client that knows no identities, or null for any other instance. Such a
- * client sends its waiting calls before it looks at the instance, so the trial would answer calls that are meant for the real cluster.
+ * Returns the error with which a trial restore refuses a client that knows no identities, or null for any other
+ * instance. Such a client sends its waiting calls before it looks at the instance, so the trial would answer calls that
+ * are meant for the real cluster.
  */
 export function trialRefusal(id: InstanceId): RefusedError | null {
   if (id?.startsWith("-") !== true) return null;
@@ -43,8 +48,8 @@ export function isIdentityRefusal(error: unknown): boolean {
 }
 
 /**
- * Returns the error with which two sides refuse each other, or null if they may talk. A side has no identity if it runs an older
- * release or has not learned it yet, and then the other checks must do.
+ * Returns the error with which two sides refuse each other, or null if they may talk. A side has no identity if it runs
+ * an older release or has not learned it yet, and then the other checks must do.
  */
 export function identityRefusal(called: string | null, caller: string | null, address: string): RefusedError | null {
   if (called === null || caller === null || called === caller) return null;
@@ -52,7 +57,10 @@ export function identityRefusal(called: string | null, caller: string | null, ad
   return new RefusedError("cluster", `${what}; remove that address from the caller's nodes`, "OTHER_IDENTITY");
 }
 
-/** Returns the called node's identity from a text that includes the message of `identityRefusal`. The wire has no field for it. */
+/**
+ * Returns the called node's identity from a text that includes the message of `identityRefusal`. The wire has no field
+ * for it.
+ */
 export function calledIdentityIn(message: string): string | undefined {
   return /(?<=belongs to cluster )\w+(?=, the caller)/.exec(message)?.[0];
 }

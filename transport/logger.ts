@@ -4,8 +4,8 @@ import { clip, MAX_QUOTED_LENGTH } from "./text.js";
 type LogMethod = (details: object, message: string) => void;
 
 /**
- * A structured logger. A pino logger satisfies this interface. If a logger has pino's `child` and `levels`, audit lines go through a
- * child with the level "info".
+ * A structured logger. A pino logger satisfies this interface. If a logger has pino's `child` and `levels`, audit lines
+ * go through a child with the level "info".
  */
 export interface Logger {
   debug: LogMethod;
@@ -43,8 +43,8 @@ interface Kind {
 }
 
 /**
- * Rate-limits the log lines that remote callers can trigger, so that they cannot fill the disk. It writes ten lines per kind
- * and minute, then one line with the count of the rest. Long strings are truncated.
+ * Rate-limits the log lines that remote callers can trigger, so that they cannot fill the disk. It writes ten lines per
+ * kind and minute, then one line with the count of the rest. Long strings are truncated.
  */
 export class RateLimitedLogger implements Logger {
   readonly #inner: Logger;
@@ -121,7 +121,9 @@ function shortened(details: object): object {
   );
 }
 
-/** Truncates an error. A short one without a cause is returned as it is, since a logger may show more than its message. */
+/**
+ * Truncates an error. A short one without a cause is returned as it is, since a logger may show more than its message.
+ */
 function brief(error: Error): Error {
   if (error.message.length <= MAX_MESSAGE_LENGTH && error.cause === undefined) return error;
   const { code, reason } = error as { code?: unknown; reason?: unknown };

@@ -3,7 +3,10 @@ import type { LongPoll } from "../labrpc/internal.js";
 import { SentRequest, type Connection } from "./connection.js";
 import type { TransportLimits } from "./limits/limits.js";
 
-/** Long polls may use this fraction of the main connection's `maxInFlight`, so most clients never need a second connection. */
+/**
+ * Long polls may use this fraction of the main connection's `maxInFlight`, so most clients never need a second
+ * connection.
+ */
 const SHARED_FRACTION = 1 / 4;
 /** A long poll above this size never uses the main connection, whose send budget it would occupy for seconds. */
 const MAX_SHARED_BYTES = 1024;
@@ -19,10 +22,10 @@ interface Queued {
 }
 
 /**
- * Limits a client's long polls at one server to `maxLongPolls`, and keeps them from using up the limits of other requests. A
- * cancelled poll counts until its reply arrives, because the server still holds it. Further polls wait here in order, and are
- * never sent if they are cancelled meanwhile. Beyond a small share, polls use a dedicated connection, because a server of release
- * 0.1.0 counts them as ordinary requests.
+ * Limits a client's long polls at one server to `maxLongPolls`, and keeps them from using up the limits of other
+ * requests. A cancelled poll counts until its reply arrives, because the server still holds it. Further polls wait here
+ * in order, and are never sent if they are cancelled meanwhile. Beyond a small share, polls use a dedicated connection,
+ * because a server of release 0.1.0 counts them as ordinary requests.
  */
 export class LongPolls {
   readonly #slicer: TimeSlicer;

@@ -11,17 +11,22 @@ import type { QueuedRequest, FairQueue, Flow } from "./limits/fair-queue.js";
 
 const MAX_ERROR_LENGTH = 2000;
 /**
- * Maximum decoded values in one client request, keys included. The store's largest request has about 700. A 16 MiB frame
- * could hold 16 million, which would block the node for seconds.
+ * Maximum decoded values in one client request, keys included. The store's largest request has about 700. A 16 MiB
+ * frame could hold 16 million, which would block the node for seconds.
  */
 const MAX_CLIENT_VALUES = 65_536;
-/** Estimates of the heap that a client's request takes until its reply, apart from its arguments, and that a decoded value takes. */
+/**
+ * Estimates of the heap that a client's request takes until its reply, apart from its arguments, and that a decoded
+ * value takes.
+ */
 const REQUEST_BYTES = 2048;
 const VALUE_BYTES = 64;
 
 let lastRoute = "";
 
-/** Reads a request's method name. It usually equals the previous one, and reusing that string makes the lookup faster. */
+/**
+ * Reads a request's method name. It usually equals the previous one, and reusing that string makes the lookup faster.
+ */
 function routeIn(body: Buffer, end: number): string {
   let isSame = end - 2 === lastRoute.length;
   for (let at = 2; isSame && at < end; at++)
@@ -114,8 +119,9 @@ class Request implements QueuedRequest, Caller {
 }
 
 /**
- * Executes the requests of one connection. Requests from nodes start at once. Those from clients pass the fair queue, and then
- * wait until the heap has room for their arguments. A request beyond a limit gets a `busy` frame, and the client tries again.
+ * Executes the requests of one connection. Requests from nodes start at once. Those from clients pass the fair queue,
+ * and then wait until the heap has room for their arguments. A request beyond a limit gets a `busy` frame, and the
+ * client tries again.
  */
 export class Requests {
   readonly #host: RequestHost;
@@ -149,7 +155,9 @@ export class Requests {
     return this.#waiting.costAt(nowMs) + (this.#sender.forwarder?.held.costAt(nowMs) ?? 0);
   }
 
-  /** Drops the queued requests of a closed connection, as if they had never arrived. Started requests run to completion. */
+  /**
+   * Drops the queued requests of a closed connection, as if they had never arrived. Started requests run to completion.
+   */
   close(): void {
     this.#sender.forwarder?.close();
     if (this.#flow === null) return;
@@ -242,8 +250,8 @@ export class Requests {
   #wait(request: Request, args: Uint8Array): void {
     const copy = Uint8Array.from(args);
     const { clock } = this.#host.endpoint.runtime;
-    // Assign to a constant first: V8 keeps a function literal assigned directly to a property, and the bytes that it captures,
-    // alive until a full garbage collection.
+    // Assign to a constant first: V8 keeps a function literal assigned directly to a property, and the bytes that it
+    // captures, alive until a full garbage collection.
     const begin = (): void => {
       request.begin = null;
       this.#waiting.set(this.#waiting.bytes - request.bytes, clock.now());
@@ -294,7 +302,8 @@ export class Requests {
     },
     hold: (request) => {
       if (request.isParked) return;
-      // A long poll that begins to wait when the connection is at its long-poll limit keeps counting against `maxInFlight`.
+      // A long poll that begins to wait when the connection is at its long-poll limit keeps counting against
+      // `maxInFlight`.
       if (this.#budget.hasCapacity(request)) {
         this.#countLongPoll(request, 1);
         request.reservation?.park(this.#host.endpoint.memory);

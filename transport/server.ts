@@ -46,7 +46,9 @@ export interface ListenOptions extends EndpointOptions {
   onStranger?: (nodeId: string, advertised: string) => void;
   /** @internal Called when the last connection from a peer has closed. */
   onPeerGone?: (nodeId: string) => void;
-  /** @internal Called for each client that has authenticated with this node. A forwarded one has done so with another. */
+  /**
+   * @internal Called for each client that has authenticated with this node. A forwarded one has done so with another.
+   */
   onLogin?: ((caller: Caller) => void) | undefined;
   /** The cluster's users. By default, all clients are the same user. */
   users?: Users | undefined;
@@ -55,11 +57,14 @@ export interface ListenOptions extends EndpointOptions {
   /** Returns the round-trip time to enough other nodes for a majority. Default 0. See `FairQueue`. */
   roundTripMs?: () => number;
   /**
-   * @internal Lets clients address requests to other nodes; see forwarder.ts. `bootId` is a random name of this run of the node,
-   * by which a client tells it from a node of another cluster with the same names.
+   * @internal Lets clients address requests to other nodes; see forwarder.ts. `bootId` is a random name of this run of
+   * the node, by which a client tells it from a node of another cluster with the same names.
    */
   forwarding?: SessionHost["forwarding"];
-  /** @internal The budget that this port shares with the node's other ports. It replaces the defaults of the connection limits. */
+  /**
+   * @internal The budget that this port shares with the node's other ports. It replaces the defaults of the connection
+   * limits.
+   */
   connectionBudget?: ConnectionBudget | undefined;
 }
 
@@ -86,13 +91,14 @@ export interface TransportServer {
   /** Lists the connections that have finished their handshake. A peer that sends bulk data has two. */
   connections(): ConnectionInfo[];
   /**
-   * Disconnects the callers for which `isOver` returns true, such as removed users. They may authenticate again. `names` are those in
-   * the certificate by which a client was identified.
+   * Disconnects the callers for which `isOver` returns true, such as removed users. They may authenticate again.
+   * `names` are those in the certificate by which a client was identified.
    */
   dismiss(isOver: (caller: Caller, names: readonly string[]) => boolean): void;
   /**
-   * Shuts down gracefully: refuses new connections and requests, waits for requests in progress until `timeoutMs` (default
-   * 1000) or `signal`, then destroys the remaining sockets. It never rejects, and repeated calls share one promise.
+   * Shuts down gracefully: refuses new connections and requests, waits for requests in progress until `timeoutMs`
+   * (default 1000) or `signal`, then destroys the remaining sockets. It never rejects, and repeated calls share one
+   * promise.
    * @throws InvalidArgumentError for invalid options.
    */
   close(options?: CallOptions): Promise<void>;
@@ -102,8 +108,8 @@ export interface TransportServer {
 const DEFAULT_HOST = "127.0.0.1";
 const CLOSE_TIMEOUT_MS = 1000;
 /**
- * The listen backlog, at Linux's default maximum. If it overflows, as in a flood of unauthenticated connections, legitimate
- * clients wait a second for their retry.
+ * The listen backlog, at Linux's default maximum. If it overflows, as in a flood of unauthenticated connections,
+ * legitimate clients wait a second for their retry.
  */
 const BACKLOG = 4096;
 const DISMISSED = new DisconnectedError("this user was changed or removed");
@@ -132,7 +138,10 @@ class TcpServer implements TransportServer, SessionHost {
   #tlsServer: TlsServer | undefined;
   readonly #unfollowKeyring: () => void;
   #closed: Promise<void> | undefined;
-  /** During a shutdown, the sessions that may still have requests. Each is dropped once, so the shutdown takes linear time. */
+  /**
+   * During a shutdown, the sessions that may still have requests. Each is dropped once, so the shutdown takes linear
+   * time.
+   */
   #draining: Session[] = [];
   #onIdle: (() => void) | undefined;
 
@@ -241,7 +250,8 @@ class TcpServer implements TransportServer, SessionHost {
     this.#onIdle?.();
   }
 
-  // ---- connections --------------------------------------------------------------------------------------------------------
+  // ---- connections
+  // --------------------------------------------------------------------------------------------------------
 
   #makeListener(): Listener {
     const { tls } = this.endpoint.keyring;
@@ -261,8 +271,8 @@ class TcpServer implements TransportServer, SessionHost {
     }
     // With TLS, "connection" fires before the TLS handshake, and `#onConnection` runs only after it.
     listener.on("connection", (socket: Socket) => this.#onSocket(socket));
-    // Set Node's connection limit above ours, so that `#onSocket` can choose which socket to close. The extra slots are for sockets
-    // that are still closing.
+    // Set Node's connection limit above ours, so that `#onSocket` can choose which socket to close. The extra slots are
+    // for sockets that are still closing.
     listener.maxConnections = maxConnections + maxHandshakes;
     return listener;
   }
@@ -279,7 +289,10 @@ class TcpServer implements TransportServer, SessionHost {
     socket.destroy();
   }
 
-  /** Closes the connections that rest on a withdrawn credential. Their callers connect again, and repeat their open calls. */
+  /**
+   * Closes the connections that rest on a withdrawn credential. Their callers connect again, and repeat their open
+   * calls.
+   */
   #onKeysChanged(isSecretWithdrawn: boolean): void {
     const { keyring } = this.endpoint;
     this.#tlsServer?.setSecureContext(serverTls(keyring.tls as TransportTls));
@@ -304,8 +317,8 @@ class TcpServer implements TransportServer, SessionHost {
   }
 
   /**
-   * Disconnects clients until the memory budget is met. It takes the user, and then the connection, that has buffered the most
-   * bytes for the longest (bytes times age). Nodes are exempt.
+   * Disconnects clients until the memory budget is met. It takes the user, and then the connection, that has buffered
+   * the most bytes for the longest (bytes times age). Nodes are exempt.
    */
   #evictClients(): void {
     const { memory, runtime } = this.endpoint;
@@ -382,8 +395,8 @@ function servicesOf(server: ListenOptions["server"]): Readonly<Record<Role, Serv
 
 /**
  * Starts a server that offers labrpc services to authenticated callers.
- * @throws InvalidArgumentError for invalid options; UnsafeBindError (UNSAFE_BIND) for a non-loopback address without `tls`,
- * `secret` or `allowUnauthenticated`; ListenError (LISTEN_FAILED) if the address cannot be bound.
+ * @throws InvalidArgumentError for invalid options; UnsafeBindError (UNSAFE_BIND) for a non-loopback address without
+ * `tls`, `secret` or `allowUnauthenticated`; ListenError (LISTEN_FAILED) if the address cannot be bound.
  */
 export async function listen(options: ListenOptions): Promise<TransportServer> {
   const { secret, tls } = options.keyring ?? options;

@@ -104,7 +104,9 @@ export class Session implements ChannelOwner, CountedConnection {
     return this.#channel.heldBytes + (this.#requests?.bytes ?? 0);
   }
 
-  /** Clients must send at a minimum rate, because a slow frame holds memory. Nodes are exempt: their links are known. */
+  /**
+   * Clients must send at a minimum rate, because a slow frame holds memory. Nodes are exempt: their links are known.
+   */
   get hasMinReadRate(): boolean {
     return this.role === "client";
   }
@@ -171,7 +173,8 @@ export class Session implements ChannelOwner, CountedConnection {
     const { role, maxFrameBytes, onBehalfOf } = this.hello as Hello;
     const { endpoint, services, forwarding, connectionBudget } = this.#host;
     const caller = this.caller as Caller;
-    // The other node checks the claimed user, but cannot tell whether another name of the certificate has become a user's.
+    // The other node checks the claimed user, but cannot tell whether another name of the certificate has become a
+    // user's.
     const hasOtherNames = this.userNames.some((name) => name !== caller.name);
     const canVouch = (): boolean => !hasOtherNames || this.#host.authPolicy.users?.isCurrent?.() !== false;
     const { holder, mayUseReserve } = this;
@@ -188,7 +191,8 @@ export class Session implements ChannelOwner, CountedConnection {
     return new Requests(this.#host, this.#channel, sender);
   }
 
-  // ---- the handshake ------------------------------------------------------------------------------------------------------
+  // ---- the handshake
+  // ------------------------------------------------------------------------------------------------------
 
   #onHandshake(kind: number, id: number, body: Buffer): void {
     if (kind === FrameKind.hello && this.hello === null) {
@@ -213,7 +217,8 @@ export class Session implements ChannelOwner, CountedConnection {
       const message = `this node belongs to cluster "${clusterId}", the caller to "${hello.clusterId}"`;
       throw new RefusedError("cluster", message);
     }
-    // To a client, another cluster's node ids and users mean nothing. A peer has to authenticate first, because this node asks it back.
+    // To a client, another cluster's node ids and users mean nothing. A peer has to authenticate first, because this
+    // node asks it back.
     const foreign = hello.role === "client" ? this.#identityRefusal(hello) : null;
     if (foreign !== null) throw foreign;
     if (hello.expectNodeId !== "" && hello.expectNodeId !== nodeId) {
@@ -234,7 +239,8 @@ export class Session implements ChannelOwner, CountedConnection {
     if (refusal !== null) throw refusal;
     const wantsSecret = endpoint.keyring.secret !== undefined;
     if ((hello.proving !== "none") !== wantsSecret) throw new RefusedError("auth", secretMismatch(wantsSecret));
-    // Refuse early if no authentication method fits. `#onProof` looks them up again, because users may change meanwhile.
+    // Refuse early if no authentication method fits. `#onProof` looks them up again, because users may change
+    // meanwhile.
     this.#authMethods(hello);
     this.hello = hello;
     const challenge = encodeChallenge({

@@ -16,11 +16,15 @@ export interface EndpointOptions {
   sockets?: Sockets | undefined;
   /** The cluster's id. Two sides with different ids refuse each other. */
   clusterId: string;
-  /** A node's consensus algorithm, by default "raft". Nodes with different ones refuse each other. Clients can omit it. */
+  /**
+   * A node's consensus algorithm, by default "raft". Nodes with different ones refuse each other. Clients can omit it.
+   */
   engine?: string | undefined;
   /** @internal Returns a node's instance; see instance.ts. It changes at most once, from `ANY_INSTANCE`. */
   instanceId?: (() => InstanceId) | undefined;
-  /** @internal Returns the identity of the cluster that this side belongs to, or null if it knows none; see instance.ts. */
+  /**
+   * @internal Returns the identity of the cluster that this side belongs to, or null if it knows none; see instance.ts.
+   */
   clusterIdentity?: (() => string | null) | undefined;
   tls?: TransportTls | undefined;
   /** One secret for nodes and clients, or one for each; a client needs only its own. A secret has at least 16 bytes. */
@@ -81,7 +85,10 @@ export function resolveEndpoint(options: EndpointOptions): Endpoint {
 
 const MAX_NAME_LENGTH = 256;
 
-/** @throws InvalidArgumentError if a field is missing. Without `ca`, Node would trust the public certificate authorities. */
+/**
+ * @throws InvalidArgumentError if a field is missing. Without `ca`, Node would trust the public certificate
+ * authorities.
+ */
 function checkTls(tls: TransportTls | undefined): void {
   if (tls === undefined) return;
   for (const field of ["ca", "cert", "key"] as const) {

@@ -3,14 +3,14 @@ import type { LookupFunction, Socket } from "node:net";
 import { isIP, MICROTASK, type Sockets } from "../runtime/index.js";
 
 /**
- * The read buffer that all outgoing connections share, which saves Node's allocation per read. A listener may use the bytes
- * only until it returns. Node has no such option for accepted sockets.
+ * The read buffer that all outgoing connections share, which saves Node's allocation per read. A listener may use the
+ * bytes only until it returns. Node has no such option for accepted sockets.
  */
 const buffer = Buffer.allocUnsafeSlow(64 << 10);
 
 /**
- * Returns the option that makes a socket use this address instead of a lookup. The socket still gets the name, so Node checks
- * certificates against that.
+ * Returns the option that makes a socket use this address instead of a lookup. The socket still gets the name, so Node
+ * checks certificates against that.
  */
 export function resolvedTo(address: string | undefined): { lookup?: LookupFunction } {
   if (address === undefined) return {};

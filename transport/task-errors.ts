@@ -2,8 +2,8 @@ import { ignoreExpected, KvraftError } from "../runtime/index.js";
 import type { Logger } from "./logger.js";
 
 /**
- * The policy for an error that escapes from background work. Once `signal` has stopped the work, the error is dropped. Otherwise
- * it is logged: as a warning if this package has foreseen it, and as an error if not.
+ * The policy for an error that escapes from background work. Once `signal` has stopped the work, the error is dropped.
+ * Otherwise it is logged: as a warning if this package has foreseen it, and as an error if not.
  */
 export function reportTo(
   { logger, group }: { readonly logger: Logger; readonly group?: string | undefined },
@@ -20,7 +20,10 @@ export function reportTo(
 /** Starts `attempt` in the background, unless one with the same key is in flight. */
 export type SingleFlight<K> = (key: K, attempt: () => Promise<unknown>) => void;
 
-/** Runs attempts that the caller repeats until they succeed, so `report` gets only the errors that this package has not foreseen. */
+/**
+ * Runs attempts that the caller repeats until they succeed, so `report` gets only the errors that this package has not
+ * foreseen.
+ */
 export function singleFlight<K>(report: (error: unknown) => void): SingleFlight<K> {
   const inFlight = new Set<K>();
   return (key, attempt) => {

@@ -2,8 +2,8 @@
 export const MAX_QUOTED_LENGTH = 100;
 
 /**
- * Truncates an untrusted string to `length` characters plus "...", for quoting in a message. The result is a copy, because a slice
- * would keep the whole string alive in V8.
+ * Truncates an untrusted string to `length` characters plus "...", for quoting in a message. The result is a copy,
+ * because a slice would keep the whole string alive in V8.
  */
 export function clip(text: string, length: number): string {
   const clipped = text.length > length ? `${text.slice(0, length)}...` : text;

@@ -16,7 +16,8 @@ import type { Keyring, TransportTls } from "./auth/keyring.js";
 
 /**
  * Copies only `ca`, `cert` and `key`, so that no other property of `tls` can turn verification off. The server must ask
- * `certificateRefusal` about each caller: Node's own rejection would close the socket before the certificate can be logged.
+ * `certificateRefusal` about each caller: Node's own rejection would close the socket before the certificate can be
+ * logged.
  */
 export function serverTls({ ca, cert, key, trustsIntermediates }: TransportTls): TlsOptions {
   const anchors = trustsIntermediates === true ? asTrustAnchors(ca) : ca;
@@ -90,7 +91,10 @@ function reasonFor(code: string): string | undefined {
   return reason;
 }
 
-/** Explains a server's "tlsClientError" event. Returns null if the caller has hung up without a byte, as a health check does. */
+/**
+ * Explains a server's "tlsClientError" event. Returns null if the caller has hung up without a byte, as a health check
+ * does.
+ */
 export function handshakeFailure({ code, message }: NodeJS.ErrnoException, socket: TLSSocket): HandshakeFailure | null {
   // After a hang-up, only the TCP socket below still knows the address, and Node has no public name for that socket.
   const { _parent: tcp = socket } = socket as TLSSocket & { _parent?: Socket };
@@ -98,7 +102,9 @@ export function handshakeFailure({ code, message }: NodeJS.ErrnoException, socke
   return { reason: reasonFor(code ?? "") ?? message, remoteAddress: addressOf(tcp), code };
 }
 
-/** Returns why a server must not believe the certificate of a caller that has finished its handshake, or null if it may. */
+/**
+ * Returns why a server must not believe the certificate of a caller that has finished its handshake, or null if it may.
+ */
 export function certificateRefusal(socket: TLSSocket, chain: Chain, keyring: Keyring): HandshakeFailure | null {
   const [certificate] = chain;
   const remoteAddress = addressOf(socket);

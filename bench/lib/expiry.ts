@@ -22,8 +22,8 @@ const HOUR_MS = 3_600_000;
 const POLL_MS = 10;
 
 /**
- * Puts keys whose TTLs all end at one moment, and returns that moment by `performance.now()`. It leaves the caller about `spareMs`
- * before then. If the puts take longer than a sample has predicted, it starts over with a later moment.
+ * Puts keys whose TTLs all end at one moment, and returns that moment by `performance.now()`. It leaves the caller
+ * about `spareMs` before then. If the puts take longer than a sample has predicted, it starts over with a later moment.
  */
 export async function putDueTogether(clerks: readonly Clerk[], keys: number, spareMs = 0): Promise<number> {
   const fill = async (count: number, dueAt: number): Promise<number> => {

@@ -22,7 +22,8 @@ export interface Failover {
 const LIMIT_MS = 30_000;
 
 /**
- * Kills the leader repeatedly, and times the next write each time. The killed node is restarted once that write has succeeded.
+ * Kills the leader repeatedly, and times the next write each time. The killed node is restarted once that write has
+ * succeeded.
  */
 export async function measureFailover(nodes: Nodes, kills: number): Promise<Failover> {
   const times: number[] = [];

@@ -24,8 +24,8 @@ export interface Rate {
 }
 
 /**
- * Measures a closed loop for `ms`: each caller makes a call, waits for it, and makes the next. Throws if a call resolves to
- * null.
+ * Measures a closed loop for `ms`: each caller makes a call, waits for it, and makes the next. Throws if a call
+ * resolves to null.
  */
 export async function closedLoop(
   callers: number,

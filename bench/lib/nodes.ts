@@ -69,7 +69,10 @@ export class Nodes extends LocalCluster {
     return connect({ nodes: this.nodes });
   }
 
-  /** Returns each node's CPU time so far in milliseconds, in the order of the ids. Null if a node is down, or without /proc. */
+  /**
+   * Returns each node's CPU time so far in milliseconds, in the order of the ids. Null if a node is down, or without
+   * /proc.
+   */
   cpuMs(): number[] | null {
     if (this.runningIds.length < this.nodes.length) return null;
     const spent = this.ids.map((id) => cpuMsOf([this.running(id).pid]));

@@ -14,10 +14,13 @@ export interface Restart {
   /** The time to write the log through kvraft's storage layer, in writes of `BATCH` entries. */
   readonly "building the log, ms": number;
   /**
-   * The time from starting all nodes at once to the first successful read. It includes an election and applying the whole log.
+   * The time from starting all nodes at once to the first successful read. It includes an election and applying the
+   * whole log.
    */
   readonly "whole cluster to its first read, ms": number;
-  /** The times from restarting one node of a running cluster until it serves, and until it has applied the whole log. */
+  /**
+   * The times from restarting one node of a running cluster until it serves, and until it has applied the whole log.
+   */
   readonly "one node until it serves, ms": number;
   readonly "one node until it has applied all, ms": number;
 }
@@ -70,7 +73,10 @@ export async function measureRestart(nodes: Nodes, entries: number): Promise<Res
 
 const logOf = (nodes: Nodes, id: number): string => join(nodes.dataOf(id), "kv");
 
-/** Extends an existing log to `entries` entries, by opening a session and writing in it. Returns the log's size in bytes. */
+/**
+ * Extends an existing log to `entries` entries, by opening a session and writing in it. Returns the log's size in
+ * bytes.
+ */
 async function appendEntries(dir: string, entries: number): Promise<number> {
   await using storage = await openStorage({ dir });
   const { head, rows } = storage.load();

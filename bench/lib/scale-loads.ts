@@ -98,7 +98,10 @@ async function lockWaiters({ client, meter }: LoadContext, size: number): Promis
   }
 }
 
-/** Nothing else writes to this cluster meanwhile, so each revision from the first key on is one change. A larger size extends the history. */
+/**
+ * Nothing else writes to this cluster meanwhile, so each revision from the first key on is one change. A larger size
+ * extends the history.
+ */
 async function history(context: LoadContext, size: number): Promise<void> {
   const { client, clerks, meter } = context;
   const keyOf = (i: number): string => numberedKey("history/", i);

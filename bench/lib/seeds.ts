@@ -12,7 +12,10 @@ function reading(): Reading {
   return { cpuMs: ownCpuMicros() / 1000, heapBytes: process.memoryUsage().heapUsed };
 }
 
-/** Prints the CPU time of a seed of `simulateStore`, and the growth of the heap. The first third of the seeds is reported apart. */
+/**
+ * Prints the CPU time of a seed of `simulateStore`, and the growth of the heap. The first third of the seeds is
+ * reported apart.
+ */
 export async function measureSeeds(
   { seeds, servers, goalMs }: { seeds: number; servers: number; goalMs: number },
   body: (cluster: SimulatedCluster) => Promise<void>,

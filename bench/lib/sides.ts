@@ -17,9 +17,15 @@ import { LockQueue, Watchers, type Latencies } from "./waiters.js";
 import { isWorkload, RECORD_PREFIX, Records, WORKLOADS, type RecordStore, type WorkloadName } from "./ycsb.js";
 
 export interface SideLoad {
-  /** A "range" reads all keys. Only the Go client has it, and it lacks "watch", in which each client watches the key that it puts. */
+  /**
+   * A "range" reads all keys. Only the Go client has it, and it lacks "watch", in which each client watches the key
+   * that it puts.
+   */
   readonly mix: "get" | "range" | keyof typeof RECIPES | "watch" | "fan-out" | "lock-queue" | WorkloadName;
-  /** The number of closed-loop callers. For "fan-out" it is the number of watchers, and for "lock-queue" that of waiters. */
+  /**
+   * The number of closed-loop callers. For "fan-out" it is the number of watchers, and for "lock-queue" that of
+   * waiters.
+   */
   readonly clients: number;
   /** The clients share this many connections to the leader. */
   readonly connections: number;
@@ -57,7 +63,9 @@ const anyKey = (keys: number): string => keyOf(Math.floor(Math.random() * keys))
 const SESSION_TTL_MS = 3_600_000;
 let touches = 0;
 
-/** The operations that client i repeats, on a store of `keys` keys. etcd/load.go has the same ones, apart from `touch`. */
+/**
+ * The operations that client i repeats, on a store of `keys` keys. etcd/load.go has the same ones, apart from `touch`.
+ */
 const RECIPES = {
   async put(clerk: Clerk, _i: number, keys: number): Promise<void> {
     await clerk.put(anyKey(keys), newValue());
@@ -116,8 +124,8 @@ export async function takeTurn(
 }
 
 /**
- * Warms up V8, which optimizes a path after a few thousand messages. A single client sends the most, because its calls are not
- * batched.
+ * Warms up V8, which optimizes a path after a few thousand messages. A single client sends the most, because its calls
+ * are not batched.
  */
 export async function warmUp(side: Side, seconds: number): Promise<void> {
   if (seconds === 0) return;
@@ -127,7 +135,10 @@ export async function warmUp(side: Side, seconds: number): Promise<void> {
 
 export const ratioOf = ([own, other]: Turn): number => own.perSecond / other.perSecond;
 
-/** Runs the nodes and the client of one package, under this version's load generator. `delayMs` is added between the nodes. */
+/**
+ * Runs the nodes and the client of one package, under this version's load generator. `delayMs` is added between the
+ * nodes.
+ */
 export async function kvraftSide(
   { name, script, connect }: Package,
   folder: string,
@@ -220,8 +231,8 @@ export async function etcdSide(folder: string, kvraft?: Package, hasTls = false)
 }
 
 /**
- * Returns the total time of all CPUs so far and its steal time, which the hypervisor gave to others. Returns null without
- * /proc.
+ * Returns the total time of all CPUs so far and its steal time, which the hypervisor gave to others. Returns null
+ * without /proc.
  */
 function processorTime(): { readonly all: number; readonly taken: number } | null {
   try {
@@ -234,8 +245,8 @@ function processorTime(): { readonly all: number; readonly taken: number } | nul
 }
 
 /**
- * Starts tracking steal time. The returned function describes the machine, and the share of its CPU time that was stolen
- * since.
+ * Starts tracking steal time. The returned function describes the machine, and the share of its CPU time that was
+ * stolen since.
  */
 export function watchHost(): () => string {
   const before = processorTime();

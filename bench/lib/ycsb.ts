@@ -1,4 +1,5 @@
-// The core workloads of the Yahoo! Cloud Serving Benchmark (YCSB), and two variants of A. etcd/ycsb.go makes the same calls.
+// The core workloads of the Yahoo! Cloud Serving Benchmark (YCSB), and two variants of A. etcd/ycsb.go makes the same
+// calls.
 
 import { newValues } from "./values.js";
 

@@ -1,10 +1,12 @@
 import type { Progress } from "./progress.js";
 
-// Commit notices. A follower normally learns the commit index from the next append or heartbeat, which is too late if it serves
-// reads and watches. On request, and for a limited time, the leader therefore follows a commit with an empty append.
+// Commit notices. A follower normally learns the commit index from the next append or heartbeat, which is too late if
+// it serves reads and watches. On request, and for a limited time, the leader therefore follows a commit with an empty
+// append.
 //
-// An idle leader does so at once. A busy one lingers first, as in Nagle's algorithm, because its next append probably carries
-// the index for free. A notice is an ordinary heartbeat: safety does not depend on it, and the next one makes up for its loss.
+// An idle leader does so at once. A busy one lingers first, as in Nagle's algorithm, because its next append probably
+// carries the index for free. A notice is an ordinary heartbeat: safety does not depend on it, and the next one makes
+// up for its loss.
 
 /** A leader is busy if its last two commits were less than this far apart. */
 const BUSY_MS = 20;
@@ -51,8 +53,8 @@ export class CommitNotices {
   }
 
   /**
-   * Returns the commit index that the follower should have been sent by now. While entries are in flight to it, that is at most
-   * what it has acknowledged, so a slow or dead follower gets no more notices than it sends replies.
+   * Returns the commit index that the follower should have been sent by now. While entries are in flight to it, that is
+   * at most what it has acknowledged, so a slow or dead follower gets no more notices than it sends replies.
    */
   owedTo(follower: Progress): number {
     const isIdle = follower.state === "replicate" && follower.inflightMessages === 0;

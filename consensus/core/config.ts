@@ -8,7 +8,10 @@ import {
   type Resolved,
 } from "../../runtime/index.js";
 
-/** The settings of one server, shared by all engines. Times are milliseconds on the runtime's clock, and sizes are bytes. */
+/**
+ * The settings of one server, shared by all engines. Times are milliseconds on the runtime's clock, and sizes are
+ * bytes.
+ */
 const replicaSettings = {
   /** The heartbeat interval. The labs allow at most ten heartbeats per second. */
   heartbeatMs: setting(positive(), 100),
@@ -21,9 +24,13 @@ const replicaSettings = {
   checkQuorum: setting(boolean, true),
   /** A new leader appends a no-op entry, so that entries of earlier terms commit without waiting for a command (§8). */
   noopOnElection: setting(boolean, false),
-  /** Lease reads (dissertation §6.4.1) save the round trip of ReadIndex, but are correct only if clock drift is bounded. */
+  /**
+   * Lease reads (dissertation §6.4.1) save the round trip of ReadIndex, but are correct only if clock drift is bounded.
+   */
   leaseReads: setting(boolean, false),
-  /** How long the leader batches messages to a follower that the quorum does not need. 0 disables deferred replication. */
+  /**
+   * How long the leader batches messages to a follower that the quorum does not need. 0 disables deferred replication.
+   */
   followerBatchMs: setting(integer(0), 0),
   /** @deprecated Use `followerBatchMs`. `restMs` applies only if `followerBatchMs` is 0. */
   restMs: setting(integer(0), 0),
@@ -38,13 +45,13 @@ const replicaSettings = {
   /** The size of a snapshot chunk. Several chunks can be in flight at once. */
   snapshotChunkBytes: setting(integer(1), 64 << 10),
   /**
-   * Bytes of compacted log to keep in memory, so that a follower that lags by less needs no snapshot. While a follower is
-   * receiving a snapshot, the limit rises to that snapshot's size.
+   * Bytes of compacted log to keep in memory, so that a follower that lags by less needs no snapshot. While a follower
+   * is receiving a snapshot, the limit rises to that snapshot's size.
    */
   keptLogBytes: setting(integer(0), 0),
   /**
-   * Set if the network can drop messages silently, as the labs' does. Requests are then retransmitted after half an election
-   * timeout. Over TCP that would only add to the congestion that delays the replies.
+   * Set if the network can drop messages silently, as the labs' does. Requests are then retransmitted after half an
+   * election timeout. Over TCP that would only add to the congestion that delays the replies.
    */
   lossyNetwork: setting(boolean, true),
 };

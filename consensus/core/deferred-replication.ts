@@ -2,10 +2,10 @@ import type { Deferral, Progress } from "./progress.js";
 import type { ServerState } from "./server-state.js";
 import type { Message, RequestMessage } from "./types.js";
 
-// Deferred replication ("thrifty" in Moraru et al., EPaxos). A leader needs only a majority, yet every message to a further
-// follower costs both sides a wake-up and the follower an fsync. So the leader defers a follower whose reply it did not
-// need, and sends it one batch per interval. If another server stalls, the quorum needs that follower's next reply and the
-// deferral ends.
+// Deferred replication ("thrifty" in Moraru et al., EPaxos). A leader needs only a majority, yet every message to a
+// further follower costs both sides a wake-up and the follower an fsync. So the leader defers a follower whose reply it
+// did not need, and sends it one batch per interval. If another server stalls, the quorum needs that follower's next
+// reply and the deferral ends.
 //
 // Paxos defers only read rounds, because an acceptor that misses a vote has to fetch the value, which costs more.
 // Safety does not depend on any of this: deferral is indistinguishable from a slow network.
@@ -31,8 +31,8 @@ type Leader = Pick<
 >;
 
 /**
- * Returns whether the quorum does not need this follower: a majority of other servers, none of them deferred, has stored as many
- * entries and confirmed as many ReadIndex rounds.
+ * Returns whether the quorum does not need this follower: a majority of other servers, none of them deferred, has
+ * stored as many entries and confirmed as many ReadIndex rounds.
  */
 export function isOutsideQuorum(leader: Leader, follower: Progress): boolean {
   const { members, voters } = leader;
@@ -44,7 +44,9 @@ export function isOutsideQuorum(leader: Leader, follower: Progress): boolean {
   );
 }
 
-/** Starts batching the messages to a follower, unless it is distant or catching up, or leadership is being transferred. */
+/**
+ * Starts batching the messages to a follower, unless it is distant or catching up, or leadership is being transferred.
+ */
 export function defer(leader: Leader, follower: Progress, deferral: Deferral): void {
   const { followerBatchMs = 0 } = leader.config;
   if (follower.minRoundTripMs > followerBatchMs * NEAR_FRACTION || leader.transferTarget !== null) return;

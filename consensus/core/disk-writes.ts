@@ -19,8 +19,8 @@ export class DiskWrites {
   }
 
   /**
-   * Records that the latest write stores entries `firstIndex` to `lastIndex`. An earlier write in flight may hold replaced
-   * entries at those indexes, and its completion must not mark the new ones as durable (the ABA problem).
+   * Records that the latest write stores entries `firstIndex` to `lastIndex`. An earlier write in flight may hold
+   * replaced entries at those indexes, and its completion must not mark the new ones as durable (the ABA problem).
    */
   awaitLog(firstIndex: number, lastIndex: number): void {
     if (this.index >= firstIndex) this.index = firstIndex - 1;

@@ -15,7 +15,10 @@ import type { ReplicaConfig } from "./config.js";
  * timeout, to keep it from leading, still comes last.
  */
 const SPEED_UP = 40;
-/** Pre-votes are repeated for this long. Voters that have no hint by then will get none, as if they run an older release. */
+/**
+ * Pre-votes are repeated for this long. Voters that have no hint by then will get none, as if they run an older
+ * release.
+ */
 const RETRY_WINDOW_MS = 250;
 
 /** A follower's suspicion of one leader in one term. The next message of any leader ends it. */

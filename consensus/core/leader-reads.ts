@@ -10,8 +10,8 @@ type AnyState = ServerState<RequestMessage, Message, Progress>;
 const LEASE_FRACTION = 0.9;
 
 /**
- * Starts a read round for the waiting reads and returns true, in which case the followers must be sent a message. Returns
- * false if a round is in flight, if the lease covers the reads, or if the leader cannot serve reads yet.
+ * Starts a read round for the waiting reads and returns true, in which case the followers must be sent a message.
+ * Returns false if a round is in flight, if the lease covers the reads, or if the leader cannot serve reads yet.
  */
 export function openReadRound(state: AnyState): boolean {
   const { reads } = state;
@@ -37,8 +37,8 @@ export function confirmReads(state: AnyState): void {
 }
 
 /**
- * Whether the leader holds a read lease. The lease starts when the messages that a majority acknowledged were sent, and a
- * leadership transfer forfeits it.
+ * Whether the leader holds a read lease. The lease starts when the messages that a majority acknowledged were sent, and
+ * a leadership transfer forfeits it.
  */
 function hasLease(state: AnyState): boolean {
   const { config, leaseForfeited, now, reads } = state;

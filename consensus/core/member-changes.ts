@@ -1,5 +1,6 @@
-// Single-server membership changes (dissertation §4.1). Any majority of one list overlaps any majority of the next, so the two
-// cannot decide apart. That holds only while the voters differ by one at most, and only between neighboring lists.
+// Single-server membership changes (dissertation §4.1). Any majority of one list overlaps any majority of the next, so
+// the two cannot decide apart. That holds only while the voters differ by one at most, and only between neighboring
+// lists.
 import { InvalidArgumentError } from "../../runtime/index.js";
 import { MembersBusyError } from "./errors.js";
 import { faultOf, isSameServer, type Member, type MemberList } from "./member-list.js";
@@ -14,11 +15,15 @@ interface Leader {
   isChangingMembers(): boolean;
 }
 
-/** @throws MembersBusyError if the leader may not change the members yet; InvalidArgumentError if `next` is not a safe step. */
+/**
+ * @throws MembersBusyError if the leader may not change the members yet; InvalidArgumentError if `next` is not a safe
+ * step.
+ */
 export function checkChange(leader: Leader, next: MemberList): void {
   const fault = faultOf(next);
   if (fault !== null) throw new InvalidArgumentError(fault);
-  // An earlier leader's change may be on a few servers. An entry of this term ensures that it can never win an election again.
+  // An earlier leader's change may be on a few servers. An entry of this term ensures that it can never win an election
+  // again.
   if (!leader.hasCommittedInTerm()) throw new MembersBusyError("the leader has not committed an entry of its term");
   if (leader.isChangingMembers()) throw new MembersBusyError("the last change is not committed");
   if (leader.transferTarget !== null) throw new MembersBusyError("leadership is being transferred");
@@ -52,13 +57,18 @@ function votersOnlyIn(list: MemberList, other: MemberList): readonly Member[] {
   return list.members.filter((member) => member.isVoter && !votesInOther(member));
 }
 
-/** Whether `after` has the id of `before` but other storage. A voter of unknown incarnation is demoted only for that reason. */
+/**
+ * Whether `after` has the id of `before` but other storage. A voter of unknown incarnation is demoted only for that
+ * reason.
+ */
 function isNewStay(before: Member, after: Member): boolean {
   const isDemoted = before.isVoter && !after.isVoter;
   return !isSameServer(before, after) || (isDemoted && before.incarnation === "" && after.incarnation !== "");
 }
 
-/** Returns the followers that stay members. Replacing their progress would restart snapshots and refresh check-quorum. */
+/**
+ * Returns the followers that stay members. Replacing their progress would restart snapshots and refresh check-quorum.
+ */
 export function stayers<P extends Progress>(
   followers: readonly P[],
   before: MemberList,

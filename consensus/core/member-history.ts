@@ -34,8 +34,8 @@ export class MemberHistory {
   }
 
   /**
-   * Notes that the log holds `entries` from `firstIndex` on, possibly with holes and in place of others. Returns whether a list
-   * may have come or gone.
+   * Notes that the log holds `entries` from `firstIndex` on, possibly with holes and in place of others. Returns
+   * whether a list may have come or gone.
    */
   note(firstIndex: number, entries: readonly (Entry | undefined)[]): boolean {
     let isTouched = firstIndex <= this.lastIndex;
@@ -48,7 +48,10 @@ export class MemberHistory {
     return isTouched;
   }
 
-  /** Notes a snapshot. One without members is from a joining server and precedes every change, so the first list still holds. */
+  /**
+   * Notes a snapshot. One without members is from a joining server and precedes every change, so the first list still
+   * holds.
+   */
   noteSnapshot({ index, members, memberList, membersIndex = index }: Snapshot): void {
     this.#snapshotIndex = index;
     if (memberList !== undefined) this.#base = { index: membersIndex, list: memberList };
@@ -106,8 +109,8 @@ export class MemberHistory {
   }
 
   /**
-   * Whether `list` names this server with its present storage. A joining server may have the id of one that lost its disk, and
-   * it replays that server's lists, so an unknown incarnation does not name it.
+   * Whether `list` names this server with its present storage. A joining server may have the id of one that lost its
+   * disk, and it replays that server's lists, so an unknown incarnation does not name it.
    */
   namesMe(list: MemberList): boolean {
     const member = list.members.find((each) => isSameServer(each, this.#self));

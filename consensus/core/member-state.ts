@@ -6,7 +6,9 @@ import { Members } from "./members.js";
 import type { Progress } from "./progress.js";
 import type { CoreOptions, ServerLog, Snapshot } from "./types.js";
 
-/** The part of `ServerState` that follows the members (dissertation §4): the list in effect, and a leader's followers. */
+/**
+ * The part of `ServerState` that follows the members (dissertation §4): the list in effect, and a leader's followers.
+ */
 export abstract class MemberState<P extends Progress> extends DeprecatedStateNames<P> {
   abstract readonly me: number;
   abstract commitIndex: number;
@@ -35,7 +37,10 @@ export abstract class MemberState<P extends Progress> extends DeprecatedStateNam
     this.updateMembers();
   }
 
-  /** Whether the members in effect name this server, with its present incarnation, as a voter. Only then may it campaign. */
+  /**
+   * Whether the members in effect name this server, with its present incarnation, as a voter. Only then may it
+   * campaign.
+   */
   get isVoter(): boolean {
     return this.memberHistory.namesMe(this.members.list) && this.members.ids.includes(this.me);
   }
@@ -67,7 +72,9 @@ export abstract class MemberState<P extends Progress> extends DeprecatedStateNam
     return this.nextMembersAt < Infinity;
   }
 
-  /** The last list up to this index is in effect. By default that is any list in the log, committed or not, as in Raft. */
+  /**
+   * The last list up to this index is in effect. By default that is any list in the log, committed or not, as in Raft.
+   */
   protected membersUpTo(): number {
     return Infinity;
   }

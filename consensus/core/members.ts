@@ -2,7 +2,10 @@ import { InvalidArgumentError } from "../../runtime/index.js";
 import { canBeMembers, firstMemberList, MAX_MEMBERS, MAX_SERVER_ID, voterIds, type MemberList } from "./member-list.js";
 import { majorityValue, voteResult, type VoteResult } from "./quorum.js";
 
-/** The member list in effect, as one server sees it. All quorum calculations go through this class, and count only voters. */
+/**
+ * The member list in effect, as one server sees it. All quorum calculations go through this class, and count only
+ * voters.
+ */
 export class Members {
   readonly list: MemberList;
   /** The ids of the voters. */
@@ -13,7 +16,9 @@ export class Members {
   readonly learners: readonly number[];
   readonly #scratch: number[] = [];
 
-  /** @throws InvalidArgumentError if plain ids are given, and they are none or too many, or one is repeated or invalid. */
+  /**
+   * @throws InvalidArgumentError if plain ids are given, and they are none or too many, or one is repeated or invalid.
+   */
   constructor(members: MemberList | readonly number[], me: number) {
     const ids = "generation" in members ? voterIds(members) : members;
     if (ids === members && !canBeMembers(ids)) {
@@ -48,8 +53,8 @@ export class Members {
   }
 
   /**
-   * The largest value, such as a match index, that a majority of the voters has reached. This server's value is `own`, which
-   * counts only if it is a voter, and `of` returns the value of each other voter.
+   * The largest value, such as a match index, that a majority of the voters has reached. This server's value is `own`,
+   * which counts only if it is a voter, and `of` returns the value of each other voter.
    */
   majority<T>(own: number, others: readonly T[], of: (item: T) => number): number {
     const values = this.#scratch;

@@ -3,8 +3,8 @@ import { checkMembers, decodeMembers, packMembers, unpackMembers, type MemberLis
 import { makeEntry, type Entry, EntryType, type Message, type RequestMessage } from "./types.js";
 
 /**
- * The codec of one message field. Calling it validates a received value, so that no input can crash a server. `before` holds
- * the fields that precede it.
+ * The codec of one message field. Calling it validates a received value, so that no input can crash a server. `before`
+ * holds the fields that precede it.
  * @throws BadMessageError
  */
 export interface Field<T> {
@@ -43,8 +43,8 @@ export class Wire<Q extends RequestMessage, A extends Message> {
   readonly #replies = new Map<string, MessageKind<A>>();
 
   /**
-   * Empty appends, which `isHeartbeat` recognizes, use a separate RPC method. The TCP transport keeps the requests of one
-   * method in order, and a heartbeat must not queue behind megabytes of entries (head-of-line blocking).
+   * Empty appends, which `isHeartbeat` recognizes, use a separate RPC method. The TCP transport keeps the requests of
+   * one method in order, and a heartbeat must not queue behind megabytes of entries (head-of-line blocking).
    */
   constructor(
     exchanges: Readonly<Record<string, readonly [request: MessageKind<Q>, reply: MessageKind<A>]>>,
@@ -93,7 +93,10 @@ export function message<const Type extends string, P extends Fields>(
   };
 }
 
-/** Combines named fields into one field, which is sent as an array. A field that is undefined is left out at the end, and null elsewhere. */
+/**
+ * Combines named fields into one field, which is sent as an array. A field that is undefined is left out at the end,
+ * and null elsewhere.
+ */
 export function tuple<P extends Fields>(fields: P): Field<ValuesOf<P>> {
   const named = Object.entries(fields);
   const read: Field<ValuesOf<P>> = (value, name) => {
@@ -119,11 +122,12 @@ export function orNull<T>(field: Field<T>): Field<T | null> {
   return read;
 }
 
-// ---- values -----------------------------------------------------------------------------------------------------------------
+// ---- values
+// -----------------------------------------------------------------------------------------------------------------
 
 /**
- * The highest term or index that a message may carry. The on-disk log stores each in six bytes. Half of that range is far
- * beyond what a cluster can reach, and a server that receives such a term still has the other half left.
+ * The highest term or index that a message may carry. The on-disk log stores each in six bytes. Half of that range is
+ * far beyond what a cluster can reach, and a server that receives such a term still has the other half left.
  */
 const MAX_COUNT = 2 ** 47;
 
@@ -173,7 +177,10 @@ export function list(value: unknown, name: string): readonly unknown[] {
 export const members: Field<readonly number[]> = (value) =>
   Array.isArray(value) && value.length === 0 ? [] : checkMembers(value);
 
-/** The whole list of a snapshot. It is undefined at generation 0. Below cluster version 3 it must then be left out, not null. */
+/**
+ * The whole list of a snapshot. It is undefined at generation 0. Below cluster version 3 it must then be left out, not
+ * null.
+ */
 export const memberList: Field<MemberList | undefined> = (value) =>
   value === undefined || value === null ? undefined : unpackMembers(value);
 memberList.write = (value) => value && packMembers(value);
@@ -183,9 +190,12 @@ function formatValue(value: unknown): string {
   return typeof value === "object" && value !== null ? "an object" : String(value);
 }
 
-// ---- entries ----------------------------------------------------------------------------------------------------------------
+// ---- entries
+// ----------------------------------------------------------------------------------------------------------------
 
-/** Encodes entries as one flat array with three values each, which is cheaper to encode and decode than nested tuples. */
+/**
+ * Encodes entries as one flat array with three values each, which is cheaper to encode and decode than nested tuples.
+ */
 export function flatten(entries: readonly Entry[]): unknown[] {
   const flat: unknown[] = [];
   for (const entry of entries) flat.push(entry.term, entry.type, entry.data);

@@ -1,5 +1,5 @@
-// With a storage that pages, a log keeps only the term, type and size of its older commands in memory. The core handles such an entry
-// like any other. The driver reads its data back before it sends or applies it (../entry-reader.ts).
+// With a storage that pages, a log keeps only the term, type and size of its older commands in memory. The core handles
+// such an entry like any other. The driver reads its data back before it sends or applies it (../entry-reader.ts).
 
 import { InvariantError } from "../../runtime/index.js";
 import { PagedBytes, sizeOf, type Row } from "../../storage/index.js";

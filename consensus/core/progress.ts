@@ -3,8 +3,8 @@ import { Window } from "./window.js";
 export type Deferral = "reads" | "everything";
 
 /**
- * The leader's view of one follower, like etcd's Progress: its match index, its liveness and the requests in flight to it.
- * Each engine adds its own state transitions.
+ * The leader's view of one follower, like etcd's Progress: its match index, its liveness and the requests in flight to
+ * it. Each engine adds its own state transitions.
  */
 export abstract class Progress extends Window {
   readonly id: number;
@@ -24,9 +24,15 @@ export abstract class Progress extends Window {
   sentCommit = 0;
   /** The time of the follower's last reply, for check-quorum (dissertation §6.2). */
   lastReplyAt: number;
-  /** Whether the follower has answered this leader at all. Until then `lastReplyAt` is when the leader began to track it. */
+  /**
+   * Whether the follower has answered this leader at all. Until then `lastReplyAt` is when the leader began to track
+   * it.
+   */
   hasReplied = false;
-  /** Requests with a `seq` up to this one were sent before this leadership, or during an earlier membership of the server. */
+  /**
+   * Requests with a `seq` up to this one were sent before this leadership, or during an earlier membership of the
+   * server.
+   */
   seqBeforeTracking = 0;
   /** The latest ReadIndex round that the follower has confirmed. */
   readContext = 0;
@@ -34,7 +40,9 @@ export abstract class Progress extends Window {
   failures = 0;
   /** True if the network has reported one of the requests in flight as lost. */
   hasLost = false;
-  /** The messages that the leader delays and batches, because the quorum does not need this follower, or null for none. */
+  /**
+   * The messages that the leader delays and batches, because the quorum does not need this follower, or null for none.
+   */
   deferred: Deferral | null = null;
   /** The shortest time that the follower has taken to acknowledge entries. */
   minRoundTripMs = Infinity;

@@ -18,7 +18,9 @@ export interface Protocol<Q extends RequestMessage, A extends Message, P extends
 
   /** Appends an entry for each of `data` to the leader's log; returns the index of the first. */
   append(state: S, type: EntryType, data: readonly Uint8Array[]): number;
-  /** Proposes a configuration entry that has passed the shared checks. By default it is appended like any other entry. */
+  /**
+   * Proposes a configuration entry that has passed the shared checks. By default it is appended like any other entry.
+   */
   proposeMembers?(state: S, data: Uint8Array): void;
   /** Sends a follower the entries it lacks, up to the in-flight limits. Returns whether anything was sent. */
   replicate(state: S, follower: P): boolean;

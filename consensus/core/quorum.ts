@@ -1,6 +1,6 @@
 /**
- * Quorum calculations for commitment and elections, as pure functions. The joint forms require a majority of both the old
- * and the new configuration during a membership change (§6).
+ * Quorum calculations for commitment and elections, as pure functions. The joint forms require a majority of both the
+ * old and the new configuration during a membership change (§6).
  */
 
 type Voters = ReadonlySet<number> | readonly number[];
@@ -9,8 +9,8 @@ type Voters = ReadonlySet<number> | readonly number[];
 export type VoteResult = "won" | "lost" | "pending";
 
 /**
- * The highest index that a majority of `voters` has stored. A voter missing from `acked` counts as 0. With no voters the
- * result is Infinity, so that an empty half of a joint configuration does not hold back the other.
+ * The highest index that a majority of `voters` has stored. A voter missing from `acked` counts as 0. With no voters
+ * the result is Infinity, so that an empty half of a joint configuration does not hold back the other.
  */
 export function committedIndex(voters: Voters, acked: ReadonlyMap<number, number>): number {
   const stored: number[] = [];
@@ -40,7 +40,10 @@ export function jointCommittedIndex(
   return Math.min(committedIndex(incoming, acked), committedIndex(outgoing, acked));
 }
 
-/** Tallies an election. One without voters is won, so that an empty half of a joint configuration does not block the other. */
+/**
+ * Tallies an election. One without voters is won, so that an empty half of a joint configuration does not block the
+ * other.
+ */
 export function voteResult(voters: Voters, votes: ReadonlyMap<number, boolean>): VoteResult {
   const unique = new Set(voters);
   let granted = 0;

@@ -11,10 +11,11 @@ interface Round {
  * ReadIndex (dissertation §6.4). A read is linearizable once a majority has replied to a message sent after the read
  * arrived, and the service has applied what was committed at that time.
  *
- * The leader numbers the confirmation rounds itself, because a number supplied by the caller could be confirmed by replies
- * to its earlier use. Every append carries the latest number and the follower echoes it, so one reply confirms all earlier
- * rounds and the next message makes up for a lost one. The counter continues across terms, and replies from other terms are
- * ignored. At most one round with reads is in flight. Reads that arrive meanwhile are batched into the next.
+ * The leader numbers the confirmation rounds itself, because a number supplied by the caller could be confirmed by
+ * replies to its earlier use. Every append carries the latest number and the follower echoes it, so one reply confirms
+ * all earlier rounds and the next message makes up for a lost one. The counter continues across terms, and replies from
+ * other terms are ignored. At most one round with reads is in flight. Reads that arrive meanwhile are batched into the
+ * next.
  */
 export class ReadRounds {
   #waiting: number[] = [];
@@ -44,14 +45,17 @@ export class ReadRounds {
     this.#waiting.push(read);
   }
 
-  /** Begins a ReadIndex round for all waiting reads at `commitIndex`. Every message from now on carries the round's number. */
+  /**
+   * Begins a ReadIndex round for all waiting reads at `commitIndex`. Every message from now on carries the round's
+   * number.
+   */
   begin(commitIndex: number, now: number): void {
     this.#rounds.push({ context: ++this.#context, index: commitIndex, startedAt: now, reads: this.takeWaiting() });
   }
 
   /**
-   * Begins a heartbeat round that only renews the leader's lease. Waiting reads do not join it, because the leader may not be
-   * ready to serve them.
+   * Begins a heartbeat round that only renews the leader's lease. Waiting reads do not join it, because the leader may
+   * not be ready to serve them.
    */
   renewLease(now: number): void {
     this.#rounds.push({ context: ++this.#context, index: 0, startedAt: now, reads: NO_READS });

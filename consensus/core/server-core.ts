@@ -31,10 +31,11 @@ const NO_DATA = new Uint8Array(0);
 /**
  * The deterministic step function that Raft and Multi-Paxos share.
  *
- * `step` dispatches an event to the protocol's handlers, which update the state and queue effects. It then does whatever the
- * event has made possible: count votes, confirm reads, continue a transfer and persist the hard state. This class also owns
- * the timers and the extensions that do not depend on the protocol: retries, check-quorum, ReadIndex, leases and leadership
- * transfer. Section numbers refer to the Raft paper, unless they name Ongaro's dissertation.
+ * `step` dispatches an event to the protocol's handlers, which update the state and queue effects. It then does
+ * whatever the event has made possible: count votes, confirm reads, continue a transfer and persist the hard state.
+ * This class also owns the timers and the extensions that do not depend on the protocol: retries, check-quorum,
+ * ReadIndex, leases and leadership transfer. Section numbers refer to the Raft paper, unless they name Ongaro's
+ * dissertation.
  *
  * Example: on a leader, `propose` appends an entry and queues a `persist` effect, and `flush` queues a `send` for each
  * follower. The driver feeds the results back as `persisted` and `reply` events. The step that completes a majority
@@ -113,7 +114,8 @@ export class ServerCore<
     }
     if (state.role === "candidate" || state.role === "precandidate") this.#continueElection();
     if (state.isLeader()) {
-      // The target of a leadership transfer may have just caught up. Once told to take over, it is reminded only at heartbeats.
+      // The target of a leadership transfer may have just caught up. Once told to take over, it is reminded only at
+      // heartbeats.
       if (state.transfer?.hasToldTarget === false) this.#continueTransfer();
       confirmReads(state);
       // With synchronous storage, flushing here would send every proposal separately. The driver flushes once per tick.
@@ -153,7 +155,8 @@ export class ServerCore<
     }
   }
 
-  // ---- elections (§5.2) -------------------------------------------------------------------------------------------------
+  // ---- elections (§5.2)
+  // -------------------------------------------------------------------------------------------------
 
   [Internal.suspectLeader](now: number, leader: number, since: number): void {
     const state = this.#at(now);
@@ -181,28 +184,33 @@ export class ServerCore<
     else if (state.voteRetryAt === -Infinity) this.#requestVotes();
   }
 
-  /** Sends a new leader's first heartbeat, with a no-op entry if configured, which commits the entries of earlier terms (§8). */
+  /**
+   * Sends a new leader's first heartbeat, with a no-op entry if configured, which commits the entries of earlier terms
+   * (§8).
+   */
   #announceLeadership(): void {
     if (this.state.config.noopOnElection) this.#append(EntryType.noop, [NO_DATA]);
     this.#heartbeat();
   }
 
   /**
-   * Requests a vote from every server that has not replied. Requests are retried because messages get lost, with exponential
-   * backoff because a partitioned server would retry forever.
+   * Requests a vote from every server that has not replied. Requests are retried because messages get lost, with
+   * exponential backoff because a partitioned server would retry forever.
    */
   #requestVotes(): void {
     const { state } = this;
     state.voteRetryAt = state.now + state.voteBackoffMs;
     state.voteBackoffMs *= 2;
-    // If the network reports losses, resend only lost vote requests. A slow one may have a large reply (a Paxos promise).
+    // If the network reports losses, resend only lost vote requests. A slow one may have a large reply (a Paxos
+    // promise).
     for (const voter of state.config.lossyNetwork ? state.members.others : [...state.votersToRequest]) {
       state.votersToRequest.delete(voter);
       if (!state.votes.has(voter)) this.#protocol.requestVote(state, voter);
     }
   }
 
-  // ---- replication ------------------------------------------------------------------------------------------------------
+  // ---- replication
+  // ------------------------------------------------------------------------------------------------------
 
   propose(now: number, commands: readonly Uint8Array[]): number {
     const state = this.#at(now);
@@ -234,7 +242,10 @@ export class ServerCore<
     if (isRound) confirmReads(state);
   }
 
-  /** Sends a follower the entries it lacks, or at least a heartbeat during a read round. Returns whether anything was sent. */
+  /**
+   * Sends a follower the entries it lacks, or at least a heartbeat during a read round. Returns whether anything was
+   * sent.
+   */
   #update(follower: P, isRound: boolean): boolean {
     const wasSent = this.#protocol.replicate(this.state, follower);
     if (isRound && !wasSent) this.#protocol.sendHeartbeat(this.state, follower);
@@ -259,7 +270,8 @@ export class ServerCore<
     state.transfer?.checkProgress(follower);
     if ((state.config.followerBatchMs ?? 0) === 0) return;
     if (!hasStored && follower.readContext === confirmed) return;
-    // After a ReadIndex reply, batch only reads for this follower: the one that replied first may be the slowest to store entries.
+    // After a ReadIndex reply, batch only reads for this follower: the one that replied first may be the slowest to
+    // store entries.
     if (isOutsideQuorum(state, follower))
       defer(state, follower, hasStored ? "everything" : (follower.deferred ?? "reads"));
     else if (follower.deferred !== null) this.#resume(follower);
@@ -270,8 +282,8 @@ export class ServerCore<
     state.nextBatchAt = Infinity;
     for (const follower of state.followers) {
       const deferral = follower.deferred;
-      // After sending a follower its batch, keep batching; its reply will show whether the quorum needs it. If there was nothing
-      // to send, stop batching, so that its next entry goes out immediately.
+      // After sending a follower its batch, keep batching; its reply will show whether the quorum needs it. If there
+      // was nothing to send, stop batching, so that its next entry goes out immediately.
       if (deferral !== null && this.#resume(follower)) defer(state, follower, deferral);
     }
   }
@@ -290,7 +302,9 @@ export class ServerCore<
     this.#sendNotices();
   }
 
-  /** Sends the commit index to each follower that is owed it: with pending entries if possible, or else in a heartbeat. */
+  /**
+   * Sends the commit index to each follower that is owed it: with pending entries if possible, or else in a heartbeat.
+   */
   #sendNotices(): void {
     for (const follower of this.state.followers) {
       const owed = this.state.notices.owedTo(follower);
@@ -315,7 +329,10 @@ export class ServerCore<
     this.#protocol.heartbeat(state);
   }
 
-  /** Retries a lost request: immediately the first time, then once per heartbeat, so a dead server causes no retry storm. */
+  /**
+   * Retries a lost request: immediately the first time, then once per heartbeat, so a dead server causes no retry
+   * storm.
+   */
   #handleUnanswered(to: number, seq: number): void {
     const { state } = this;
     this.#protocol.handleUnanswered?.(state, seq);
@@ -361,7 +378,8 @@ export class ServerCore<
     this.state.withheldIndex = Math.max(this.state.withheldIndex, index);
   }
 
-  // ---- reads (dissertation §6.4) ------------------------------------------------------------------------------------------
+  // ---- reads (dissertation §6.4)
+  // ------------------------------------------------------------------------------------------
 
   read(now: number, read: number): boolean {
     const state = this.#at(now);
@@ -371,7 +389,8 @@ export class ServerCore<
     return true;
   }
 
-  // ---- leadership transfer (dissertation §3.10) --------------------------------------------------------------------------
+  // ---- leadership transfer (dissertation §3.10)
+  // --------------------------------------------------------------------------
 
   /** Begins a leadership transfer, which replaces the one in progress. Without a target, the leader picks one. */
   transfer(now: number, target?: number, wish: TransferWish = {}): boolean {
@@ -392,7 +411,10 @@ export class ServerCore<
     return true;
   }
 
-  /** Tells the target of a leadership transfer to take over, once it is ready. Each heartbeat repeats this, as it may be lost. */
+  /**
+   * Tells the target of a leadership transfer to take over, once it is ready. Each heartbeat repeats this, as it may be
+   * lost.
+   */
   #continueTransfer(): void {
     const { state } = this;
     if (state.transferTarget === null || !state.transfer?.isHandingOver) return;

@@ -16,7 +16,10 @@ import type { CoreOptions, Entry, Message, ReplicaEffect, ReplicaState, RequestM
 import type { Role, ServerLog, Slice, Snapshot } from "./types.js";
 import { VoteTiming } from "./vote-timing.js";
 
-/** The positions in a log's stored head. With Paxos they are the promised ballot, its owner and the last chosen instance. */
+/**
+ * The positions in a log's stored head. With Paxos they are the promised ballot, its owner and the last chosen
+ * instance.
+ */
 export const HeadAt = { term: 0, votedFor: 1, chosen: 2 } as const;
 
 const NO_ENTRIES: readonly Row[] = [];
@@ -24,8 +27,8 @@ const NO_ENTRIES: readonly Row[] = [];
 /**
  * The server state that Raft and Multi-Paxos share, with its role transitions.
  *
- * The methods do no I/O. They update fields and queue effects, and each message effect names the write that must be durable
- * before it is sent. `ServerCore` drives this state, and an engine adds its log and its handlers.
+ * The methods do no I/O. They update fields and queue effects, and each message effect names the write that must be
+ * durable before it is sent. `ServerCore` drives this state, and an engine adds its log and its handlers.
  */
 export abstract class ServerState<
   Q extends RequestMessage,
@@ -100,8 +103,8 @@ export abstract class ServerState<
   transferTarget: number | null = null;
   transferDeadline = Infinity;
   /**
-   * True once this leader has told another server to take over. That server bypasses leader stickiness, so lease reads are unsafe
-   * for the rest of this term.
+   * True once this leader has told another server to take over. That server bypasses leader stickiness, so lease reads
+   * are unsafe for the rest of this term.
    */
   leaseForfeited = false;
 
@@ -136,7 +139,9 @@ export abstract class ServerState<
     if (this.isVoter && this.members.others.length === 0) this.electionDeadline = this.now;
   }
 
-  /** Whether this leader has committed all that earlier leaders may have committed. Until then it cannot serve reads. */
+  /**
+   * Whether this leader has committed all that earlier leaders may have committed. Until then it cannot serve reads.
+   */
   abstract override hasCommittedInTerm(): boolean;
 
   /** Whether another server is getting a snapshot from this one. */
@@ -275,17 +280,20 @@ export abstract class ServerState<
     return true;
   }
 
-  /** Leader stickiness (dissertation §4.2.3): while this is true, votes are refused, so a rejoining server cannot disrupt. */
+  /**
+   * Leader stickiness (dissertation §4.2.3): while this is true, votes are refused, so a rejoining server cannot
+   * disrupt.
+   */
   leaderIsAlive(): boolean {
     if (this.isLeader()) return true;
     return this.earlyElection === null && this.now - this.lastLeaderContact < this.config.electionTimeoutMinMs;
   }
 
   /**
-   * @internal Call it after granting a pre-vote. Early pre-votes are only milliseconds apart, so two servers would often
-   * both win theirs and split the vote. The granting server therefore gives way, unless it has asked too and has the
-   * lower id. The ids do not count if the candidate's log is ahead, because such a candidate refuses this server and
-   * so never gives way itself.
+   * @internal Call it after granting a pre-vote. Early pre-votes are only milliseconds apart, so two servers would
+   * often both win theirs and split the vote. The granting server therefore gives way, unless it has asked too and has
+   * the lower id. The ids do not count if the candidate's log is ahead, because such a candidate refuses this server
+   * and so never gives way itself.
    */
   giveWayTo(candidate: number, isAhead = false): void {
     if (this.earlyElection === null) return;
@@ -304,7 +312,9 @@ export abstract class ServerState<
     this.votersToRequest = new Set(this.members.others);
   }
 
-  /** Converts to candidate (§5.2): moves to a new term, votes for itself, resets the election timer and requests votes. */
+  /**
+   * Converts to candidate (§5.2): moves to a new term, votes for itself, resets the election timer and requests votes.
+   */
   becomeCandidate(): void {
     this.setTerm(this.nextTerm(), this.me);
     this.persistHardState();
@@ -318,7 +328,9 @@ export abstract class ServerState<
     return this.role === "candidate" && term === this.term;
   }
 
-  /** Tallies the current election. A candidate's own vote counts only once it is durable, but a pre-vote needs no write. */
+  /**
+   * Tallies the current election. A candidate's own vote counts only once it is durable, but a pre-vote needs no write.
+   */
   tallyVotes(): VoteResult {
     if (this.role === "precandidate" || this.durableWrite >= this.ownVoteWrite) this.votes.set(this.me, true);
     return this.members.voteResult(this.votes);
@@ -398,7 +410,10 @@ export abstract class ServerState<
     return (this.incomingSnapshot = new IncomingSnapshot(source, index, size, size > this.memoryBytes));
   }
 
-  /** @internal Adds a chunk, and returns whether it was kept. Replies wait for its write, so the disk paces the transfer. */
+  /**
+   * @internal Adds a chunk, and returns whether it was kept. Replies wait for its write, so the disk paces the
+   * transfer.
+   */
   addChunk(incoming: IncomingSnapshot, offset: number, data: Uint8Array): boolean {
     const isKept = incoming.add(offset, data, this.config.maxInflightBytes);
     incoming.spill((chunk) => {
@@ -409,7 +424,10 @@ export abstract class ServerState<
     return isKept;
   }
 
-  /** Ends a transfer whose last chunk has arrived from server `from`. Returns null if the snapshot was damaged on its way. */
+  /**
+   * Ends a transfer whose last chunk has arrived from server `from`. Returns null if the snapshot was damaged on its
+   * way.
+   */
   takeIncoming(from: number, checksum: number | undefined): SnapshotBlob | null {
     const incoming = this.incomingSnapshot as IncomingSnapshot;
     this.incomingSnapshot = null;
@@ -453,8 +471,9 @@ export abstract class ServerState<
   }
 
   /**
-   * Queues the reply to a heartbeat or a pre-vote, which waits only for the term and vote to be durable. If it waited for
-   * megabytes of entries, this server would seem dead. The reply must not acknowledge anything beyond `durableIndex`.
+   * Queues the reply to a heartbeat or a pre-vote, which waits only for the term and vote to be durable. If it waited
+   * for megabytes of entries, this server would seem dead. The reply must not acknowledge anything beyond
+   * `durableIndex`.
    */
   replyAfterHardState(request: number, message: A): void {
     this.persistHardState();
@@ -477,8 +496,8 @@ export abstract class ServerState<
   }
 
   /**
-   * Persists a snapshot. `isInstalled` says that it came from another server and that the local log may not lead up to it.
-   * `truncates` says that the entries after it are discarded.
+   * Persists a snapshot. `isInstalled` says that it came from another server and that the local log may not lead up to
+   * it. `truncates` says that the entries after it are discarded.
    */
   persistSnapshot(snapshot: Snapshot, isInstalled: boolean, truncates: boolean): void {
     this.snapshot = snapshot;

@@ -4,7 +4,9 @@ import type { ReplicaConfig } from "./config.js";
 import type { Progress } from "./progress.js";
 import type { ServerLog, Slice, Snapshot } from "./types.js";
 
-/** A follower that has been silent for less than this may just be restarting, which takes minutes with a large state. */
+/**
+ * A follower that has been silent for less than this may just be restarting, which takes minutes with a large state.
+ */
 const RESTART_MS = 600_000;
 
 /** The server that has sent each received snapshot. A Paxos learner need not get it from the leader. */
@@ -13,8 +15,9 @@ export const snapshotSenders = new WeakMap<SnapshotBlob, number>();
 /**
  * Reassembles a snapshot from its chunks (Figure 13). Out-of-order chunks are buffered until the gap is filled.
  *
- * A large snapshot is spooled: its chunks go to a file as they arrive. It is installed only once they are all written, so it takes
- * one more, empty chunk. A sender that has nothing else in flight sends that, like the only chunk of an empty snapshot.
+ * A large snapshot is spooled: its chunks go to a file as they arrive. It is installed only once they are all written,
+ * so it takes one more, empty chunk. A sender that has nothing else in flight sends that, like the only chunk of an
+ * empty snapshot.
  */
 export class IncomingSnapshot {
   /** Identifies the sender. Two servers may serialize the same state differently, so their chunks must not be mixed. */
@@ -69,8 +72,8 @@ export class IncomingSnapshot {
   }
 
   /**
-   * Adds a chunk that starts at most `maxAheadBytes` past the received prefix, and returns whether it was kept. A sender is
-   * only further ahead if this server has restarted and lost the earlier chunks.
+   * Adds a chunk that starts at most `maxAheadBytes` past the received prefix, and returns whether it was kept. A
+   * sender is only further ahead if this server has restarted and lost the earlier chunks.
    */
   add(offset: number, data: Uint8Array, maxAheadBytes: number): boolean {
     if (offset < this.received || offset - this.received > maxAheadBytes) return false;
@@ -115,8 +118,9 @@ export function chunkAt(data: SnapshotBlob, offset: number, maxBytes: number): C
 }
 
 /**
- * The highest index that compaction may drop. While a follower is catching up, the log retains up to a snapshot's size of older
- * entries, because they are cheaper to send than a second snapshot. That does not apply if a snapshot fits in one message.
+ * The highest index that compaction may drop. While a follower is catching up, the log retains up to a snapshot's size
+ * of older entries, because they are cheaper to send than a second snapshot. That does not apply if a snapshot fits in
+ * one message.
  */
 export function compactionLimit(
   log: ServerLog,
@@ -136,8 +140,9 @@ export function compactionLimit(
 }
 
 /**
- * Like `compactionLimit`, for a log whose old entries have their data on disk. It also retains what a follower lacks that is behind, or
- * has gone silent recently, so that a restart does not cost it a snapshot. That is bounded by the snapshot's size and `maxLogEntries`.
+ * Like `compactionLimit`, for a log whose old entries have their data on disk. It also retains what a follower lacks
+ * that is behind, or has gone silent recently, so that a restart does not cost it a snapshot. That is bounded by the
+ * snapshot's size and `maxLogEntries`.
  */
 export function pagedCompactionLimit(
   state: {

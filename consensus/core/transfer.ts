@@ -6,8 +6,8 @@
 // A handover lasts an election timeout at most, plus a few syncs if the target is slow. Then the leader takes writes
 // again, and the transfer fails, unless its caller keeps waiting.
 //
-// Example: the commit index is 100, and the target's disk stalls at entry 90. The leader goes on writing, up to 130. The
-// disk recovers, and the target acknowledges 120, so the handover begins. The target acknowledges 130, is told to
+// Example: the commit index is 100, and the target's disk stalls at entry 90. The leader goes on writing, up to 130.
+// The disk recovers, and the target acknowledges 120, so the handover begins. The target acknowledges 130, is told to
 // campaign, and deposes the leader with its higher term. Writes have stopped for two syncs, not for the whole stall.
 
 import type { ReplicaConfig } from "./config.js";

@@ -8,7 +8,10 @@ import type { Members } from "./members.js";
 export const EntryType = { command: 0, noop: 1, members: 2 } as const;
 export type EntryType = (typeof EntryType)[keyof typeof EntryType];
 
-/** A log entry (Raft §5.3), or the value of a Paxos instance. It does not store its index. Entries are immutable and shared. */
+/**
+ * A log entry (Raft §5.3), or the value of a Paxos instance. It does not store its index. Entries are immutable and
+ * shared.
+ */
 export interface Entry extends Packed {
   readonly term: number;
   readonly type: EntryType;
@@ -29,7 +32,10 @@ export interface Snapshot {
   readonly index: number;
   readonly term: number;
   readonly data: SnapshotBlob;
-  /** The ids of the voters as of `index`. It is empty if a joining server took the snapshot before it had received a list. */
+  /**
+   * The ids of the voters as of `index`. It is empty if a joining server took the snapshot before it had received a
+   * list.
+   */
   readonly members: readonly number[];
   /** The whole member list as of `index`, unless it is of generation 0. A later configuration entry overrides it. */
   readonly memberList?: MemberList | undefined;
@@ -50,7 +56,10 @@ export interface CoreOptions {
   readonly config: Readonly<ReplicaConfig>;
   readonly random: Random;
   readonly stored: StoredState;
-  /** @internal If the storage pages: the most bytes of committed entries, and the largest incoming snapshot, to keep in memory. */
+  /**
+   * @internal If the storage pages: the most bytes of committed entries, and the largest incoming snapshot, to keep in
+   * memory.
+   */
   readonly memoryBytes?: number | undefined;
   /** @internal See `LogOptions.maxLogEntries`. */
   readonly maxLogEntries?: number | undefined;
@@ -58,11 +67,12 @@ export interface CoreOptions {
   readonly now: number;
 }
 
-// ---- events in --------------------------------------------------------------------------------------------------------
+// ---- events in
+// --------------------------------------------------------------------------------------------------------
 
 /**
- * A protocol message. Each request carries a `seq` that is unique until its sender restarts, which matches even a late or
- * duplicated reply to its request.
+ * A protocol message. Each request carries a `seq` that is unique until its sender restarts, which matches even a late
+ * or duplicated reply to its request.
  */
 export interface Message {
   readonly type: string;
@@ -83,9 +93,12 @@ export type ReplicaEvent<Q extends RequestMessage, A extends Message> =
   /** Storage reports that all writes numbered up to `write` are durable. */
   | { readonly type: "persisted"; readonly write: number };
 
-// ---- effects out --------------------------------------------------------------------------------------------------------
+// ---- effects out
+// --------------------------------------------------------------------------------------------------------
 
-/** A write to stable storage. `head` holds term and vote together, so that they persist atomically. `rows` are entries. */
+/**
+ * A write to stable storage. `head` holds term and vote together, so that they persist atomically. `rows` are entries.
+ */
 export interface PersistEffect extends StorageWrite {
   readonly type: "persist";
   readonly write: number;
@@ -128,19 +141,25 @@ export type ReplicaEffect<Q extends RequestMessage, A extends Message> =
   | { readonly type: "readLost"; readonly reads: readonly number[] }
   /** A follower lacks entries, up to `index`, that it had acknowledged to this leader: it has lost data. */
   | { readonly type: "amnesia"; readonly server: number; readonly index: number }
-  /** The snapshot up to `index` that `server` sent did not have its checksum. It was discarded, and is transferred again. */
+  /**
+   * The snapshot up to `index` that `server` sent did not have its checksum. It was discarded, and is transferred
+   * again.
+   */
   | { readonly type: "badSnapshot"; readonly server: number; readonly index: number }
   /** Term, role or known leader changed. */
   | { readonly type: "state" }
   /** A leadership transfer ended. */
   | { readonly type: "transfer"; readonly ok: boolean };
 
-// ---- the state of a server -------------------------------------------------------------------------------------------------
+// ---- the state of a server
+// -------------------------------------------------------------------------------------------------
 
 /** The role of a server. A "precandidate" is collecting pre-votes and has not incremented its term yet. */
 export type Role = "follower" | "precandidate" | "candidate" | "leader";
 
-/** A server's status, for monitoring and tests. It can be stale by the time it is read, so do not base decisions on it. */
+/**
+ * A server's status, for monitoring and tests. It can be stale by the time it is read, so do not base decisions on it.
+ */
 export interface ServerStatus {
   readonly id: number;
   readonly role: Role;
@@ -159,7 +178,10 @@ export interface ServerStatus {
   readonly members: readonly number[];
   /** The ids of the learners in that configuration, if it has any. */
   readonly learners?: readonly number[];
-  /** Whether this server can serve reads: it is the leader and has committed all that earlier leaders may have committed. */
+  /**
+   * Whether this server can serve reads: it is the leader and has committed all that earlier leaders may have
+   * committed.
+   */
   readonly isSettled: boolean;
   /** The progress of each follower. It is empty unless this server is the leader. */
   readonly followers: readonly FollowerStatus[];
@@ -186,7 +208,8 @@ export interface FollowerStatus {
   readonly isVoter?: boolean;
 }
 
-// ---- the core of an engine ------------------------------------------------------------------------------------------------
+// ---- the core of an engine
+// ------------------------------------------------------------------------------------------------
 
 /** Read access to committed entries. The log itself serves as the apply queue. */
 export interface CommittedEntries {
@@ -242,8 +265,8 @@ export interface ReplicaState {
 
 /**
  * A consensus engine as a deterministic state machine, without I/O or a clock. The caller passes in each event with the
- * current time and collects the effects with `takeEffects()`. It must execute them in order, and hold back an effect that
- * has an `after` until that write is durable.
+ * current time and collects the effects with `takeEffects()`. It must execute them in order, and hold back an effect
+ * that has an `after` until that write is durable.
  */
 export interface ReplicaCore<Q extends RequestMessage, A extends Message, S extends ReplicaState> {
   readonly state: S;
@@ -259,25 +282,31 @@ export interface ReplicaCore<Q extends RequestMessage, A extends Message, S exte
   deadline(): number;
   step(now: number, event: ReplicaEvent<Q, A>): void;
   /**
-   * Appends commands to the leader's log and returns the index of the first, or 0 if this server is not the leader or is
-   * transferring leadership. The effects persist them. Call `flush` once per event-loop tick to send them as a batch.
+   * Appends commands to the leader's log and returns the index of the first, or 0 if this server is not the leader or
+   * is transferring leadership. The effects persist them. Call `flush` once per event-loop tick to send them as a
+   * batch.
    */
   propose(now: number, commands: readonly Uint8Array[]): number;
   /**
-   * Begins to change the members, unless `next` is in effect already. Returns false if this server is not the leader. Call
-   * `flush` afterwards.
+   * Begins to change the members, unless `next` is in effect already. Returns false if this server is not the leader.
+   * Call `flush` afterwards.
    * @throws MembersBusyError; InvalidArgumentError if `next` is not a safe step.
    */
   changeMembers(now: number, next: MemberList): boolean;
   /** See `ReplicatedLog.setFirstMembers`. */
   setFirstMembers?(now: number, list: MemberList): void;
-  /** Registers a read under the caller's id, or returns false if this server is not the leader. Call `flush` afterwards. */
+  /**
+   * Registers a read under the caller's id, or returns false if this server is not the leader. Call `flush` afterwards.
+   */
   read(now: number, read: number): boolean;
   /** See `ReplicatedLog.announceCommits`. */
   announceCommits?(now: number, durationMs: number): void;
   /** Sends the messages for the proposals and reads since the last flush. */
   flush(now: number): void;
-  /** Compacts the log with `data`, the service's state as of `index`. Returns false if a snapshot already covers `index`. */
+  /**
+   * Compacts the log with `data`, the service's state as of `index`. Returns false if a snapshot already covers
+   * `index`.
+   */
   compact(now: number, index: number, data: SnapshotBlob): boolean;
   /** @internal Drops the entries that the log has retained although the snapshot covers them. */
   dropRetained?(): void;

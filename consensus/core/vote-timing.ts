@@ -13,7 +13,9 @@
 const MAX_VOTE_MS = 20_000;
 /** Up to this many leaders in a row may have a stale term by chance, as after a partition. */
 const MAX_STALE_LEADERS = 2;
-/** After this many slow syncs without a leader, each further one doubles the random part of the timer, up to a limit. */
+/**
+ * After this many slow syncs without a leader, each further one doubles the random part of the timer, up to a limit.
+ */
 const MAX_PLAIN_SYNCS = 4;
 const MAX_SPREAD_FACTOR = 8;
 

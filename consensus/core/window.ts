@@ -11,8 +11,8 @@ export interface InflightRequest {
 }
 
 /**
- * A sliding window of the requests in flight to one peer, for flow control. A closed window allows one request at a time,
- * and an open one pipelines requests up to a count and a byte limit.
+ * A sliding window of the requests in flight to one peer, for flow control. A closed window allows one request at a
+ * time, and an open one pipelines requests up to a count and a byte limit.
  *
  * The window also tracks a snapshot transfer. The receiver has every byte before `offset`, and may buffer out-of-order
  * chunks. Every byte before `nextOffset` has been sent or, on a Paxos learner, requested.
@@ -27,7 +27,9 @@ export class Window {
   readonly #outOfOrder = new Set<number>();
   #isPipelining = false;
 
-  /** Whether chunks are pipelined: from the first acknowledgement until a loss, so that a dead server is not flooded. */
+  /**
+   * Whether chunks are pipelined: from the first acknowledgement until a loss, so that a dead server is not flooded.
+   */
   protected get isOpen(): boolean {
     return this.#isPipelining;
   }
@@ -84,7 +86,8 @@ export class Window {
       this.nextOffset = Math.max(this.nextOffset, offset);
       this.removeUpTo(offset);
     }
-    // The receiver lacks the oldest chunk in flight. If it acknowledged that chunk earlier, it restarted and lost it: resend.
+    // The receiver lacks the oldest chunk in flight. If it acknowledged that chunk earlier, it restarted and lost it:
+    // resend.
     if (this.#outOfOrder.has(this.inflight.at(0)?.seq ?? 0)) this.restartAt(offset);
   }
 

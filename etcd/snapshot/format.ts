@@ -1,5 +1,5 @@
-// The layout of etcd's database file, which the reader and the writer share. It is a bbolt file: a B+tree of buckets, each of which
-// is a B+tree of rows. bbolt's own numbers are little-endian, and those in etcd's keys are big-endian.
+// The layout of etcd's database file, which the reader and the writer share. It is a bbolt file: a B+tree of buckets,
+// each of which is a B+tree of rows. bbolt's own numbers are little-endian, and those in etcd's keys are big-endian.
 //
 // A file of `etcdctl snapshot save` is the database followed by its SHA-256. A member's `db` has no hash.
 
@@ -30,7 +30,9 @@ export const MetaAt = {
 export const META_BYTES = 80;
 export const META_PAGES = 2;
 
-/** Elements follow the page's header. `offset` counts from the element to its key, and a leaf's value follows its key. */
+/**
+ * Elements follow the page's header. `offset` counts from the element to its key, and a leaf's value follows its key.
+ */
 export const ELEMENT_BYTES = 16;
 /** All are u32. */
 export const LeafAt = { flags: 0, offset: 4, keyBytes: 8, valueBytes: 12 } as const;
@@ -38,7 +40,9 @@ export const LeafAt = { flags: 0, offset: 4, keyBytes: 8, valueBytes: 12 } as co
 export const BranchAt = { offset: 0, keyBytes: 4, child: 8 } as const;
 /** The flag of a leaf element whose value is a bucket. */
 export const BUCKET_FLAG = 1;
-/** A bucket's value is its root page and a sequence, both u64. If the root is 0, the bucket's only leaf follows inline. */
+/**
+ * A bucket's value is its root page and a sequence, both u64. If the root is 0, the bucket's only leaf follows inline.
+ */
 export const BUCKET_HEADER_BYTES = 16;
 
 export const Bucket = {
@@ -75,8 +79,9 @@ export function metaChecksum(page: Uint8Array): bigint {
 }
 
 /**
- * etcd's file has the changes at its compaction mark, but not the keys as they were before. So a restored history begins one revision
- * later, and keeps those changes only for the way back to etcd. A record of this key, which etcd cannot have, precedes them. The
- * history drops its oldest records first, so the changes are complete for as long as that record is there.
+ * etcd's file has the changes at its compaction mark, but not the keys as they were before. So a restored history
+ * begins one revision later, and keeps those changes only for the way back to etcd. A record of this key, which etcd
+ * cannot have, precedes them. The history drops its oldest records first, so the changes are complete for as long as
+ * that record is there.
  */
 export const MARK_SENTINEL = "";

@@ -1,7 +1,7 @@
 // Reads etcd's snapshot or database file, and converts it to a snapshot of the store.
 //
-// `read` checks the whole file and indexes it. `chunks` then fetches the values, a batch at a time. It emits the live keys in the order
-// of the file, because a store takes them in any order and the reads are then sequential.
+// `read` checks the whole file and indexes it. `chunks` then fetches the values, a batch at a time. It emits the live
+// keys in the order of the file, because a store takes them in any order and the reads are then sequential.
 
 import { encodeChunks, FORMAT, fromByteString, MAX_TTL_MS, pastOf, Pending, Surcharge } from "../../kvraft/internal.js";
 import type { Int64, Item, Past, SnapshotHeader, TimedLeaseRow, Value } from "../../kvraft/internal.js";
@@ -224,7 +224,10 @@ function itemOf(
   return { key, value, bytes, version: floor, base: floor - (version - base), created, modified, lease };
 }
 
-/** A lease starts anew, unless etcd has written a checkpoint of it. The lease clock begins at the longest time that one has run. */
+/**
+ * A lease starts anew, unless etcd has written a checkpoint of it. The lease clock begins at the longest time that one
+ * has run.
+ */
 function leaseRowsOf(leases: readonly LeaseRow[]): { clockMs: number; rows: TimedLeaseRow[] } {
   const msOf = (seconds: number): number => Math.min(Math.max(1, seconds) * 1000, MAX_TTL_MS);
   const elapsedMs = ({ ttl, remainingTtl }: LeaseRow): number =>

@@ -62,7 +62,9 @@ async function readMetas(file: ReadableFile): Promise<Meta[]> {
 export class DatabaseFile {
   readonly size: number;
   readonly meta: Meta;
-  /** Whether one meta page is invalid, as after a torn write. The other one may describe the last transaction but one. */
+  /**
+   * Whether one meta page is invalid, as after a torn write. The other one may describe the last transaction but one.
+   */
   readonly hasTornMeta: boolean;
   readonly #file: ReadableFile;
   /** A direct-mapped cache. */
@@ -108,7 +110,10 @@ export class DatabaseFile {
     return hash.update(stored).digest("hex");
   }
 
-  /** A running etcd reuses free pages, so what was read across one of its commits cannot be trusted. @throws EtcdFileError */
+  /**
+   * A running etcd reuses free pages, so what was read across one of its commits cannot be trusted. @throws
+   * EtcdFileError
+   */
   async checkUnchanged(): Promise<void> {
     if ((await readMetas(this.#file))[0]?.txid === this.meta.txid) return;
     const advice = 'stop etcd first, or use a file of "etcdctl snapshot save"';

@@ -1,7 +1,9 @@
-// Writes a bbolt file as a stream, by bulk loading: each bucket's sorted rows fill its leaves, and its branches follow them.
+// Writes a bbolt file as a stream, by bulk loading: each bucket's sorted rows fill its leaves, and its branches follow
+// them.
 //
-// The meta pages come first and hold the number of pages, so there are two passes. The first lays out the trees from the sizes of
-// the rows, and keeps one key per leaf. The second encodes one node at a time. A node may span several pages.
+// The meta pages come first and hold the number of pages, so there are two passes. The first lays out the trees from
+// the sizes of the rows, and keeps one key per leaf. The second encodes one node at a time. A node may span several
+// pages.
 
 import { InvariantError } from "../../runtime/index.js";
 import { BranchAt, BUCKET_FLAG, BUCKET_HEADER_BYTES, ELEMENT_BYTES, LeafAt, MAGIC, META_PAGES } from "./format.js";
@@ -45,7 +47,9 @@ const ROOT_PAGE = FREELIST_PAGE + 1;
 
 const pagesFor = (bytes: number): number => Math.ceil((PAGE_HEADER_BYTES + bytes) / PAGE_BYTES);
 
-/** The first pass. It yields after each leaf, so that its caller can pause. The buckets' names must fit into one page. */
+/**
+ * The first pass. It yields after each leaf, so that its caller can pause. The buckets' names must fit into one page.
+ */
 export function* layOut(buckets: ReadonlyMap<string, Rows>): Generator<void, BoltFile> {
   let pageCount = ROOT_PAGE + 1;
   const allocate = (firstKey: Uint8Array, bytes: number): TreeNode => {

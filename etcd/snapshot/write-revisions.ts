@@ -1,7 +1,8 @@
 // Converts a store's keys and undo log to etcd's form: every version of a key, in the order of the revisions.
 //
-// The undo log is walked backwards from the current keys. What it leaves is the state at the compaction mark. etcd lets a watch start
-// at the mark itself, so the mark is a revision whose changes are all known, and its deletes are kept too.
+// The undo log is walked backwards from the current keys. What it leaves is the state at the compaction mark. etcd lets
+// a watch start at the mark itself, so the mark is a revision whose changes are all known, and its deletes are kept
+// too.
 //
 // The file's history begins after any revision that etcd cannot represent, such as a Clerk's transaction that writes a
 // key twice. The file stores each append as a whole value, so its history is also cut if appends would add more than 64
@@ -54,8 +55,8 @@ class Undone {
 export const SLICE_ROWS = 2048;
 const SLICE_CHANGES = 256;
 /**
- * The undo log holds an append without its value, while the file repeats the whole value. The history in the file ends once it is
- * this much larger than the store and its undo log together.
+ * The undo log holds an append without its value, while the file repeats the whole value. The history in the file ends
+ * once it is this much larger than the store and its undo log together.
  */
 const MAX_GROWTH_BYTES = 64 << 20;
 
@@ -78,7 +79,8 @@ export class FrozenKeys {
     const hasSentinel = first?.revision === compacted && first.key === MARK_SENTINEL;
     this.#restoredMark = hasSentinel ? compacted : undefined;
     this.#oldest = this.#restoredMark ?? Math.max(1, compacted, history.oldest);
-    // If the history lacks the last revision, a watch from there must be "compacted". That takes a revision without changes.
+    // If the history lacks the last revision, a watch from there must be "compacted". That takes a revision without
+    // changes.
     this.revision = Math.max(revision, this.#oldest);
     this.#items = items.copy().lazy();
     this.#changes = hasSentinel ? fromMark.slice(1) : history.after(this.#oldest - 1);
@@ -130,7 +132,8 @@ export class FrozenKeys {
         if (past.revision !== revision) break;
         const number = undone.atMark.get(past.key) ?? undone.keep(this.#items.get(past.key) ?? null);
         const after = undone.itemOf(number);
-        // A key that one revision has created and deleted again has not changed. At a restored mark, `before` is unknown.
+        // A key that one revision has created and deleted again has not changed. At a restored mark, `before` is
+        // unknown.
         if (past.before !== null || after !== null || revision === this.#restoredMark)
           ofRevision.push([end - 1, number]);
         bytes += after?.bytes ?? 0;
@@ -155,8 +158,9 @@ export class FrozenKeys {
 }
 
 /**
- * Whether a change is a single put or delete, unlike that of a Clerk's transaction that writes a key twice. etcd takes a key's
- * version and creation from its first row, and then counts its rows. So any other change must be the first, at the mark.
+ * Whether a change is a single put or delete, unlike that of a Clerk's transaction that writes a key twice. etcd takes
+ * a key's version and creation from its first row, and then counts its rows. So any other change must be the first, at
+ * the mark.
  */
 function isOneWrite({ before, revision }: Past, after: Item | null): boolean {
   if (after === null) return true;

@@ -1,5 +1,6 @@
-// Writes a store as the file of `etcdctl snapshot save`: its keys, history and leases in etcd's buckets, followed by a SHA-256.
-// etcd's restore adds the members. The file has no users, so authentication is off in a cluster that is restored from it.
+// Writes a store as the file of `etcdctl snapshot save`: its keys, history and leases in etcd's buckets, followed by a
+// SHA-256. etcd's restore adds the members. The file has no users, so authentication is off in a cluster that is
+// restored from it.
 
 import { createHash } from "node:crypto";
 
@@ -18,12 +19,18 @@ import { FrozenKeys, SLICE_ROWS, type KeyVersion } from "./write-revisions.js";
 const KEY_HEAP_BYTES = 24;
 const CHANGE_HEAP_BYTES = 192;
 const LEASE_HEAP_BYTES = 16;
-/** A key in a page needs no pointer of its own, so all keys take at most this fraction of the heap that the store counts. */
+/**
+ * A key in a page needs no pointer of its own, so all keys take at most this fraction of the heap that the store
+ * counts.
+ */
 const KEYS_HEAP_FRACTION = 1 / 8;
 const LEASE_ID_BYTES = 8;
 const EMPTY = Buffer.alloc(0);
 
-/** Estimates the heap that writing a store takes. Before the store is frozen, each revision of its history counts as one change. */
+/**
+ * Estimates the heap that writing a store takes. Before the store is frozen, each revision of its history counts as one
+ * change.
+ */
 export function heapToWrite(store: KvStore, changes = store.revision + 1 - store.history.oldest): number {
   const keyBytes = Math.min(store.size * KEY_HEAP_BYTES, Math.ceil(store.heapBytes * KEYS_HEAP_FRACTION));
   return keyBytes + changes * CHANGE_HEAP_BYTES + store.leases.size * LEASE_HEAP_BYTES;
@@ -49,7 +56,10 @@ export class SnapshotWriter {
     this.heapBytes = heapToWrite(store, this.#keys.changeCount);
   }
 
-  /** Yields the file, with the hash as its last chunk. Each chunk takes about a millisecond, and the first ones are empty. */
+  /**
+   * Yields the file, with the hash as its last chunk. Each chunk takes about a millisecond, and the first ones are
+   * empty.
+   */
   *chunks(): Generator<Buffer, undefined> {
     const { mark, versions } = yield* pausing(this.#keys.revisions());
     const buckets = new Map<string, Rows>(Object.values(Bucket).map((name) => [name, () => []]));
@@ -95,8 +105,9 @@ function* pausing<T>(steps: Generator<void, T>): Generator<Buffer, T> {
 }
 
 /**
- * Sorts the leases by their unsigned ids. A lease gets its full TTL, as in etcd's own restore, and that of a key with a TTL gets the
- * time that is left. No row has a remaining TTL, because etcd would then grant only that at every keep-alive.
+ * Sorts the leases by their unsigned ids. A lease gets its full TTL, as in etcd's own restore, and that of a key with a
+ * TTL gets the time that is left. No row has a remaining TTL, because etcd would then grant only that at every
+ * keep-alive.
  */
 function* leaseRows(
   leases: KvStore["leases"],

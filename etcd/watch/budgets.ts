@@ -4,7 +4,10 @@ import type { Memory } from "../../transport/index.js";
 
 const MAX_SHARE_BYTES = 64 << 20;
 
-/** A quarter of the node's memory budget. Its users stay within it, so that slow watchers get no other client disconnected. */
+/**
+ * A quarter of the node's memory budget. Its users stay within it, so that slow watchers get no other client
+ * disconnected.
+ */
 export class MemoryShare {
   readonly maxBytes: number;
   readonly #memory: Memory;

@@ -20,14 +20,16 @@ export interface Page {
   readonly revision: number;
 }
 
-/** Returns the first revision from which a watch can start: the compaction mark, or the start of the bounded history. */
+/**
+ * Returns the first revision from which a watch can start: the compaction mark, or the start of the bounded history.
+ */
 export function oldestWatchable(store: KvStore): number {
   return Math.max(store.view.compacted, store.history.oldest);
 }
 
 /**
- * Reads whole revisions from `watch.next` on, which must not be compacted. The page ends with the revision that takes it to
- * `maxBytes`. The store may change at each yield. Returns undefined if the history has lost the page meanwhile.
+ * Reads whole revisions from `watch.next` on, which must not be compacted. The page ends with the revision that takes
+ * it to `maxBytes`. The store may change at each yield. Returns undefined if the history has lost the page meanwhile.
  */
 export function* readPage(
   store: KvStore,
@@ -78,7 +80,10 @@ export function* readPage(
   return { batch, revision: last };
 }
 
-/** Returns a prefix that all keys of a range have. It is the longest one for a single key, and for the range of a prefix. */
+/**
+ * Returns a prefix that all keys of a range have. It is the longest one for a single key, and for the range of a
+ * prefix.
+ */
 function prefixOf({ from, to }: Range): string {
   let length = 0;
   while (length < from.length && from[length] === to[length]) length++;

@@ -1,8 +1,9 @@
 // The dispatcher of etcd's synced watches.
 //
-// Inside `apply` the feed only captures the changes of watched keys into the backlog, and `work` dispatches them later. If revisions
-// are missing, because the backlog was full or a snapshot has replaced the state, the backlog holds a gap instead. A gap, or a
-// revision that is too large to collect, makes the watches fall behind, so that they read the history or end as compacted.
+// Inside `apply` the feed only captures the changes of watched keys into the backlog, and `work` dispatches them later.
+// If revisions are missing, because the backlog was full or a snapshot has replaced the state, the backlog holds a gap
+// instead. A gap, or a revision that is too large to collect, makes the watches fall behind, so that they read the
+// history or end as compacted.
 
 import { chargeBytes, Internal, mustPause, type Steps, type WorkBudget } from "../../runtime/index.js";
 import {
@@ -116,7 +117,8 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
     for (const pending of this.backlog) this.#charge(pending, -pending.bytes);
   }
 
-  // ---- inside apply -------------------------------------------------------------------------------------------------------------
+  // ---- inside apply
+  // -------------------------------------------------------------------------------------------------------------
 
   *onChanges(changeset: Changeset): Steps {
     const { undoRecords, removals, revision } = changeset;
@@ -170,7 +172,8 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
     this.#memory.change(bytes);
   }
 
-  // ---- dispatch -----------------------------------------------------------------------------------------------------------------
+  // ---- dispatch
+  // -----------------------------------------------------------------------------------------------------------------
 
   /** Dispatches the backlog until the slice is over. */
   work(): void {
@@ -240,7 +243,9 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
     }
   }
 
-  /** Yields the watched changes of a revision in the history's order, and undefined for each run of keys that it skips. */
+  /**
+   * Yields the watched changes of a revision in the history's order, and undefined for each run of keys that it skips.
+   */
   *#withBulk(
     { undoRecords, removals, revision }: Changeset,
     changes: readonly Change[],

@@ -1,5 +1,6 @@
-// The requests of one stream, in order. A request waits here until the replica has applied every write that the node had answered
-// when the request arrived, so that a client's new watch or progress response is never older than its own writes.
+// The requests of one stream, in order. A request waits here until the replica has applied every write that the node
+// had answered when the request arrived, so that a client's new watch or progress response is never older than its own
+// writes.
 
 import { Queue } from "../../runtime/index.js";
 import type { WatchRequest } from "../messages.js";
@@ -7,7 +8,10 @@ import type { Replica } from "../replica.js";
 import type { CallMemory, Outbound } from "../rpc.js";
 
 const REQUEST_BYTES = 256;
-/** The client is paused when its waiting requests reach this size or fill its user's share, and resumed when all have been handled. */
+/**
+ * The client is paused when its waiting requests reach this size or fill its user's share, and resumed when all have
+ * been handled.
+ */
 const MAX_WAITING_BYTES = 64 << 10;
 
 export interface InboxListener {

@@ -1,7 +1,8 @@
 // etcd's Watch service, on the local replica of any node.
 //
-// `Feed` hands new revisions to the synced watches, and each `WatchStream` handles one client's requests and lagging watches. This
-// file schedules both. Their work starts at the end of the event loop's turn, outside `apply`, and continues in slices.
+// `Feed` hands new revisions to the synced watches, and each `WatchStream` handles one client's requests and lagging
+// watches. This file schedules both. Their work starts at the end of the event loop's turn, outside `apply`, and
+// continues in slices.
 
 import { MICROTASK, Queue, Shares, WorkBudget } from "../../runtime/index.js";
 import type { Memory } from "../../transport/index.js";
@@ -15,7 +16,10 @@ import { WatchStream, type StreamHost } from "./stream.js";
 export interface WatchOptions {
   /** The node's memory budget, in which waiting revisions and responses count. */
   readonly memory: Memory;
-  /** The maximum number of watches in all streams, with a share for each user. A watch counts once more for each 256 bytes of its key. */
+  /**
+   * The maximum number of watches in all streams, with a share for each user. A watch counts once more for each 256
+   * bytes of its key.
+   */
   readonly maxWatches: number;
 }
 
@@ -48,14 +52,16 @@ class Hub implements StreamHost {
   isClosed = false;
   readonly #streams = new Set<WatchStream>();
   /**
-   * The streams that have work: those with a backlog, the others, and both as a set. The two queues take turns, so that a new lock
-   * waiter does not wait for every client that is behind.
+   * The streams that have work: those with a backlog, the others, and both as a set. The two queues take turns, so that
+   * a new lock waiter does not wait for every client that is behind.
    */
   readonly #behind = new Queue<WatchStream>();
   readonly #upToDate = new Queue<WatchStream>();
   readonly #queued = new Set<WatchStream>();
   #isBehindNext = false;
-  /** The stream that has paused inside a page of the history. It goes first, so that only one partial page is in memory. */
+  /**
+   * The stream that has paused inside a page of the history. It goes first, so that only one partial page is in memory.
+   */
   #current: { readonly stream: WatchStream; readonly work: Generator<void>; readonly signal: AbortSignal } | undefined;
   #isScheduled = false;
   readonly #stopListening: () => void;
@@ -121,7 +127,8 @@ class Hub implements StreamHost {
   /** The streams and the feed get a slice each, so that neither can starve the other. */
   readonly #work = (): void => {
     if (this.isClosed) return;
-    // A partial page would keep the whole old store in memory during a restore. Its stream reads the page again afterwards.
+    // A partial page would keep the whole old store in memory during a restore. Its stream reads the page again
+    // afterwards.
     if (this.#current?.signal.aborted === true) {
       this.#current.work.return(undefined);
       this.wake(this.#current.stream);

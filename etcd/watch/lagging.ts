@@ -1,7 +1,8 @@
 // The watches of one stream that have to read the history, and the order of their turns.
 //
-// A watch that is new, or was synced until now, may have little or nothing to read. So its first turn is short, and goes ahead of the
-// backlog, whose watches are served round-robin. The first turn of a lock waiter goes ahead of all others.
+// A watch that is new, or was synced until now, may have little or nothing to read. So its first turn is short, and
+// goes ahead of the backlog, whose watches are served round-robin. The first turn of a lock waiter goes ahead of all
+// others.
 
 import type { Watch } from "./watch.js";
 
@@ -47,7 +48,9 @@ export class LaggingWatches {
     return cursor.next().value as Watch;
   }
 
-  /** Drops the iterators between two runs of turns: in V8 an idle iterator keeps its Set's old hash tables in memory. */
+  /**
+   * Drops the iterators between two runs of turns: in V8 an idle iterator keeps its Set's old hash tables in memory.
+   */
   rewind(): void {
     this.#cursors.clear();
   }

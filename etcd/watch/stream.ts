@@ -1,11 +1,12 @@
 // One client's watch stream.
 //
-// A watch is either synced, and gets each revision from the feed, or lagging, and reads the history at the client's pace. It falls
-// behind when its events find no room in the outbox, and is synced again when it has read up to the store's revision. All responses
-// pass through the outbox in order, so a progress response cannot overtake an event. Everything but the feed's events is done in
-// `work`, which the service runs in slices.
+// A watch is either synced, and gets each revision from the feed, or lagging, and reads the history at the client's
+// pace. It falls behind when its events find no room in the outbox, and is synced again when it has read up to the
+// store's revision. All responses pass through the outbox in order, so a progress response cannot overtake an event.
+// Everything but the feed's events is done in `work`, which the service runs in slices.
 //
-// While the node is confirming its users, a user's stream is held: it sends nothing, as if its client were slow, and stays open.
+// While the node is confirming its users, a user's stream is held: it sends nothing, as if its client were slow, and
+// stays open.
 
 import type { Shares, TimerHandle, WorkBudget } from "../../runtime/index.js";
 import { untilConfirmed } from "../confirmed-calls.js";
@@ -67,7 +68,10 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
   /** The number of progress requests without a response. */
   #progressRequests = 0;
   #isProgressScheduled = false;
-  /** The highest revision that a response has shown, or that a progress request has seen. No progress response is below it. */
+  /**
+   * The highest revision that a response has shown, or that a progress request has seen. No progress response is below
+   * it.
+   */
   #floor = 0;
   /** The size of a page whose fragments have found no room in the outbox, or 0. */
   #neededBytes = 0;
@@ -122,7 +126,10 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     this.#out.end(error);
   }
 
-  /** Works until the slice is over, and wakes the stream again if more is left. It yields only inside a page of the history. */
+  /**
+   * Works until the slice is over, and wakes the stream again if more is left. It yields only inside a page of the
+   * history.
+   */
   *work(): Generator<void> {
     try {
       yield* this.#work();
@@ -151,7 +158,10 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     }
   }
 
-  /** Ends the present watches as compacted, so that their clients list again. The steps yield whenever the slice is spent. */
+  /**
+   * Ends the present watches as compacted, so that their clients list again. The steps yield whenever the slice is
+   * spent.
+   */
   recall(oldest: number): Generator<void> {
     const watches = [...this.#watches.values()].filter((watch) => !this.#awaitsLock(watch));
     return this.#endAll(watches, oldest);
@@ -169,8 +179,8 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
   }
 
   /**
-   * etcd's clients wait for a lock or an election by watching the one key before theirs, which is named after its lease. They need
-   * only its deletion, and would give up their place on a compaction.
+   * etcd's clients wait for a lock or an election by watching the one key before theirs, which is named after its
+   * lease. They need only its deletion, and would give up their place on a compaction.
    */
   #awaitsLock({ from, isSingleKey }: Watch): boolean {
     if (!isSingleKey) return false;
@@ -199,7 +209,8 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     }, RETRY_MS);
   }
 
-  // ---- requests -----------------------------------------------------------------------------------------------------------------
+  // ---- requests
+  // -----------------------------------------------------------------------------------------------------------------
 
   #handle({ cancelRequest, createRequest, progressRequest }: WatchRequest): void {
     const { replica, slice } = this.#host;
@@ -268,7 +279,8 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     host.slice.spend(WATCH_STEPS);
   }
 
-  // ---- events -------------------------------------------------------------------------------------------------------------------
+  // ---- events
+  // -------------------------------------------------------------------------------------------------------------------
 
   onEvents(watch: Watch, batch: Batch, header: ResponseHeader): void {
     if (this.#isClosed) return;
@@ -327,7 +339,10 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     this.#outbox.push({ header, watchId: watch.id, canceled: true, compactRevision }, 0, watch);
   }
 
-  /** Sends a lagging watch one page of the history. The watch then is synced, has ended, or is the last of the lagging ones. */
+  /**
+   * Sends a lagging watch one page of the history. The watch then is synced, has ended, or is the last of the lagging
+   * ones.
+   */
   *#catchUp(watch: Watch): Generator<void> {
     const { feed, replica, responses, slice } = this.#host;
     const { store } = replica;
@@ -356,7 +371,8 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     if (batch.events.length > 0) this.#deliver(watch, batch, replica.header(revision));
   }
 
-  // ---- progress -----------------------------------------------------------------------------------------------------------------
+  // ---- progress
+  // -----------------------------------------------------------------------------------------------------------------
 
   #scheduleProgress(): void {
     if (this.#progressRequests === 0 || this.#isProgressScheduled) return;

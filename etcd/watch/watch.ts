@@ -23,7 +23,9 @@ export class Watch implements Subscriber, Sender {
   readonly isSingleKey: boolean;
   readonly wantsFragments: boolean;
   id: Int64;
-  /** The watch has had all of its events before this revision. The feed does not advance it past changes of other keys. */
+  /**
+   * The watch has had all of its events before this revision. The feed does not advance it past changes of other keys.
+   */
   next: number;
   /** Whether the watch has had no events since the last round of progress notifications. */
   isIdle = true;

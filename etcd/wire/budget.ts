@@ -16,8 +16,8 @@ export interface Evictable {
 const LOW_WATER = 0.9;
 
 /**
- * Evicts the user, and of that user the calls, that have buffered the most for longest, as the transport does with its clients. The
- * transport shares the budget, and the side that holds more of it evicts first.
+ * Evicts the user, and of that user the calls, that have buffered the most for longest, as the transport does with its
+ * clients. The transport shares the budget, and the side that holds more of it evicts first.
  */
 export class Budget {
   readonly memory: Memory;

@@ -1,4 +1,5 @@
-// Tracks one call's reservations of the node's memory (transport/limits/memory.ts). All are released when the call ends.
+// Tracks one call's reservations of the node's memory (transport/limits/memory.ts). All are released when the call
+// ends.
 
 import { COVERED_BYTES, Reservation, type Memory } from "../../transport/index.js";
 import type { CallMemory } from "../rpc.js";
@@ -38,8 +39,8 @@ export class ReservedMemory implements CallMemory {
   }
 
   /**
-   * Parks what a call that may never end has reserved, if another call of its user is waiting for that. Returns false if there is
-   * no room to do so.
+   * Parks what a call that may never end has reserved, if another call of its user is waiting for that. Returns false
+   * if there is no room to do so.
    */
   tryMakeWay(): boolean {
     return this.#tryPark(this.#request) && this.#tryPark(this.#response);

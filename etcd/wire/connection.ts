@@ -39,7 +39,10 @@ export class Connection implements Evictable {
   /** The memory of `#replies`. */
   replyBytes = 0;
   readonly #host: Host;
-  /** The unfinished responses that belong to no call, such as refusals, with their memory, and the time since which none has finished. */
+  /**
+   * The unfinished responses that belong to no call, such as refusals, with their memory, and the time since which none
+   * has finished.
+   */
   readonly #replies = new Map<Link, number>();
   #repliesSinceMs = 0;
   #drainingSinceMs: number | undefined;
@@ -71,9 +74,9 @@ export class Connection implements Evictable {
   }
 
   /**
-   * Closes the connection gracefully, because its authority was withdrawn. Unary calls may finish, and streams end with status 14,
-   * after which etcd's clients resume them. GOAWAY makes a gRPC client send its further calls on a new connection. HTTP/1.1 has no
-   * such message, so one more request is served, with "Connection: close".
+   * Closes the connection gracefully, because its authority was withdrawn. Unary calls may finish, and streams end with
+   * status 14, after which etcd's clients resume them. GOAWAY makes a gRPC client send its further calls on a new
+   * connection. HTTP/1.1 has no such message, so one more request is served, with "Connection: close".
    */
   drain(): void {
     if (this.isDraining) return;
@@ -108,7 +111,9 @@ export class Connection implements Evictable {
     if (this.calls.size === 0) this.idleSinceMs = this.#host.clock.now();
   };
 
-  /** Charges a request that is not a call until its response is complete, which a client that does not read can delay. */
+  /**
+   * Charges a request that is not a call until its response is complete, which a client that does not read can delay.
+   */
   trackReply(link: Link): void {
     const { clock } = this.#host;
     if (this.#replies.size === 0) this.#repliesSinceMs = clock.now();

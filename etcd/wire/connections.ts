@@ -1,4 +1,5 @@
-// The open connections of the port. They count against the node's connection budget, which chooses the one that gives way.
+// The open connections of the port. They count against the node's connection budget, which chooses the one that gives
+// way.
 
 import { heaviestGroup } from "../../runtime/index.js";
 import type { ConnectionBudget } from "../../transport/index.js";

@@ -70,7 +70,9 @@ export class Builder {
   }
 }
 
-/** Returns text if the bytes are valid UTF-8. Otherwise it copies them, so that the store does not pin a network buffer. */
+/**
+ * Returns text if the bytes are valid UTF-8. Otherwise it copies them, so that the store does not pin a network buffer.
+ */
 export function valueOf(bytes: Buffer): Value {
   return isUtf8(bytes) ? bytes.toString() : new Uint8Array(bytes);
 }

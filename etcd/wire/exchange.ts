@@ -1,9 +1,10 @@
 // One call or stream, from its headers to the end of its response, in either protocol.
 //
-// A call is *over* once its status is decided: the service gets no more requests, and its messages are ignored. It is *closed* once
-// the response has been written or the client has gone. It counts against the limits until it is closed and its handler has returned,
-// so a client cannot pile up work by cancelling. A request is decoded only when the heap has room for it, and the client is paused
-// until then. A call has no timer of its own; the listener calls `check` periodically.
+// A call is *over* once its status is decided: the service gets no more requests, and its messages are ignored. It is
+// *closed* once the response has been written or the client has gone. It counts against the limits until it is closed
+// and its handler has returned, so a client cannot pile up work by cancelling. A request is decoded only when the heap
+// has room for it, and the client is paused until then. A call has no timer of its own; the listener calls `check`
+// periodically.
 //
 // An etcd stream, a waiting lock or an unread response is ended once another user has waited two seconds for its
 // memory.
@@ -154,7 +155,8 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     return this.#controller.signal;
   }
 
-  // ---- requests -------------------------------------------------------------------------------------------------------------------
+  // ---- requests
+  // -------------------------------------------------------------------------------------------------------------------
 
   #onData(chunk: Buffer): void {
     if (!this.#wantsRequests) return;
@@ -288,7 +290,8 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     queueMicrotask(() => this.#deliver());
   }
 
-  // ---- responses ------------------------------------------------------------------------------------------------------------------
+  // ---- responses
+  // ------------------------------------------------------------------------------------------------------------------
 
   send(message: object): boolean {
     if (this.#isOver) return false;
@@ -350,7 +353,8 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     });
   }
 
-  // ---- timeouts and memory --------------------------------------------------------------------------------------------------------
+  // ---- timeouts and memory
+  // --------------------------------------------------------------------------------------------------------
 
   /** Enforces the timeouts. */
   check(nowMs: number, isLeaderLost: boolean): void {
@@ -373,7 +377,9 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     }
   }
 
-  /** Whether the call may keep its memory for as long as its client likes. Other calls end by themselves within seconds. */
+  /**
+   * Whether the call may keep its memory for as long as its client likes. Other calls end by themselves within seconds.
+   */
   get #mayLastForever(): boolean {
     return this.#isOver || this.method.isStream || this.method.waitsForOthers;
   }

@@ -1,4 +1,5 @@
-// Splits a request body, which arrives in arbitrary chunks, into messages. The limits are checked while the bytes arrive.
+// Splits a request body, which arrives in arbitrary chunks, into messages. The limits are checked while the bytes
+// arrive.
 
 import { etcdError, EtcdError, Status } from "../errors.js";
 import { Builder, MAX_DEPTH, type MessageLimits } from "./decoding.js";
@@ -9,13 +10,18 @@ import type { Message, Type } from "./schema.js";
 
 const NO_BYTES: Buffer = Buffer.alloc(0);
 
-/** Reserves the heap for decoding a message of this size and with at most this many fields. Returns false if there is no room. */
+/**
+ * Reserves the heap for decoding a message of this size and with at most this many fields. Returns false if there is no
+ * room.
+ */
 export type Reserve = (bytes: number, fields: number) => boolean;
 const ALWAYS: Reserve = () => true;
 
 /** The bytes that have not been decoded yet. Messages that arrive whole are decoded from their chunk without a copy. */
 export abstract class Deframer {
-  /** The encoded size of the message that the last call of `next` has decoded, or 0, and its number of fields or values. */
+  /**
+   * The encoded size of the message that the last call of `next` has decoded, or 0, and its number of fields or values.
+   */
   lastBytes = 0;
   lastFields = 0;
   protected readonly type: Type;
@@ -31,7 +37,10 @@ export abstract class Deframer {
     this.limits = limits;
   }
 
-  /** Prepares to wait for more bytes, and returns the size of the buffer. It copies a chunk, so as not to pin what is around it. */
+  /**
+   * Prepares to wait for more bytes, and returns the size of the buffer. It copies a chunk, so as not to pin what is
+   * around it.
+   */
   retain(): number {
     if (this.#isBorrowed) this.#moveTo(this.end - this.start);
     return this.bytes.length;
@@ -123,8 +132,9 @@ const LONG_INTEGER = 16;
 const MAX_JSON_DEPTH = 1.5 * MAX_DEPTH;
 
 /**
- * Splits a sequence of JSON objects. A scan of the bytes finds each object's end and bounds its depth and number of values, before
- * `JSON.parse` sees it. The scan also finds long integers, which are then quoted so that they keep all their digits.
+ * Splits a sequence of JSON objects. A scan of the bytes finds each object's end and bounds its depth and number of
+ * values, before `JSON.parse` sees it. The scan also finds long integers, which are then quoted so that they keep all
+ * their digits.
  */
 export class JsonDeframer extends Deframer {
   /** The number of bytes of the current object that have been scanned. */

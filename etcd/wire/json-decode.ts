@@ -1,5 +1,5 @@
-// Converts parsed JSON to a message, as etcd's gateway does. Names may be in camelCase, integers bare or quoted, and enums names or
-// numbers. Unknown fields and nulls are ignored.
+// Converts parsed JSON to a message, as etcd's gateway does. Names may be in camelCase, integers bare or quoted, and
+// enums names or numbers. Unknown fields and nulls are ignored.
 
 import { etcdError, EtcdError, Status } from "../errors.js";
 import { Builder, integerOf, valueOf, type MessageLimits } from "./decoding.js";
@@ -75,7 +75,9 @@ function bigintOf({ name, kind }: Field, json: unknown): bigint {
   throw mustBe(name, kind === Kind.uid ? "an unsigned 64-bit integer" : "a 64-bit integer", json);
 }
 
-/** Requires padding, as etcd does, which catches most keys that the caller forgot to encode. Line breaks are allowed. */
+/**
+ * Requires padding, as etcd does, which catches most keys that the caller forgot to encode. Line breaks are allowed.
+ */
 function bytesOf(name: string, text: string): Buffer {
   // Node's decoder skips invalid characters, so the length of its result reveals them, except for those beyond ASCII.
   const bytes = Buffer.from(text, "base64");

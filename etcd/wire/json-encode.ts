@@ -1,4 +1,5 @@
-// Encodes messages as etcd's JSON gateway does: 64-bit integers as strings, bytes in base64, enums by name, and no defaults.
+// Encodes messages as etcd's JSON gateway does: 64-bit integers as strings, bytes in base64, enums by name, and no
+// defaults.
 
 import type { Int64 } from "../../kvraft/internal.js";
 import { isDefault, Kind, TYPES, type Field, type Message, type Type } from "./schema.js";

@@ -8,21 +8,32 @@ export const WIRE_LIMITS = {
   maxRequestBytes: MAX_REQUEST_BYTES,
   /** Maximum concurrent calls and streams on one connection. gRPC clients queue further ones. */
   maxCallsPerConnection: 4096,
-  /** Maximum concurrent calls and streams in all, with a share for each user. Further ones fail with "too many requests". */
+  /**
+   * Maximum concurrent calls and streams in all, with a share for each user. Further ones fail with "too many
+   * requests".
+   */
   maxCalls: 16_384,
-  /** Maximum concurrent calls without authentication, with a share for each address. At the limit, a new one replaces a stalled one. */
+  /**
+   * Maximum concurrent calls without authentication, with a share for each address. At the limit, a new one replaces a
+   * stalled one.
+   */
   maxLogins: 1024,
   /** The timeout for the TLS handshake, and the HTTP/2 preface or the headers of the first HTTP/1.1 request. */
   handshakeMs: 10_000,
   /** An HTTP/1.1 connection without a call is closed after this time. */
   idleMs: 300_000,
-  /** The timeout for receiving one request message, and for a client that reads nothing of a finished call's response. */
+  /**
+   * The timeout for receiving one request message, and for a client that reads nothing of a finished call's response.
+   */
   stallMs: 30_000,
   /** A call may keep heap for this long after a user that holds less has begun to wait for it. */
   yieldMs: 2000,
   /** After the authority of a connection has been withdrawn, its unary calls get this long to finish. */
   drainMs: 5000,
-  /** When the port closes, clients get this long to read their last responses. It is also the default timeout of `close`. */
+  /**
+   * When the port closes, clients get this long to read their last responses. It is also the default timeout of
+   * `close`.
+   */
   closeGraceMs: 500,
 };
 

@@ -93,7 +93,8 @@ export class Http2Link implements Link {
   }
 
   onClose(listener: () => void): void {
-    // If the client resets a paused stream, `close` waits until the stream has been read, and only `aborted` comes at once.
+    // If the client resets a paused stream, `close` waits until the stream has been read, and only `aborted` comes at
+    // once.
     this.body.on("close", listener).on("aborted", listener);
   }
 

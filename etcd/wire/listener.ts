@@ -1,7 +1,7 @@
 // The port: it accepts connections, hands each to the HTTP/1.1 or the HTTP/2 server, and enforces the timeouts.
 //
-// Without TLS, the first bytes decide (preface.ts). With TLS, ALPN decides. Only the TCP server listens, so Node's own HTTP
-// timeouts do not run. One periodic sweep replaces them, and a timer for each call as well.
+// Without TLS, the first bytes decide (preface.ts). With TLS, ALPN decides. Only the TCP server listens, so Node's own
+// HTTP timeouts do not run. One periodic sweep replaces them, and a timer for each call as well.
 
 import { createServer as createHttp1Server } from "node:http";
 import { createServer as createHttp2Server, type Http2Server, type ServerHttp2Session } from "node:http2";
@@ -42,7 +42,10 @@ import { SlowResponses } from "./slow-responses.js";
 export interface ListenOptions extends Leadership {
   readonly host: string;
   readonly port: number;
-  /** If it has `tls`, the port uses TLS, and a client may present a certificate. The services see it only if `ca` has signed it. */
+  /**
+   * If it has `tls`, the port uses TLS, and a client may present a certificate. The services see it only if `ca` has
+   * signed it.
+   */
   readonly keyring?: Keyring | undefined;
   /** The host names that JSON clients may use on loopback, besides IP addresses, localhost and `host`. */
   readonly names?: readonly string[] | undefined;
@@ -84,12 +87,15 @@ const SWEEP_MS = 100;
 const CLOSE_POLL_MS = 5;
 /** TCP keep-alive probes start after this idle time. They detect clients that have vanished with an open watch. */
 const KEEP_ALIVE_MS = 30_000;
-/** The flow control window of a whole HTTP/2 connection. The default of 64 KiB would let one upload delay all other calls. */
+/**
+ * The flow control window of a whole HTTP/2 connection. The default of 64 KiB would let one upload delay all other
+ * calls.
+ */
 const CONNECTION_WINDOW_BYTES = 4 << 20;
 const MAX_HEADER_BYTES = 16 << 10;
 /**
- * Node closes a connection that cancels too many streams, as a defense against rapid reset attacks. Its default of 1000 at once and
- * 33 per second is too low for a client whose calls all time out together. Node 20 ignores these options.
+ * Node closes a connection that cancels too many streams, as a defense against rapid reset attacks. Its default of 1000
+ * at once and 33 per second is too low for a client whose calls all time out together. Node 20 ignores these options.
  */
 const CANCELLATIONS = { streamResetBurst: 2 * WIRE_LIMITS.maxCallsPerConnection, streamResetRate: 2000 };
 
@@ -297,7 +303,10 @@ class Listener implements WireServer {
     this.#logger.close();
   }
 
-  /** Polls a condition for up to `timeoutMs`. It counts the polls, so that a stall of the process does not shorten the wait. */
+  /**
+   * Polls a condition for up to `timeoutMs`. It counts the polls, so that a stall of the process does not shorten the
+   * wait.
+   */
   async #waitWhile(condition: () => boolean, timeoutMs: number): Promise<void> {
     let pollsLeft = timeoutMs / CLOSE_POLL_MS;
     await poll(this.#host.clock, { intervalMs: CLOSE_POLL_MS }, () => pollsLeft-- <= 0 || !condition());

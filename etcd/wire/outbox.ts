@@ -1,7 +1,7 @@
 // The response of one call: an ordered queue of messages, written with backpressure.
 //
-// One write is in flight at a time, and the small messages that are queued meanwhile, or in the same tick, share the next one. A
-// large message is encoded one slice at a time, each after the previous one has been written.
+// One write is in flight at a time, and the small messages that are queued meanwhile, or in the same tick, share the
+// next one. A large message is encoded one slice at a time, each after the previous one has been written.
 
 import type { FairSlicer } from "../../runtime/index.js";
 import type { EtcdError } from "../errors.js";
@@ -13,9 +13,15 @@ import { countElements, SLICE_WORK, type Slices } from "./slices.js";
 
 /** A stream that has queued this many bytes is behind. */
 const HIGH_WATER_BYTES = 256 << 10;
-/** An estimate of the memory that a queued buffer, or an element of a message that awaits encoding, takes besides its bytes. */
+/**
+ * An estimate of the memory that a queued buffer, or an element of a message that awaits encoding, takes besides its
+ * bytes.
+ */
 const OBJECT_BYTES = 128;
-/** Small buffers pin slabs of Node's buffer pool. If this many wait for a slow client, they are merged into one outside the pool. */
+/**
+ * Small buffers pin slabs of Node's buffer pool. If this many wait for a slow client, they are merged into one outside
+ * the pool.
+ */
 const MAX_POOLED_BUFFERS = 16;
 
 export interface OutboxOwner {
@@ -105,7 +111,10 @@ export class Outbox {
     if (!this.#isBusy) this.pump();
   }
 
-  /** Drops the queued messages, and ends the response. Returns false if that needs a reset, because a message is partly sent. */
+  /**
+   * Drops the queued messages, and ends the response. Returns false if that needs a reset, because a message is partly
+   * sent.
+   */
   cut(error: EtcdError): boolean {
     if (this.#state === "ended") return true;
     if (this.#isInsideMessage) return false;

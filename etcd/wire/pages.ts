@@ -16,8 +16,8 @@ export interface MetricsSource {
 }
 
 /**
- * Runs the checks of a probe, or only the one that its path names. `?exclude=NAME` skips a check, and `?verbose` lists them even if
- * all pass.
+ * Runs the checks of a probe, or only the one that its path names. `?exclude=NAME` skips a check, and `?verbose` lists
+ * them even if all pass.
  */
 export async function probePage(checks: Checks, only: string | undefined, query: URLSearchParams): Promise<Page> {
   const names = Object.keys(checks);

@@ -1,9 +1,11 @@
-// Reads the start of a connection without TLS, to tell HTTP/2 from HTTP/1.1 and to repair the first request of an old client.
+// Reads the start of a connection without TLS, to tell HTTP/2 from HTTP/1.1 and to repair the first request of an old
+// client.
 //
-// For Status and Defragment, etcd's Go client 3.4 opens a connection whose `:authority` is the endpoint as written, such as
-// "http://host:2379". node:http2 resets that stream before any listener sees it. So the slashes become hyphens first, which keeps
-// the header's length in Huffman code and in the HPACK table. The client sends no request before the server's SETTINGS. It therefore
-// gets an empty SETTINGS frame from here, whose acknowledgement is removed again because node:http2 does not expect it.
+// For Status and Defragment, etcd's Go client 3.4 opens a connection whose `:authority` is the endpoint as written,
+// such as "http://host:2379". node:http2 resets that stream before any listener sees it. So the slashes become hyphens
+// first, which keeps the header's length in Huffman code and in the HPACK table. The client sends no request before the
+// server's SETTINGS. It therefore gets an empty SETTINGS frame from here, whose acknowledgement is removed again
+// because node:http2 does not expect it.
 
 import type { Socket } from "node:net";
 
@@ -21,7 +23,10 @@ const AUTHORITY = 0x41;
 /** The Huffman codes of "http://" and "http:--", without their last bit, which is the same. */
 const WITH_SLASHES = Buffer.from("9d29aee30c", "hex");
 const WITH_HYPHENS = Buffer.from("9d29aee2cb", "hex");
-/** A client acknowledges SETTINGS at once, so it cannot have sent more than its flow control window and a few headers before. */
+/**
+ * A client acknowledges SETTINGS at once, so it cannot have sent more than its flow control window and a few headers
+ * before.
+ */
 const MAX_EARLY_BYTES = 128 << 10;
 
 export interface PrefaceListener {

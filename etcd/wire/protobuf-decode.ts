@@ -1,5 +1,5 @@
-// Decodes protobuf with protobufjs's reader. Its generated decoders cannot count elements, and would need a second pass to convert
-// keys, values and 64-bit integers.
+// Decodes protobuf with protobufjs's reader. Its generated decoders cannot count elements, and would need a second pass
+// to convert keys, values and 64-bit integers.
 
 import protobuf, { type Long, type Reader } from "protobufjs/light.js";
 

@@ -1,8 +1,9 @@
 // Encodes a message as a gRPC frame: a zero byte, a 32-bit length, and the protobuf.
 //
-// A small message is written in one pass into a shared scratch buffer, and its lengths are patched in afterwards. A large one is
-// sent while it is being encoded, so a first pass adds up its lengths, without writing. Both passes run in slices, and leave the
-// scratch buffer empty between them. protobufjs's writer can do neither, as it keeps a whole message in memory.
+// A small message is written in one pass into a shared scratch buffer, and its lengths are patched in afterwards. A
+// large one is sent while it is being encoded, so a first pass adds up its lengths, without writing. Both passes run in
+// slices, and leave the scratch buffer empty between them. protobufjs's writer can do neither, as it keeps a whole
+// message in memory.
 
 import type { Int64, Value } from "../../kvraft/internal.js";
 import { EtcdError, Status } from "../errors.js";
@@ -71,7 +72,10 @@ function writeMessage(type: Type, message: Message): void {
   }
 }
 
-/** The watchers of a change get the same array of events, one after another. Its encoding is cached from the second one on. */
+/**
+ * The watchers of a change get the same array of events, one after another. Its encoding is cached from the second one
+ * on.
+ */
 let lastEvents: unknown;
 let lastEventBytes: Uint8Array | undefined;
 
@@ -160,7 +164,8 @@ function varintBytes(value: number): number {
   return bytes;
 }
 
-// ---- sizes ------------------------------------------------------------------------------------------------------------------------
+// ---- sizes
+// ------------------------------------------------------------------------------------------------------------------------
 
 function integerBytes(value: Int64): number {
   if (value < 0) return MAX_VARINT_BYTES;
@@ -182,9 +187,11 @@ function messageBytes(type: Type, message: Message): number {
   return bytes;
 }
 
-// ---- the keys of a large range ----------------------------------------------------------------------------------------------------
+// ---- the keys of a large range
+// ----------------------------------------------------------------------------------------------------
 
-// These two functions know the fields of `KeyValue`, because going by the schema takes three times as long. Each tag has one byte.
+// These two functions know the fields of `KeyValue`, because going by the schema takes three times as long. Each tag
+// has one byte.
 const [KEY_TAG, CREATED_TAG, MODIFIED_TAG, VERSION_TAG, VALUE_TAG, LEASE_TAG] = TYPES.KeyValue.fields.map(
   ({ tag }) => tag,
 ) as [number, number, number, number, number, number];
@@ -224,7 +231,8 @@ function writeTaggedInteger(tag: number, value: Int64): void {
   writeInteger(value);
 }
 
-// ---- large messages ---------------------------------------------------------------------------------------------------------------
+// ---- large messages
+// ---------------------------------------------------------------------------------------------------------------
 
 interface Progress {
   /** The encoded sizes of the large nested messages. */

@@ -1,4 +1,5 @@
-// Routes a request by its headers, and admits or refuses it before its body is read. Every call of every method passes here.
+// Routes a request by its headers, and admits or refuses it before its body is read. Every call of every method passes
+// here.
 
 import { isIP } from "node:net";
 
@@ -144,9 +145,10 @@ export class Router {
   }
 
   /**
-   * Keeps web pages out. Browsers send `Origin` with every POST, and other clients do not; the content type says nothing, because
-   * `curl -d` sends that of a form. DNS rebinding needs a host name that points at this machine, so on loopback only known names are
-   * accepted. Other addresses are reached by names that the node cannot know, and with TLS the browser itself checks the name.
+   * Keeps web pages out. Browsers send `Origin` with every POST, and other clients do not; the content type says
+   * nothing, because `curl -d` sends that of a form. DNS rebinding needs a host name that points at this machine, so on
+   * loopback only known names are accepted. Other addresses are reached by names that the node cannot know, and with
+   * TLS the browser itself checks the name.
    */
   #browserRefusal({ headers, host }: Link, connection: Connection): string | undefined {
     if (headers.origin !== undefined)
@@ -283,7 +285,10 @@ export class Router {
     return calls.fits(holder, 1) && budget.memory.calls.fits(holder, bytes) && budget.makeRoom(holder, bytes);
   }
 
-  /** Ends the oldest stalled login of the address, and then the connection, that has the most. Clients may share an address. */
+  /**
+   * Ends the oldest stalled login of the address, and then the connection, that has the most. Clients may share an
+   * address.
+   */
   #endStalledLogin(): void {
     const stalled = [...this.#logins.keys()].filter(({ isStalled }) => isStalled);
     const ofAddress = heaviestGroup(stalled, ({ holder }) => holder);

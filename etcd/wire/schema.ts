@@ -1,8 +1,9 @@
 // The schema of etcd's messages, which drives both the protobuf and the JSON codec.
 //
-// A field is `name:type`, with etcd's spelling; a bare name is an int64. Fields are numbered from 1 unless `=n` says otherwise. A
-// trailing `*` marks a repeated field, and `?` a member of the message's oneof. The scalar types say how a field appears in
-// ../messages.ts: `key` is a `ByteString`, `value` a `Value`, `id` an int64 that keeps all its bits, and `uid` such a uint64.
+// A field is `name:type`, with etcd's spelling; a bare name is an int64. Fields are numbered from 1 unless `=n` says
+// otherwise. A trailing `*` marks a repeated field, and `?` a member of the message's oneof. The scalar types say how a
+// field appears in ../messages.ts: `key` is a `ByteString`, `value` a `Value`, `id` an int64 that keeps all its bits,
+// and `uid` such a uint64.
 
 const ENUMS: Record<string, string> = {
   SortOrder: "NONE ASCEND DESCEND",

@@ -38,7 +38,9 @@ function workLeftAfter({ type }: Field, value: unknown, left: number): number {
   return type === undefined ? left - (value as string).length : workLeft(type, value as Message, left);
 }
 
-/** Counts the elements of all arrays, without visiting those that cannot contain further ones. A lazy list has none yet. */
+/**
+ * Counts the elements of all arrays, without visiting those that cannot contain further ones. A lazy list has none yet.
+ */
 export function countElements(type: Type, message: Message): number {
   let count = 0;
   for (const field of type.fields) {
@@ -51,7 +53,10 @@ export function countElements(type: Type, message: Message): number {
   return count;
 }
 
-/** Returns a slicer for many calls to share. Its turns are immediates, because a timer would add a millisecond to each slice. */
+/**
+ * Returns a slicer for many calls to share. Its turns are immediates, because a timer would add a millisecond to each
+ * slice.
+ */
 export function makeWireSlicer(): FairSlicer {
   return new FairSlicer(SLICE_WORK, (run) => {
     const immediate = setImmediate(run);

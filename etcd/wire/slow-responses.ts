@@ -1,5 +1,6 @@
-// A large response refers to the store's keys and values until it has been sent, and so keeps alive those that are replaced
-// meanwhile. One response keeps at most one copy of the store, but slow readers that began at different times could each keep their own.
+// A large response refers to the store's keys and values until it has been sent, and so keeps alive those that are
+// replaced meanwhile. One response keeps at most one copy of the store, but slow readers that began at different times
+// could each keep their own.
 //
 // Until its client has read it, a range takes 12 bytes per key. A response counts as slow once the store has
 // overwritten data worth a sixteenth of the heap since it began. If several are slow, the node resets the older ones. A
@@ -27,8 +28,9 @@ export class SlowResponses<Response> {
   }
 
   /**
-   * Returns the responses that must end, so that the others keep at most one copy of the store and twice the allowance. A response
-   * is old if more than the allowance was replaced since it began. The newest old one stays, with those that began shortly before it.
+   * Returns the responses that must end, so that the others keep at most one copy of the store and twice the allowance.
+   * A response is old if more than the allowance was replaced since it began. The newest old one stays, with those that
+   * began shortly before it.
    */
   excess(): Response[] {
     const now = this.#replacedBytes();

@@ -1,7 +1,8 @@
 // The calls whose caller the node cannot identify until it has confirmed its users, as after a restart.
 //
-// Such a call has no user yet, so it counts against its address, like a login. Its request stays unread. Once its caller is known,
-// it is admitted like any other call. A new stream that requires a leader waits here for an election too.
+// Such a call has no user yet, so it counts against its address, like a login. Its request stays unread. Once its
+// caller is known, it is admitted like any other call. A new stream that requires a leader waits here for an election
+// too.
 
 import { Shares } from "../../runtime/index.js";
 import { cancelledError, deadlineError, etcdError, EtcdError, Status } from "../errors.js";
@@ -24,7 +25,10 @@ export class UnidentifiedCalls {
     this.#shares = new Shares(Math.floor(host.budget.memory.maxBytes * BUFFER_FRACTION));
   }
 
-  /** Resolves to the caller's rights. @throws EtcdError if there is no room, the caller is refused, or the call ends first. */
+  /**
+   * Resolves to the caller's rights. @throws EtcdError if there is no room, the caller is refused, or the call ends
+   * first.
+   */
   async wait(link: Link, holder: string, timeoutMs: number, pending: PendingRights): Promise<Rights> {
     const { budget, clock } = this.#host;
     const heapBytes = callBytesOf(link.headers);

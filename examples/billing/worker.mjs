@@ -1,5 +1,6 @@
 // A billing worker, written as for production: it knows nothing of the simulator.
-// Each worker bills the orders of one region, and the workers take turns at reporting the revenue to an external ledger.
+// Each worker bills the orders of one region, and the workers take turns at reporting the revenue to an external
+// ledger.
 import { setTimeout as sleep } from "node:timers/promises";
 
 export const ORDERS = "billing/orders/";
@@ -42,7 +43,9 @@ export class BillingWorker {
     return this.clerk.watch(this.prefix, { from: revision + 1 });
   }
 
-  /** An order is booked exactly once. Its receipt and its loyalty points may be lost in a failure, but never repeated. */
+  /**
+   * An order is booked exactly once. Its receipt and its loyalty points may be lost in a failure, but never repeated.
+   */
   async bill(key) {
     const order = await this.clerk.transaction((tx) => this.book(tx, key));
     if (order === null) return;
@@ -83,7 +86,8 @@ export class BillingWorker {
   async reportForever() {
     for (;;) {
       await this.clerk.withLock("billing-report", { ttlMs: 2000 }, async ({ token }) => {
-        // Fence before reading. Otherwise a stale holder could still report a later revenue, which this one would overwrite.
+        // Fence before reading. Otherwise a stale holder could still report a later revenue, which this one would
+        // overwrite.
         await this.ledger.fence(token);
         await this.report(Number(await this.clerk.get(REVENUE)), token);
       });

@@ -40,7 +40,10 @@ export class RaftKV implements KVServer {
     void this.applier();
   }
 
-  /** Replies once the op is applied. A get goes through the log too, so a deposed leader cannot answer with an old value. */
+  /**
+   * Replies once the op is applied. A get goes through the log too, so a deposed leader cannot answer with an old
+   * value.
+   */
   async submit(op: Op): Promise<Reply> {
     const { index, isLeader } = this.raft.start(op);
     if (!isLeader) return WRONG_LEADER;
@@ -62,7 +65,9 @@ export class RaftKV implements KVServer {
     }
   }
 
-  /** Dedup happens here and not in `submit`, because a new leader may hold the first copy without having applied it yet. */
+  /**
+   * Dedup happens here and not in `submit`, because a new leader may hold the first copy without having applied it yet.
+   */
   apply(op: Op, index: number): void {
     if (op.op !== "get" && op.requestId > (this.lastRequestId.get(op.clientId) ?? 0)) {
       const before = op.op === "append" ? (this.data.get(op.key) ?? "") : "";

@@ -1,4 +1,5 @@
-// `npm run tour` plays this on raft.ts and kv.ts: an Append is applied, a partition swallows its reply, and the Clerk retries.
+// `npm run tour` plays this on raft.ts and kv.ts: an Append is applied, a partition swallows its reply, and the Clerk
+// retries.
 import { Network, Server, type ClientEnd } from "kvraft/labrpc";
 import { Persister } from "kvraft/raft";
 import { simulate } from "kvraft/sim";

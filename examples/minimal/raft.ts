@@ -1,5 +1,6 @@
 // Raft as the paper has it, in Figures 2 and 13: labs 2A to 2D. Read it beside the paper, and then read kv.ts.
-// It needs no locks, because code runs alone between two awaits. So after each await, it checks that its term and role still hold.
+// It needs no locks, because code runs alone between two awaits. So after each await, it checks that its term and role
+// still hold.
 import { Channel, makeService } from "kvraft/labs";
 import type { ApplyMsg, ClientEnd, Persister, Raft, RaftOptions, Runtime, Service } from "kvraft/labs";
 

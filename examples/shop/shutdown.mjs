@@ -1,4 +1,6 @@
-/** On SIGTERM the server stops accepting, and answers the requests in flight. Then the process has nothing left to do. */
+/**
+ * On SIGTERM the server stops accepting, and answers the requests in flight. Then the process has nothing left to do.
+ */
 export function stopOnSignal(server, client) {
   process.once("SIGTERM", () => {
     console.log("draining");

@@ -87,7 +87,10 @@ export function isSignalName(argument: unknown): boolean {
   return typeof argument === "string" && /^SIG[A-Z0-9]+$/.test(argument);
 }
 
-/** Checks the arguments of a `close`, and returns its options. It may serve as a process's signal handler, which gets a name and a number. */
+/**
+ * Checks the arguments of a `close`, and returns its options. It may serve as a process's signal handler, which gets a
+ * name and a number.
+ */
 export function closeOptionsOf<T>(options: T | undefined, surplus: readonly unknown[]): T | undefined {
   if (isSignalName(options)) return undefined;
   checkArguments("close", options, Known.call, surplus);

@@ -4,19 +4,22 @@ import type { Lifetime } from "./values.js";
 /** Options of a call that reads or writes keys. */
 export interface KvCallOptions extends CallOptions {
   /**
-   * Called just before the call resolves, with the store revision that the write created or the read observed. A watch from
-   * `revision + 1` misses no later change. A scan calls it before its first entry.
+   * Called just before the call resolves, with the store revision that the write created or the read observed. A watch
+   * from `revision + 1` misses no later change. A scan calls it before its first entry.
    */
   readonly onRevision?: ((revision: number) => void) | undefined;
 }
 
-/** Options that narrow a read of the keys with a prefix. Keys are ordered by their UTF-8 bytes (by UTF-16 in cluster version 1). */
+/**
+ * Options that narrow a read of the keys with a prefix. Keys are ordered by their UTF-8 bytes (by UTF-16 in cluster
+ * version 1).
+ */
 export interface RangeOptions {
   /** Maximum number of entries. 0 and `Infinity` mean no limit, which is the default. */
   readonly limit?: number;
   /**
-   * Begins at this key, a string. Like every bound, it is a whole key, with the prefix. A program's own options may use the
-   * name for another type, which is then no bound. `listOptions` checks the type.
+   * Begins at this key, a string. Like every bound, it is a whole key, with the prefix. A program's own options may use
+   * the name for another type, which is then no bound. `listOptions` checks the type.
    */
   // oxlint-disable-next-line typescript/no-explicit-any -- types that extend this one had the name first
   readonly from?: any;
@@ -46,17 +49,23 @@ export interface ListOptions extends KvCallOptions, RangeOptions {
   /** The revision to read at. Default: the latest. Pass the first page's `revision` to get consistent pages. */
   readonly at?: number;
   /**
-   * Returns the keys in descending order. The bounds follow that order: `from` and `after` are then upper bounds, so the last key
-   * of a page still leads to the next page. It needs cluster version 3.
+   * Returns the keys in descending order. The bounds follow that order: `from` and `after` are then upper bounds, so
+   * the last key of a page still leads to the next page. It needs cluster version 3.
    */
   readonly reverse?: boolean;
-  /** Gives each key that expires its `remainingMs`, `ttlMs` and `lease`, as `Clerk.entry` does. It needs cluster version 3. */
+  /**
+   * Gives each key that expires its `remainingMs`, `ttlMs` and `lease`, as `Clerk.entry` does. It needs cluster version
+   * 3.
+   */
   readonly withTtl?: boolean;
 }
 
 /** Options of `Clerk.increment`. */
 export interface IncrementOptions extends KvCallOptions {
-  /** The TTL of the counter, if this call creates it. An existing key keeps its own TTL, or none. It needs cluster version 3. */
+  /**
+   * The TTL of the counter, if this call creates it. An existing key keeps its own TTL, or none. It needs cluster
+   * version 3.
+   */
   readonly ttlMs?: number | undefined;
 }
 
@@ -66,9 +75,9 @@ export interface PutOptions extends KvCallOptions, Lifetime {}
 /** Options of `Clerk.transaction`. */
 export interface TransactionOptions extends KvCallOptions {
   /**
-   * Ends each attempt when the function returns, so that a later write throws. Set it if the function abandons branches, with
-   * `Promise.race` or by catching the error of a `Promise.all`. By default, the commit waits for pending reads, and includes the
-   * writes that directly follow them.
+   * Ends each attempt when the function returns, so that a later write throws. Set it if the function abandons
+   * branches, with `Promise.race` or by catching the error of a `Promise.all`. By default, the commit waits for pending
+   * reads, and includes the writes that directly follow them.
    */
   readonly endAtReturn?: boolean | undefined;
 }

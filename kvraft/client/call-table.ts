@@ -1,7 +1,9 @@
-// All facts about each method of the Clerk, apart from its effect (clerk.ts). A new method does not compile without its row.
+// All facts about each method of the Clerk, apart from its effect (clerk.ts). A new method does not compile without its
+// row.
 //
 // A call passes a chain of interceptors before its method runs. Every Clerk traces it and checks its options. Whatever
-// creates a Clerk may add more, such as a default timeout. An interceptor decides by this table, and keeps no list of names.
+// creates a Clerk may add more, such as a default timeout. An interceptor decides by this table, and keeps no list of
+// names.
 //
 // An interceptor that delays a call must delay the later ones too, or they would overtake it. The chain ends in
 // clerk.ts.
@@ -96,7 +98,9 @@ export function methodsOf(dispatch: Dispatch, isInternal: boolean): Clerk {
   return Object.fromEntries(methods) as Clerk;
 }
 
-/** Checks the names in a call's options, and that no argument follows them. The options are then an object or undefined. */
+/**
+ * Checks the names in a call's options, and that no argument follows them. The options are then an object or undefined.
+ */
 export function checkCall(call: MethodCall, next: Dispatch): unknown {
   const { optionsAt, returns } = call.facts;
   if (optionsAt === null || call.args.length <= optionsAt) return next(call);

@@ -11,7 +11,8 @@ import { errorOfRefusal, NotTextError } from "../errors.js";
 
 export type StoreClient = Client<WriteOp, WriteResult, Query, QueryResult>;
 
-// A reply does not say which kind of request it answers. These two functions give it the type that commands.ts declares.
+// A reply does not say which kind of request it answers. These two functions give it the type that commands.ts
+// declares.
 
 export function submit<const Op extends WriteOp>(
   client: StoreClient,
@@ -29,13 +30,18 @@ export function query<const Q extends Query>(
   return client.query(request, call) as Promise<QueryResultOf<Q>>;
 }
 
-/** Returns the result of a write, or throws the error for its refusal. `key` is undefined if several keys may be the cause. */
+/**
+ * Returns the result of a write, or throws the error for its refusal. `key` is undefined if several keys may be the
+ * cause.
+ */
 export function accepted<T>(name: string, key: string | undefined, result: T | Refusal): T {
   if (isRefusal(result)) throw errorOfRefusal(name, key, result);
   return result;
 }
 
-/** A key's contention lock (contention.ts) is named by the key plus this suffix, so that permissions by prefix cover it. */
+/**
+ * A key's contention lock (contention.ts) is named by the key plus this suffix, so that permissions by prefix cover it.
+ */
 export const LOCK_SUFFIX = "/.transactions";
 
 function isContentionKey(key: string): boolean {
@@ -43,7 +49,10 @@ function isContentionKey(key: string): boolean {
   return key[0] === LOCKS[0] && key.startsWith(LOCKS) && key.includes(`${LOCK_SUFFIX}/`);
 }
 
-/** Builds the options of a call field by field, because V8 takes microseconds for a spread that is followed by more fields. */
+/**
+ * Builds the options of a call field by field, because V8 takes microseconds for a spread that is followed by more
+ * fields.
+ */
 export function callOf(
   name: string,
   callOptions: CallOptions | undefined,
@@ -52,8 +61,8 @@ export function callOf(
   route?: string | number,
   reads?: Reads,
 ): InternalCallOptions {
-  // The locks on which contending transactions queue bypass the clerk's per-key call order. A transaction waits for its lock, so
-  // the lock must not wait behind a later deleteRange, which waits for the transaction.
+  // The locks on which contending transactions queue bypass the clerk's per-key call order. A transaction waits for its
+  // lock, so the lock must not wait behind a later deleteRange, which waits for the transaction.
   const ordered = key !== undefined && isContentionKey(key) ? undefined : key;
   return {
     name,
@@ -82,7 +91,9 @@ export function remainingOf(clock: Clock, beganAt: number, { signal, timeoutMs }
   return { signal, timeoutMs: left } as CallOptions;
 }
 
-/** Returns the key of a transaction that has only one operation. The store does not report which operation it refused. */
+/**
+ * Returns the key of a transaction that has only one operation. The store does not report which operation it refused.
+ */
 export function onlyKeyOf(
   ops: readonly (readonly [what: unknown, key: string, ...rest: unknown[]])[],
 ): string | undefined {

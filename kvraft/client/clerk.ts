@@ -1,8 +1,9 @@
 // The implementation of `Clerk` (contract.ts).
 //
-// It validates arguments, encodes each call as a command or query (commands.ts), and decodes the result. The service `Client`
-// does the batching, retries, sessions and leader discovery. Ranges, transactions, leases, locks, watches and jobs have their own
-// files. A program reaches these methods through the interceptors of call-table.ts, which have checked the options.
+// It validates arguments, encodes each call as a command or query (commands.ts), and decodes the result. The service
+// `Client` does the batching, retries, sessions and leader discovery. Ranges, transactions, leases, locks, watches and
+// jobs have their own files. A program reaches these methods through the interceptors of call-table.ts, which have
+// checked the options.
 //
 // Invariant: a call takes its place in the order of its key before its first await. So a program can overlap calls and
 // still rely on their order. To follow an Append, read `append` and `#write`, and then service/client/client.ts.
@@ -135,8 +136,8 @@ export class KVClerk implements Clerk {
   }
 
   /**
-   * Returns a clerk's shortcuts, which stand in for `methods`. Returns undefined if the program has wrapped the clerk or
-   * replaced one of those methods, or if the clerk is closing. The caller must then use the public methods.
+   * Returns a clerk's shortcuts, which stand in for `methods`. Returns undefined if the program has wrapped the clerk
+   * or replaced one of those methods, or if the clerk is closing. The caller must then use the public methods.
    */
   static shortcutsOf(clerk: object, ...methods: (keyof Clerk)[]): Shortcuts | undefined {
     if (!(#shortcuts in clerk) || clerk.#client[Internal.isClosing]) return undefined;
@@ -182,7 +183,10 @@ export class KVClerk implements Clerk {
     clerk.#hasLocalLeases = true;
   }
 
-  /** Returns the cluster version of the store that holds `prefix`, or 0 if it is below 3 or the clerk is a program's own. */
+  /**
+   * Returns the cluster version of the store that holds `prefix`, or 0 if it is below 3 or the clerk is a program's
+   * own.
+   */
   static async clusterVersion(clerk: object, prefix: string, options: CallOptions): Promise<number> {
     if (!(#client in clerk)) return 0;
     const probe = await query(clerk.#client, [QueryKind.changes, prefix, 0], { ...options, name: "clusterVersion" });
@@ -456,8 +460,8 @@ export class KVClerk implements Clerk {
 const ORIGINAL_PROTOTYPE: PropertyDescriptorMap = Object.getOwnPropertyDescriptors(KVClerk.prototype);
 
 /**
- * Creates a Clerk on RPC endpoints that the caller supplies, as the labs and simulations do. An application gets its Clerk
- * from `kvraft/server` instead: `openStore` runs a store in its own process, and `connect` reaches a cluster.
+ * Creates a Clerk on RPC endpoints that the caller supplies, as the labs and simulations do. An application gets its
+ * Clerk from `kvraft/server` instead: `openStore` runs a store in its own process, and `connect` reaches a cluster.
  *
  * `servers` may be in any order. The clerk sends nothing before its first call.
  */

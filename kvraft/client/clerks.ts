@@ -19,7 +19,10 @@ import type { StreamQuery } from "../stream-protocol.js";
 /** The number of request batchers. With fewer, calls wait for each other; with more, the batches get too small. */
 const BATCHERS = 8;
 
-/** A pool of clerks for one process. They share a few sessions, so their concurrent calls are sent and logged in batches. */
+/**
+ * A pool of clerks for one process. They share a few sessions, so their concurrent calls are sent and logged in
+ * batches.
+ */
 export class Clerks implements AsyncDisposable {
   readonly #options: ClientOptions;
   readonly #batchers: BatcherPool;
@@ -51,8 +54,8 @@ export class Clerks implements AsyncDisposable {
   }
 
   /**
-   * @internal Handles a cluster that was restored from a backup. It has no sessions, may not know the locks and leases of these
-   * clerks, and may have a lower cluster version.
+   * @internal Handles a cluster that was restored from a backup. It has no sessions, may not know the locks and leases
+   * of these clerks, and may have a lower cluster version.
    */
   onRestored(): void {
     this.#batchers.retireSessions();

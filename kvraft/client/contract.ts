@@ -21,31 +21,34 @@ import type { WatchOptions } from "./watches/watch.js";
 /**
  * A client of the key-value store.
  *
- * Each call retries through any number of failures until it has a result, unless `timeoutMs` or `signal` ends it first. A
- * write that resolves has been applied exactly once. Concurrent calls are batched, and calls on the same key take effect in
- * the order in which they were made. Keys and string values may be any well-formed strings (no lone surrogates).
+ * Each call retries through any number of failures until it has a result, unless `timeoutMs` or `signal` ends it first.
+ * A write that resolves has been applied exactly once. Concurrent calls are batched, and calls on the same key take
+ * effect in the order in which they were made. Keys and string values may be any well-formed strings (no lone
+ * surrogates).
  *
  * Any call can fail with:
- * - `InvalidArgumentError` if an argument is invalid or surplus, or if an option is misspelt or belongs to another call.
- * - `TimeoutError` (`TIMEOUT`) or `AbortError` (`ABORTED`). Its `maybeApplied` says whether the write may still take effect.
+ * - `InvalidArgumentError` if an argument is invalid or surplus, or if an option is misspelt or belongs to another
+ *   call.
+ * - `TimeoutError` (`TIMEOUT`) or `AbortError` (`ABORTED`). Its `maybeApplied` says whether the write may still take
+ *   effect.
  * - `SessionExpiredError` if the servers dropped the client's session while the outcome of a write was unknown.
  * - `ClosedError` after `close()`.
  * - `RemoteError` if the servers do not understand the request.
  *
- * A write that exceeds the cluster's limits changes nothing, and rejects with `ValueTooLargeError` (`VALUE_TOO_LARGE`) or
- * `StoreFullError` (`STORE_FULL`).
+ * A write that exceeds the cluster's limits changes nothing, and rejects with `ValueTooLargeError` (`VALUE_TOO_LARGE`)
+ * or `StoreFullError` (`STORE_FULL`).
  *
- * A sharded store places each key by its folder, the text before its first "/". Revisions and tokens then compare only within a
- * folder, and a call that would span folders rejects with `CrossFolderError` (`CROSS_FOLDER`). A write rejects with
- * `GroupLeftError` (`GROUP_LEFT`) if its group was switched off before it replied.
+ * A sharded store places each key by its folder, the text before its first "/". Revisions and tokens then compare only
+ * within a folder, and a call that would span folders rejects with `CrossFolderError` (`CROSS_FOLDER`). A write rejects
+ * with `GroupLeftError` (`GROUP_LEFT`) if its group was switched off before it replied.
  */
 export interface Clerk {
   /**
    * Returns the key's value, or `""` if the key does not exist.
    * @throws NotTextError if the key holds bytes. Read those with {@link Clerk.entry}.
-   * @throws CompactedError only if the call was made between overlapping writes of the key by this Clerk, and the store has
-   * lost both its logged result and that revision of the history. The result is lost if the Clerk's session expires during
-   * an outage, or if another client grows the value beyond 1 MiB meanwhile. Read the key again.
+   * @throws CompactedError only if the call was made between overlapping writes of the key by this Clerk, and the store
+   * has lost both its logged result and that revision of the history. The result is lost if the Clerk's session expires
+   * during an outage, or if another client grows the value beyond 1 MiB meanwhile. Read the key again.
    *
    * @example
    * ```ts
@@ -77,8 +80,8 @@ export interface Clerk {
    */
   getJSON<T = unknown>(key: string, options?: KvCallOptions): Promise<T | null>;
   /**
-   * Sets the key to `JSON.stringify(value)`. It refuses a Promise, Map or Set anywhere in the value, which would become `{}`.
-   * It warns of other objects whose contents JSON leaves out, such as an Error or Headers.
+   * Sets the key to `JSON.stringify(value)`. It refuses a Promise, Map or Set anywhere in the value, which would become
+   * `{}`. It warns of other objects whose contents JSON leaves out, such as an Error or Headers.
    *
    * @example
    * ```ts
@@ -87,9 +90,10 @@ export interface Clerk {
    */
   putJSON(key: string, value: unknown, options?: PutOptions): Promise<void>;
   /**
-   * Atomically adds the integer `by` (default: 1) to the decimal integer that the key holds, and returns the sum. An absent key
-   * counts as 0, and a key keeps its TTL or lease. In cluster version 1 it runs as a transaction, which is slower and, like a put,
-   * makes the key permanent. With `ttlMs`, a counter that this call creates expires after that time.
+   * Atomically adds the integer `by` (default: 1) to the decimal integer that the key holds, and returns the sum. An
+   * absent key counts as 0, and a key keeps its TTL or lease. In cluster version 1 it runs as a transaction, which is
+   * slower and, like a put, makes the key permanent. With `ttlMs`, a counter that this call creates expires after that
+   * time.
    * @throws NotIntegerError if the key holds anything else.
    * @throws OverflowError if the sum is not a safe integer.
    *
@@ -101,8 +105,8 @@ export interface Clerk {
    */
   increment(key: string, by?: number, options?: IncrementOptions): Promise<number>;
   /**
-   * Makes the key expire `ttlMs` from now, in place of any TTL or lease that it had, and returns whether it exists. The value stays,
-   * but this is a write: it raises the key's version, and watches see a put. It needs cluster version 3.
+   * Makes the key expire `ttlMs` from now, in place of any TTL or lease that it had, and returns whether it exists. The
+   * value stays, but this is a write: it raises the key's version, and watches see a put. It needs cluster version 3.
    *
    * @example
    * ```ts
@@ -123,8 +127,8 @@ export interface Clerk {
   /**
    * Returns the key's value and version, or `null` if the key does not exist. The version is for {@link Clerk.putIf}.
    * @throws NotTextError if the key holds bytes.
-   * @throws CompactedError as {@link Clerk.get} does: between overlapping writes of the key, if the history lacks the value,
-   * and either the session has expired or another client has grown the value beyond 1 MiB. Read the key again.
+   * @throws CompactedError as {@link Clerk.get} does: between overlapping writes of the key, if the history lacks the
+   * value, and either the session has expired or another client has grown the value beyond 1 MiB. Read the key again.
    *
    * @example
    * ```ts
@@ -136,8 +140,8 @@ export interface Clerk {
   /**
    * Compare-and-swap: writes only if the key is at `version`. Version 0 means that the key must not exist.
    *
-   * If the result's `ok` is true, its `version` is the new version. Otherwise nothing was written, and `version` is the stored
-   * version, or 0 if the key does not exist. `ttlMs` and `lease` need cluster version 2.
+   * If the result's `ok` is true, its `version` is the new version. Otherwise nothing was written, and `version` is the
+   * stored version, or 0 if the key does not exist. `ttlMs` and `lease` need cluster version 2.
    *
    * @example
    * ```ts
@@ -159,8 +163,8 @@ export interface Clerk {
    */
   delete(key: string, options?: KvCallOptions): Promise<boolean>;
   /**
-   * Returns the key's value (a string or bytes) with its version, revisions, lease and time left, or `null` if the key does not
-   * exist.
+   * Returns the key's value (a string or bytes) with its version, revisions, lease and time left, or `null` if the key
+   * does not exist.
    *
    * @example
    * ```ts
@@ -174,7 +178,8 @@ export interface Clerk {
    * all of them; {@link Clerk.scan} needs less memory. `more` says whether `limit` has left any out.
    *
    * To count the keys without fetching them, use `countKeys`. To read an entry that `putJSON` wrote, use `parseJSON`.
-   * @throws CompactedError if revision `at` has been compacted, or if the range keeps changing faster than it can be read.
+   * @throws CompactedError if revision `at` has been compacted, or if the range keeps changing faster than it can be
+   * read.
    * @throws CrossFolderError in a sharded store, unless `prefix` names a folder, as "users/" does.
    *
    * @example
@@ -188,15 +193,15 @@ export interface Clerk {
    */
   list(prefix: string, options?: ListOptions): Promise<{ entries: Entry[]; revision: number; more: boolean }>;
   /**
-   * Yields the keys that start with `prefix` at one revision, in order. It holds one page of about 1 MiB at a time, and `timeoutMs`
-   * limits the wait for each page. The loop may be slow, and may change the keys that it has received.
+   * Yields the keys that start with `prefix` at one revision, in order. It holds one page of about 1 MiB at a time, and
+   * `timeoutMs` limits the wait for each page. The loop may be slow, and may change the keys that it has received.
    *
    * To count the keys without fetching them, use `countKeys`. To read an entry that `putJSON` wrote, use `parseJSON`.
    *
-   * In a sharded store, a prefix that spans folders merges all shards. It holds one page of each, reads each at its own revision,
-   * and refuses `at` and `onRevision`.
-   * @throws CompactedError from the iterator, if the revision has been compacted and a key that was still to come has changed. In
-   * cluster version 1, the compaction alone may be enough.
+   * In a sharded store, a prefix that spans folders merges all shards. It holds one page of each, reads each at its own
+   * revision, and refuses `at` and `onRevision`.
+   * @throws CompactedError from the iterator, if the revision has been compacted and a key that was still to come has
+   * changed. In cluster version 1, the compaction alone may be enough.
    *
    * @example
    * ```ts
@@ -205,8 +210,9 @@ export interface Clerk {
    */
   scan(prefix: string, options?: ListOptions): AsyncIterable<Entry>;
   /**
-   * Deletes all keys that start with `prefix` in one revision, and returns how many there were. `from` (inclusive), `after` and
-   * `before` (both exclusive) narrow the range. If a short prefix such as `""` also deletes locks or jobs, the call warns.
+   * Deletes all keys that start with `prefix` in one revision, and returns how many there were. `from` (inclusive),
+   * `after` and `before` (both exclusive) narrow the range. If a short prefix such as `""` also deletes locks or jobs,
+   * the call warns.
    * @throws CrossFolderError in a sharded store, unless `prefix` names a folder, as "users/" does.
    *
    * @example
@@ -217,12 +223,13 @@ export interface Clerk {
    */
   deleteRange(prefix: string, options?: KvCallOptions & DeleteBounds): Promise<number>;
   /**
-   * Runs `body` as an optimistic transaction, and returns its result. All reads see one revision. The writes commit atomically
-   * if none of the keys read has changed meanwhile. Otherwise `body` runs again, so it should have no other side effects. If
-   * `body` throws, nothing is written and the call rejects with that error. Any return commits; see `endAtReturn`.
+   * Runs `body` as an optimistic transaction, and returns its result. All reads see one revision. The writes commit
+   * atomically if none of the keys read has changed meanwhile. Otherwise `body` runs again, so it should have no other
+   * side effects. If `body` throws, nothing is written and the call rejects with that error. Any return commits; see
+   * `endAtReturn`.
    *
-   * Once `body` has used a key, this clerk's later writes to that key wait for the transaction, unless `body` awaits something
-   * other than `tx` for 100 ms. Transactions that keep conflicting queue up on a lock under `locks/KEY/`.
+   * Once `body` has used a key, this clerk's later writes to that key wait for the transaction, unless `body` awaits
+   * something other than `tx` for 100 ms. Transactions that keep conflicting queue up on a lock under `locks/KEY/`.
    * @throws CrossFolderError in a sharded store, unless all keys are in one folder.
    *
    * @example
@@ -238,8 +245,8 @@ export interface Clerk {
    */
   transaction<T>(body: (tx: Transaction) => T | Promise<T>, options?: TransactionOptions): Promise<T>;
   /**
-   * Atomically runs `then` if all comparisons hold, and `otherwise` if not, like etcd's `Txn`. {@link Clerk.transaction} is
-   * built on this primitive. Each list may have up to 1,024 elements.
+   * Atomically runs `then` if all comparisons hold, and `otherwise` if not, like etcd's `Txn`.
+   * {@link Clerk.transaction} is built on this primitive. Each list may have up to 1,024 elements.
    * @throws CrossFolderError in a sharded store, unless all keys are in one folder.
    *
    * @example
@@ -259,11 +266,12 @@ export interface Clerk {
     options?: KvCallOptions,
   ): Promise<TxnResult>;
   /**
-   * Yields every change to the keys that start with `prefix`, exactly once and in order, with one item per revision. The watch
-   * resumes automatically after a failover or a lost connection. It starts at revision `from`, by default the next one.
-   * Leaving the loop ends it, and closing the clerk ends the loop without an error.
+   * Yields every change to the keys that start with `prefix`, exactly once and in order, with one item per revision.
+   * The watch resumes automatically after a failover or a lost connection. It starts at revision `from`, by default the
+   * next one. Leaving the loop ends it, and closing the clerk ends the loop without an error.
    * @throws CompactedError from the iterator, if a revision that the watch needs has been compacted.
-   * @throws CrossFolderError from the iterator in a sharded store, unless `prefix` names a folder, as "config/" does, or `exact` is set.
+   * @throws CrossFolderError from the iterator in a sharded store, unless `prefix` names a folder, as "config/" does,
+   * or `exact` is set.
    *
    * @example
    * ```ts
@@ -276,10 +284,12 @@ export interface Clerk {
    */
   watch(prefix: string, options?: WatchOptions): AsyncIterable<Changes>;
   /**
-   * Keeps a local copy of the keys that start with `prefix`. It yields their values at once, and again after each revision that
-   * changes some. With `coalesce`, a slow loop skips to the present. If it falls behind the store's history, it lists the keys again.
-   * With `exact: true`, it follows only the key that equals `prefix`. Closing the clerk ends the loop without an error.
-   * @throws CrossFolderError from the iterator in a sharded store, unless `prefix` names a folder, as "config/" does, or `exact` is set.
+   * Keeps a local copy of the keys that start with `prefix`. It yields their values at once, and again after each
+   * revision that changes some. With `coalesce`, a slow loop skips to the present. If it falls behind the store's
+   * history, it lists the keys again. With `exact: true`, it follows only the key that equals `prefix`. Closing the
+   * clerk ends the loop without an error.
+   * @throws CrossFolderError from the iterator in a sharded store, unless `prefix` names a folder, as "config/" does,
+   * or `exact` is set.
    *
    * @example
    * ```ts
@@ -289,8 +299,8 @@ export interface Clerk {
   follow(prefix: string, options?: FollowOptions): AsyncIterable<Followed>;
   /**
    * Grants a lease, and renews it automatically until it is released, the clerk is closed or the process dies. All keys
-   * attached to the lease are then deleted in one revision. A sharded store requires the option `folder`, and the lease then
-   * holds only keys of that folder.
+   * attached to the lease are then deleted in one revision. A sharded store requires the option `folder`, and the lease
+   * then holds only keys of that folder.
    *
    * @example
    * ```ts
@@ -303,11 +313,11 @@ export interface Clerk {
    */
   lease(options?: LeaseOptions): Promise<Lease>;
   /**
-   * Acquires a distributed lock, and holds it until it is released or the holder dies. Waiters are served in FIFO order, also
-   * within one process. The lock is not reentrant: a holder that requests it again waits for itself.
+   * Acquires a distributed lock, and holds it until it is released or the holder dies. Waiters are served in FIFO
+   * order, also within one process. The lock is not reentrant: a holder that requests it again waits for itself.
    *
-   * A paused holder may not know that it has lost the lock. The protected resource should therefore remember the highest
-   * fencing `token` that it has seen, and reject lower ones.
+   * A paused holder may not know that it has lost the lock. The protected resource should therefore remember the
+   * highest fencing `token` that it has seen, and reject lower ones.
    *
    * @example
    * ```ts
@@ -321,8 +331,9 @@ export interface Clerk {
    */
   lock(name: string, options?: LockOptions): Promise<Lock>;
   /**
-   * Acquires a lock as {@link Clerk.lock} does, runs `work`, and releases the lock, also if `work` throws. Returns what `work`
-   * returns. Its `signal` aborts if the lock may be lost or the caller's `signal` aborts; `work` should then stop.
+   * Acquires a lock as {@link Clerk.lock} does, runs `work`, and releases the lock, also if `work` throws. Returns what
+   * `work` returns. Its `signal` aborts if the lock may be lost or the caller's `signal` aborts; `work` should then
+   * stop.
    *
    * @example
    * ```ts
@@ -335,8 +346,8 @@ export interface Clerk {
   /** Runs `work` under a lock, with options for the wait and for the lock's TTL. */
   withLock<T>(name: string, options: LockOptions | undefined, work: (lock: HeldLock) => T | Promise<T>): Promise<T>;
   /**
-   * Acquires the lock if it is free, and otherwise returns `null` without waiting. `value` is published to observers, as in
-   * {@link Clerk.elect}.
+   * Acquires the lock if it is free, and otherwise returns `null` without waiting. `value` is published to observers,
+   * as in {@link Clerk.elect}.
    *
    * @example
    * ```ts
@@ -347,8 +358,8 @@ export interface Clerk {
    */
   tryLock(name: string, options?: LockOptions & { readonly value?: string }): Promise<Lock | null>;
   /**
-   * Acquires one of the `permits` permits of a counting semaphore. All clients must pass the same `permits`. Each holder has a
-   * distinct token, but a higher token does not invalidate the other holders.
+   * Acquires one of the `permits` permits of a counting semaphore. All clients must pass the same `permits`. Each
+   * holder has a distinct token, but a higher token does not invalidate the other holders.
    *
    * @example
    * ```ts
@@ -362,9 +373,9 @@ export interface Clerk {
    */
   semaphore(name: string, permits: number, options?: LockOptions): Promise<Lock>;
   /**
-   * Campaigns in a leader election, and resolves when this process is the leader. It leads until the lock is released or lost.
-   * This is the same lock as {@link Clerk.lock}, except that the holder publishes `value`, such as its address, to {@link
-   * Clerk.observe}.
+   * Campaigns in a leader election, and resolves when this process is the leader. It leads until the lock is released
+   * or lost. This is the same lock as {@link Clerk.lock}, except that the holder publishes `value`, such as its
+   * address, to {@link Clerk.observe}.
    *
    * @example
    * ```ts
@@ -374,8 +385,8 @@ export interface Clerk {
    */
   elect(name: string, value?: string, options?: LockOptions): Promise<Lock>;
   /**
-   * Yields the current leader of an election or holder of a lock, and then each new one. Yields `null` if there is none.
-   * Closing the clerk ends the loop without an error.
+   * Yields the current leader of an election or holder of a lock, and then each new one. Yields `null` if there is
+   * none. Closing the clerk ends the loop without an error.
    *
    * @example
    * ```ts
@@ -386,9 +397,10 @@ export interface Clerk {
    */
   observe(name: string, options?: { readonly signal?: AbortSignal }): AsyncIterable<Holder | null>;
   /**
-   * Runs `job` once per period, in one of the processes that call this with the same name and period. If a process dies during
-   * a run, another one repeats the run with a higher token. Missed periods run one after another, unless `skipMissed` is set.
-   * The processes compare their wall clocks, follow the majority, and report a wrong clock to `onError`.
+   * Runs `job` once per period, in one of the processes that call this with the same name and period. If a process dies
+   * during a run, another one repeats the run with a higher token. Missed periods run one after another, unless
+   * `skipMissed` is set. The processes compare their wall clocks, follow the majority, and report a wrong clock to
+   * `onError`.
    *
    * @example
    * ```ts
@@ -402,10 +414,11 @@ export interface Clerk {
   every(name: string, periodMs: number, job: (run: JobRun) => unknown, options?: EveryOptions): Job;
   /**
    * Closes the clerk. It rejects further calls, releases its locks and leases, ends its watch loops quietly, and waits
-   * for the other calls in flight. It then ends its session on the servers, unless it shares the session with other clerks.
+   * for the other calls in flight. It then ends its session on the servers, unless it shares the session with other
+   * clerks.
    *
-   * If the function of a `withLock` or a job is running, its signal aborts, and its lock is released once it has stopped.
-   * That wait lasts at most a second, or half of `timeoutMs` if that is less.
+   * If the function of a `withLock` or a job is running, its signal aborts, and its lock is released once it has
+   * stopped. That wait lasts at most a second, or half of `timeoutMs` if that is less.
    *
    * @example
    * ```ts

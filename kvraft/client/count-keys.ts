@@ -6,8 +6,8 @@ import { KVClerk } from "./clerk.js";
 import type { Clerk } from "./contract.js";
 
 /**
- * Counts the keys with a prefix, without fetching them. The count is exact at one revision of each shard, and needs the rights of a
- * list. A program's own or wrapped Clerk is scanned instead, and `timeoutMs` then limits each page.
+ * Counts the keys with a prefix, without fetching them. The count is exact at one revision of each shard, and needs the
+ * rights of a list. A program's own or wrapped Clerk is scanned instead, and `timeoutMs` then limits each page.
  * @example const orders = await countKeys(kv, "orders/", { from: "orders/2026" });
  */
 export async function countKeys(

@@ -28,7 +28,10 @@ function withCopiedBytes(value: unknown, levels = 3): unknown {
 /** The position of the job among the arguments of `every`. */
 const JOB_AT = 2;
 
-/** Holds back a test's calls, in their order, while the store catches up with the fake time. Jobs pass, as part of catching up. */
+/**
+ * Holds back a test's calls, in their order, while the store catches up with the fake time. Jobs pass, as part of
+ * catching up.
+ */
 class Gate {
   readonly #fake: FakeTime;
   #runningJobs = 0;

@@ -19,8 +19,8 @@ export function randomName(random: Random): string {
 }
 
 /**
- * Generates the id of a lease that cannot outlive the store's process. It lies above those of `newLeaseId`. The id is the only mark
- * of such a lease, so every cluster version can store it.
+ * Generates the id of a lease that cannot outlive the store's process. It lies above those of `newLeaseId`. The id is
+ * the only mark of such a lease, so every cluster version can store it.
  */
 export function newLocalLeaseId(runtime: Runtime): number {
   return Math.min(MAX_ORDINARY_ID + newLeaseId(runtime), Number.MAX_SAFE_INTEGER);

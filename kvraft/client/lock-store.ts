@@ -1,7 +1,7 @@
 // Gives locks, leases, `observe` and `follow` the few operations of the store that they need.
 //
-// They declare those operations as the interfaces `LockStore` and `LeaseStore`, and know nothing else of the Clerk. This
-// file implements both on one Clerk's parts.
+// They declare those operations as the interfaces `LockStore` and `LeaseStore`, and know nothing else of the Clerk.
+// This file implements both on one Clerk's parts.
 
 import { Internal, type CallOptions, type Runtime } from "../../runtime/index.js";
 import type { InternalCallOptions } from "../../service/internal.js";

@@ -10,8 +10,8 @@ const EMPTY_ADVICE =
   "it is empty, as after a list with keysOnly or a get of an absent key. Leave out keysOnly, or read the key with getJSON()";
 
 /**
- * Parses the JSON in an entry of `list`, `scan` or `watch`, or in a value of `follow`. Like `getJSON`, it does not check that the
- * result is a `T`.
+ * Parses the JSON in an entry of `list`, `scan` or `watch`, or in a value of `follow`. Like `getJSON`, it does not
+ * check that the result is a `T`.
  * @throws NotJsonError if the value is bytes or is not JSON. An entry that was listed with `keysOnly` has no JSON.
  *
  * @example
@@ -25,8 +25,8 @@ export function parseJSON<T = unknown>(source: Pick<Entry, "key" | "value"> | Va
 // eslint-disable-next-line typescript/no-unnecessary-type-parameters -- the caller names the type, as for getJSON
 export function parseJSON<T = unknown>(source: Pick<Entry, "key" | "value"> | Value | null | undefined): T | null;
 /**
- * TypeScript gives a callback the type of the last overload, so this one makes `entries.map(parseJSON<User>)` a `User[]`.
- * If an element may be absent, keep the null in the type with `parseJSON<User | null>`.
+ * TypeScript gives a callback the type of the last overload, so this one makes `entries.map(parseJSON<User>)` a
+ * `User[]`. If an element may be absent, keep the null in the type with `parseJSON<User | null>`.
  */
 // eslint-disable-next-line typescript/no-unnecessary-type-parameters -- the caller names the type, as for getJSON
 export function parseJSON<T = unknown>(source: Pick<Entry, "key" | "value"> | Value | null | undefined): T;

@@ -1,4 +1,5 @@
-// The client of the queries in survey.ts, for the commands that show what a store holds. It visits the shards one after another.
+// The client of the queries in survey.ts, for the commands that show what a store holds. It visits the shards one after
+// another.
 
 import { Internal, type CallOptions } from "../../runtime/index.js";
 import { OpKind, QueryKind, type Query, type WriteOp } from "../commands.js";
@@ -26,7 +27,10 @@ export class Surveyor {
     return this.#pages("leases", FIRST_KEY, (cursor) => [QueryKind.leases, prefix, cursor]);
   }
 
-  /** Yields the caller's leases without keys, in pages. `readable` is a prefix that it may read; with "" it gets those of all users. */
+  /**
+   * Yields the caller's leases without keys, in pages. `readable` is a prefix that it may read; with "" it gets those
+   * of all users.
+   */
   emptyLeases(readable: string): AsyncIterable<readonly SharedLeaseRow[]> {
     return this.#pages("leases", FIRST_EMPTY_LEASE, (cursor) => [QueryKind.leases, readable, cursor]);
   }

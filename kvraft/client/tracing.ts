@@ -13,7 +13,10 @@ export function traceCall(tracer: CallTracer, call: MethodCall, next: Dispatch):
   return tracer.tracePromise(() => next(call) as Promise<unknown>, traced);
 }
 
-/** Keeps the shape of `items`, so that a subscriber changes nothing for a program that calls a generator's `next` itself. */
+/**
+ * Keeps the shape of `items`, so that a subscriber changes nothing for a program that calls a generator's `next`
+ * itself.
+ */
 function tracedLoop<T>(tracer: CallTracer, call: TracedCall, items: AsyncIterable<T>): AsyncIterable<T> {
   const iterator = (): AsyncIterableIterator<T> => tracedIterator(tracer, { ...call }, items[Symbol.asyncIterator]());
   return "next" in items ? iterator() : { [Symbol.asyncIterator]: iterator };

@@ -12,11 +12,15 @@ export type LeaseId = Pick<Lease, "id">;
 
 /** When a key that is put ends. The options are mutually exclusive. A put with none of them makes the key permanent. */
 export interface Lifetime {
-  /** The key expires after this many milliseconds, unless it is put again first. An append or increment does not extend the TTL. */
+  /**
+   * The key expires after this many milliseconds, unless it is put again first. An append or increment does not extend
+   * the TTL.
+   */
   readonly ttlMs?: number | undefined;
   /**
    * Attaches the key to a lease: the key is deleted when the lease expires or is revoked. A later put without the lease
-   * detaches it. If the lease has already ended, the call writes nothing and rejects with `LeaseEndedError` (`LEASE_ENDED`).
+   * detaches it. If the lease has already ended, the call writes nothing and rejects with `LeaseEndedError`
+   * (`LEASE_ENDED`).
    */
   readonly lease?: LeaseId | undefined;
   /** The key keeps its lease, or the time that its TTL has left. A new key is permanent. It needs cluster version 3. */

@@ -1,6 +1,9 @@
 import type { Granted } from "../store/leases/leases.js";
 
-/** An indexed binary min-heap of leases by deadline. Each lease knows its position, so it can be moved or removed in O(log n). */
+/**
+ * An indexed binary min-heap of leases by deadline. Each lease knows its position, so it can be moved or removed in
+ * O(log n).
+ */
 export class DeadlineHeap {
   readonly #leases: Granted[] = [];
   readonly #times: number[] = [];
@@ -10,7 +13,9 @@ export class DeadlineHeap {
     return this.#times[0] ?? Infinity;
   }
 
-  /** Returns the earliest deadline of the leases that pass `test`, at or below `slot`. It visits only the earlier ones. */
+  /**
+   * Returns the earliest deadline of the leases that pass `test`, at or below `slot`. It visits only the earlier ones.
+   */
   nextOf(test: (lease: Granted) => boolean, slot = 0): number {
     const lease = this.#leases[slot];
     if (lease === undefined) return Infinity;
@@ -22,7 +27,10 @@ export class DeadlineHeap {
     return this.#leases[0];
   }
 
-  /** Whether the lease is in this heap. Its `heapIndex` alone cannot tell, because it may be left from an earlier term's heap. */
+  /**
+   * Whether the lease is in this heap. Its `heapIndex` alone cannot tell, because it may be left from an earlier term's
+   * heap.
+   */
   has(lease: Granted): boolean {
     return lease.heapIndex >= 0 && this.#leases[lease.heapIndex] === lease;
   }

@@ -1,7 +1,7 @@
 // When each lease expires on one leader's monotonic clock.
 //
-// The leader sets the deadline of a lease that is an object, and keeps it in a heap. That of a key's TTL follows from its stamp, and
-// the store has those in order already (ttl-leases.ts).
+// The leader sets the deadline of a lease that is an object, and keeps it in a heap. That of a key's TTL follows from
+// its stamp, and the store has those in order already (ttl-leases.ts).
 
 import type { Int64 } from "../etcd-commands.js";
 import type { Granted } from "../store/leases/leases.js";
@@ -75,7 +75,10 @@ export class Deadlines {
     return taken.sort((a, b) => a.time - b.time).map(({ id }) => id);
   }
 
-  /** Ends the mark of `takeDue`. A key's TTL that still exists returns to the store's queue, which outlives this leader's term. */
+  /**
+   * Ends the mark of `takeDue`. A key's TTL that still exists returns to the store's queue, which outlives this
+   * leader's term.
+   */
   release(id: Int64): void {
     this.ending.delete(id);
     const lease = this.#ttls().get(id);

@@ -88,7 +88,10 @@ export class LeaderTime {
     return this.startedAt + this.#leases.remainingMs(lease, this.#leaseClockMs, this.#ttlClockMs, this.confirmed);
   }
 
-  /** Returns when a key's TTL ends on the monotonic clock, or Infinity if the counted downtime does not concern the lease. */
+  /**
+   * Returns when a key's TTL ends on the monotonic clock, or Infinity if the counted downtime does not concern the
+   * lease.
+   */
   countedDeadlineOf({ epoch, ttlMs }: Granted): number {
     const startMs = ttlStartOf(epoch);
     if (startMs === undefined || this.confirmed === undefined) return Infinity;
@@ -97,7 +100,10 @@ export class LeaderTime {
     return extraMs === 0 ? Infinity : this.startedAt + (startMs - this.#ttlClockMs) + ttlMs - extraMs;
   }
 
-  /** Whether an inherited TTL starts in the future, because its shard has lost the TTL clock in a group below cluster version 3. */
+  /**
+   * Whether an inherited TTL starts in the future, because its shard has lost the TTL clock in a group below cluster
+   * version 3.
+   */
   hasLostClock({ epoch }: Granted): boolean {
     return (ttlStartOf(epoch) ?? 0) > this.#ttlClockMs;
   }

@@ -1,4 +1,5 @@
-// Connects a store's leases to the `TermExpiry` of the term that this server leads, and tells calls when they must wait for it.
+// Connects a store's leases to the `TermExpiry` of the term that this server leads, and tells calls when they must wait
+// for it.
 
 import { supports } from "../../service/internal.js";
 import { setsTtl } from "../command-table.js";
@@ -22,7 +23,9 @@ export interface RenewalRecord {
 
 const DEPOSED_PAUSE_MS = 5;
 
-/** Expires leases while this server leads. It forwards the store's lease events to the `TermExpiry` of the current term. */
+/**
+ * Expires leases while this server leads. It forwards the store's lease events to the `TermExpiry` of the current term.
+ */
 export class LeaseExpiry implements LeaseListener {
   record: RenewalRecord | undefined;
   readonly #options: LeaseExpiryOptions;
@@ -56,8 +59,8 @@ export class LeaseExpiry implements LeaseListener {
   }
 
   /**
-   * Returns null if this leader may serve reads and these writes now. Otherwise it resolves when the caller should check again. The
-   * state must have all entries of earlier terms.
+   * Returns null if this leader may serve reads and these writes now. Otherwise it resolves when the caller should
+   * check again. The state must have all entries of earlier terms.
    */
   untilCaughtUp(ops: readonly (WriteOp | null)[] = []): Promise<void> | null {
     const { clusterVersion, leadingTerm, leases, wallClocks } = this.#options;
@@ -70,7 +73,8 @@ export class LeaseExpiry implements LeaseListener {
     if (this.#expiry?.isCaughtUp === true || (!needsStamp && leases().ttlClock.leases === 0)) return null;
     this.check();
     const term = leadingTerm();
-    // A deposed server must not answer. It pauses, because the retry of a historical read may skip the barrier that redirects it.
+    // A deposed server must not answer. It pauses, because the retry of a historical read may skip the barrier that
+    // redirects it.
     if (term === 0) return this.#options.clock.sleep(DEPOSED_PAUSE_MS);
     return (this.#expiry ??= new TermExpiry(this.#options, term)).catchUp();
   }
@@ -127,7 +131,9 @@ export class LeaseExpiry implements LeaseListener {
     return this.#expiry !== null && this.#options.leases().isRenewing(lease, this.#expiry.term);
   }
 
-  /** Returns the milliseconds until a lease expires. A new leader that has not scheduled it yet goes by the lease clock. */
+  /**
+   * Returns the milliseconds until a lease expires. A new leader that has not scheduled it yet goes by the lease clock.
+   */
   remainingMs(lease: Granted): number {
     const { clock, leases } = this.#options;
     if (this.isEnding(lease.id)) return 0;

@@ -1,10 +1,10 @@
-// Permissions for leases. Revoking a lease deletes its keys and a keep-alive keeps them, so both take the right to write all of
-// them.
+// Permissions for leases. Revoking a lease deletes its keys and a keep-alive keeps them, so both take the right to
+// write all of them.
 //
-// A key that a lease's holder may not write would therefore take the lease away from it, and etcd's API shows the lease id of every
-// key. So the leader records the owner with each grant, and refuses to attach a key that the owner may not write. Ownership itself
-// gives no right, and users may share a lease. A lease that is dedicated to one key has no owner, so attaching to it takes the right
-// to that key.
+// A key that a lease's holder may not write would therefore take the lease away from it, and etcd's API shows the lease
+// id of every key. So the leader records the owner with each grant, and refuses to attach a key that the owner may not
+// write. Ownership itself gives no right, and users may share a lease. A lease that is dedicated to one key has no
+// owner, so attaching to it takes the right to that key.
 
 import { Internal } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
@@ -29,13 +29,14 @@ import type { KvStore } from "../store/kv-store.js";
 /** The permissions of a key/value store. */
 export interface KvGuard extends Guard<WriteOp, Query> {
   /**
-   * Returns a prefix of `key` under which the named user may write every key, or undefined if the user may not write `key`. Without
-   * this method, leases have no owners, any caller may attach keys, and a keep-alive is checked key by key.
+   * Returns a prefix of `key` under which the named user may write every key, or undefined if the user may not write
+   * `key`. Without this method, leases have no owners, any caller may attach keys, and a keep-alive is checked key by
+   * key.
    */
   writablePrefix?(user: string, key: string): string | undefined;
   /**
-   * Returns the reason why the caller may not move shards or change the shard map, or null if it is an operator. Default: only
-   * nodes, and callers that may write every key, are operators.
+   * Returns the reason why the caller may not move shards or change the shard map, or null if it is an operator.
+   * Default: only nodes, and callers that may write every key, are operators.
    */
   operator?(caller: Caller): string | null;
   /** @internal With this, the leader ends the leases without keys whose owners may not write. */
@@ -46,8 +47,8 @@ export interface KvGuard extends Guard<WriteOp, Query> {
 const FOREIGN_LEASE = "this lease has a key that the caller may not write; open a lease of your own";
 
 /**
- * Adds lease permissions to a guard that checks keys. `isCurrent` says whether the store has applied all that earlier leaders
- * committed.
+ * Adds lease permissions to a guard that checks keys. `isCurrent` says whether the store has applied all that earlier
+ * leaders committed.
  */
 export function withLeases(guard: KvGuard, store: KvStore, isCurrent: () => boolean): Guard<WriteOp, Query> {
   /** A prefix of a key's text need not be a prefix of its bytes, for example if it ends within a surrogate pair. */
@@ -87,8 +88,8 @@ export function withLeases(guard: KvGuard, store: KvStore, isCurrent: () => bool
     return null;
   };
   return {
-    // A new leader checks lease permissions only once it has caught up: a lease that it has not applied would seem to have no
-    // keys, so any caller would be allowed.
+    // A new leader checks lease permissions only once it has caught up: a lease that it has not applied would seem to
+    // have no keys, so any caller would be allowed.
     canJudge: (caller, ops = [], queries = []) =>
       (guard.canJudge?.(caller, ops, queries) ?? true) &&
       (isCurrent() || !(ops.some(usesLease) || queries.some((query) => query[0] === QueryKind.renewLease))),
@@ -115,7 +116,9 @@ export function withOwners(ops: readonly (WriteOp | null)[], caller: Caller): re
 
 type Grant = Extract<WriteOp, readonly [typeof OpKind.grant | typeof OpKind.etcdGrant, ...unknown[]]>;
 
-/** Returns the caller's user name. A node has all rights, so it gets "", like the operator who uses the nodes' secret. */
+/**
+ * Returns the caller's user name. A node has all rights, so it gets "", like the operator who uses the nodes' secret.
+ */
 function userOf({ name, role }: Caller): string {
   return role === "node" ? "" : name;
 }

@@ -1,8 +1,9 @@
-// Notifies the waiters of a lock or semaphore when they get a permit, at a constant cost for any length of the wait queue.
+// Notifies the waiters of a lock or semaphore when they get a permit, at a constant cost for any length of the wait
+// queue.
 //
-// The leader reads a queue once, when its first waiter subscribes, and then follows it through the fan-out. New keys always have
-// the highest creation revision, so insertion order is queue order. A long queue is read in slices from a copy-on-write view, and
-// its changes wait until that is done.
+// The leader reads a queue once, when its first waiter subscribes, and then follows it through the fan-out. New keys
+// always have the highest creation revision, so insertion order is queue order. A long queue is read in slices from a
+// copy-on-write view, and its changes wait until that is done.
 
 import {
   charge,
@@ -28,7 +29,10 @@ import type { StoredRevision } from "../store/items/stored-rows.js";
 import { STEP_BYTES, weightOf, type ServerStream, type Subscription } from "./server-stream.js";
 import { EventKind } from "../stream-protocol.js";
 
-/** The index of a wait queue with up to this many keys is dropped with its last waiter, because it is cheap to read again. */
+/**
+ * The index of a wait queue with up to this many keys is dropped with its last waiter, because it is cheap to read
+ * again.
+ */
 const MAX_REREAD_KEYS = 32;
 const IDLE_INDEX_MS = 2000;
 /** A wait queue with more keys than this is read in slices. */
@@ -41,7 +45,10 @@ class QueueIndex implements Subscriber {
   next = 0;
   /** The waiters by their key. A key has several only while the server keeps a stream that its client has replaced. */
   readonly waiters = new KeyMap<LockWaiter[]>();
-  /** The number of keys read to load this wait queue that have not been counted yet toward the work limit per event loop turn. */
+  /**
+   * The number of keys read to load this wait queue that have not been counted yet toward the work limit per event loop
+   * turn.
+   */
   steps = 0;
   /** The rest of the work of reading a long queue. */
   loading: Steps | undefined;
@@ -51,7 +58,10 @@ class QueueIndex implements Subscriber {
   #missed: StoredRevision[] = [];
   readonly #holding = new KeySet();
   readonly #waiting = new KeySet();
-  /** An iterator at the first waiting key. It is reused, because a new Set iterator must skip the slots of all deleted keys. */
+  /**
+   * An iterator at the first waiting key. It is reused, because a new Set iterator must skip the slots of all deleted
+   * keys.
+   */
   #head: Iterator<string> | undefined;
 
   constructor(store: KvStore, prefix: string, permits: number, onLoading: (index: QueueIndex) => void) {
@@ -93,7 +103,8 @@ class QueueIndex implements Subscriber {
   }
 
   #cancel(key: string): boolean {
-    // Drop the iterator over the waiting keys: in V8 an idle iterator keeps its Set's old hash tables in memory after a rehash.
+    // Drop the iterator over the waiting keys: in V8 an idle iterator keeps its Set's old hash tables in memory after a
+    // rehash.
     if (this.#waiting.has(key)) this.#head = undefined;
     return this.#waiting.delete(key);
   }
@@ -204,8 +215,8 @@ export class QueueIndexes {
   }
 
   /**
-   * Drops the index of a wait queue that has lost its last waiter. A long queue's index is kept for a while, so that the next
-   * waiter need not rebuild it.
+   * Drops the index of a wait queue that has lost its last waiter. A long queue's index is kept for a while, so that
+   * the next waiter need not rebuild it.
    */
   release(index: QueueIndex): void {
     if (index.size > MAX_REREAD_KEYS) this.#idle.set(index, this.#now);

@@ -1,8 +1,9 @@
 // Ends the leases of users that were removed, or may no longer write, as soon as those leases have no keys.
 //
-// Such a lease can never get a key again, but would take space until its TTL ends, which may be in 100 years. One that has keys
-// keeps its TTL, because its holder may still rely on a lock. Users and leases are in different logs, so this is a reconciler in
-// the store's leader, which also finds what an earlier leader has missed and what has arrived with a shard.
+// Such a lease can never get a key again, but would take space until its TTL ends, which may be in 100 years. One that
+// has keys keeps its TTL, because its holder may still rely on a lock. Users and leases are in different logs, so this
+// is a reconciler in the store's leader, which also finds what an earlier leader has missed and what has arrived with a
+// shard.
 
 import { KvraftError, type Clock } from "../../runtime/index.js";
 import { supports, type ReadableState } from "../../service/internal.js";
@@ -65,7 +66,8 @@ async function endIfEmpty(options: OrphanOptions, suspects: readonly Granted[]):
     const ids = batch.filter(isEmpty).map(({ id }) => id);
     if (ids.length === 0) return undefined;
     const op = [OpKind.expire, term, ids] as const;
-    // A put that was authorized before the removal may be ahead in the log. Below cluster version 3, its key is deleted too.
+    // A put that was authorized before the removal may be ahead in the log. Below cluster version 3, its key is deleted
+    // too.
     return propose(supports(clusterVersion(), "expireIfEmpty") ? [...op, true] : op);
   };
   // A paused transaction may have deleted keys that its rollback brings back.

@@ -1,8 +1,9 @@
 // One client's watch stream on the leader: its subscriptions, and the events that the client has not acknowledged.
 //
-// A synced watch gets its changes from the fan-out as they are applied. When the client falls behind, the watch stops queuing
-// and catches up from the history later, at the client's pace. That backpressure applies per watch, so a busy watch cannot push
-// a quiet one on the same stream out of the history. A new subscription gets its first step at once, however full the stream is.
+// A synced watch gets its changes from the fan-out as they are applied. When the client falls behind, the watch stops
+// queuing and catches up from the history later, at the client's pace. That backpressure applies per watch, so a busy
+// watch cannot push a quiet one on the same stream out of the history. A new subscription gets its first step at once,
+// however full the stream is.
 
 import { Internal } from "../../runtime/index.js";
 import { ChangesResultAt } from "../commands.js";
@@ -13,7 +14,10 @@ import type { StoredRevision } from "../store/items/stored-rows.js";
 import { EventKind, REPEATS_SUFFIX, type StreamEvent } from "../stream-protocol.js";
 import { GUARANTEED_BYTES, StreamOutbox, type ReadCheck, type Sender, type StoredEvent } from "./stream-outbox.js";
 
-/** The overhead in bytes of each event and each changed key. The CPU budget per event loop turn is measured in these bytes too. */
+/**
+ * The overhead in bytes of each event and each changed key. The CPU budget per event loop turn is measured in these
+ * bytes too.
+ */
 export const STEP_BYTES = 100;
 /** Beyond the bytes that each watch is guaranteed, these limits per watch, per stream and for all streams apply. */
 const MAX_WATCH_BYTES = 4 << 20;
@@ -41,8 +45,8 @@ export interface Subscription extends Sender {
   /** The number of watches that the subscription counts as, toward `maxWatches`. */
   readonly weight: number;
   /**
-   * Does one step of catching up with the store, and returns its cost. Once caught up, the subscription leaves `lagging`. Without
-   * `hasRoom`, it queues only the bytes that it is guaranteed.
+   * Does one step of catching up with the store, and returns its cost. Once caught up, the subscription leaves
+   * `lagging`. Without `hasRoom`, it queues only the bytes that it is guaranteed.
    */
   catchUp(hasRoom: boolean): number;
   /** Stops listening to the store. */
@@ -83,7 +87,10 @@ export class ServerStream {
     return this.newcomers.size > 0 || this.lagging.size > 0;
   }
 
-  /** Whether the stream has a new subscription or a permit, or so little to send that it need not wait behind busy streams. */
+  /**
+   * Whether the stream has a new subscription or a permit, or so little to send that it need not wait behind busy
+   * streams.
+   */
   get isUrgent(): boolean {
     const isLight = this.lagging.size === 0 && this.#outbox.bytes < LIGHT_STREAM_BYTES;
     return isLight || this.newcomers.size > 0 || this.#outbox.hasPermits;
@@ -94,7 +101,10 @@ export class ServerStream {
     return this.subscriptions.has(id) || this.#ending.has(id);
   }
 
-  /** Whether a synced watch may queue a change. A watch with little queued always may, whatever other watches have queued. */
+  /**
+   * Whether a synced watch may queue a change. A watch with little queued always may, whatever other watches have
+   * queued.
+   */
   hasCapacity(watch: Subscription): boolean {
     return watch.queuedBytes < GUARANTEED_BYTES || this.#isBelowLimits(watch);
   }
@@ -139,7 +149,8 @@ export class ServerStream {
     for (const subscription of this.lagging) {
       if (work >= maxWork) break;
       if (this.#isBelowLimits(subscription)) work += subscription.catchUp(true);
-      // This subscription has room, so the stream's or the server's buffer is full, and no other subscription can catch up either.
+      // This subscription has room, so the stream's or the server's buffer is full, and no other subscription can catch
+      // up either.
       else if (subscription.queuedBytes < MAX_WATCH_BYTES) break;
     }
     return work;
@@ -151,7 +162,9 @@ export class ServerStream {
     return { events, next: this.#outbox.next ?? this.#nextToDispatch(), bytes };
   }
 
-  /** Closes the stream and discards its queued events. The server detaches its subscriptions later, a batch at a time. */
+  /**
+   * Closes the stream and discards its queued events. The server detaches its subscriptions later, a batch at a time.
+   */
   close(): void {
     this.host.queuedBytes -= this.#outbox.bytes;
     this.isClosed = true;
@@ -226,7 +239,8 @@ export class StreamWatch implements Subscription, Subscriber {
         stream.push(this, recall ? [this.id, EventKind.synced, recall.index] : [this.id, EventKind.synced]);
       }
     }
-    // Estimates the CPU cost: visiting a history record is much cheaper than an event, and the initial seek costs several events.
+    // Estimates the CPU cost: visiting a history record is much cheaper than an event, and the initial seek costs
+    // several events.
     return this.queuedBytes - bytesBefore + ((history.steps - stepsBefore) / 8 + 4) * STEP_BYTES;
   }
 

@@ -1,7 +1,8 @@
 // The key/value server of lab 3: a replicated service (service/server/) whose state machine is `KvStore`.
 //
-//   Put, Append  RPC "Request" → the steps in handlers.ts → Raft → applyCh (rsm.ts) → dedup (sessions.ts) → `KvStore.apply`
-//   Get          RPC "Ask" → the steps in handlers.ts → read barrier (queries.ts) → `StoreHost.answer` → `KvStore.query`
+//   Put, Append RPC "Request" → the steps in handlers.ts → Raft → applyCh (rsm.ts) → dedup (sessions.ts) →
+//   `KvStore.apply` Get RPC "Ask" → the steps in handlers.ts → read barrier (queries.ts) → `StoreHost.answer` →
+//   `KvStore.query`
 //
 // Only applied entries change the store, so all replicas agree. What depends on one server's clock or connections, such
 // as expiry timers and watches, lies outside it in store-host.ts. Read service/server/handlers.ts next.
@@ -45,8 +46,8 @@ const LEASES_PER_ENTRY = 1000;
 export const DEFAULT_HISTORY_BYTES = 16 << 20;
 /**
  * Bytes of history that a snapshot keeps per byte of `maxRaftState`. MIT's 6.824 labs allow a snapshot of 500 bytes if
- * `maxRaftState` is 1,000. A small change counts as 260 bytes of history and takes about 15 in a snapshot, so five times the
- * log's size fits.
+ * `maxRaftState` is 1,000. A small change counts as 260 bytes of history and takes about 15 in a snapshot, so five
+ * times the log's size fits.
  */
 const SAVED_PER_LOG_BYTE = 5;
 
@@ -58,9 +59,14 @@ export type KVServerOptions = MemberOptions &
     "name" | "stateMachine" | "isCommand" | "isQuery" | "isQuestion" | "old" | "rules" | "maxRules" | "guard"
   > & {
     readonly guard?: KvGuard | undefined;
-    /** Maximum watches and lock waiters on this server, across all clients. Default: 250,000, or one per 4 KiB of a small heap. */
+    /**
+     * Maximum watches and lock waiters on this server, across all clients. Default: 250,000, or one per 4 KiB of a
+     * small heap.
+     */
     readonly maxWatches?: number | undefined;
-    /** Whether TTLs stand still while there is no leader, as they do if the runtime has no `timeOfDay`. Default: false. */
+    /**
+     * Whether TTLs stand still while there is no leader, as they do if the runtime has no `timeOfDay`. Default: false.
+     */
     readonly ttlIgnoresDowntime?: boolean | undefined;
     /** @internal Returns how many bytes of history the next snapshot may hold. */
     readonly maxSavedHistory?: (() => number) | undefined;
@@ -139,7 +145,10 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     }
   }
 
-  /** @internal Whether this server leads and has applied all entries of earlier leaders. It is tracked only with a guard or wall clocks. */
+  /**
+   * @internal Whether this server leads and has applied all entries of earlier leaders. It is tracked only with a guard
+   * or wall clocks.
+   */
   get hasCaughtUpAsLeader(): boolean {
     return this.#currentTerm === this.raft.getState().term;
   }
@@ -159,7 +168,10 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     this.host.releaseWatches();
   }
 
-  /** @internal Ends the leases for which `isMeant` is true, with their keys, but no TTL of a key. Rejects as `read` and `commit` do. */
+  /**
+   * @internal Ends the leases for which `isMeant` is true, with their keys, but no TTL of a key. Rejects as `read` and
+   * `commit` do.
+   */
   async endLeases(isMeant: (lease: Granted) => boolean): Promise<void> {
     const ids = await this.read(() => this.store.leases.objects.flatMap((lease) => (isMeant(lease) ? lease.id : [])));
     for (let at = 0; at < ids.length; at += LEASES_PER_ENTRY) {
@@ -211,7 +223,10 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     };
   }
 
-  /** The caller is about to wait for a follower to apply this index, and will probably serve more reads and watches there. */
+  /**
+   * The caller is about to wait for a follower to apply this index, and will probably serve more reads and watches
+   * there.
+   */
   #readIndex(): number {
     this.raft.announceCommits?.(ANNOUNCE_COMMITS_MS);
     return this.lastApplied;
@@ -221,14 +236,18 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     if (this.raft.getState().isLeader && !this.hasCaughtUpAsLeader) this.#passBarrier().catch(() => {});
   }
 
-  /** A read barrier shows when a new leader has applied all earlier entries. It fails only if this server stops leading. */
+  /**
+   * A read barrier shows when a new leader has applied all earlier entries. It fails only if this server stops leading.
+   */
   #passBarrier(): Promise<unknown> {
     const { term } = this.raft.getState();
     return this.read(() => (this.#currentTerm = term));
   }
 }
 
-/** Describes the store as a replicated service: Put and Append are among its commands, and Get is one of its queries. */
+/**
+ * Describes the store as a replicated service: Put and Append are among its commands, and Get is one of its queries.
+ */
 function settingsOf(options: KVServerOptions, store: KvStore, isCurrent: () => boolean, more?: Extension): Settings {
   const guard = options.guard && withStreams(withLeases(options.guard, store, isCurrent));
   const { historyBytes = DEFAULT_HISTORY_BYTES, ...limits } = options.limits ?? NO_LIMITS;
@@ -244,13 +263,19 @@ function settingsOf(options: KVServerOptions, store: KvStore, isCurrent: () => b
   };
 }
 
-/** @internal Returns the size at which a store is full, if it goes on putting the same fraction of its bytes on the heap. */
+/**
+ * @internal Returns the size at which a store is full, if it goes on putting the same fraction of its bytes on the
+ * heap.
+ */
 export function maxBytesOf({ bytes, heapBytes, limits }: KVServerStatus): number {
   const byHeap = heapBytes === 0 ? Infinity : Math.floor((limits.heapBytes ?? Infinity) * (bytes / heapBytes));
   return Math.min(limits.stateBytes, byHeap);
 }
 
-/** @internal Returns how many bytes of history a snapshot keeps: all, unless `historyBytes` is unset and `maxRaftState` limits the log. */
+/**
+ * @internal Returns how many bytes of history a snapshot keeps: all, unless `historyBytes` is unset and `maxRaftState`
+ * limits the log.
+ */
 export function savedHistoryOf({ limits, maxRaftState, maxSavedHistory }: KVServerOptions): () => number {
   const bytes = limits?.historyBytes === undefined && maxRaftState > 0 ? SAVED_PER_LOG_BYTE * maxRaftState : Infinity;
   return () => Math.min(bytes, maxSavedHistory?.() ?? Infinity);
@@ -262,9 +287,9 @@ export function maxReplyBytesOf({ config }: KVServerOptions): number {
 }
 
 /**
- * Starts server `me` of a replicated key/value store from the state in its persister. The server keeps `limits.historyBytes`
- * of recent changes for watches, transactions and lists. The default is 16 MiB, of which a snapshot keeps at most five times
- * `maxRaftState`.
+ * Starts server `me` of a replicated key/value store from the state in its persister. The server keeps
+ * `limits.historyBytes` of recent changes for watches, transactions and lists. The default is 16 MiB, of which a
+ * snapshot keeps at most five times `maxRaftState`.
  * @throws InvalidArgumentError if a setting is invalid.
  * @throws StateMachineError if the stored snapshot cannot be restored.
  */

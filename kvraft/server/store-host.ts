@@ -1,5 +1,5 @@
-// The parts of a server that belong to one store and are not replicated: lease expiry, watch streams, long polls and deferred work.
-// A key/value server has one `StoreHost`, and a shard server one more for each shard that it serves.
+// The parts of a server that belong to one store and are not replicated: lease expiry, watch streams, long polls and
+// deferred work. A key/value server has one `StoreHost`, and a shard server one more for each shard that it serves.
 //
 // A query can wait in two places. If `prepare` returns a promise, the whole request waits. If `answer` does, only that
 // query waits, because the client resends it as a long poll. For example, a request gets "config" and "session", whose
@@ -45,7 +45,10 @@ import type { TtlThrottle } from "./ttl-throttle.js";
 import type { SurveyPage } from "../survey.js";
 import { HAS_STREAMS, isForStream, type StreamQuery } from "../stream-protocol.js";
 
-/** An idle long poll returns within twice this time, which must stay below LONG_POLL_TIMEOUT_MS in service/client/batcher.ts. */
+/**
+ * An idle long poll returns within twice this time, which must stay below LONG_POLL_TIMEOUT_MS in
+ * service/client/batcher.ts.
+ */
 const IDLE_POLL_MS = 2000;
 /** The saved history is decoded this long after a start, by when a short program has ended. */
 const DECODE_DELAY_MS = 100;
@@ -78,7 +81,10 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   /** The store counts its own work, so each job here is a whole slice. */
   readonly #slicer: TimeSlicer;
   #indexing: Promise<void> | undefined;
-  /** The lists at earlier revisions that `prepare` has seen: what remains of each, and whether that is near its first row. */
+  /**
+   * The lists at earlier revisions that `prepare` has seen: what remains of each, and whether that is near its first
+   * row.
+   */
   readonly #skipped = new WeakMap<ListQuery, { readonly rest: ListQuery; readonly isReady: boolean }>();
 
   constructor(streams: StreamHub, log: HostLog) {
@@ -175,8 +181,8 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   }
 
   /**
-   * Serves a keep-alive while entries wait to be applied, and otherwise returns undefined. If one of them ends the lease, this leader
-   * has not acknowledged it yet, so the keep-alive comes first.
+   * Serves a keep-alive while entries wait to be applied, and otherwise returns undefined. If one of them ends the
+   * lease, this leader has not acknowledged it yet, so the keep-alive comes first.
    */
   answerEarly(query: Query): number | undefined {
     if (typeof query === "string" || query[0] !== QueryKind.renewLease) return undefined;
@@ -199,8 +205,8 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   }
 
   /**
-   * Returns a promise if the queries have to wait: a read for a new leader to expire the overdue keys, a keep-alive for its log
-   * entry, a historical read for the history's index, or a list for its next slice of skipping newer keys.
+   * Returns a promise if the queries have to wait: a read for a new leader to expire the overdue keys, a keep-alive for
+   * its log entry, a historical read for the history's index, or a list for its next slice of skipping newer keys.
    */
   prepare(queries: readonly Query[]): Promise<unknown> | null {
     // The client learns from the reply to a probe whether the cluster version allows streams.
@@ -226,7 +232,9 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     return this.log.throttle.admit(ops);
   }
 
-  /** A write must not find an overdue key either, and only a leader that has applied all earlier entries knows of those. */
+  /**
+   * A write must not find an overdue key either, and only a leader that has applied all earlier entries knows of those.
+   */
   admit(ops: readonly (WriteOp | null)[]): Promise<unknown> | null {
     return this.log.wallClocks === undefined ? null : (this.log.catchUp() ?? this.#expiry.untilCaughtUp(ops));
   }
@@ -247,8 +255,9 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   }
 
   /**
-   * Ends a long poll that a diverged replica may have fed. Right after the recalled revisions, an old watch looks like a new one.
-   * So all of those end for a while, and their replies wait until that is over, or their clients would list in a tight loop.
+   * Ends a long poll that a diverged replica may have fed. Right after the recalled revisions, an old watch looks like
+   * a new one. So all of those end for a while, and their replies wait until that is over, or their clients would list
+   * in a tight loop.
    */
   #recalledPoll(from: number): Compacted | Promise<Compacted> | undefined {
     const { recall } = this.store[Internal.hooks];
@@ -324,7 +333,10 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     if (!this.#isClosed) this.#decodeTimer = this.log.clock.setTimeout(decode, ms);
   }
 
-  /** Arms the timer that times out idle long polls, while there are any. It also frees the polls of clients that have disappeared. */
+  /**
+   * Arms the timer that times out idle long polls, while there are any. It also frees the polls of clients that have
+   * disappeared.
+   */
   #startIdleTimer(): void {
     this.#idleTimer ??= this.log.clock.setTimeout(() => {
       this.#idleTimer = undefined;

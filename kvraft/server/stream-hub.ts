@@ -1,7 +1,8 @@
 // The leader's side of all watch streams of a store; see stream-protocol.ts.
 //
-// Queries only change bookkeeping. Catching up, building replies and detaching closed streams happen in `#work`, which yields to
-// the event loop after each slice. One timer answers idle polls and closes the streams that no client polls any more.
+// Queries only change bookkeeping. Catching up, building replies and detaching closed streams happen in `#work`, which
+// yields to the event loop after each slice. One timer answers idle polls and closes the streams that no client polls
+// any more.
 //
 // Watches that resume after a failover may fill twice `maxWatches`.
 
@@ -45,20 +46,24 @@ import type { PollResult, StreamEvent, StreamQuery, SubscribeQuery, SubscribeRes
 const DEFAULT_MAX_WATCHES = 250_000;
 /** A watch takes about 600 bytes, so by default all of them take at most a seventh of the heap. */
 const HEAP_BYTES_PER_WATCH = 4096;
-/** Maximum open streams, because each timer tick visits them all. A small heap allows fewer, as each takes about 2 KB. */
+/**
+ * Maximum open streams, because each timer tick visits them all. A small heap allows fewer, as each takes about 2 KB.
+ */
 const MAX_STREAMS = 65_536;
 const HEAP_BYTES_PER_STREAM = 32 << 10;
 const TICK_MS = 100;
 /** An idle poll is answered within this time, so a client's position is at most this old at a failover. */
 const MIN_HOLD_MS = 400;
 /**
- * With many streams an idle poll is held for a millisecond per stream, up to this bound. It must stay below the client's
- * LONG_POLL_TIMEOUT_MS.
+ * With many streams an idle poll is held for a millisecond per stream, up to this bound. It must stay below the
+ * client's LONG_POLL_TIMEOUT_MS.
  */
 const MAX_HOLD_MS = 4000;
 /** A stream that is not used for this long is closed. It must outlast a round trip on a congested link. */
 export const STREAM_TIMEOUT_MS = 10_000;
-/** The work that streams may do before yielding to the event loop, counted as bytes of events: about ten milliseconds. */
+/**
+ * The work that streams may do before yielding to the event loop, counted as bytes of events: about ten milliseconds.
+ */
 const SLICE_BYTES = 1 << 20;
 /** The most that an event of a compaction takes in a reply. */
 const COMPACTED_EVENT_BYTES = 32;
@@ -75,7 +80,10 @@ export interface StreamHubOptions {
 }
 
 export interface StreamTotals {
-  /** The number of watches that each user's subscriptions count as toward `maxWatches`, those of closed streams included. */
+  /**
+   * The number of watches that each user's subscriptions count as toward `maxWatches`, those of closed streams
+   * included.
+   */
   readonly watches: Shares;
   queuedBytes: number;
 }
@@ -103,7 +111,9 @@ export class StreamHub implements StreamHost {
   /** The streams that have work, served round-robin, and those among them that go first. */
   readonly #ready = new Set<ServerStream>();
   readonly #urgent = new Set<ServerStream>();
-  /** If the urgent streams have used up a slice, the next one goes by the order of `#ready`, so that no stream starves. */
+  /**
+   * If the urgent streams have used up a slice, the next one goes by the order of `#ready`, so that no stream starves.
+   */
   #hasBypassedAll = false;
   /** Closed streams whose subscriptions are not all detached yet. */
   readonly #closed = new Queue<ServerStream>();
@@ -144,8 +154,8 @@ export class StreamHub implements StreamHost {
   }
 
   /**
-   * Whether a query needs no read barrier. A stream reports only what this server has applied, but a lock waiter needs the
-   * barrier until its key is applied, or the key would be reported as deleted.
+   * Whether a query needs no read barrier. A stream reports only what this server has applied, but a lock waiter needs
+   * the barrier until its key is applied, or the key would be reported as deleted.
    */
   isHistorical(query: StreamQuery): boolean {
     return query[0] !== StreamKind.awaitPermit || query[AwaitPermitQueryAt.created] <= this.store.revision;
@@ -175,7 +185,10 @@ export class StreamHub implements StreamHost {
     for (const stream of this.#streams.values()) this.#close(stream);
   }
 
-  /** Answers each waiting poll by compacting as many of its watches as a reply holds. Closes all streams, and returns the results. */
+  /**
+   * Answers each waiting poll by compacting as many of its watches as a reply holds. Closes all streams, and returns
+   * the results.
+   */
   endWatches(): object[] {
     const { revision, view } = this.store;
     const results = Array.from(this.#polls, ([stream, poll]) => {
@@ -245,7 +258,9 @@ export class StreamHub implements StreamHost {
     return [stream.epoch];
   }
 
-  /** A new watch may begin right after the recalled revisions, because that is where a new list of an idle store leads. */
+  /**
+   * A new watch may begin right after the recalled revisions, because that is where a new list of an idle store leads.
+   */
   #endIfRecalled(stream: ServerStream, watch: Subscription, from: number, isResumed: boolean): void {
     const { recall } = this.store[Internal.hooks];
     if (recall === undefined) return;
@@ -256,8 +271,8 @@ export class StreamHub implements StreamHost {
   }
 
   /**
-   * A resumed subscription may fill twice `maxWatches`, because new subscriptions may have used up the limit during a failover. Any
-   * client can claim that, so the reserve for users with few watches is used up only beyond it.
+   * A resumed subscription may fill twice `maxWatches`, because new subscriptions may have used up the limit during a
+   * failover. Any client can claim that, so the reserve for users with few watches is used up only beyond it.
    */
   #hasRoom(user: string, weight: number, isResumed: boolean): boolean {
     const { watches } = this.totals;
@@ -387,8 +402,8 @@ export class StreamHub implements StreamHost {
 }
 
 /**
- * Extends a permission check to streams: a subscription needs the same rights as a watch of its prefix. A poll needs none,
- * because the hub checks each event when it sends it.
+ * Extends a permission check to streams: a subscription needs the same rights as a watch of its prefix. A poll needs
+ * none, because the hub checks each event when it sends it.
  */
 export function withStreams(guard: KvGuard): KvGuard {
   const checkStream = (caller: Caller, query: StreamQuery): string | null =>

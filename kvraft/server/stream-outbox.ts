@@ -1,8 +1,9 @@
 // The events of one watch stream that its client has not acknowledged, and the order in which they are sent.
 //
-// Priority queuing with three FIFO lanes: the permits of lock waiters, the first events of each watch, and the backlog. The events
-// of one subscription never overtake each other. If a reply has left out the oldest event, the next one goes by age, so that no lane
-// starves. An event gets its number when it enters a reply, and that reply is repeated until the client acknowledges it.
+// Priority queuing with three FIFO lanes: the permits of lock waiters, the first events of each watch, and the backlog.
+// The events of one subscription never overtake each other. If a reply has left out the oldest event, the next one goes
+// by age, so that no lane starves. An event gets its number when it enters a reply, and that reply is repeated until
+// the client acknowledges it.
 //
 // So lock waiters and quiet watches wait only for the few MiB that are already on their way.
 
@@ -101,7 +102,10 @@ export class StreamOutbox {
     return received === this.#acknowledged;
   }
 
-  /** Returns the events of the next reply, and the bytes that they count as: those that fit into `maxBytes`, but at least one. */
+  /**
+   * Returns the events of the next reply, and the bytes that they count as: those that fit into `maxBytes`, but at
+   * least one.
+   */
   peek(maxBytes: number, check: ReadCheck): { events: StreamEvent[]; bytes: number } {
     if (this.#sent.length === 0) this.#beginReply(maxBytes);
     const positions = new Map<string, number>();

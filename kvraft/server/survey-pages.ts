@@ -28,8 +28,9 @@ export interface LeaseSurvey {
 }
 
 /**
- * A lease is found at its first key within the prefix, so the right to read the prefix is enough to see it. A numeric cursor walks
- * the leases without keys instead. Those are shown to their owner, and to a caller that may read every key.
+ * A lease is found at its first key within the prefix, so the right to read the prefix is enough to see it. A numeric
+ * cursor walks the leases without keys instead. Those are shown to their owner, and to a caller that may read every
+ * key.
  */
 export function leasesPage(
   view: StoreView,
@@ -84,7 +85,10 @@ function keysPage<Row>(
   return [null, rows];
 }
 
-/** Walks the lease table from its end. A removal moves the last lease into the gap, which a forward walk would then miss. */
+/**
+ * Walks the lease table from its end. A removal moves the last lease into the gap, which a forward walk would then
+ * miss.
+ */
 function tablePage<Row>(view: StoreView, cursor: number, rowOf: (lease: Granted) => Row | null): SurveyPage<Row> {
   const end = Math.min(cursor, view.leases.objects.length);
   const start = Math.max(0, end - Math.ceil(pageBytesOf(view.maxReplyBytes) / ROW_BYTES));

@@ -1,16 +1,19 @@
 // Expires leases by the leader's monotonic clock.
 //
 // Due leases are proposed in batches, with a pause between batches and a bound on those in flight, so a
-// million equal TTLs delay neither heartbeats nor clients. If that makes expiry late, new TTLs are throttled (ttl-throttle.ts).
+// million equal TTLs delay neither heartbeats nor clients. If that makes expiry late, new TTLs are throttled
+// (ttl-throttle.ts).
 //
-// From cluster version 2 on the leader also writes checkpoints of the lease clock (leases.ts), from which the next leader learns the
-// remaining times. In version 1 each leader restarts every TTL.
+// From cluster version 2 on the leader also writes checkpoints of the lease clock (leases.ts), from which the next
+// leader learns the remaining times. In version 1 each leader restarts every TTL.
 //
-// From version 3 on, a new leader first catches up: it adds the downtime that a majority's wall clocks confirm to the TTL clock
-// (ttl-clock.ts), commits that reading, and expires the keys that are overdue by it. Reads and writes wait until then. From version 4
-// on, it catches up again whenever it finds more downtime (leader-time.ts), and after its process was paused.
+// From version 3 on, a new leader first catches up: it adds the downtime that a majority's wall clocks confirm to the
+// TTL clock (ttl-clock.ts), commits that reading, and expires the keys that are overdue by it. Reads and writes wait
+// until then. From version 4 on, it catches up again whenever it finds more downtime (leader-time.ts), and after its
+// process was paused.
 //
-// For example, a key is due at 10 s. The timer fires then and proposes its expiry, which deletes the key one sync later.
+// For example, a key is due at 10 s. The timer fires then and proposes its expiry, which deletes the key one sync
+// later.
 // - If the disks stall, the timer is still on time, so calls go on. From 12 s on, reads of that key wait (`isOverdue`).
 // - If the process is frozen from 9 s to 15 s, the timer is late. The leader then catches up: all calls wait until the
 //   keys that were due by 15 s are gone.
@@ -55,14 +58,19 @@ export interface LeaseExpiryOptions {
   readonly maxRemainingMs?: (lease: Granted) => number;
 }
 
-/** One batch expires about this many keys. Cluster version 1 needs an entry for each lease, so its batches are smaller. */
+/**
+ * One batch expires about this many keys. Cluster version 1 needs an entry for each lease, so its batches are smaller.
+ */
 const BATCH_KEYS = 1000;
 const V1_BATCH_KEYS = 100;
 /** Batches grow up to this if writers add more leases in one trip through the log than those in flight could end. */
 const MAX_BATCH_KEYS = 16_000;
 const BATCH_PAUSE_MS = 5;
 const MAX_BATCHES_IN_FLIGHT = 4;
-/** The budget per lease id in an expiry entry of the log: nine bytes for the id, and the rest for the entry's other fields. */
+/**
+ * The budget per lease id in an expiry entry of the log: nine bytes for the id, and the rest for the entry's other
+ * fields.
+ */
 const BYTES_PER_ID = 12;
 const RETRY_MS = 100;
 /** A new leader schedules this many leases at a time. A page of TTLs takes as long as `PAGE_LEASES` of them. */
@@ -70,8 +78,8 @@ const SLICE_LEASES = 16_384;
 const PAGE_LEASES = 64;
 const MAX_RENEWALS = 4096;
 /**
- * The checkpoint interval of the lease clock is this fraction of the shortest remaining TTL, within bounds. A change of leader
- * extends a TTL by up to three such intervals.
+ * The checkpoint interval of the lease clock is this fraction of the shortest remaining TTL, within bounds. A change of
+ * leader extends a TTL by up to three such intervals.
  */
 const CHECKPOINT_FRACTION = 1 / 10;
 const MIN_CHECKPOINT_MS = 250;
@@ -97,7 +105,9 @@ export class TermExpiry {
     () => this.#options.leases().ttls,
     () => this.#ttlOrigin,
   );
-  /** Whether this leader has committed its reading of the TTL clock, and the expiry of all keys that were overdue by it. */
+  /**
+   * Whether this leader has committed its reading of the TTL clock, and the expiry of all keys that were overdue by it.
+   */
   isCaughtUp = false;
   readonly #options: LeaseExpiryOptions;
   /** Null until this leader has applied all entries of earlier terms. */
@@ -123,7 +133,9 @@ export class TermExpiry {
   /** Counts the deadlines that were set. */
   #restarts = 0;
   #nextBatchAt = 0;
-  /** At most one lease clock checkpoint is in flight. leases.ts relies on that, so that no TTL starts before its grant. */
+  /**
+   * At most one lease clock checkpoint is in flight. leases.ts relies on that, so that no TTL starts before its grant.
+   */
   #isCheckpointing = false;
   #checkpointedAt = -Infinity;
   readonly #createdAt: number;
@@ -143,7 +155,8 @@ export class TermExpiry {
     // A test's fake timers need not stop for a lease that is being renewed, because it will not expire.
     const willExpire = (lease: Granted): boolean => !options.leases().isRenewing(lease, term);
     this.#removeAlarm = options.clock[Internal.fake]?.addAlarm(() => this.deadlines.nextOf(willExpire));
-    // Expiry begins after a read barrier. Before it, the state may lack checkpoints and expiries that are already in the log.
+    // Expiry begins after a read barrier. Before it, the state may lack checkpoints and expiries that are already in
+    // the log.
     options.readBarrier().then(() => this.#begin(), ignoreExpected);
   }
 
@@ -291,7 +304,10 @@ export class TermExpiry {
     return [term, clockMs, wallMs, confirmed];
   }
 
-  /** How long the earliest lease that still exists is overdue. The time before this leader could expire it does not count. */
+  /**
+   * How long the earliest lease that still exists is overdue. The time before this leader could expire it does not
+   * count.
+   */
   get lagMs(): number {
     const dueAt = Math.max(this.#earliestDeadline, this.#time?.countedAt ?? Infinity);
     return Math.max(0, this.#options.clock.now() - dueAt);
@@ -356,8 +372,8 @@ export class TermExpiry {
   }
 
   /**
-   * Logs renewals. Returns null if their keep-alives need not wait for that: the checkpoint in flight takes no time from
-   * these leases, and the next one renews them. Otherwise it resolves when the caller should check again.
+   * Logs renewals. Returns null if their keep-alives need not wait for that: the checkpoint in flight takes no time
+   * from these leases, and the next one renews them. Otherwise it resolves when the caller should check again.
    */
   renew(leases: readonly Granted[]): Promise<void> | null {
     for (const lease of leases) {
@@ -398,7 +414,8 @@ export class TermExpiry {
     if (this.#time === null || this.#isCheckpointing) return Infinity;
     if (this.#renewals.size > 0) return nowMs;
     if (leases.size === 0) return Infinity;
-    // Cluster version 1 has no lease clock checkpoints. Keep the timer running anyway, to notice an upgrade during this term.
+    // Cluster version 1 has no lease clock checkpoints. Keep the timer running anyway, to notice an upgrade during this
+    // term.
     if (!supports(this.#options.clusterVersion(), "leaseClock"))
       return Math.max(this.#checkpointedAt, this.#time.startedAt) + MAX_CHECKPOINT_MS;
     if (leases.term < this.term) return nowMs;
@@ -441,7 +458,9 @@ export class TermExpiry {
     this.#arm();
   };
 
-  /** Proposes an entry, and sizes the batches so that those in flight end twice as many leases as were added meanwhile. */
+  /**
+   * Proposes an entry, and sizes the batches so that those in flight end twice as many leases as were added meanwhile.
+   */
   #propose(op: WriteOp | LeaderOp): Promise<unknown> {
     const before = this.#restarts;
     const applied = this.#options.propose(op);

@@ -1,8 +1,9 @@
 // Backpressure on the writes that add TTLs, so that they cannot outrun expiry.
 //
-// While expiry is late, this is a token bucket that expiry fills: two expired leases pay for one new TTL, so the backlog shrinks.
-// The requests that wait are served by self-clocked fair queuing, in which a small one overtakes large ones. A request that a lock may
-// depend on never waits. All shards of a group share one throttle, because they share one log.
+// While expiry is late, this is a token bucket that expiry fills: two expired leases pay for one new TTL, so the
+// backlog shrinks. The requests that wait are served by self-clocked fair queuing, in which a small one overtakes large
+// ones. A request that a lock may depend on never waits. All shards of a group share one throttle, because they share
+// one log.
 //
 // Writes that add no TTL wait only behind a throttled write of their own client.
 
@@ -32,8 +33,9 @@ export class TtlThrottle {
   readonly #window: number;
 
   /**
-   * `window` is the number of leases that expiry may have in flight. The requests that have waited go on with as many, because expiry
-   * would be late again behind all of them. Unused credit adds up to as much, so a light writer does not wait at all.
+   * `window` is the number of leases that expiry may have in flight. The requests that have waited go on with as many,
+   * because expiry would be late again behind all of them. Unused credit adds up to as much, so a light writer does not
+   * wait at all.
    */
   constructor(window: number) {
     this.#window = window;

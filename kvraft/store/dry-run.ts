@@ -1,9 +1,10 @@
-// Undoing a large deleteRange costs a step for each key. So a transaction with one first has a cheap dry run, which is rolled
-// back, to find out whether the store would refuse it.
+// Undoing a large deleteRange costs a step for each key. So a transaction with one first has a cheap dry run, which is
+// rolled back, to find out whether the store would refuse it.
 //
-// In the dry run each deleteRange deletes only the keys that the transaction names. The other operations cannot tell the
-// difference, so if the dry run is refused, the transaction would be too. Only the store's total limits depend on the other keys,
-// so the dry run ignores those limits. It can change which refusal a transaction gets, so all replicas must run it.
+// In the dry run each deleteRange deletes only the keys that the transaction names. The other operations cannot tell
+// the difference, so if the dry run is refused, the transaction would be too. Only the store's total limits depend on
+// the other keys, so the dry run ignores those limits. It can change which refusal a transaction gets, so all replicas
+// must run it.
 
 import { charge, someInSteps, type Steps } from "../../runtime/index.js";
 import { DeleteRangeAt, leaseOfPut, OpKind, type TransactionOp } from "../commands.js";

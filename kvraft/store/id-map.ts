@@ -3,8 +3,8 @@ import type { Int64 } from "../etcd-commands.js";
 const SHARDS = 256;
 
 /**
- * A hash map by lease id. A V8 Map holds at most 2^24 keys, and rehashing a few million blocks the thread for a second, so the ids
- * are spread over many small maps.
+ * A hash map by lease id. A V8 Map holds at most 2^24 keys, and rehashing a few million blocks the thread for a second,
+ * so the ids are spread over many small maps.
  */
 export class IdMap<T> {
   size = 0;

@@ -1,8 +1,8 @@
 // The items of a store by key, with lazy deletion for the keys of a large lease.
 //
-// Those keys lie anywhere between the others, so they cannot be cut out as a range is. Instead the lease's sorted list of them
-// becomes a list of tombstones: its items stay in the tree, every read skips them, and `purgeHidden` removes them block
-// by block. Counts subtract the tombstones, so no result depends on how many have been purged.
+// Those keys lie anywhere between the others, so they cannot be cut out as a range is. Instead the lease's sorted list
+// of them becomes a list of tombstones: its items stay in the tree, every read skips them, and `purgeHidden` removes
+// them block by block. Counts subtract the tombstones, so no result depends on how many have been purged.
 
 import { mustPause, type Steps } from "../../runtime/index.js";
 import type { Int64 } from "../etcd-commands.js";
@@ -15,10 +15,14 @@ import type { Page } from "./tree/page.js";
 import type { ItemReader, SortedItems } from "./tree/sorted-items.js";
 import { SortedList } from "./tree/sorted-list.js";
 
-/** After this many tombstoned items in a row, a reader finds the end of the run by block counts instead of item by item. */
+/**
+ * After this many tombstoned items in a row, a reader finds the end of the run by block counts instead of item by item.
+ */
 const MAX_RUN = 64;
 
-/** Lists of hidden (tombstoned) items by the id of their lease. An id has several if it was granted and revoked again. */
+/**
+ * Lists of hidden (tombstoned) items by the id of their lease. An id has several if it was granted and revoked again.
+ */
 type Hidden<List = SortedItems<AttachedKey>> = Map<Int64, List[]>;
 
 /** The items that a bulk delete has removed. `all` also has the keys between them that were tombstones already. */
@@ -91,7 +95,10 @@ export class VisibleItems {
     }
   }
 
-  /** Like `from`, but also yields null for each hidden item that it visits. Replicas differ in those, so `apply` must not use it. */
+  /**
+   * Like `from`, but also yields null for each hidden item that it visits. Replicas differ in those, so `apply` must
+   * not use it.
+   */
   scanFrom(key: string): Generator<Item | null, void, undefined> {
     return this.#hidden.size === 0 ? this.all.fromWith(key, this.#read) : this.#visibleFrom(key, true);
   }
@@ -123,7 +130,9 @@ export class VisibleItems {
     }
   }
 
-  /** Exponential search: returns a key from `start` on in the next block that has a visible item, or null if none has. */
+  /**
+   * Exponential search: returns a key from `start` on in the next block that has a visible item, or null if none has.
+   */
   #skipHiddenBlocks(start: string): string | null {
     let from = start;
     let blocks = 1;
@@ -140,7 +149,10 @@ export class VisibleItems {
     }
   }
 
-  /** The same search downwards: returns a bound that has a visible item within two blocks below it, or "" if there is none. */
+  /**
+   * The same search downwards: returns a bound that has a visible item within two blocks below it, or "" if there is
+   * none.
+   */
   #skipHiddenBlocksBelow(start: string): string {
     let to = start;
     for (let blocks = 1; to !== "";) {
@@ -186,7 +198,10 @@ export class ItemMap extends VisibleItems {
     return this.#hiddenCount > 0;
   }
 
-  /** The bytes of all items and pages that were replaced or freed. A view keeps alive at most what this has gained since it began. */
+  /**
+   * The bytes of all items and pages that were replaced or freed. A view keeps alive at most what this has gained since
+   * it began.
+   */
   get replacedBytes(): number {
     return this.#replacedBytes + this.#map.copiedBytes;
   }
@@ -217,7 +232,10 @@ export class ItemMap extends VisibleItems {
     this.#map.delete(item);
   }
 
-  /** Tombstones all items of a lease in one step, and returns them. All must be in this map, which takes ownership of `list`. */
+  /**
+   * Tombstones all items of a lease in one step, and returns them. All must be in this map, which takes ownership of
+   * `list`.
+   */
   hide(lease: Int64, list: SortedList<AttachedKey>): RemovedItems {
     this.#lists.set(lease, [...(this.#lists.get(lease) ?? []), list]);
     this.#hiddenCount += list.size;
@@ -240,7 +258,10 @@ export class ItemMap extends VisibleItems {
     return items.length;
   }
 
-  /** Deletes a non-empty key range in O(log n). The caller must later `purge` each removed item (`all` of the result) to free it. */
+  /**
+   * Deletes a non-empty key range in O(log n). The caller must later `purge` each removed item (`all` of the result) to
+   * free it.
+   */
   cut(from: string, to: string): VisibleItems {
     const hidden: Hidden = new Map();
     for (const [lease, lists] of this.#lists) {

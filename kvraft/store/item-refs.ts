@@ -1,8 +1,9 @@
 // References to items, for readers that hold many.
 //
-// Decoding an item copies its key and value to V8's heap, which may be much smaller than the store. A lazy item leaves its value in
-// the page or in the history until it is read, and `ItemRefs` keeps only the place of each lazy item. A reference into a page is
-// valid until the next write, or for good once the map has been frozen. A lazy item has getters, which a spread omits.
+// Decoding an item copies its key and value to V8's heap, which may be much smaller than the store. A lazy item leaves
+// its value in the page or in the history until it is read, and `ItemRefs` keeps only the place of each lazy item. A
+// reference into a page is valid until the next write, or for good once the map has been frozen. A lazy item has
+// getters, which a spread omits.
 
 import type { Int64 } from "../etcd-commands.js";
 import { itemBeforeAppend, PastChanges } from "./history/change-log.js";
@@ -74,7 +75,10 @@ class PageItem implements Item {
   }
 }
 
-/** A lazy item that is a key's state before the change at `index`. If that is an append, its text is a prefix of `whole`'s. */
+/**
+ * A lazy item that is a key's state before the change at `index`. If that is an append, its text is a prefix of
+ * `whole`'s.
+ */
 class PastItem implements Item {
   readonly key: string;
   readonly bytes: number;
@@ -113,8 +117,8 @@ export function lazyItemAt({ slots, bytes }: Page<Item>, index: number, key?: st
 }
 
 /**
- * Returns a key's state before a change. An append records only the old length, so for one `laterItem` must return the key after
- * it, or after further appends.
+ * Returns a key's state before a change. An append records only the old length, so for one `laterItem` must return the
+ * key after it, or after further appends.
  */
 export function lazyItemBefore(changes: PastChanges, index: number, laterItem?: () => Item): Item | null {
   const { before, appendedAt } = changes.at(index);

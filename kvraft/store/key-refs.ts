@@ -1,8 +1,9 @@
 // The way from a TTL to its key, if that key is too long to copy.
 //
-// An expiry names only leases, so each TTL must know its key. The store counts at most 200 bytes for that. In place of a long
-// key, a TTL therefore has a pointer to the item's own record. The tree reuses a buffer only when it rebuilds a leaf, and the pointers
-// follow their records then. The buffer of a deleted range is never reused, so its keys stay readable until they are collected.
+// An expiry names only leases, so each TTL must know its key. The store counts at most 200 bytes for that. In place of
+// a long key, a TTL therefore has a pointer to the item's own record. The tree reuses a buffer only when it rebuilds a
+// leaf, and the pointers follow their records then. The buffer of a deleted range is never reused, so its keys stay
+// readable until they are collected.
 
 import type { Int64 } from "../etcd-commands.js";
 import { IdMap } from "./id-map.js";
@@ -61,8 +62,8 @@ export class KeyRefs {
   }
 
   /**
-   * Points a lease at its key, if that is long and its item has the lease. Returns whether it did. The caller must delete the pointer
-   * before it deletes that item or changes its lease.
+   * Points a lease at its key, if that is long and its item has the lease. Returns whether it did. The caller must
+   * delete the pointer before it deletes that item or changes its lease.
    */
   add(lease: Int64, key: string): boolean {
     if (!isLongKey(key.length)) return false;
@@ -127,8 +128,8 @@ export class KeyRefs {
 }
 
 /**
- * Returns a page in which each leased item with a long key is an object. A snapshot saves those as rows, because the restore of every
- * release attaches a row to its lease.
+ * Returns a page in which each leased item with a long key is an object. A snapshot saves those as rows, because the
+ * restore of every release attaches a row to its lease.
  */
 export function withLongKeysUnpacked(page: Page<Item>): Page<Item> {
   const slots = page.slots.map((slot, i) => (leaseOfLongKey(page, i) === 0 ? slot : page.itemAt(i, ITEM_RECORD)));

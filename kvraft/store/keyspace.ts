@@ -1,10 +1,11 @@
-// The keys of a store, with everything that must change together with them: leases, the lengths of wait queues, and the count of
-// bytes.
+// The keys of a store, with everything that must change together with them: leases, the lengths of wait queues, and the
+// count of bytes.
 //
 // A large range is deleted lazily. Its pages leave the tree at once, and its items become garbage that `collect` cleans
 // up in slices. Garbage still counts as bytes and still holds its leases, but no result may depend on how much has been
-// collected, because replicas collect at different times. So `hasCapacity` and `leaseOf` first collect what would change their
-// result. The keys of a large lease are deleted lazily too (item-map.ts), and count as garbage in the same way.
+// collected, because replicas collect at different times. So `hasCapacity` and `leaseOf` first collect what would
+// change their result. The keys of a large lease are deleted lazily too (item-map.ts), and count as garbage in the same
+// way.
 
 import { KeySet, mustPause, type Steps } from "../../runtime/index.js";
 import { supports, type ApplyContext } from "../../service/internal.js";
@@ -31,11 +32,19 @@ export class Keyspace {
   readonly items = new ItemMap((item) => this.#footprint.count(item, -1));
   readonly leases = new Leases((key) => this.items.get(key), this.items.keyRefs);
   readonly queues = new LockQueues();
-  /** The highest version of any deleted key. New keys start above it, so a version that a client remembers is never reused. */
+  /**
+   * The highest version of any deleted key. New keys start above it, so a version that a client remembers is never
+   * reused.
+   */
   deletedVersion = 0;
-  /** The revision at which a restored cluster began, or 0. A read at a lower revision may have seen writes that are lost. */
+  /**
+   * The revision at which a restored cluster began, or 0. A read at a lower revision may have seen writes that are
+   * lost.
+   */
   floor = 0;
-  /** The revision of the last compaction through etcd's API, or -1. It frees nothing, and the Clerk's reads ignore it. */
+  /**
+   * The revision of the last compaction through etcd's API, or -1. It frees nothing, and the Clerk's reads ignore it.
+   */
   compacted = -1;
   readonly #footprint = new Footprint();
   /** The deleted ranges, each with the number of its items that have yet to be collected. */
@@ -56,8 +65,8 @@ export class Keyspace {
   }
 
   /**
-   * Changes to the byte order of cluster version 2. It visits only the keys whose form changes. Garbage keeps its form, because
-   * in cluster version 1 it holds no leases.
+   * Changes to the byte order of cluster version 2. It visits only the keys whose form changes. Garbage keeps its form,
+   * because in cluster version 1 it holds no leases.
    */
   *upgradeInSteps(): Steps {
     const keys = this.#version1Keys?.values() ?? [];
@@ -70,13 +79,17 @@ export class Keyspace {
       // Adding the new key first keeps a lease that is dedicated to the old one from ending.
       const moved = { ...item, key: upgradedKey(key) };
       this.#insert(moved);
-      // A key may name a lease that a rollback of cluster version 1 has lost. It must not join a later lease with that id.
+      // A key may name a lease that a rollback of cluster version 1 has lost. It must not join a later lease with that
+      // id.
       if (this.leases.get(item.lease)?.keyFrom(key) === key) this.attach(moved);
       this.delete(item);
     }
   }
 
-  /** Returns the estimated memory that `limits.stateBytes` bounds, including deleted items that are not yet garbage-collected. */
+  /**
+   * Returns the estimated memory that `limits.stateBytes` bounds, including deleted items that are not yet
+   * garbage-collected.
+   */
   bytesIn(clusterVersion: number): number {
     return this.#footprint.bytes(this.leases, clusterVersion);
   }
@@ -97,7 +110,9 @@ export class Keyspace {
     return true;
   }
 
-  /** Collects garbage until the store can grow by `bytes`, or none is left. `hasCapacity` then has nothing to collect. */
+  /**
+   * Collects garbage until the store can grow by `bytes`, or none is left. `hasCapacity` then has nothing to collect.
+   */
   *makeRoom(
     bytes: number,
     { limits: { stateBytes, heapBytes = Infinity }, rules }: Pick<ApplyContext, "limits" | "rules">,
@@ -190,7 +205,8 @@ export class Keyspace {
     this.leases.detachRange(from, to);
     yield* this.#noteDeleted(removed);
     this.#garbage.push({ items: removed.all.from(), left: removed.all.size });
-    // Cluster version 1 detaches deleted keys from their leases at once, because its rollbacks and snapshots depend on that.
+    // Cluster version 1 detaches deleted keys from their leases at once, because its rollbacks and snapshots depend on
+    // that.
     for (const { lease } of supports(clusterVersion, "boundedWork") || this.leases.size === 0
       ? []
       : removed.all.from()) {
@@ -222,8 +238,9 @@ export class Keyspace {
   /** Undoes the steps of a refused transaction, and brings back the leases that ended with them. */
   *rollBack(steps: readonly Step[], clusterVersion: number): Steps {
     if (steps.some(isRemoval)) yield* this.collectAll();
-    // Undoing a write deletes the key and restores it, which ends a lease dedicated to that key. Cluster version 1 revives only
-    // the leases that ended before the rollback. That loses the lease, but all version 1 replicas must behave alike.
+    // Undoing a write deletes the key and restores it, which ends a lease dedicated to that key. Cluster version 1
+    // revives only the leases that ended before the rollback. That loses the lease, but all version 1 replicas must
+    // behave alike.
     const revivable = supports(clusterVersion, "leaseClock") ? null : this.leases.ended();
     const restore = (item: Item): void => {
       if (revivable?.has(item.lease) !== false) this.leases.revive(item.lease);
@@ -281,7 +298,8 @@ export class Keyspace {
     if (range.left === 0) this.#garbage.pop();
     for (let i = 0; i < count; i++) {
       const item = range.items.next().value as Item;
-      // A deleted key is not detached from its lease if it was put again with that lease, or if a new, empty lease reuses the id.
+      // A deleted key is not detached from its lease if it was put again with that lease, or if a new, empty lease
+      // reuses the id.
       const isHeld = item.lease !== 0 && this.leases.get(item.lease)?.keyCount !== 0;
       if (isHeld && this.items.get(item.key)?.lease !== item.lease) this.leases.detachStored(item.lease, item.key);
       this.items.purge(item);

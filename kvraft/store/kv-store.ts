@@ -1,7 +1,7 @@
-// The replicated state machine. `Keyspace` holds the current keys and leases, and `Writer` applies commands to it. Each revision's
-// undo log feeds the `History` (old revisions) and the `Fanout` (watches). Replicas must agree, so behaviour that differs between
-// cluster versions depends on `context.rules`. Keys are stored as bytes (keys.ts): the Clerk's commands and queries are converted as
-// they enter, and their results as they leave.
+// The replicated state machine. `Keyspace` holds the current keys and leases, and `Writer` applies commands to it. Each
+// revision's undo log feeds the `History` (old revisions) and the `Fanout` (watches). Replicas must agree, so behaviour
+// that differs between cluster versions depends on `context.rules`. Keys are stored as bytes (keys.ts): the Clerk's
+// commands and queries are converted as they enter, and their results as they leave.
 //
 // An Append passes `apply`, and takes effect in writer.ts.
 
@@ -59,8 +59,8 @@ interface StoreHooks {
   onDamagedCopy?: ((key: string) => void) | undefined;
   listener?: StoreListener | undefined;
   /**
-   * The last recall, which found the store at `revision`. A diverged replica may have served wrong data up to `served`, which is
-   * higher if it has applied writes that the others refused. A later recall has a higher `index`.
+   * The last recall, which found the store at `revision`. A diverged replica may have served wrong data up to `served`,
+   * which is higher if it has applied writes that the others refused. A later recall has a higher `index`.
    */
   recall?: { readonly index: number; readonly revision: number; readonly served: number; readonly atMs: number };
   /** Set it before the first restore. */
@@ -94,7 +94,10 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   readonly #maxReplyBytes: number;
   #clusterVersion = 0;
 
-  /** A snapshot keeps at most `savedHistoryBytes` of the history. No write depends on the history, so servers may differ in it. */
+  /**
+   * A snapshot keeps at most `savedHistoryBytes` of the history. No write depends on the history, so servers may differ
+   * in it.
+   */
   constructor(savedHistoryBytes: number | (() => number) = Infinity, maxReplyBytes = DEFAULT_MAX_REPLY_BYTES) {
     this.#savedHistoryBytes = savedHistoryBytes;
     this.#maxReplyBytes = maxReplyBytes;
@@ -102,7 +105,10 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     this.#watchers = new Watchers(this.#fanout);
   }
 
-  /** The number of writes that have changed the store. A transaction counts once; a failed putIf or a no-op delete does not. */
+  /**
+   * The number of writes that have changed the store. A transaction counts once; a failed putIf or a no-op delete does
+   * not.
+   */
   get revision(): number {
     return this.#revision;
   }
@@ -235,7 +241,8 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     yield* this.#history.upgrade();
   }
 
-  // ---- queries ------------------------------------------------------------------------------------------------------------
+  // ---- queries
+  // ------------------------------------------------------------------------------------------------------------
 
   query(query: string): ReadResult;
   query(query: Query): QueryResult | Promise<QueryResult>;
@@ -264,7 +271,10 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     }
   }
 
-  /** Whether a query can skip the read barrier: a read at an applied revision, or a watch, whose reply says how far it got. */
+  /**
+   * Whether a query can skip the read barrier: a read at an applied revision, or a watch, whose reply says how far it
+   * got.
+   */
   isHistorical(query: Query): boolean {
     return this.isTimeless(query);
   }
@@ -297,7 +307,8 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     return page[ChangesResultAt.changes]?.length === 0 ? this.#watchers.wait(prefix, page[0]) : page;
   }
 
-  // ---- commands -----------------------------------------------------------------------------------------------------------
+  // ---- commands
+  // -----------------------------------------------------------------------------------------------------------
 
   /** Applies one write or `LeaderOp`. See `WriteResult` for the meaning of the result. */
   apply(op: WriteOp, context: WriteContext): WriteResult {
@@ -390,9 +401,13 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     if (this.#hooks.onWork === undefined) this.#keys.collect(1);
   }
 
-  // ---- snapshots ----------------------------------------------------------------------------------------------------------
+  // ---- snapshots
+  // ----------------------------------------------------------------------------------------------------------
 
-  /** Returns a copy-on-write snapshot of the current state. Chunks are encoded lazily, and writes may be applied in between. */
+  /**
+   * Returns a copy-on-write snapshot of the current state. Chunks are encoded lazily, and writes may be applied in
+   * between.
+   */
   snapshot(): Iterable<Uint8Array> {
     const saved = this.#savedHistoryBytes;
     // A page cannot leave out its tombstones, or the leases of deleted keys.

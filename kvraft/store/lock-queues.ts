@@ -24,8 +24,8 @@ function withoutKey(members: Members, key: string): Members {
 }
 
 /**
- * An index of the keys in each wait queue of a lock, semaphore or job, so that reading a queue skips those nested in it. It is
- * derived from the store's keys.
+ * An index of the keys in each wait queue of a lock, semaphore or job, so that reading a queue skips those nested in
+ * it. It is derived from the store's keys.
  */
 export class LockQueues {
   /** The keys of each wait queue, by its prefix. A single key is stored without an array. */

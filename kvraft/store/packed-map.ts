@@ -12,7 +12,10 @@ const ENTRY_RECORD: RecordFormat<MapItem> = {
   read: (key, input): MapItem => ({ key, version: input.number(), modified: input.number() }),
 };
 
-/** A sorted map from strings to non-negative integers. Unlike a `Map`, it keeps its keys outside V8's heap and never rehashes. */
+/**
+ * A sorted map from strings to non-negative integers. Unlike a `Map`, it keeps its keys outside V8's heap and never
+ * rehashes.
+ */
 export class PackedMap {
   readonly #entries = new SortedList(ENTRY_RECORD);
 

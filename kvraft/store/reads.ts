@@ -13,8 +13,8 @@ import { decodedRevision, storedRowOf, type StoredRevision, type StoredRow } fro
 /** A page of a list or of changes ends at about this many bytes. */
 const PAGE_BYTES = 1 << 20;
 /**
- * Maximum changes per revision that a watch receives. A revision is never split and more would take too long to send, so the
- * watch gets COMPACTED instead.
+ * Maximum changes per revision that a watch receives. A revision is never split and more would take too long to send,
+ * so the watch gets COMPACTED instead.
  */
 export const MAX_REVISION_CHANGES = 65_536;
 /** The default reply limit, which fits the largest transaction and stays within the default frame size. */
@@ -55,7 +55,8 @@ export function boundsOf([prefix, from, to]: Span): [from: string, to: string] {
 }
 
 /**
- * Reads one key at revision `at`, or at the latest revision if `at` is 0 or in the future. The result names the revision used.
+ * Reads one key at revision `at`, or at the latest revision if `at` is 0 or in the future. The result names the
+ * revision used.
  */
 export function entryAt(view: StoreView, text: string, at: number): QueryResult {
   const key = view.encodeKey(text);
@@ -70,14 +71,17 @@ export function entryAt(view: StoreView, text: string, at: number): QueryResult 
   return [revision, remainingMs === undefined ? row : [...(row as KeyValue), remainingMs], ...termsOf(lease)];
 }
 
-/** The id is left out if the lease is dedicated to one key, or if an etcd client has chosen one that the Clerk cannot name. */
+/**
+ * The id is left out if the lease is dedicated to one key, or if an etcd client has chosen one that the Clerk cannot
+ * name.
+ */
 function termsOf({ id, isOwn, ttlMs }: Granted): [ttlMs: number, lease?: number] {
   return isOwn || typeof id !== "number" || id < 0 ? [ttlMs] : [ttlMs, id];
 }
 
 /**
- * Adds the time that a key has left now. At an earlier revision its lease may have ended since. The key must not look permanent
- * then, so it has the time of the lease that has replaced that one, or none.
+ * Adds the time that a key has left now. At an earlier revision its lease may have ended since. The key must not look
+ * permanent then, so it has the time of the lease that has replaced that one, or none.
  */
 function withTtl({ items, leases }: StoreView, item: Item, row: KeyValue): TimedKeyValue {
   if (item.lease === 0) return row;
@@ -92,9 +96,9 @@ function itemAt(view: StoreView, key: string, now: Item | undefined, revision: n
 }
 
 /**
- * A page must have a row, or the client could not continue behind it. But a list at an earlier revision may first have to skip any
- * number of newer keys. This skips them for one slice, and returns the list that remains, or null if it has reached the
- * first row.
+ * A page must have a row, or the client could not continue behind it. But a list at an earlier revision may first have
+ * to skip any number of newer keys. This skips them for one slice, and returns the list that remains, or null if it has
+ * reached the first row.
  */
 export function skipNewerKeys(view: StoreView, query: ListQuery): ListQuery | null {
   const at = query[ListQueryAt.at];
@@ -137,7 +141,8 @@ export function list(view: StoreView, query: ListQuery, maxPageBytes = Infinity)
   // Most lists are of the present keys, and merging those with no changes would take a tenth of their time.
   const isPlain = revision === view.revision && !isReverse;
   for (const item of isPlain ? view.items.from(from) : itemsAt(view, revision, from, to, isReverse)) {
-    // Tombstones and newer keys take time, but fill no page. At the limit the search goes on, because `more` must then be exact.
+    // Tombstones and newer keys take time, but fill no page. At the limit the search goes on, because `more` must then
+    // be exact.
     const isLate = rows.length > 0 && rows.length !== limit && workDone() >= maxWork;
     if (typeof item === "string") {
       if (isLate) return [revision, rows, true];
@@ -161,8 +166,8 @@ export function list(view: StoreView, query: ListQuery, maxPageBytes = Infinity)
 }
 
 /**
- * Yields the items of a range as they were at `revision`, by merging the present keys with those that have changed since. For one
- * that did not exist then, it yields the key.
+ * Yields the items of a range as they were at `revision`, by merging the present keys with those that have changed
+ * since. For one that did not exist then, it yields the key.
  */
 function* itemsAt(
   view: StoreView,

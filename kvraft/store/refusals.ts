@@ -15,7 +15,8 @@ export const MAX_VALUE_BYTES = 256 << 20;
 export type WriteContext = Pick<ApplyContext, "rules" | "limits">;
 
 /**
- * Checks a write against the limits, and returns null if it is allowed. A write that grows nothing is allowed even above them.
+ * Checks a write against the limits, and returns null if it is allowed. A write that grows nothing is allowed even
+ * above them.
  */
 export function refusalOf(keys: Keyspace, item: Item | undefined, next: Sized, context: WriteContext): Refusal | null {
   if (item !== undefined && countsTheSame(item, next)) return null;
@@ -31,7 +32,9 @@ export function refusalOf(keys: Keyspace, item: Item | undefined, next: Sized, c
   return heapRefusalOf(keys, heapBytesOf(next, context.rules) - heapBytesOf(item, context.rules), context);
 }
 
-/** Checks a growth of the state on V8's heap. Older clients know only one refusal for a full store, so it is that one. */
+/**
+ * Checks a growth of the state on V8's heap. Older clients know only one refusal for a full store, so it is that one.
+ */
 export function heapRefusalOf(keys: Keyspace, growth: number, { limits, rules }: WriteContext): Refusal | null {
   const { heapBytes = Infinity } = limits;
   if (growth <= 0 || keys.heapBytesIn(rules) + growth <= heapBytes) return null;
@@ -39,13 +42,19 @@ export function heapRefusalOf(keys: Keyspace, growth: number, { limits, rules }:
   return keys.hasCapacity(wanted, heapBytes) ? null : [Refused.stateBytes, wanted(), heapBytes];
 }
 
-/** Checks that an item's lease may be replaced with a dedicated one that is an object. The item itself does not grow by that. */
+/**
+ * Checks that an item's lease may be replaced with a dedicated one that is an object. The item itself does not grow by
+ * that.
+ */
 export function leaseObjectRefusalOf(keys: Keyspace, item: Item | undefined, context: WriteContext): Refusal | null {
   if (item === undefined || !supports(context.rules, "packedPages")) return null;
   return keys.leases.objectOf(item.lease)?.isOwn === true ? null : heapRefusalOf(keys, LEASE_OBJECT_BYTES, context);
 }
 
-/** Adds to the decimal integer in a value. An absent value counts as 0. Both the value and the sum must be safe integers. */
+/**
+ * Adds to the decimal integer in a value. An absent value counts as 0. Both the value and the sum must be safe
+ * integers.
+ */
 export function sumOf(value: StoredValue | undefined, by: number): number | Refusal {
   const text = value ?? "0";
   if (typeof text !== "string" || !/^-?\d{1,32}$/.test(text)) return [Refused.notInteger, 0, 0];

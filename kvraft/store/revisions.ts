@@ -24,8 +24,8 @@ const MAX_EAGER_RECORDS = 4096;
 const FILLED_AT_ONCE = 128;
 
 /**
- * Adds a revision to the history. If the revision is too large for the history or for a watch, all history is compacted. If
- * `mayDefer` is true, the caller must later call `History.fill`.
+ * Adds a revision to the history. If the revision is too large for the history or for a watch, all history is
+ * compacted. If `mayDefer` is true, the caller must later call `History.fill`.
  */
 export function* record(changes: Changeset, { history, items }: StoreView, maxBytes: number, mayDefer: boolean): Steps {
   const { undoRecords, revision, size, span } = changes;

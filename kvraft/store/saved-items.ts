@@ -1,4 +1,5 @@
-// Validates a snapshot's page of items, and decodes as few of them as it can, because that would take most of a restore's time.
+// Validates a snapshot's page of items, and decodes as few of them as it can, because that would take most of a
+// restore's time.
 
 import { utf8Length } from "../../runtime/index.js";
 import type { Int64 } from "../etcd-commands.js";
@@ -10,15 +11,17 @@ import type { Page } from "./tree/page.js";
 import { damagedPage, HEADER_BYTES, keyLengthAt, MAX_RECORD_BYTES, sizeAt, type PageBytes } from "./tree/records.js";
 import { checkedRecord, readPage } from "./tree/saved-pages.js";
 
-/** One item that stands for `count` of them. They have the same sizes and type of value, and all or none have a lease. */
+/**
+ * One item that stands for `count` of them. They have the same sizes and type of value, and all or none have a lease.
+ */
 export interface Sample {
   readonly item: Item;
   count: number;
 }
 
 /**
- * Returns the page, with samples that cover all its items. An item is a sample of its own if it is in a wait queue, if its text is not
- * ASCII, or if `isWanted` says so. @throws InvariantError
+ * Returns the page, with samples that cover all its items. An item is a sample of its own if it is in a wait queue, if
+ * its text is not ASCII, or if `isWanted` says so. @throws InvariantError
  */
 export function readItems(
   records: unknown,

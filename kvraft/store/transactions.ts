@@ -1,4 +1,5 @@
-// Applies a transaction: evaluates its conditions, runs one branch, and rolls that branch back if the store refuses a step.
+// Applies a transaction: evaluates its conditions, runs one branch, and rolls that branch back if the store refuses a
+// step.
 
 import { mustPause, someInSteps, type Steps } from "../../runtime/index.js";
 import { supports } from "../../service/internal.js";
@@ -68,8 +69,8 @@ function* isUnchanged(condition: RangeCondition, { floor, items }: Keyspace): St
 }
 
 /**
- * Whether a new lease has the id of an existing one or of another new one. A rollback revives leases by id, so an id must mean
- * one lease throughout the transaction, even if an earlier step ends that lease.
+ * Whether a new lease has the id of an existing one or of another new one. A rollback revives leases by id, so an id
+ * must mean one lease throughout the transaction, even if an earlier step ends that lease.
  */
 function* reusesLease(ops: readonly TransactionOp[], keys: Keyspace): Steps<boolean> {
   const ids = ops.filter((op) => ttlOfPut(op) !== undefined).map((op) => leaseOfPut(op) as number);

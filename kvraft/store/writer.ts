@@ -1,10 +1,11 @@
 // Applies commands to the keys and leases of a store.
 //
-// A command records the previous state of each key that it changes. That undo log rolls back a refused transaction, and otherwise
-// becomes the command's revision. Results depend only on the keyspace and the `WriteContext`, never on the history, in which
-// servers may differ.
+// A command records the previous state of each key that it changes. That undo log rolls back a refused transaction, and
+// otherwise becomes the command's revision. Results depend only on the keyspace and the `WriteContext`, never on the
+// history, in which servers may differ.
 //
-// A command runs in steps, between which the server may pause it. Those that the command table marks as quick skip that.
+// A command runs in steps, between which the server may pause it. Those that the command table marks as quick skip
+// that.
 //
 // An Append ends here. Its session caches the result, and on the leader service/server/rsm.ts hands that to the waiting
 // handler, whose reply resolves the Clerk's promise.
@@ -69,7 +70,9 @@ export interface WriterListener {
   readonly onValue: ValueObserver;
   /** Called when a bulk delete has left items for `Keyspace.collect`. */
   onGarbage(): void;
-  /** Called with the undo log of each revision, which the listener must empty. It returns the rest of its work, if any. */
+  /**
+   * Called with the undo log of each revision, which the listener must empty. It returns the rest of its work, if any.
+   */
   onRevision(steps: Step[], context: WriteContext): Steps | undefined;
 }
 
@@ -105,7 +108,10 @@ export class Writer {
     return this.#keys.leases;
   }
 
-  /** Whether a command needs no steps. A write to a store with garbage may have to collect it to find out whether it fits. */
+  /**
+   * Whether a command needs no steps. A write to a store with garbage may have to collect it to find out whether it
+   * fits.
+   */
   isQuick(op: WriteOp | LeaderOp): op is QuickWrite {
     return isQuick(op) && !this.#keys.hasGarbage;
   }
@@ -161,7 +167,8 @@ export class Writer {
         return this.#revision;
       case OpKind.putFor: {
         const [, key, value, lease, ttlMs, queue] = op;
-        // Only lock keys get keep-alives. Snapshots of cluster version 1 cannot mark them, so there any key with a TTL may.
+        // Only lock keys get keep-alives. Snapshots of cluster version 1 cannot mark them, so there any key with a TTL
+        // may.
         const isRenewed = queue !== undefined || !supports(context.rules, "leaseClock");
         yield* keys.makeRoom(maxGrowthOf(key, value), context);
         const result = this.#putFor(key, value, { lease, ttlMs, isRenewed }, context);
@@ -374,7 +381,8 @@ export class Writer {
     const result = this.#put(key, item, value, context, lease);
     if (typeof result !== "number") leases.take(lease);
     if (typeof result !== "number") return result;
-    // Attach explicitly: the put skips that if the key still has this lease id from a lease that a version 1 rollback lost.
+    // Attach explicitly: the put skips that if the key still has this lease id from a lease that a version 1 rollback
+    // lost.
     if (item?.lease === lease && supports(context.rules, "leaseClock")) keys.attach(keys.items.get(key) as Item);
     return result;
   }
@@ -415,7 +423,8 @@ export class Writer {
     const joined = appended(value, text, bytes);
     const refusal = refusalOf(this.#keys, item, { key, value: joined, bytes, lease }, context);
     if (refusal !== null) return refusal;
-    // The history keeps only the old length. A transaction needs the old text for a rollback, and so do snapshots of version 1.
+    // The history keeps only the old length. A transaction needs the old text for a rollback, and so do snapshots of
+    // version 1.
     const isBrief = supports(context.rules, "boundedWork") && !this.leases.isInTransaction;
     const revision = this.#next();
     this.#steps.push(pastOf(revision, key, item, isBrief ? value.length : -1));
@@ -425,7 +434,8 @@ export class Writer {
   #change(item: Item, value: StoredValue, bytes: number, context: WriteContext, lease: Int64): number {
     const { key, base, created } = item;
     const version = item.version + 1;
-    // Writes of release 0.1 get no revision, to match a replica that restored them from a 0.1 snapshot, which stores none.
+    // Writes of release 0.1 get no revision, to match a replica that restored them from a 0.1 snapshot, which stores
+    // none.
     const modified = context.rules === 0 ? 0 : this.#revision;
     this.#keys.change(item, { key, value, bytes, version, base, created, modified, lease });
     return version;

@@ -1,6 +1,8 @@
 import { Progress } from "../../consensus/core/index.js";
 
-/** The leader's replication progress for one acceptor. `PaxosState.acks` records the instances in which it has voted. */
+/**
+ * The leader's replication progress for one acceptor. `PaxosState.acks` records the instances in which it has voted.
+ */
 export class AcceptorProgress extends Progress {
   /** The bit that represents this acceptor in `acks`. */
   readonly bit: number;

@@ -4,8 +4,8 @@ import { MAX_SERVER_ID } from "../../consensus/core/index.js";
 const IDS_PER_ROUND = MAX_SERVER_ID + 1;
 
 /**
- * Packs a ballot (n, proposerId) into one number with the same order, so that it can stand in for Raft's term in messages,
- * logs and replies. No two proposers share a ballot. 0 is lower than all and means that nothing was promised.
+ * Packs a ballot (n, proposerId) into one number with the same order, so that it can stand in for Raft's term in
+ * messages, logs and replies. No two proposers share a ballot. 0 is lower than all and means that nothing was promised.
  */
 export function ballotOf(n: number, proposerId: number): number {
   return n * IDS_PER_ROUND + proposerId;

@@ -1,6 +1,8 @@
 import type { PaxosState } from "./state.js";
 
-/** Counts an acceptor's durable votes in instances `first` to `last`. Each instance is chosen separately, in any order. */
+/**
+ * Counts an acceptor's durable votes in instances `first` to `last`. Each instance is chosen separately, in any order.
+ */
 export function countVotes(state: PaxosState, bit: number, first: number, last: number): void {
   const { acks } = state;
   for (let i = Math.max(first, state.commitIndex + 1); i <= last; i++) acks.set(i, (acks.get(i) ?? 0) | bit);

@@ -44,7 +44,9 @@ const PAXOS: Protocol<Request, Reply, AcceptorProgress, PaxosState> = {
   transferRequest: handOver,
 };
 
-/** Multi-Paxos as a deterministic state machine: the shared server core with a log of instances and one ballot for all. */
+/**
+ * Multi-Paxos as a deterministic state machine: the shared server core with a log of instances and one ballot for all.
+ */
 export class PaxosCore extends ServerCore<Request, Reply, AcceptorProgress, PaxosState> {
   constructor(options: CoreOptions) {
     super(PAXOS, new PaxosState(options));

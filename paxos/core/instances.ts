@@ -103,7 +103,9 @@ export class Instances implements ServerLog {
     this.extendTo(instance);
   }
 
-  /** Returns the votes in instances `from` to `to`, in order, up to about `maxBytes` but at least one if there is any. */
+  /**
+   * Returns the votes in instances `from` to `to`, in order, up to about `maxBytes` but at least one if there is any.
+   */
   votesFrom(from: number, to: number, maxBytes: number): InstanceVote[] {
     const votes: InstanceVote[] = [];
     let bytes = 0;

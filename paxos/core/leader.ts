@@ -11,9 +11,10 @@ const NO_ENTRIES: readonly Entry[] = [];
 const NO_DATA = new Uint8Array(0);
 
 /**
- * Completes phase 1 for all instances, so that each new value needs only phase 2. The leader proposes again every value that
- * the promises reported. It fills the gaps with no-ops: nothing can have been chosen there, and a gap would block all later
- * instances from being applied. It stops at the first entry of members, because later instances may belong to those.
+ * Completes phase 1 for all instances, so that each new value needs only phase 2. The leader proposes again every value
+ * that the promises reported. It fills the gaps with no-ops: nothing can have been chosen there, and a gap would block
+ * all later instances from being applied. It stops at the first entry of members, because later instances may belong to
+ * those.
  */
 export function becomeLeader(state: PaxosState): void {
   state.preparedAt = -Infinity;
@@ -72,7 +73,9 @@ export function heartbeat(state: PaxosState): void {
   }
 }
 
-/** Phase 2a: sends Accepts for unchosen instances while the in-flight window has capacity. Returns whether it sent any. */
+/**
+ * Phase 2a: sends Accepts for unchosen instances while the in-flight window has capacity. Returns whether it sent any.
+ */
 export function sendAccepts(state: PaxosState, acceptor: AcceptorProgress): boolean {
   const { config, lastProposed, log } = state;
   let sent = false;
@@ -162,12 +165,13 @@ function forgetVotes({ acks, commitIndex }: PaxosState, acceptor: AcceptorProgre
 }
 
 /**
- * Returns the leadership transfer request once all proposals are chosen, because the successor might miss a value that only
- * a minority has voted for. The successor need not be up to date: phase 1 brings what it lacks.
+ * Returns the leadership transfer request once all proposals are chosen, because the successor might miss a value that
+ * only a minority has voted for. The successor need not be up to date: phase 1 brings what it lacks.
  */
 export function handOver(state: PaxosState, target: number): Request | null {
   if (state.commitIndex < state.log.lastIndex) return null;
-  // The commit index goes first. Otherwise the successor would ask this server for the last values, and it may have closed by then.
+  // The commit index goes first. Otherwise the successor would ask this server for the last values, and it may have
+  // closed by then.
   const successor = state.followers.find(({ id }) => id === target);
   if (successor !== undefined && successor.sentCommit < state.commitIndex) sendHeartbeat(state, successor);
   return { type: "takeOver", ballot: state.term, sender: state.me, seq: state.nextSeq() };

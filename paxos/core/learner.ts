@@ -4,9 +4,9 @@ import { maybeCommit } from "./commit.js";
 import type { PaxosState } from "./state.js";
 import type { Accept, InstanceVote, Learn, LearnReply, SnapshotChunk } from "./messages.js";
 
-// The learner: catches up on chosen values that this server lacks. The leader's commit index reveals the gap. The learner
-// then pulls the values with Learn requests, doubling the batch size after each useful reply. If the source has compacted
-// them, it sends its snapshot in pipelined chunks instead. After a failure the learner tries the next server.
+// The learner: catches up on chosen values that this server lacks. The leader's commit index reveals the gap. The
+// learner then pulls the values with Learn requests, doubling the batch size after each useful reply. If the source has
+// compacted them, it sends its snapshot in pipelined chunks instead. After a failure the learner tries the next server.
 
 /** The maximum `scale` of a Learn request. `maxInflightBytes` also caps the reply's size. */
 const MAX_SCALE = 1024;
@@ -19,8 +19,8 @@ const MAX_TIMEOUT_FACTOR = 8;
 const STALLED_TIMEOUTS = 5;
 
 /**
- * Advances the commit index from the leader's, which every Accept carries. A vote in the leader's ballot is for the chosen
- * value, because a ballot has one value per instance. An older vote may be for a value that was never chosen.
+ * Advances the commit index from the leader's, which every Accept carries. A vote in the leader's ballot is for the
+ * chosen value, because a ballot has one value per instance. An older vote may be for a value that was never chosen.
  */
 export function learnFromLeader(state: PaxosState, { ballot, commitIndex, entries, leader, sender }: Accept): void {
   let index = state.commitIndex;
@@ -40,8 +40,8 @@ export function noteChosen(state: PaxosState, index: number, from: number): void
 }
 
 /**
- * Requests missing data: the next range of chosen values, or as many chunks of the incoming snapshot as the in-flight window
- * allows.
+ * Requests missing data: the next range of chosen values, or as many chunks of the incoming snapshot as the in-flight
+ * window allows.
  */
 export function requestChosen(state: PaxosState): void {
   const { config, learnRequests } = state;
@@ -67,9 +67,10 @@ export function requestChosen(state: PaxosState): void {
 }
 
 /**
- * Whether to give up on the Learn requests in flight. On a reliable network a late reply usually means a slow link, which a retry
- * would only clog. But a source whose disk is full or hangs never replies. So the learner gives up after a long time, if the group
- * waits for it, or if another server has the values. That time doubles with each attempt, so that even the slowest link succeeds.
+ * Whether to give up on the Learn requests in flight. On a reliable network a late reply usually means a slow link,
+ * which a retry would only clog. But a source whose disk is full or hangs never replies. So the learner gives up after
+ * a long time, if the group waits for it, or if another server has the values. That time doubles with each attempt, so
+ * that even the slowest link succeeds.
  */
 function isOverdue(state: PaxosState): boolean {
   const { config, learnAsked, learnFrom, learnRequests, now } = state;
@@ -86,7 +87,8 @@ function sendLearn(state: PaxosState, learnFrom: number, incoming: IncomingSnaps
   const message: Learn = { type: "learn", sender, seq, from: commitIndex + 1, snapshotIndex, offset, scale };
   // The members that this server has learned so far may lack the leader, or name an address that it has left.
   const member = learnFrom === state.leader && state.leaderMember?.id === learnFrom ? state.leaderMember : undefined;
-  // The next chunk of a spooled snapshot is requested once the earlier ones are written, so that the disk paces the transfer.
+  // The next chunk of a spooled snapshot is requested once the earlier ones are written, so that the disk paces the
+  // transfer.
   const after = incoming?.spool ? state.lastWrite : 0;
   state.effects.push({ type: "send", after, to: learnFrom, message, ...(member && { member }) });
   // All chunks but the last have the size of the first.
@@ -110,10 +112,10 @@ function tryNextSource(state: PaxosState): void {
 }
 
 /**
- * Whether a new leader has failed to fetch the values up to `chosenBefore` from any server: the one that reported them as
- * chosen is down, or has restarted with a lower commit index. A majority still has the votes, so a new phase 1 finds them.
- * Failures within an election timeout do not suffice, because over a long link the connections may still be opening.
- * For the same reason the first source, which may be the only one with the values, gets a second attempt.
+ * Whether a new leader has failed to fetch the values up to `chosenBefore` from any server: the one that reported them
+ * as chosen is down, or has restarted with a lower commit index. A majority still has the votes, so a new phase 1 finds
+ * them. Failures within an election timeout do not suffice, because over a long link the connections may still be
+ * opening. For the same reason the first source, which may be the only one with the values, gets a second attempt.
  */
 export function isLearningStuck(state: PaxosState): boolean {
   if (state.now - state.electedAt < state.config.electionTimeoutMinMs) return false;
@@ -144,7 +146,8 @@ function chunkFor(
   { offset, sender, snapshotIndex }: Learn,
 ): { readonly snapshot: SnapshotChunk; readonly checksum?: number; readonly slice: Chunk["slice"] } {
   const served = state.served.get(sender)?.snapshot;
-  // Finish a transfer in progress even if there is a newer snapshot. Otherwise the learner might never get a complete one.
+  // Finish a transfer in progress even if there is a newer snapshot. Otherwise the learner might never get a complete
+  // one.
   const isInProgress = offset > 0 && served?.index === snapshotIndex && state.canSend(served);
   const found = isInProgress ? served : state.snapshot;
   assert(found !== null, "values were compacted but there is no snapshot");
@@ -186,8 +189,8 @@ export function handleLearnUnanswered(state: PaxosState, seq: number): void {
 }
 
 /**
- * Stores chosen values as votes in the ballots that come with them. Promising those ballots first makes this server reject
- * an earlier leader's proposals for the same instances.
+ * Stores chosen values as votes in the ballots that come with them. Promising those ballots first makes this server
+ * reject an earlier leader's proposals for the same instances.
  */
 function takeChosen(state: PaxosState, chosen: readonly InstanceVote[]): void {
   const { log } = state;

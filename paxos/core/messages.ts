@@ -25,9 +25,9 @@ import {
 } from "../../consensus/core/index.js";
 
 /**
- * An acceptor's vote in one instance (vrnd and vval). `entry` is the value, and its term is the author: the ballot in which
- * it was first proposed. A later leader proposes an adopted value in its own ballot but keeps the author, so (instance,
- * author) identifies a command even on servers that learn it in different ballots.
+ * An acceptor's vote in one instance (vrnd and vval). `entry` is the value, and its term is the author: the ballot in
+ * which it was first proposed. A later leader proposes an adopted value in its own ballot but keeps the author, so
+ * (instance, author) identifies a command even on servers that learn it in different ballots.
  */
 export interface Vote {
   readonly ballot: number;
@@ -39,7 +39,9 @@ export interface InstanceVote extends Vote {
   readonly instance: number;
 }
 
-/** The codec for votes in strictly ascending instance order. A flat array is cheaper to encode and decode than tuples. */
+/**
+ * The codec for votes in strictly ascending instance order. A flat array is cheaper to encode and decode than tuples.
+ */
 const votes: Field<readonly InstanceVote[]> = (value, name) => {
   const flat = list(value, name);
   const found: InstanceVote[] = [];
@@ -57,8 +59,8 @@ votes.write = (sent) =>
   sent.flatMap(({ ballot, entry, instance }) => [instance, ballot, entry.term, entry.type, entry.data]);
 
 /**
- * The instance of the sender's newest chosen entry of members. It is the last field, and is left out until the members have
- * changed, so that the message stays that of cluster version 1.
+ * The instance of the sender's newest chosen entry of members. It is the last field, and is left out until the members
+ * have changed, so that the message stays that of cluster version 1.
  */
 const membersIndex: Field<number | undefined> = optionalCount;
 
@@ -166,7 +168,9 @@ const prepare = message("prepare", {
   sender: count,
   seq: count,
   from: positive,
-  /** A pre-vote: asks whether the acceptor would promise and changes nothing, so a partitioned server deposes no leader. */
+  /**
+   * A pre-vote: asks whether the acceptor would promise and changes nothing, so a partitioned server deposes no leader.
+   */
   probe: flag,
   /** The ballot of the leader that requested a leadership transfer, or 0. Acceptors do not protect that leader. */
   handover: count,

@@ -4,8 +4,8 @@ import { MAX_PREPARE_TIMEOUTS, type PaxosState } from "./state.js";
 import type { InstanceVote, PrepareReply, TakeOver } from "./messages.js";
 
 /**
- * Starts phase 1a with a ballot higher than any seen. The proposer first promises it to itself durably, so that it never
- * reuses the ballot. `handover` is the ballot of the leader that requested a leadership transfer, or 0.
+ * Starts phase 1a with a ballot higher than any seen. The proposer first promises it to itself durably, so that it
+ * never reuses the ballot. `handover` is the ballot of the leader that requested a leadership transfer, or 0.
  */
 export function prepare(state: PaxosState, handover = 0): void {
   if (state.isLeader()) state.becomeFollower(state.term, null);

@@ -1,8 +1,9 @@
-// The acceptor of Multi-Paxos. It answers a Prepare with a promise (phase 1b), and an Accept with votes (phase 2b). Both
-// are durable before the reply leaves. A probe is a Prepare that only asks whether it would succeed, like Raft's pre-vote.
+// The acceptor of Multi-Paxos. It answers a Prepare with a promise (phase 1b), and an Accept with votes (phase 2b).
+// Both are durable before the reply leaves. A probe is a Prepare that only asks whether it would succeed, like Raft's
+// pre-vote.
 //
-// Example: an acceptor has voted for "x" in instance 7 and ballot 1. It promises ballot 2, and reports that vote, so the
-// new leader proposes "x" again. From then on it refuses every Accept of ballot 1.
+// Example: an acceptor has voted for "x" in instance 7 and ballot 1. It promises ballot 2, and reports that vote, so
+// the new leader proposes "x" again. From then on it refuses every Accept of ballot 1.
 
 import { KvraftError } from "../../runtime/index.js";
 import { RefusedMessageError, type Entry } from "../../consensus/core/index.js";
@@ -60,10 +61,11 @@ function decidePromise(
   { ballot, from, handover, membersIndex = 0, probe, sender }: Prepare,
 ): boolean {
   if (ballot < state.term) return false;
-  // A promise omits the chosen instances. The proposer would miss the stop sign there, and go on with a majority of the past.
+  // A promise omits the chosen instances. The proposer would miss the stop sign there, and go on with a majority of the
+  // past.
   if (membersIndex < state.membersIndex) return false;
-  // Refusing is always safe. An acceptor with a live leader refuses higher ballots, unless they come from that leader or from
-  // its leadership transfer. A delayed transfer from an earlier ballot does not count.
+  // Refusing is always safe. An acceptor with a live leader refuses higher ballots, unless they come from that leader
+  // or from its leadership transfer. A delayed transfer from an earlier ballot does not count.
   const isLeaderApproved = sender === state.leader || (handover !== 0 && handover === state.term);
   if (ballot > state.term && !isLeaderApproved && state.leaderIsAlive()) return false;
   // The ballot for which a slow disk is syncing this server's promise may still succeed.
@@ -102,8 +104,8 @@ export function handleAccept(state: PaxosState, request: number, message: Accept
 }
 
 /**
- * An acceptor that lags by more instances than this must catch up before it votes. This bounds the holes in its log, which
- * other code iterates over.
+ * An acceptor that lags by more instances than this must catch up before it votes. This bounds the holes in its log,
+ * which other code iterates over.
  */
 const MAX_AHEAD = 2 ** 20;
 
@@ -122,7 +124,10 @@ function checkValues({ commitIndex, log }: PaxosState, { ballot, entries, first 
   }
 }
 
-/** Only chosen values are paged out, so an acceptor that lacks earlier instances must catch up before its votes fill its memory. */
+/**
+ * Only chosen values are paged out, so an acceptor that lacks earlier instances must catch up before its votes fill its
+ * memory.
+ */
 function checkMemory(state: PaxosState, { entries, first }: Accept): void {
   const { log, memoryBytes } = state;
   if (log.wholeTo >= log.lastIndex) state.bytesBehindHole = 0;

@@ -19,8 +19,8 @@ import type { InstanceVote, Reply, Request, Vote } from "./messages.js";
 export const MAX_PREPARE_TIMEOUTS = 32;
 
 /**
- * The state of a server that is acceptor, learner and, at times, proposer. One ballot serves all instances. In the words of
- * "Paxos Made Simple", and of the state that all engines share:
+ * The state of a server that is acceptor, learner and, at times, proposer. One ballot serves all instances. In the
+ * words of "Paxos Made Simple", and of the state that all engines share:
  *
  *     the highest ballot promised (last_rnd)     term
  *     votes by instance (vrnd, vval)             log
@@ -131,8 +131,8 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
   }
 
   /**
-   * Extends the election timer with exponential backoff, up to `maxTimeouts` election timeouts. A large promise may take
-   * several timeouts to arrive, and a new ballot would only request the same votes again.
+   * Extends the election timer with exponential backoff, up to `maxTimeouts` election timeouts. A large promise may
+   * take several timeouts to arrive, and a new ballot would only request the same votes again.
    */
   waitForPromises(maxTimeouts: number): void {
     this.resetElectionTimer();
@@ -192,7 +192,10 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
     if (this.membersIndex !== this.#storedMembersIndex) this.#persistMembers();
   }
 
-  /** Writes the commit index at once. After a restart with earlier members, this server might wait for servers that are gone. */
+  /**
+   * Writes the commit index at once. After a restart with earlier members, this server might wait for servers that are
+   * gone.
+   */
   #persistMembers(): void {
     this.#storedMembersIndex = this.membersIndex;
     this.persist(null, false, 0, 0, []);
@@ -209,8 +212,8 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
   }
 
   /**
-   * Returns the hard state, including the commit index so that a restarted server need not learn chosen values again. The
-   * commit index piggybacks on other writes, and the values that it covers are in earlier ones.
+   * Returns the hard state, including the commit index so that a restarted server need not learn chosen values again.
+   * The commit index piggybacks on other writes, and the values that it covers are in earlier ones.
    */
   protected override head(isChanged: boolean): Row | null {
     if (!isChanged && this.commitIndex === this.#storedCommit) return null;

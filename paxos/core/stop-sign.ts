@@ -1,12 +1,12 @@
-// Membership changes by a stop sign (Lamport, Malkhi and Zhou, "Reconfiguring a State Machine"). An instance belongs to the
-// members that were chosen before it, and a ballot serves one list of members:
+// Membership changes by a stop sign (Lamport, Malkhi and Zhou, "Reconfiguring a State Machine"). An instance belongs to
+// the members that were chosen before it, and a ballot serves one list of members:
 //
 // 1. The leader proposes an entry of members when everything before it is chosen, and proposes nothing behind it.
 // 2. When the entry is chosen, phase 1 runs again with the new members.
 // 3. An acceptor refuses a proposer that has not learned the acceptor's newest members: see `decidePromise`.
 //
-// Raft's rule, to use members as soon as they are in the log, is unsafe here. A Paxos proposer may win with a short log, so
-// it could get the promises of an old majority and overwrite a value that a newer majority has chosen.
+// Raft's rule, to use members as soon as they are in the log, is unsafe here. A Paxos proposer may win with a short
+// log, so it could get the promises of an old majority and overwrite a value that a newer majority has chosen.
 import { EntryType } from "../../consensus/core/index.js";
 import { propose, sendAccepts, sendHeartbeat } from "./leader.js";
 import { prepare } from "./prepare.js";
@@ -19,7 +19,9 @@ export function proposeMembers(state: PaxosState, data: Uint8Array): void {
   continueChange(state);
 }
 
-/** Takes the next step of a change of members. It must run whenever the commit index of a proposer may have advanced. */
+/**
+ * Takes the next step of a change of members. It must run whenever the commit index of a proposer may have advanced.
+ */
 export function continueChange(state: PaxosState): void {
   if (state.role === "follower") return;
   if (state.membersIndex !== state.campaignMembersIndex) return restartCampaign(state);

@@ -30,7 +30,10 @@ class KeyRegisters {
   /** The highest version with a vote, or -1 if there is none. */
   top = -1;
   readonly acceptors = new Map<number, Acceptor>();
-  /** The versions whose vote is known to be chosen. This is not persisted, because a proposer can always determine it again. */
+  /**
+   * The versions whose vote is known to be chosen. This is not persisted, because a proposer can always determine it
+   * again.
+   */
   readonly chosen = new Set<number>();
 
   note(version: number, { votedBallot }: AcceptorState): void {
@@ -50,8 +53,9 @@ class KeyRegisters {
 }
 
 /**
- * The acceptors of all registers, in one storage. A reply is sent only when all the state behind it is durable, even if it
- * only reads a vote. The storage holds a journal of the requests that changed state, which is compacted into a snapshot.
+ * The acceptors of all registers, in one storage. A reply is sent only when all the state behind it is durable, even if
+ * it only reads a vote. The storage holds a journal of the requests that changed state, which is compacted into a
+ * snapshot.
  */
 export class AcceptorStore {
   readonly #storage: Storage;
@@ -132,7 +136,8 @@ export class AcceptorStore {
     return version < trimmedBelow ? { trimmedBelow } : null;
   }
 
-  // ---- changes: applied to the acceptor, and journaled if its state changed -----------------------------------------------
+  // ---- changes: applied to the acceptor, and journaled if its state changed
+  // -----------------------------------------------
 
   #prepare(register: Register, ballot: Ballot): AcceptorState {
     const acceptor = this.#find(register);
@@ -175,7 +180,8 @@ export class AcceptorStore {
     return getOrMake(this.#keys, key, () => new KeyRegisters());
   }
 
-  // ---- storage --------------------------------------------------------------------------------------------------------------
+  // ---- storage
+  // --------------------------------------------------------------------------------------------------------------
 
   #write(record: JournalRecord): void {
     this.#store({ ...NO_CHANGE, firstIndex: ++this.#index, rows: [encodeRow(record)] });

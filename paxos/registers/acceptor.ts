@@ -13,8 +13,8 @@ export interface AcceptorState {
 }
 
 /**
- * The acceptor of one register. Each reply is the state before the request, so `lastBallot` tells the proposer whether it
- * succeeded. The state is immutable, so a reply never changes later.
+ * The acceptor of one register. Each reply is the state before the request, so `lastBallot` tells the proposer whether
+ * it succeeded. The state is immutable, so a reply never changes later.
  */
 export class Acceptor {
   #state: AcceptorState = { lastBallot: NO_BALLOT, votedBallot: NO_BALLOT, votedValue: null, author: NO_BALLOT };
@@ -28,8 +28,8 @@ export class Acceptor {
   }
 
   /**
-   * Phase 1b. Promises only if `ballot` is strictly higher than all earlier ones. Each ballot is promised once, so even if
-   * two proposers share an id, at most one of them wins a quorum and may propose in that ballot.
+   * Phase 1b. Promises only if `ballot` is strictly higher than all earlier ones. Each ballot is promised once, so even
+   * if two proposers share an id, at most one of them wins a quorum and may propose in that ballot.
    */
   prepare(ballot: Ballot): AcceptorState {
     const before = this.#state;
@@ -38,8 +38,8 @@ export class Acceptor {
   }
 
   /**
-   * Phase 2b. Votes unless a higher ballot was promised. This acceptor need not have promised `ballot`: a quorum's promises
-   * suffice, and the vote is also a promise.
+   * Phase 2b. Votes unless a higher ballot was promised. This acceptor need not have promised `ballot`: a quorum's
+   * promises suffice, and the vote is also a promise.
    */
   accept(ballot: Ballot, votedValue: unknown, author = ballot): Ballot {
     const { lastBallot } = this.#state;

@@ -21,7 +21,9 @@ export class Acceptors {
   readonly quorum: number;
   readonly #clock: Clock;
 
-  /** @throws InvalidArgumentError if there are no acceptors, or the quorum is not a majority or exceeds their number. */
+  /**
+   * @throws InvalidArgumentError if there are no acceptors, or the quorum is not a majority or exceeds their number.
+   */
   constructor(ends: readonly ClientEnd[], clock: Clock, quorum = Math.floor(ends.length / 2) + 1) {
     checkEnds(ends);
     if (!Number.isSafeInteger(quorum) || quorum > ends.length || 2 * quorum <= ends.length) {
@@ -38,8 +40,8 @@ export class Acceptors {
 
   /**
    * Sends a request to all acceptors, and waits until `isDecided`, until none is outstanding, or until the RPC timeout.
-   * `isDecided` is called after each response with the number outstanding, so a slow acceptor need not delay the result. A
-   * null from the network is not a reply.
+   * `isDecided` is called after each response with the number outstanding, so a slow acceptor need not delay the
+   * result. A null from the network is not a reply.
    */
   broadcast<Reply>(
     method: Method,
@@ -82,8 +84,8 @@ export class Acceptors {
 
   /**
    * Returns the replies after checking them for permanent failures.
-   * @throws TrimmedError if the register was trimmed; QuorumFailedError if errors alone rule out a quorum. Those errors come
-   * from the acceptors, not the network, so a retry would not help.
+   * @throws TrimmedError if the register was trimmed; QuorumFailedError if errors alone rule out a quorum. Those errors
+   * come from the acceptors, not the network, so a retry would not help.
    */
   untrimmed<Reply>(register: string, responses: Responses<Reply | Trimmed>, maybeApplied: boolean): Reply[] {
     const { replies, errors } = responses;
@@ -106,8 +108,8 @@ export class Acceptors {
     const { quorum } = this;
     const isDecided = (replies: readonly (Reply | Trimmed)[], left: number): boolean => {
       const agreed = replies.filter((reply) => !isTrimmed(reply) && agrees(reply)).length;
-      // Even after a refusal, wait for a quorum of replies. It knows every ballot that won a quorum, so the next attempt is
-      // high enough.
+      // Even after a refusal, wait for a quorum of replies. It knows every ballot that won a quorum, so the next
+      // attempt is high enough.
       return agreed >= quorum || (agreed + left < quorum && replies.length >= quorum) || replies.some(isTrimmed);
     };
     const responses = await this.broadcast(method, args, isDecided, ends);

@@ -1,6 +1,6 @@
 /**
- * A round number: "rnd" in the tutorial, the proposal number of "Paxos Made Simple". Ballots are ordered by `n`, then by
- * `proposerId`, so two proposers use the same ballot only if they share an id, which phase 1 detects.
+ * A round number: "rnd" in the tutorial, the proposal number of "Paxos Made Simple". Ballots are ordered by `n`, then
+ * by `proposerId`, so two proposers use the same ballot only if they share an id, which phase 1 detects.
  */
 export interface Ballot {
   readonly n: number;

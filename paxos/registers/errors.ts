@@ -15,8 +15,8 @@ export class TrimmedError extends KvraftError {
 }
 
 /**
- * Too many acceptors returned an error for the others to form a quorum, and a retry would not help. Code `QUORUM_FAILED`;
- * `cause` is the first of their errors.
+ * Too many acceptors returned an error for the others to form a quorum, and a retry would not help. Code
+ * `QUORUM_FAILED`; `cause` is the first of their errors.
  */
 export class QuorumFailedError extends KvraftError {
   static override kvraftName = "QuorumFailedError";

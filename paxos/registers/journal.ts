@@ -17,7 +17,8 @@ export interface StoredKey {
   readonly registers: readonly (readonly [version: number, state: AcceptorState])[];
 }
 
-// Each stored row starts with one of these tags. A value is encoded separately, so it may nest as deeply as in a message.
+// Each stored row starts with one of these tags. A value is encoded separately, so it may nest as deeply as in a
+// message.
 const PROMISE = 0;
 const VOTE = 1;
 const TRIM = 2;
@@ -45,7 +46,8 @@ export function encodeRow(record: JournalRecord): Row {
 }
 
 /**
- * Decodes a row of `encodeRow`, or one of version 0.1, which wrapped the encoded tuple in the last field of another row.
+ * Decodes a row of `encodeRow`, or one of version 0.1, which wrapped the encoded tuple in the last field of another
+ * row.
  * @throws InvariantError if the storage does not belong to an acceptor.
  */
 export function decodeRow(row: Row): JournalRecord {

@@ -12,11 +12,11 @@ export interface QuorumRead {
 }
 
 /**
- * A quorum read of one register, or of a key's highest version with a vote. It requests no promises, so it creates no state
- * on the acceptors. Returns null if no quorum replied.
+ * A quorum read of one register, or of a key's highest version with a vote. It requests no promises, so it creates no
+ * state on the acceptors. Returns null if no quorum replied.
  *
- * It never misses a value chosen before it began, because quorums intersect. A value is known to be chosen if one acceptor
- * has learned that, or if a quorum has voted for it in the same ballot.
+ * It never misses a value chosen before it began, because quorums intersect. A value is known to be chosen if one
+ * acceptor has learned that, or if a quorum has voted for it in the same ballot.
  */
 export async function quorumRead(
   acceptors: Acceptors,

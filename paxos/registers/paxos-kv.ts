@@ -27,7 +27,9 @@ import { proposerBackoff, runWithDeadline } from "./waiting.js";
 /** The options of `makePaxosKV`. */
 export interface PaxosKVOptions {
   readonly runtime: Runtime;
-  /** The id in this store's ballots: at least 1, random by default. Sharing an id is safe, but causes more conflicts. */
+  /**
+   * The id in this store's ballots: at least 1, random by default. Sharing an id is safe, but causes more conflicts.
+   */
   readonly proposerId?: number;
   /** Default: a majority of the acceptors. */
   readonly quorum?: number;
@@ -40,30 +42,35 @@ export interface Versioned {
 }
 
 /**
- * A store of write-once registers: each version of a key keeps the first value that is chosen for it. Values are plain data
- * (see `encode`), including null but not undefined.
+ * A store of write-once registers: each version of a key keeps the first value that is chosen for it. Values are plain
+ * data (see `encode`), including null but not undefined.
  *
  * All calls retry until a quorum of acceptors replies; `signal` and `timeoutMs` end them sooner, with AbortError or
  * TimeoutError. They throw InvalidArgumentError if the key is not a string or the version is not a non-negative integer
- * (with negative ones there would be no first version), EncodeError for values that cannot be encoded, QuorumFailedError if
- * acceptors return errors, and TrimmedError for dropped versions.
+ * (with negative ones there would be no first version), EncodeError for values that cannot be encoded,
+ * QuorumFailedError if acceptors return errors, and TrimmedError for dropped versions.
  */
 export interface PaxosKV {
-  /** Sets a version's value unless it has one. Returns the chosen `value`, and in `ours` whether this call proposed it. */
+  /**
+   * Sets a version's value unless it has one. Returns the chosen `value`, and in `ours` whether this call proposed it.
+   */
   set(key: string, version: number, value: unknown, options?: CallOptions): Promise<Outcome>;
-  /** Reads a version, or returns null if it has no value. It is linearizable, and completes another store's unfinished write. */
+  /**
+   * Reads a version, or returns null if it has no value. It is linearizable, and completes another store's unfinished
+   * write.
+   */
   get(key: string, version: number, options?: CallOptions): Promise<Versioned | null>;
   /**
-   * Writes the version after the latest, or version 0, and returns its number. That is higher than every version that had a
-   * value when the call began, and no two puts get the same. A TrimmedError means that others wrote and dropped the version
-   * during phase 2, so this value may have been the one dropped.
+   * Writes the version after the latest, or version 0, and returns its number. That is higher than every version that
+   * had a value when the call began, and no two puts get the same. A TrimmedError means that others wrote and dropped
+   * the version during phase 2, so this value may have been the one dropped.
    */
   put(key: string, value: unknown, options?: CallOptions): Promise<number>;
   /** Returns the highest version that has a value, or null if there is none. It is linearizable. */
   latest(key: string, options?: CallOptions): Promise<Versioned | null>;
   /**
-   * Lists the versions that have values, in ascending order. It includes all that had one when the call began, and none that
-   * has none when it ends.
+   * Lists the versions that have values, in ascending order. It includes all that had one when the call began, and none
+   * that has none when it ends.
    */
   versions(key: string, options?: CallOptions): Promise<number[]>;
   /**
@@ -73,7 +80,9 @@ export interface PaxosKV {
   trim(key: string, below: number, options?: CallOptions): Promise<void>;
 }
 
-/** Creates a client of the given acceptors. @throws InvalidArgumentError for no acceptors, or an invalid quorum or id. */
+/**
+ * Creates a client of the given acceptors. @throws InvalidArgumentError for no acceptors, or an invalid quorum or id.
+ */
 export function makePaxosKV(acceptors: readonly ClientEnd[], options: PaxosKVOptions): PaxosKV {
   checkOptions("makePaxosKV", options, ["runtime", "proposerId", "quorum"]);
   return new Store(acceptors, options);
@@ -188,9 +197,9 @@ class Store implements PaxosKV {
   }
 
   /**
-   * Returns the latest version as of the start of the last quorum read. An earlier read or repair had already decided it,
-   * and a quorum would have shown any higher one. One read is not enough: while it is in flight, a higher version may be
-   * chosen first and this one after it.
+   * Returns the latest version as of the start of the last quorum read. An earlier read or repair had already decided
+   * it, and a quorum would have shown any higher one. One read is not enough: while it is in flight, a higher version
+   * may be chosen first and this one after it.
    */
   async #latest(key: string, signal: AbortSignal): Promise<Versioned | null> {
     let settled: Versioned | null = null;
@@ -201,7 +210,10 @@ class Store implements PaxosKV {
     }
   }
 
-  /** Read repair: completes a proposal that is not known to be chosen. Returns null if the version was trimmed meanwhile. */
+  /**
+   * Read repair: completes a proposal that is not known to be chosen. Returns null if the version was trimmed
+   * meanwhile.
+   */
   async #repair(
     key: string,
     { version, proposal, isDecided }: QuorumRead,

@@ -19,7 +19,9 @@ import { proposerBackoff, runWithDeadline } from "./waiting.js";
 const OPTIONS = ["register", "acceptors", "runtime", "ballot", "quorum"];
 const BALLOT_OPTIONS = ["n", "proposerId"];
 
-/** The result of a phase. `ok` means that a quorum agreed. A retry must exceed `highest`, the highest ballot reported. */
+/**
+ * The result of a phase. `ok` means that a quorum agreed. A retry must exceed `highest`, the highest ballot reported.
+ */
 export interface Phase {
   readonly ok: boolean;
   readonly highest: Ballot;
@@ -44,7 +46,10 @@ interface Own {
   readonly author: Ballot | null;
 }
 
-/** The proposer of one register, for one call at a time. `runPaxos` runs the protocol; `phase1` and `phase2` are its steps. */
+/**
+ * The proposer of one register, for one call at a time. `runPaxos` runs the protocol; `phase1` and `phase2` are its
+ * steps.
+ */
 export class Proposer {
   readonly register: Register;
   readonly #acceptors: Acceptors;
@@ -130,9 +135,9 @@ export class Proposer {
   }
 
   /**
-   * Given a value, proposes it unless another may already be chosen, and returns the chosen one. Without a value, reads the
-   * register: it completes another proposer's unfinished write, and returns null if nothing was chosen when it began. It
-   * retries until it succeeds, times out or is aborted.
+   * Given a value, proposes it unless another may already be chosen, and returns the chosen one. Without a value, reads
+   * the register: it completes another proposer's unfinished write, and returns null if nothing was chosen when it
+   * began. It retries until it succeeds, times out or is aborted.
    * @throws TimeoutError, AbortError (whose `maybeApplied` says whether the value may be chosen, now or later),
    * TrimmedError, QuorumFailedError, EncodeError.
    */

@@ -12,8 +12,8 @@ export function proposerBackoff(random: Random): Backoff {
 }
 
 /**
- * Runs `work` with the call's timeout and abort signal. When either fires, the call rejects at once and `work` stops soon
- * after, because it must check its signal before it sends anything.
+ * Runs `work` with the call's timeout and abort signal. When either fires, the call rejects at once and `work` stops
+ * soon after, because it must check its signal before it sends anything.
  */
 export function runWithDeadline<T>(
   clock: Clock,

@@ -51,7 +51,9 @@ const RAFT: Protocol<Request, Reply, FollowerProgress, RaftState> = {
   transferRequest,
 };
 
-/** Raft as a deterministic state machine: the shared core with Raft's elections (§5.2, §5.4.1) and replication (§5.3). */
+/**
+ * Raft as a deterministic state machine: the shared core with Raft's elections (§5.2, §5.4.1) and replication (§5.3).
+ */
 export class RaftCore extends ServerCore<Request, Reply, FollowerProgress, RaftState> {
   constructor(options: CoreOptions) {
     super(RAFT, new RaftState(options));

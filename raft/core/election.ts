@@ -2,12 +2,13 @@
 //
 //     follower --timeout--> precandidate --majority--> candidate --majority--> leader
 //
-// The precandidate stage is pre-vote (dissertation §9.6): the server checks that it could win before it increments its term.
-// A higher term or a lost round leads back to follower. `ServerCore` calls these functions when a timer fires or a message
-// arrives, and the `become...` methods of the state do the bookkeeping of each transition.
+// The precandidate stage is pre-vote (dissertation §9.6): the server checks that it could win before it increments its
+// term. A higher term or a lost round leads back to follower. `ServerCore` calls these functions when a timer fires or
+// a message arrives, and the `become...` methods of the state do the bookkeeping of each transition.
 //
-// Example: the leader of term 4 dies, and S1's timer fires first. S2 grants it a pre-vote for term 5, and stores nothing.
-// S1 syncs term 5 and its own vote, and asks again. S2 syncs its vote and replies, so S1 leads with two votes of three.
+// Example: the leader of term 4 dies, and S1's timer fires first. S2 grants it a pre-vote for term 5, and stores
+// nothing. S1 syncs term 5 and its own vote, and asks again. S2 syncs its vote and replies, so S1 leads with two votes
+// of three.
 import type { RaftState } from "./state.js";
 import type { RequestVote, RequestVoteReply, TimeoutNow } from "./messages.js";
 
@@ -17,20 +18,27 @@ export function handleElectionTimeout(state: RaftState): void {
   else campaign(state, false);
 }
 
-/** Leadership transfer (dissertation §3.10): the leader tells this server to start an election now, without a pre-vote. */
+/**
+ * Leadership transfer (dissertation §3.10): the leader tells this server to start an election now, without a pre-vote.
+ */
 export function handleTimeoutNow(state: RaftState, request: number, message: TimeoutNow): void {
   const isCurrent = state.followLeader(message.term, message.leader);
   state.reply(request, { type: "timeoutNowReply", term: state.term });
   if (isCurrent && state.isVoter) campaign(state, true);
 }
 
-/** Figure 2, candidates: increment the term, vote for itself, reset the election timer, and request votes from all others. */
+/**
+ * Figure 2, candidates: increment the term, vote for itself, reset the election timer, and request votes from all
+ * others.
+ */
 function campaign(state: RaftState, isTransfer: boolean): void {
   state.campaignIsTransfer = isTransfer;
   state.becomeCandidate();
 }
 
-/** Sends RequestVote to one voter, once the candidate's own term and vote are durable. A pre-vote waits for no write. */
+/**
+ * Sends RequestVote to one voter, once the candidate's own term and vote are durable. A pre-vote waits for no write.
+ */
 export function requestVote(state: RaftState, voter: number): void {
   const preVote = state.role === "precandidate";
   const message: RequestVote = {
@@ -64,8 +72,9 @@ export function handleRequestVote(state: RaftState, request: number, message: Re
     preVote: message.preVote,
     granted,
   };
-  // A pre-vote promises nothing, so its reply does not wait for the entries that a slow disk is syncing. If it did, this
-  // server's own timer would fire meanwhile, both servers would win their pre-votes, and they would split the vote.
+  // A pre-vote promises nothing, so its reply does not wait for the entries that a slow disk is syncing. If it did,
+  // this server's own timer would fire meanwhile, both servers would win their pre-votes, and they would split the
+  // vote.
   if (message.preVote) state.replyAfterHardState(request, reply);
   else state.reply(request, reply);
 }
@@ -97,7 +106,9 @@ export function handleRequestVoteReply(state: RaftState, from: number, message: 
   }
 }
 
-/** Figure 2, candidates: become leader with the votes of a majority. A majority of pre-votes starts the real election. */
+/**
+ * Figure 2, candidates: become leader with the votes of a majority. A majority of pre-votes starts the real election.
+ */
 export function countVotes(state: RaftState): void {
   const result = state.tallyVotes();
   if (result === "pending") return;

@@ -14,7 +14,9 @@ import { RefusedMessageError } from "../../consensus/core/index.js";
 import type { RaftState } from "./state.js";
 import type { AppendEntries, AppendEntriesReply, Entry, InstallSnapshot, Snapshot } from "./messages.js";
 
-/** The AppendEntries receiver, with the steps of Figure 2. A rejection carries a hint for skipping whole terms (§5.3). */
+/**
+ * The AppendEntries receiver, with the steps of Figure 2. A rejection carries a hint for skipping whole terms (§5.3).
+ */
 export function handleAppendEntries(state: RaftState, request: number, message: AppendEntries): void {
   const { log } = state;
   const { prevLogIndex, prevLogTerm } = message;
@@ -33,7 +35,8 @@ export function handleAppendEntries(state: RaftState, request: number, message: 
   storeEntries(state, prevLogIndex, message.entries);
   // Step 5: follow leaderCommit, but only up to the last new entry. Later ones may come from another leader.
   state.advanceCommit(Math.min(message.leaderCommit, lastNew));
-  // While an installed snapshot is not durable yet, a heartbeat reply acknowledges only prevLogIndex, which may be durable.
+  // While an installed snapshot is not durable yet, a heartbeat reply acknowledges only prevLogIndex, which may be
+  // durable.
   const index = lastNew > state.durableIndex && message.entries.length === 0 ? prevLogIndex : lastNew;
   const reply: AppendEntriesReply = {
     type: "appendEntriesReply",
@@ -70,8 +73,8 @@ function replyMismatch(
 }
 
 /**
- * Steps 3 and 4 of AppendEntries: skips matching entries, truncates at the first conflict, and appends the rest. A message
- * that merely ends early truncates nothing, because it may be a delayed one.
+ * Steps 3 and 4 of AppendEntries: skips matching entries, truncates at the first conflict, and appends the rest. A
+ * message that merely ends early truncates nothing, because it may be a delayed one.
  */
 function storeEntries(state: RaftState, prevLogIndex: number, entries: readonly Entry[]): void {
   const { log } = state;
@@ -97,7 +100,10 @@ function storeEntries(state: RaftState, prevLogIndex: number, entries: readonly 
   state.persistEntries(firstIndex, fresh, truncates);
 }
 
-/** The InstallSnapshot receiver (Figure 13). It acknowledges, but ignores, a snapshot that is not beyond the commit index. */
+/**
+ * The InstallSnapshot receiver (Figure 13). It acknowledges, but ignores, a snapshot that is not beyond the commit
+ * index.
+ */
 export function handleInstallSnapshot(state: RaftState, request: number, message: InstallSnapshot): void {
   const { lastIncludedIndex } = message;
   if (!state.followLeader(message.term, message.leader)) return replySnapshot(state, request, message, 0, false);
@@ -121,7 +127,8 @@ export function handleInstallSnapshot(state: RaftState, request: number, message
 
 function install(state: RaftState, snapshot: Snapshot): void {
   const { log } = state;
-  // Figure 13, steps 6 and 7: keep the entries after the snapshot if the log matches its last entry, else discard the log.
+  // Figure 13, steps 6 and 7: keep the entries after the snapshot if the log matches its last entry, else discard the
+  // log.
   const extendsSnapshot = log.termAt(snapshot.index) === snapshot.term;
   if (extendsSnapshot) log.compactTo(snapshot.index);
   else log.reset(snapshot.index, snapshot.term);

@@ -29,8 +29,8 @@ import {
 
 const NO_ENTRIES: readonly Entry[] = [];
 /**
- * With at most this many bytes in flight to a follower, the leader resends rejected entries even if it has already done so. The
- * copy is cheap, and merges appends that the network could otherwise reorder again.
+ * With at most this many bytes in flight to a follower, the leader resends rejected entries even if it has already done
+ * so. The copy is cheap, and merges appends that the network could otherwise reorder again.
  */
 const CHEAP_COPY_BYTES = 64 << 10;
 
@@ -136,13 +136,17 @@ function onMatch(state: RaftState, progress: FollowerProgress, index: number): v
   if (hasAdvanced && index > state.commitIndex) maybeCommit(state);
 }
 
-/** Handles a rejection (§5.3): moves nextIndex back past every entry that cannot match. Stale rejections are ignored. */
+/**
+ * Handles a rejection (§5.3): moves nextIndex back past every entry that cannot match. Stale rejections are ignored.
+ */
 function onMismatch(state: RaftState, progress: FollowerProgress, message: AppendEntriesReply): void {
   if (progress.state === "snapshot") return;
   if (message.index <= progress.matchIndex) {
-    // A follower never truncates what it acknowledged in this term, so rejecting it means reordered messages or data loss.
+    // A follower never truncates what it acknowledged in this term, so rejecting it means reordered messages or data
+    // loss.
     if (!state.detectDataLoss(progress, message.seq)) {
-      // The rejected append overtook an earlier one, which has since arrived. Later appends were rejected too, so resend them.
+      // The rejected append overtook an earlier one, which has since arrived. Later appends were rejected too, so
+      // resend them.
       if (progress.isInflight(message.seq)) progress.retreat();
       return;
     }

@@ -11,7 +11,8 @@ export const ENTRY_OVERHEAD_BYTES = 12;
  *     1 .. lastIncludedIndex | lastIncludedIndex+1 ........ lastIndex
  *         in the snapshot    |             entries
  *
- * Terms never decrease along a log (a leader appends only in its own, newest term), so terms are found by binary search.
+ * Terms never decrease along a log (a leader appends only in its own, newest term), so terms are found by binary
+ * search.
  */
 export class RaftLog {
   readonly #entries: ChunkedArray<Entry>;
@@ -108,8 +109,9 @@ export class RaftLog {
   }
 
   /**
-   * The last index up to `limit` whose term is at most `term`, not below the snapshot's end. Both sides of a failed append
-   * use it (§5.3): entries above it cannot match, because terms only grow along a log. So each rejection skips whole terms.
+   * The last index up to `limit` whose term is at most `term`, not below the snapshot's end. Both sides of a failed
+   * append use it (§5.3): entries above it cannot match, because terms only grow along a log. So each rejection skips
+   * whole terms.
    *
    *     index      1  2  3  4  5  6  7  8  9
    *     leader     1  1  1  5  5  5  5  5  5     1. "Does your entry 9 have term 5?"

@@ -68,7 +68,10 @@ const appendEntries: MessageKind<AppendEntries> = {
   },
 };
 
-/** Decodes entries and checks that their terms never decrease or exceed the sender's. The log's binary search relies on it. */
+/**
+ * Decodes entries and checks that their terms never decrease or exceed the sender's. The log's binary search relies on
+ * it.
+ */
 function readEntries(flat: readonly unknown[], prevTerm: number, senderTerm: number): readonly Entry[] {
   const entries: Entry[] = [];
   let minTerm = prevTerm;

@@ -6,14 +6,17 @@ import type { Snapshot } from "./messages.js";
 const COSTLY_REJECTION = 32;
 
 /**
- * The leader's view of one follower: nextIndex and matchIndex of Figure 2. In state "probe" the leader sends one append at a
- * time to find where the logs match, then switches to "replicate". Invariant: matchIndex < nextIndex.
+ * The leader's view of one follower: nextIndex and matchIndex of Figure 2. In state "probe" the leader sends one append
+ * at a time to find where the logs match, then switches to "replicate". Invariant: matchIndex < nextIndex.
  */
 export class FollowerProgress extends Progress {
   state: "probe" | "replicate" | "snapshot" = "probe";
   /** The snapshot being sent, in state "snapshot". */
   snapshot: Snapshot | null = null;
-  /** A congestion window in messages: additive increase with each acknowledgement, multiplicative decrease in `onRejected`. */
+  /**
+   * A congestion window in messages: additive increase with each acknowledgement, multiplicative decrease in
+   * `onRejected`.
+   */
   #window = Infinity;
 
   override canSend(maxMessages: number, maxBytes: number): boolean {
@@ -35,7 +38,10 @@ export class FollowerProgress extends Progress {
     return true;
   }
 
-  /** Call this before a rejection discards the messages in flight. A network that reorders them would waste most of each window. */
+  /**
+   * Call this before a rejection discards the messages in flight. A network that reorders them would waste most of each
+   * window.
+   */
   onRejected(): void {
     if (this.inflightMessages >= COSTLY_REJECTION) this.#window = this.inflightMessages / 2;
   }

@@ -15,7 +15,9 @@ export class RaftState extends ServerState<Request, Reply, FollowerProgress, Raf
     assert(this.log.lastTerm <= this.term, () => `stored term ${this.term} is behind the log's ${this.log.lastTerm}`);
   }
 
-  /** A leader may not know the latest commit index until it commits an entry of its own term (§8, dissertation §6.4). */
+  /**
+   * A leader may not know the latest commit index until it commits an entry of its own term (§8, dissertation §6.4).
+   */
   hasCommittedInTerm(): boolean {
     return this.log.termAt(this.commitIndex) === this.term;
   }

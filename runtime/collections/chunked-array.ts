@@ -4,8 +4,8 @@ import { assert } from "../errors.js";
 const CHUNK_SIZE = 1024;
 
 /**
- * A sparse array for the uncompacted tail of a log, addressed by log index. The values are stored in fixed-size chunks, so that
- * a change moves at most one chunk, however long the log is.
+ * A sparse array for the uncompacted tail of a log, addressed by log index. The values are stored in fixed-size chunks,
+ * so that a change moves at most one chunk, however long the log is.
  */
 export class ChunkedArray<T> {
   /** The values up to and including this index have been dropped. */

@@ -1,9 +1,9 @@
 // A Map and a Set for users' keys. They avoid two costs of string keys in V8.
 //
-// V8 hashes a long string by its length alone, so in a plain Map all long keys of one length collide. Node 26 also interns every
-// string that a Map looks up. Millions of keys can pass through small maps between two full garbage collections, and cleaning them
-// out of V8's string table is one long pause. So the longest keys, and the short keys of a small map, are boxed: a binary search finds
-// an object that wraps the key, and the Map hashes that object.
+// V8 hashes a long string by its length alone, so in a plain Map all long keys of one length collide. Node 26 also
+// interns every string that a Map looks up. Millions of keys can pass through small maps between two full garbage
+// collections, and cleaning them out of V8's string table is one long pause. So the longest keys, and the short keys of
+// a small map, are boxed: a binary search finds an object that wraps the key, and the Map hashes that object.
 
 import { bisect } from "./bisect.js";
 

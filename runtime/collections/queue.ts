@@ -1,6 +1,9 @@
 const INITIAL_CAPACITY = 16;
 
-/** A FIFO queue in a ring buffer. A built-in array moves all elements on `shift`, and reallocates whenever it has been empty. */
+/**
+ * A FIFO queue in a ring buffer. A built-in array moves all elements on `shift`, and reallocates whenever it has been
+ * empty.
+ */
 export class Queue<T> {
   /** The ring buffer, whose length is a power of two. */
   #ring: (T | undefined)[] = new Array<undefined>(INITIAL_CAPACITY).fill(undefined);

@@ -1,10 +1,12 @@
-/** The number of slots in the ring, a power of two. Almost every value is deleted before this many newer ones arrive. */
+/**
+ * The number of slots in the ring, a power of two. Almost every value is deleted before this many newer ones arrive.
+ */
 const RING_SIZE = 1024;
 const EMPTY = -(2 ** 30);
 
 /**
- * A map for short-lived values whose numbers mostly grow, such as calls by their id. A built-in Map allocates a new table every few
- * hundred changes, and the old tables keep deleted values alive until the next full garbage collection.
+ * A map for short-lived values whose numbers mostly grow, such as calls by their id. A built-in Map allocates a new
+ * table every few hundred changes, and the old tables keep deleted values alive until the next full garbage collection.
  */
 export class RingMap<V> {
   /** The key in each slot of the ring. A key's slot is its distance from `#base`, modulo RING_SIZE. */
@@ -12,7 +14,9 @@ export class RingMap<V> {
   readonly #values: (V | undefined)[] = [];
   /** The overflow map, for values whose slot was taken by a newer one. */
   readonly #overflow = new Map<number, V>();
-  /** The key of slot 0. It is reset whenever the map is empty, so that one value at a time always reuses the same slot. */
+  /**
+   * The key of slot 0. It is reset whenever the map is empty, so that one value at a time always reuses the same slot.
+   */
   #base = 0;
   #last = 0;
   #size = 0;

@@ -24,14 +24,17 @@ export function utf8Length(text: string): number {
   return Buffer.byteLength(text);
 }
 
-/** The size of a slab. Pooling pays because V8 takes 300 ns to allocate an ArrayBuffer, but only 30 ns for a view of one. */
+/**
+ * The size of a slab. Pooling pays because V8 takes 300 ns to allocate an ArrayBuffer, but only 30 ns for a view of
+ * one.
+ */
 const SLAB_BYTES = 8192;
 const LARGEST_POOLED = 1024;
 
 /**
- * A slab allocator that copies bytes, so that they do not retain the message or buffer that they came from. Short copies share
- * slabs of 8 KiB, and a slab lives as long as any copy in it. So use one pool for bytes with similar lifetimes, such as the
- * entries of a log.
+ * A slab allocator that copies bytes, so that they do not retain the message or buffer that they came from. Short
+ * copies share slabs of 8 KiB, and a slab lives as long as any copy in it. So use one pool for bytes with similar
+ * lifetimes, such as the entries of a log.
  */
 export class BytePool {
   /** Allocates bytes that share no slab, and so may have any lifetime. */

@@ -12,14 +12,16 @@ export class EncodeError extends errorOf("ENCODE") {
 }
 
 /**
- * msgpackr writes into an arena and makes each new one as large as the last, so a large arena is replaced by one of this size.
+ * msgpackr writes into an arena and makes each new one as large as the last, so a large arena is replaced by one of
+ * this size.
  */
 const ARENA_BYTES = 64 << 10;
 const LARGEST_ARENA = 1 << 20;
 
 /**
- * `useRecords: false` keeps no state between messages, so the bytes depend on the value alone. `variableMapSize` allows objects
- * with more than 65,535 keys, and saves two bytes on small ones. `useToJSON: false` treats a field named toJSON as data.
+ * `useRecords: false` keeps no state between messages, so the bytes depend on the value alone. `variableMapSize` allows
+ * objects with more than 65,535 keys, and saves two bytes on small ones. `useToJSON: false` treats a field named toJSON
+ * as data.
  */
 const packr: TypedPackr = new Packr({ useRecords: false, variableMapSize: true, useToJSON: false });
 
@@ -27,21 +29,23 @@ const packr: TypedPackr = new Packr({ useRecords: false, variableMapSize: true, 
 let mustNormalize = false;
 
 /**
- * Encodes plain data as MessagePack: null, booleans, numbers, 64-bit bigints, strings, Uint8Array, and arrays and plain objects
- * of these. A top-level undefined is decoded as undefined. `what` names the value in an error.
+ * Encodes plain data as MessagePack: null, booleans, numbers, 64-bit bigints, strings, Uint8Array, and arrays and plain
+ * objects of these. A top-level undefined is decoded as undefined. `what` names the value in an error.
  *
- * The result is never overwritten, but it is a slice of a shared arena of up to a megabyte, which lives as long as any of its
- * slices. Copy bytes that you keep: see `BytePool`.
+ * The result is never overwritten, but it is a slice of a shared arena of up to a megabyte, which lives as long as any
+ * of its slices. Copy bytes that you keep: see `BytePool`.
  *
  * @throws EncodeError for everything that would not survive a round trip: functions, symbols, bigints outside of
- * -2^63 to 2^64 - 1, class instances (including Date, Map and Set), undefined inside an object or array, strings with a lone
- * surrogate, `__proto__` and symbol keys, circular references, and nesting deeper than 100 levels.
+ * -2^63 to 2^64 - 1, class instances (including Date, Map and Set), undefined inside an object or array, strings with a
+ * lone surrogate, `__proto__` and symbol keys, circular references, and nesting deeper than 100 levels.
  */
 export function encode(value: unknown, what = "value"): Uint8Array {
   return pack(value, what, 0);
 }
 
-/** Like `encode`, but the next call overwrites the result, so copy it at once. Large values then need no new allocation. */
+/**
+ * Like `encode`, but the next call overwrites the result, so copy it at once. Large values then need no new allocation.
+ */
 export function encodeBriefly(value: unknown, what = "value"): Uint8Array {
   return pack(value, what, RESET_BUFFER_MODE);
 }
@@ -99,7 +103,10 @@ function isContainerEncodable(value: object, depth: number): boolean {
   return Object.getOwnPropertySymbols(value).length === 0;
 }
 
-/** Returns whether a bigint fits MessagePack's int 64 or uint 64. Numbers never use these types, so they decode as bigints. */
+/**
+ * Returns whether a bigint fits MessagePack's int 64 or uint 64. Numbers never use these types, so they decode as
+ * bigints.
+ */
 function fits64Bits(value: bigint): boolean {
   return value >= -(2n ** 63n) && value < 2n ** 64n;
 }

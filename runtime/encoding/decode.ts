@@ -10,9 +10,14 @@ export const MAX_DEPTH = 100;
 
 /** Up to this length, building an ASCII string in JavaScript is faster than calling Node's decoder. */
 const SHORT_STRING = 16;
-/** One reusable array of character codes per length, because allocating an array costs more than building the string. */
+/**
+ * One reusable array of character codes per length, because allocating an array costs more than building the string.
+ */
 const UNITS = Array.from({ length: SHORT_STRING + 1 }, (_, length) => new Array<number>(length).fill(0));
-/** The internal function behind Buffer.toString. It accepts any Uint8Array, which saves wrapping each message in a Buffer. */
+/**
+ * The internal function behind Buffer.toString. It accepts any Uint8Array, which saves wrapping each message in a
+ * Buffer.
+ */
 const { utf8Slice } = Buffer.prototype as unknown as {
   utf8Slice: (this: Uint8Array, start: number, end: number) => string;
 };
@@ -30,12 +35,12 @@ const eight = new DataView(new ArrayBuffer(8));
 const pool = new BytePool();
 
 /**
- * Decodes the output of `encode` into a value that shares no memory with `bytes`, so no string or byte string retains the
- * message. Each byte string becomes a plain Uint8Array with a buffer of its own. `maxValues` limits the number of
+ * Decodes the output of `encode` into a value that shares no memory with `bytes`, so no string or byte string retains
+ * the message. Each byte string becomes a plain Uint8Array with a buffer of its own. `maxValues` limits the number of
  * values, keys included, for untrusted senders: an empty map takes one byte in a message but about fifty in memory.
  *
- * msgpackr's decoder is faster for strings, but they are slices that retain the whole message. It also supports features that
- * `encode` never uses, such as references, with which a few hundred bytes can expand exponentially.
+ * msgpackr's decoder is faster for strings, but they are slices that retain the whole message. It also supports
+ * features that `encode` never uses, such as references, with which a few hundred bytes can expand exponentially.
  *
  * @throws DecodeError for everything that `encode` does not write, including trailing bytes.
  */
@@ -76,7 +81,10 @@ function isUndefined(bytes: Uint8Array): boolean {
   return bytes.length === 3 && bytes.every((byte, i) => byte === (i === 0 ? 0xd4 : 0));
 }
 
-/** Charges values to the budget before they are allocated. Otherwise nested arrays could each claim the rest of the message. */
+/**
+ * Charges values to the budget before they are allocated. Otherwise nested arrays could each claim the rest of the
+ * message.
+ */
 function claim(values: number): void {
   valuesLeft -= values;
   if (valuesLeft < 0) throw new DecodeError("the bytes hold more values than allowed");

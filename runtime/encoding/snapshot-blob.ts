@@ -27,7 +27,10 @@ export class SnapshotBlob {
   #file: PinnableFile | null = null;
   #isReleased = false;
 
-  /** The blob is the concatenation of `chunks`, whose boundaries have no meaning. Pass null if it is in a file: see `movedTo`. */
+  /**
+   * The blob is the concatenation of `chunks`, whose boundaries have no meaning. Pass null if it is in a file: see
+   * `movedTo`.
+   */
   constructor(chunks: readonly Uint8Array[] | null, length = bytesIn(chunks ?? [])) {
     this.length = length;
     this.#chunks = chunks;
@@ -59,12 +62,17 @@ export class SnapshotBlob {
     return this.#chunks !== null;
   }
 
-  /** Whether the bytes are unavailable: not in memory, and their file is closed. The reader must switch to the newer snapshot. */
+  /**
+   * Whether the bytes are unavailable: not in memory, and their file is closed. The reader must switch to the newer
+   * snapshot.
+   */
   get isGone(): boolean {
     return this.#chunks === null && this.#file?.isOpen !== true;
   }
 
-  /** Returns up to `length` bytes at `offset`, which the caller must not modify, or null if they are only in the file. */
+  /**
+   * Returns up to `length` bytes at `offset`, which the caller must not modify, or null if they are only in the file.
+   */
   at(offset: number, length: number): Uint8Array | null {
     const chunks = this.#chunks;
     if (chunks === null) return null;

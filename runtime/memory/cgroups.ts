@@ -1,15 +1,20 @@
-// Finds the memory limit that Linux's control groups put on this process. A cgroup's limit binds all cgroups below it, such as
-// the services of a systemd slice, but `process.constrainedMemory()` reads only the process's own.
+// Finds the memory limit that Linux's control groups put on this process. A cgroup's limit binds all cgroups below it,
+// such as the services of a systemd slice, but `process.constrainedMemory()` reads only the process's own.
 
 /** Returns a file's text, or "" if it cannot be read. */
 type Read = (path: string) => string;
 
 const MOUNT = "/sys/fs/cgroup";
-/** A line of /proc/self/cgroup is "id:controllers:path". If a host has both versions, a controller that v1 lists belongs to v1. */
+/**
+ * A line of /proc/self/cgroup is "id:controllers:path". If a host has both versions, a controller that v1 lists belongs
+ * to v1.
+ */
 const V1_PATH = /^\d+:(?:[^:\n]*,)?memory(?:,[^:\n]*)?:(\/.*)$/m;
 const V2_PATH = /^0::(\/.*)$/m;
 
-/** Returns the lowest memory limit of this process's cgroup and its ancestors, in bytes, or Infinity if there is none. */
+/**
+ * Returns the lowest memory limit of this process's cgroup and its ancestors, in bytes, or Infinity if there is none.
+ */
 export function cgroupMemoryBytes(read: Read): number {
   const membership = read("/proc/self/cgroup");
   const [, v1Path] = V1_PATH.exec(membership) ?? [];
@@ -22,7 +27,10 @@ export function cgroupMemoryBytes(read: Read): number {
   return Math.min(...limits.map(Number).filter((bytes) => bytes > 0 && Number.isSafeInteger(bytes)));
 }
 
-/** Returns the directories of a cgroup and of its ancestors. A container may have only the first, which is then its own cgroup. */
+/**
+ * Returns the directories of a cgroup and of its ancestors. A container may have only the first, which is then its own
+ * cgroup.
+ */
 function ancestry(mount: string, path: string | undefined): string[] {
   const names = path?.split("/").filter((name) => name !== "");
   // A process outside the root of its cgroup namespace sees none of its ancestors.

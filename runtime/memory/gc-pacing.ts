@@ -1,9 +1,9 @@
 // Paces full garbage collections by the size of the process, as Go's GOGC does.
 //
-// V8 starts one whenever ArrayBuffers have grown by 64 MB, however large the heap is. Each visits every key, so a put gets dearer
-// as a store grows. V8 does not count SharedArrayBuffers, but frees them in the same way. So a large process keeps its values and
-// log entries in those, counts them here, and requests a collection after allocating a fraction of its own size. Nothing is shared
-// with another thread, and no memory is reused while it is reachable.
+// V8 starts one whenever ArrayBuffers have grown by 64 MB, however large the heap is. Each visits every key, so a put
+// gets dearer as a store grows. V8 does not count SharedArrayBuffers, but frees them in the same way. So a large
+// process keeps its values and log entries in those, counts them here, and requests a collection after allocating a
+// fraction of its own size. Nothing is shared with another thread, and no memory is reused while it is reachable.
 
 /** V8's own interval between two collections. */
 const V8_INTERVAL_BYTES = 64 << 20;
@@ -39,7 +39,10 @@ export class GcPacer {
   }
 }
 
-/** Makes V8 start an incremental collection, by exceeding its interval at once. The buffer is never touched, so it takes no memory. */
+/**
+ * Makes V8 start an incremental collection, by exceeding its interval at once. The buffer is never touched, so it takes
+ * no memory.
+ */
 export function requestCollection(): ArrayBuffer | null {
   try {
     return new ArrayBuffer(2 * V8_INTERVAL_BYTES);
@@ -51,7 +54,10 @@ export function requestCollection(): ArrayBuffer | null {
 
 let pacer: GcPacer | null = null;
 
-/** Sets the pacer of this process, which must run no application code, because web APIs such as `fetch` refuse shared bytes. */
+/**
+ * Sets the pacer of this process, which must run no application code, because web APIs such as `fetch` refuse shared
+ * bytes.
+ */
 export function setGcPacer(next: GcPacer | null): void {
   pacer = next;
 }

@@ -1,7 +1,7 @@
 // Ends the loading of a state with an error just before V8 would abort the process for lack of heap.
 //
-// The size of a file says little about the heap that it needs, so the guard measures. Garbage must not count, so it collects that
-// first. It does so only when the heap is about to overflow, and leaves any other process alone.
+// The size of a file says little about the heap that it needs, so the guard measures. Garbage must not count, so it
+// collects that first. It does so only when the heap is about to overflow, and leaves any other process alone.
 //
 // If a load fills three quarters of the heap, kvraft turns off V8's early abort after futile collections, for the whole
 // process.
@@ -41,9 +41,10 @@ export function heapBytesOfProcess(): number {
 }
 
 /**
- * Returns the check to call between the steps of one load. It throws HeapTooSmallError if the heap is full of live objects.
- * `progress` returns the fraction of the load that is done. With it, a load that is about to end may use most of the margin.
- * `followingBytes` returns the size of the log that is still to be replayed, whose next step must fit too.
+ * Returns the check to call between the steps of one load. It throws HeapTooSmallError if the heap is full of live
+ * objects. `progress` returns the fraction of the load that is done. With it, a load that is about to end may use most
+ * of the margin. `followingBytes` returns the size of the log that is still to be replayed, whose next step must fit
+ * too.
  */
 export function guardHeap(progress?: () => number, followingBytes?: () => number): () => void {
   // Bun has no V8, and imitates its statistics by walking the whole heap.
@@ -89,8 +90,9 @@ function makeRoom(mayFit: () => boolean): void {
 }
 
 /**
- * Returns the limit of the old generation, and what would count against it if all young objects survived. V8 counts whole pages.
- * Without a flag the limit is too high until the young generation has its full size, which it reaches early in a long load.
+ * Returns the limit of the old generation, and what would count against it if all young objects survived. V8 counts
+ * whole pages. Without a flag the limit is too high until the young generation has its full size, which it reaches
+ * early in a long load.
  */
 function measure(): { readonly taken: number; readonly limit: number } {
   let taken = 0;

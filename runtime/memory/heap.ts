@@ -9,8 +9,8 @@ const SEMI_SPACE_FLAG = /--max[-_]semi[-_]space[-_]size=(\d+)/g;
 const SEMI_SPACES = 3;
 
 /**
- * Returns the size of V8's old generation, where all lasting data must fit, or a little less. `limit` includes the young generation,
- * which can be larger than a small old one.
+ * Returns the size of V8's old generation, where all lasting data must fit, or a little less. `limit` includes the
+ * young generation, which can be larger than a small old one.
  */
 export function oldGenerationBytes(limit: number, flags: string): number {
   // Without a flag, V8 sizes the young generation in proportion to the heap.
@@ -19,8 +19,8 @@ export function oldGenerationBytes(limit: number, flags: string): number {
 }
 
 /**
- * Returns the exact size of the old generation if a flag gives it. A size far below `limit` is not in force: the program has changed
- * NODE_OPTIONS after its start, for example by loading a .env file.
+ * Returns the exact size of the old generation if a flag gives it. A size far below `limit` is not in force: the
+ * program has changed NODE_OPTIONS after its start, for example by loading a .env file.
  */
 export function flaggedOldBytes(limit: number, flags: string): number | undefined {
   const requested = requestedOldBytes(limit, flags);

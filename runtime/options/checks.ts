@@ -138,7 +138,9 @@ export function allOf<C extends Checks, O extends Checks = {}>(
   };
 }
 
-/** Returns a check for an object whose `fields` are all optional, and that has no others. Undefined counts as absent. */
+/**
+ * Returns a check for an object whose `fields` are all optional, and that has no others. Undefined counts as absent.
+ */
 export function someOf<C extends Checks>(fields: C): Check<Partial<Checked<C>>> {
   const check = (value: unknown, field: string): Partial<Checked<C>> => {
     if (typeof value !== "object" || value === null || Array.isArray(value)) {
@@ -166,7 +168,9 @@ export function unknownField(field: string, name: string, known: readonly string
 /** A shorter prefix is too ambiguous for a suggestion. */
 const MIN_PREFIX_LENGTH = 3;
 
-/** Returns a "did you mean" suggestion: the known name of which `typed` is a unique prefix or a typo, or else undefined. */
+/**
+ * Returns a "did you mean" suggestion: the known name of which `typed` is a unique prefix or a typo, or else undefined.
+ */
 export function nearest(typed: string, known: readonly string[]): string | undefined {
   const wanted = plain(typed);
   const begun = known.filter((candidate) => wanted.length >= MIN_PREFIX_LENGTH && plain(candidate).startsWith(wanted));

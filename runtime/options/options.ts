@@ -1,6 +1,7 @@
 // The check of every options object in the public API, so that no argument is dropped silently.
-// A name is refused if ignoring it would lose what it asks for: a misspelling of one of the call's options, or an entry of
-// `NEVER_IGNORED`. Any other unknown name only causes a warning, because a program may pass one object to several calls.
+// A name is refused if ignoring it would lose what it asks for: a misspelling of one of the call's options, or an entry
+// of `NEVER_IGNORED`. Any other unknown name only causes a warning, because a program may pass one object to several
+// calls.
 
 import { nearest, plain, unknownField } from "./checks.js";
 import { InvalidArgumentError } from "../errors.js";
@@ -11,17 +12,26 @@ export const CALL_OPTIONS: readonly string[] = ["signal", "timeoutMs"];
 
 const words = (text: string): string[] => text.split(" ");
 
-/** Options of some of kvraft's calls. In another call they are no typing errors, however close they are to one of its options. */
+/**
+ * Options of some of kvraft's calls. In another call they are no typing errors, however close they are to one of its
+ * options.
+ */
 const KVRAFT_OPTIONS = words(
   "signal timeoutMs ttlMs lease onRevision limit after before keysOnly at from progress offsetMs skipMissed onError " +
     "value dataDir secret secretFile tls readMode maxRaftState maxLogEntries maxSessions sessionIdleMs maxBytes " +
     "maxWatches maxPendingBytes connectTimeoutMs diskTimeoutMs onWaiting onFailure quorum seed limitMs",
 );
 
-/** These options begin with names that mean something else, such as `end` and `EX`, so no hint takes those for abbreviations. */
+/**
+ * These options begin with names that mean something else, such as `end` and `EX`, so no hint takes those for
+ * abbreviations.
+ */
 const NEVER_ABBREVIATED = words("minRenewalMs endAtReturn exact");
 
-/** The options that each call has gained since 0.7.0. Releases accepted names close to them, so those only cause a warning. */
+/**
+ * The options that each call has gained since 0.7.0. Releases accepted names close to them, so those only cause a
+ * warning.
+ */
 const ADDED_OPTIONS: Readonly<Record<string, readonly string[]>> = {
   list: ["from"],
   scan: ["from"],
@@ -96,7 +106,9 @@ const SERVERS = words(
   "makeRaft makePaxos startAcceptor startKVServer startKVSrv startShardServer startService startRsm makeRsm",
 );
 
-/** Options, and the calls that refuse them unless they take them. An option stands for its names in other libraries too. */
+/**
+ * Options, and the calls that refuse them unless they take them. An option stands for its names in other libraries too.
+ */
 const NEVER_IGNORED: readonly (readonly [options: string, calls: readonly string[] | "all"])[] = [
   // The key or the lock would never expire.
   ["ttlMs lease KEEPTTL", VALUE_WRITES],
@@ -136,12 +148,13 @@ const warned = new Map<string, Set<string>>();
 let warningCount = 0;
 
 /**
- * Checks the names in the options of `call`, which takes those in `known`. It does not check their values. Absent options
- * and options whose value is undefined always pass. A valid object costs one pass over its keys and no allocation.
+ * Checks the names in the options of `call`, which takes those in `known`. It does not check their values. Absent
+ * options and options whose value is undefined always pass. A valid object costs one pass over its keys and no
+ * allocation.
  *
  * @throws InvalidArgumentError if `options` is not an object of options, or if it has a misspelling or another
- * library's name of an option in `known`, or an option that the call cannot ignore safely. Any other unknown name causes one
- * process warning per call and name.
+ * library's name of an option in `known`, or an option that the call cannot ignore safely. Any other unknown name
+ * causes one process warning per call and name.
  */
 export function checkOptions(call: string, options: unknown, known: readonly string[]): void {
   if (options === undefined) return;
@@ -156,8 +169,8 @@ export function checkOptions(call: string, options: unknown, known: readonly str
 }
 
 /**
- * The strict form of `checkOptions`, for settings: it refuses every unknown name. A call that takes some options apart and
- * validates the rest as settings runs this first, so that the error can suggest any of its names.
+ * The strict form of `checkOptions`, for settings: it refuses every unknown name. A call that takes some options apart
+ * and validates the rest as settings runs this first, so that the error can suggest any of its names.
  */
 export function checkSettingNames(call: string, options: unknown, known: readonly string[]): void {
   if (options === undefined) return;

@@ -7,9 +7,10 @@ export interface Setting<T, D extends T | undefined = T | undefined> extends Che
   /** The default, or undefined if the setting has none. */
   readonly defaultValue: D;
   /**
-   * The placeholder for the flag's value, such as "<ms>". An empty string makes a boolean flag. With "<secret>" the setting has an
-   * environment variable but no flag, because other users of the machine can see the arguments of a process. With "<ms>",
-   * "<seconds>" or "<bytes>" the setting also accepts a string with a unit, such as "10s" or "64MiB", from every source.
+   * The placeholder for the flag's value, such as "<ms>". An empty string makes a boolean flag. With "<secret>" the
+   * setting has an environment variable but no flag, because other users of the machine can see the arguments of a
+   * process. With "<ms>", "<seconds>" or "<bytes>" the setting also accepts a string with a unit, such as "10s" or
+   * "64MiB", from every source.
    */
   readonly argument: string;
   /** The text for --help. If it is empty, the setting has neither a flag nor an environment variable. */
@@ -37,7 +38,10 @@ export function setting<T, const D extends T | undefined>(
   return Object.assign(lenient(check, argument), check, parser, { defaultValue, argument, help, deprecatedName });
 }
 
-/** Returns a new function that also accepts what people write for the same value: a unit, or a choice in another letter case. */
+/**
+ * Returns a new function that also accepts what people write for the same value: a unit, or a choice in another letter
+ * case.
+ */
 function lenient<T>(check: Check<T>, argument: string): (value: unknown, field: string) => T {
   const quantity = QUANTITIES.get(argument);
   if (quantity !== undefined) return withUnits(quantity, check);
@@ -55,8 +59,8 @@ function withoutBlanks(parsed: unknown): unknown {
 }
 
 /**
- * Validates the given values and fills in the defaults. A setting with a deprecated name can be given under either name, and the
- * result has it under both. `field` names the enclosing object in errors.
+ * Validates the given values and fills in the defaults. A setting with a deprecated name can be given under either
+ * name, and the result has it under both. `field` names the enclosing object in errors.
  * @throws InvalidArgumentError
  */
 export function resolveSettings<S extends Settings>(settings: S, given: object = {}, field = ""): Resolved<S> {
@@ -86,8 +90,8 @@ export function withDeprecatedNames(settings: Settings): Settings {
 }
 
 /**
- * Returns a copy of `values` in which deprecated names are replaced by the current ones. `spell` returns a name as the user wrote
- * it, for example as a flag.
+ * Returns a copy of `values` in which deprecated names are replaced by the current ones. `spell` returns a name as the
+ * user wrote it, for example as a flag.
  * @throws InvalidArgumentError if the two names of a setting have different values.
  */
 export function toCurrentNames(

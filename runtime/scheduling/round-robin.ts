@@ -2,7 +2,10 @@ import { getOrMake } from "../collections/maps.js";
 import { Queue } from "../collections/queue.js";
 import { TimeSlicer } from "./time-slicer.js";
 
-/** A FIFO queue for each holder (see shares.ts). The holders take turns, so that one's backlog does not delay the others. */
+/**
+ * A FIFO queue for each holder (see shares.ts). The holders take turns, so that one's backlog does not delay the
+ * others.
+ */
 export class RoundRobinQueue<T> {
   readonly #queues = new Map<string, Queue<T>>();
   #length = 0;

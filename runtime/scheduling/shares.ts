@@ -1,15 +1,18 @@
 // Limits that several users share. A *holder* is the name under which a user's part is counted.
 //
-// A holder that is alone may use the whole limit. A reserve on top of the limit is open only to holders that hold little, so a full
-// limit stops the holder that has filled it, and no other. The reserve has a dynamic threshold (Choudhury and Hahne, 1998): a
-// holder may have half of what is free, so the next one still finds some.
+// A holder that is alone may use the whole limit. A reserve on top of the limit is open only to holders that hold
+// little, so a full limit stops the holder that has filled it, and no other. The reserve has a dynamic threshold
+// (Choudhury and Hahne, 1998): a holder may have half of what is free, so the next one still finds some.
 
 import { getOrMake } from "../collections/maps.js";
 
 /** The size of the reserve, as a fraction of the limit. */
 const RESERVE_FRACTION = 1 / 4;
 
-/** Whether the reserve above `limit` has `amount` for a holder that has `held` of the `total`. Its first item may take all of it. */
+/**
+ * Whether the reserve above `limit` has `amount` for a holder that has `held` of the `total`. Its first item may take
+ * all of it.
+ */
 export function fitsReserve(limit: number, total: number, held: number, amount: number): boolean {
   const free = limit * RESERVE_FRACTION - Math.max(0, total - limit);
   return held + amount <= (held === 0 ? free : free / 2);
@@ -47,7 +50,10 @@ export class Shares {
     return this.#held.get(holder) ?? 0;
   }
 
-  /** Whether a holder may take `amount` now. It overtakes only the waiters of holders that hold more, unless it uses the reserve. */
+  /**
+   * Whether a holder may take `amount` now. It overtakes only the waiters of holders that hold more, unless it uses the
+   * reserve.
+   */
   fits(holder: string, amount: number): boolean {
     const fitsLimit = this.#total + amount <= this.limit;
     if (this.#waiting.size === 0) return fitsLimit || this.#fitsReserve(holder, amount);
@@ -68,8 +74,8 @@ export class Shares {
   }
 
   /**
-   * Queues a holder for which `tryTake` has failed, and calls `onTaken` when `amount` is its. The holder that holds least goes
-   * first. Returns a function that ends the wait. `amount` must not exceed the limit.
+   * Queues a holder for which `tryTake` has failed, and calls `onTaken` when `amount` is its. The holder that holds
+   * least goes first. Returns a function that ends the wait. `amount` must not exceed the limit.
    */
   wait(holder: string, amount: number, onTaken: () => void): () => void {
     const waiter = { amount, onTaken };
@@ -133,7 +139,10 @@ export class Shares {
   }
 }
 
-/** Groups items by their holder, and returns the group with the highest weight, in the items' order. By default each weighs 1. */
+/**
+ * Groups items by their holder, and returns the group with the highest weight, in the items' order. By default each
+ * weighs 1.
+ */
 export function heaviestGroup<T>(
   items: Iterable<T>,
   holderOf: (item: T) => unknown,

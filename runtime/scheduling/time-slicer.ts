@@ -1,6 +1,6 @@
-// Cooperative time slicing. One thread serves all clients, so work whose size a user controls is done in slices, with a turn of
-// the event loop between them. Work is counted and not timed, which keeps simulations deterministic. The owner of a budget chooses
-// its unit. Parts that are given the same budget or slicer share one slice.
+// Cooperative time slicing. One thread serves all clients, so work whose size a user controls is done in slices, with a
+// turn of the event loop between them. Work is counted and not timed, which keeps simulations deterministic. The owner
+// of a budget chooses its unit. Parts that are given the same budget or slicer share one slice.
 
 import type { Clock } from "../types.js";
 
@@ -49,7 +49,8 @@ export function turnsOf(clock: Clock): NextTurn {
 }
 
 /**
- * A work budget with a FIFO queue of jobs that wait for it. Each later turn renews the budget, and runs jobs until it is spent.
+ * A work budget with a FIFO queue of jobs that wait for it. Each later turn renews the budget, and runs jobs until it
+ * is spent.
  *
  * @example
  * const drain = (): void => {
@@ -66,7 +67,10 @@ export class TimeSlicer extends WorkBudget {
     this.#nextTurn = nextTurn;
   }
 
-  /** Runs `job` in a later turn. The job charges its own work. If it is already waiting, it keeps its place and runs once. */
+  /**
+   * Runs `job` in a later turn. The job charges its own work. If it is already waiting, it keeps its place and runs
+   * once.
+   */
   defer(job: () => void): void {
     this.#jobs.add(job);
     this.#schedule();
@@ -76,7 +80,9 @@ export class TimeSlicer extends WorkBudget {
     return this.#jobs.has(job);
   }
 
-  /** Charges one unit of work and returns true. If the budget is spent, it defers `resume` instead and returns false. */
+  /**
+   * Charges one unit of work and returns true. If the budget is spent, it defers `resume` instead and returns false.
+   */
   admit(resume: () => void): boolean {
     if (this.isSpent) {
       this.defer(resume);

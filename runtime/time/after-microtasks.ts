@@ -8,7 +8,9 @@ import { Queue } from "../collections/queue.js";
 import { realImmediate } from "../real.js";
 import type { Clock } from "../types.js";
 
-/** Each clock has its own queue, so that a test which fakes `process.nextTick` cannot stall the stores of other tests. */
+/**
+ * Each clock has its own queue, so that a test which fakes `process.nextTick` cannot stall the stores of other tests.
+ */
 const queues = new WeakMap<Clock, NextTickQueue>();
 
 /**

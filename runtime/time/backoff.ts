@@ -1,8 +1,9 @@
 import type { Random } from "../types.js";
 
 /**
- * Exponential backoff with jitter. The upper bound doubles with each retry, from `minMs` to `maxMs`. Each delay is random
- * between a fraction of the bound and the full bound, so that callers that failed together do not retry together.
+ * Exponential backoff with jitter. The upper bound doubles with each retry, from `minMs` to `maxMs`. Each delay is
+ * random between a fraction of the bound and the full bound, so that callers that failed together do not retry
+ * together.
  */
 export class Backoff {
   readonly #random: Random;

@@ -14,8 +14,8 @@ class Listener {
 const listeners = new WeakMap<AbortSignal, Listener>();
 
 /**
- * Calls `callback` when `signal` is aborted, and returns a function that unregisters it. All callbacks of a signal share one
- * listener, because Node warns of a leak at more than ten.
+ * Calls `callback` when `signal` is aborted, and returns a function that unregisters it. All callbacks of a signal
+ * share one listener, because Node warns of a leak at more than ten.
  */
 export function onAbort(signal: AbortSignal, callback: () => void): () => void {
   const listener = listeners.get(signal) ?? new Listener();
@@ -30,7 +30,10 @@ export function onAbort(signal: AbortSignal, callback: () => void): () => void {
   };
 }
 
-/** Builds the error of a timed-out or aborted call, given whether it may have been applied and the servers' last replies. */
+/**
+ * Builds the error of a timed-out or aborted call, given whether it may have been applied and the servers' last
+ * replies.
+ */
 export type LimitError = (maybeApplied: boolean, lastReplies?: readonly LastReply[]) => TimeoutError | AbortError;
 
 function timedOut(what: string, timeoutMs: number): LimitError {
@@ -56,7 +59,9 @@ export async function rejectAtCaller(reason: unknown): Promise<never> {
   throw reason;
 }
 
-/** Returns the error for a call that must not start: its timeout is invalid or 0, or its signal is invalid or aborted. */
+/**
+ * Returns the error for a call that must not start: its timeout is invalid or 0, or its signal is invalid or aborted.
+ */
 export function refusal(what: string, options: CallOptions): Error | undefined {
   const { signal, timeoutMs } = options;
   if (timeoutMs !== undefined && !(typeof timeoutMs === "number" && timeoutMs >= 0)) {
@@ -81,8 +86,8 @@ export function alarmIn(clock: Clock, ms: number): (() => void) | undefined {
 }
 
 /**
- * Watches the timeout and the abort signal of a call, and calls `onCancel` at most once, when the first of them fires. Returns
- * a cleanup function to call if the call ends otherwise, or undefined if there is nothing to watch.
+ * Watches the timeout and the abort signal of a call, and calls `onCancel` at most once, when the first of them fires.
+ * Returns a cleanup function to call if the call ends otherwise, or undefined if there is nothing to watch.
  */
 export function watchDeadline(
   clock: Clock,
@@ -116,8 +121,8 @@ export function watchDeadline(
 }
 
 /**
- * Waits for `promise`, but rejects with the result of `errorOf` if the call times out or is aborted first. The default error
- * says that the operation may have been applied. A caller that knows more can pass its own `errorOf`.
+ * Waits for `promise`, but rejects with the result of `errorOf` if the call times out or is aborted first. The default
+ * error says that the operation may have been applied. A caller that knows more can pass its own `errorOf`.
  */
 export function withDeadline<T>(
   clock: Clock,
@@ -136,9 +141,9 @@ export function withDeadline<T>(
 }
 
 /**
- * Runs an operation of several calls under one deadline. `work` gets options whose signal is aborted when the operation times
- * out or is aborted. The call in flight at that time determines `maybeApplied`. Without a timeout or a signal, `work` gets no
- * signal, because Node is slow to create one. `describeStall` supplies the `lastReplies` of a timeout.
+ * Runs an operation of several calls under one deadline. `work` gets options whose signal is aborted when the operation
+ * times out or is aborted. The call in flight at that time determines `maybeApplied`. Without a timeout or a signal,
+ * `work` gets no signal, because Node is slow to create one. `describeStall` supplies the `lastReplies` of a timeout.
  */
 export function within<T>(
   clock: Clock,

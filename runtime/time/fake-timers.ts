@@ -1,7 +1,8 @@
 // Recognizes the fake timers of test runners, and reads their time.
 //
-// vitest and Jest use @sinonjs/fake-timers, which marks each of its functions with its clock. node:test has its own, whose timer
-// functions are bound methods. Jest's legacy timers have no time that could be read, so they are only avoided.
+// vitest and Jest use @sinonjs/fake-timers, which marks each of its functions with its clock. node:test has its own,
+// whose timer functions are bound methods. Jest's legacy timers have no time that could be read, so they are only
+// avoided.
 
 /** Node cannot wait longer than this in one timer; longer waits are made of several. */
 export const MAX_TIMEOUT_MS = 2 ** 31 - 1;

@@ -1,10 +1,11 @@
 // The clock of a store in memory: real time, or the time of a test runner's fake timers while those are on.
 //
-// The store's own timers never become fake ones, because a month of heartbeats would take hours, and a fake timer that is dropped
-// would hang the store. Instead the clock reads the fake time and skips ahead with it. A timer fires once the clock has passed it, or
-// once its delay has really passed. After a skip the store settles: it renews its leases, fires each overdue timer once, and finishes
-// the resulting work before it takes further calls. All that happens within one macrotask, which is what a runner grants between two
-// fake timers. A single fake timer, the alarm, makes the runner stop at the next moment that the program can observe.
+// The store's own timers never become fake ones, because a month of heartbeats would take hours, and a fake timer that
+// is dropped would hang the store. Instead the clock reads the fake time and skips ahead with it. A timer fires once
+// the clock has passed it, or once its delay has really passed. After a skip the store settles: it renews its leases,
+// fires each overdue timer once, and finishes the resulting work before it takes further calls. All that happens within
+// one macrotask, which is what a runner grants between two fake timers. A single fake timer, the alarm, makes the
+// runner stop at the next moment that the program can observe.
 
 import * as Internal from "../internal-keys.js";
 import { afterMicrotasks } from "./after-microtasks.js";
@@ -14,7 +15,9 @@ import type { Clock, FakeTime, Runtime, TimerHandle } from "../types.js";
 
 /** A program that calls the store in a loop must not starve real timers and I/O for longer than this. */
 const MAX_BLOCKING_MS = 50;
-/** Calls and I/O stop waiting for a store that has not settled after this time, as when a job has years to catch up on. */
+/**
+ * Calls and I/O stop waiting for a store that has not settled after this time, as when a job has years to catch up on.
+ */
 const MAX_SETTLING_MS = 3000;
 
 interface Timer {
@@ -47,7 +50,10 @@ class FollowingClock implements Clock, FakeTime {
   /** The real time at which the store began to settle. */
   #settlingSince = 0;
   #hasSkipped = false;
-  /** Holds back the calls that are made between a skip and the next step of settling. Later calls come from the settling itself. */
+  /**
+   * Holds back the calls that are made between a skip and the next step of settling. Later calls come from the settling
+   * itself.
+   */
   #gate: Promise<void> | undefined;
   readonly #gateOpeners: (() => void)[] = [];
   /** The real time at which the oldest closed gate was closed. */
@@ -220,7 +226,10 @@ class FollowingClock implements Clock, FakeTime {
     }
   };
 
-  /** Work in progress goes first, so that it does not time out. Leases are renewed before the timer that would expire them. */
+  /**
+   * Work in progress goes first, so that it does not time out. Leases are renewed before the timer that would expire
+   * them.
+   */
   #nextWork(): (() => void) | undefined {
     const nowMs = this.now();
     if (this.#waitingCallbacks > 0) return () => {};

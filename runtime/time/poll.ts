@@ -13,9 +13,9 @@ export interface PollOptions {
 type Attempt<T> = (leftMs: number) => T | undefined | false | Promise<T | undefined | false>;
 
 /**
- * Repeats `attempt` until it returns a result, and resolves to that result, or to undefined after the timeout. The first attempt
- * runs at once, even if the timeout is 0. Each attempt gets the milliseconds that are left, which are 0 or less for the last one
- * if the timeout passes during a pause. An error of `attempt` ends the polling.
+ * Repeats `attempt` until it returns a result, and resolves to that result, or to undefined after the timeout. The
+ * first attempt runs at once, even if the timeout is 0. Each attempt gets the milliseconds that are left, which are 0
+ * or less for the last one if the timeout passes during a pause. An error of `attempt` ends the polling.
  *
  * @example
  * const isReady = await poll(clock, { intervalMs: 10, timeoutMs: 1000 }, () => replica.isCurrent);

@@ -1,5 +1,6 @@
-// An `Assembly` owns the parts of one node. It starts the identity, peer connections, groups, listener, etcd port and HTTP server,
-// then seeks admission. It stops the etcd port first, while its calls can still finish, and the others in the opposite order.
+// An `Assembly` owns the parts of one node. It starts the identity, peer connections, groups, listener, etcd port and
+// HTTP server, then seeks admission. It stops the etcd port first, while its calls can still finish, and the others in
+// the opposite order.
 
 import type { EventEmitter } from "node:events";
 

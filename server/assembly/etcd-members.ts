@@ -1,7 +1,7 @@
 // Learns the URLs at which the other members serve etcd's API.
 //
-// A node's URL is in its status, and cannot change while it runs. So each peer is asked once per boot id. Its URL is remembered while
-// it is down, and a node that has restarted meanwhile learns that URL from the others.
+// A node's URL is in its status, and cannot change while it runs. So each peer is asked once per boot id. Its URL is
+// remembered while it is down, and a node that has restarted meanwhile learns that URL from the others.
 
 import { getOrMake } from "../../runtime/index.js";
 import type { Peers } from "../peers/peers.js";
@@ -12,7 +12,9 @@ export const ETCD_MEMBERS_MS = 1000;
 export class EtcdMembers {
   readonly #peers: Peers;
   readonly #group: string;
-  /** Each peer's URL, or null if it does not serve this group, and the boot that said so. Hearsay has the boot id "". */
+  /**
+   * Each peer's URL, or null if it does not serve this group, and the boot that said so. Hearsay has the boot id "".
+   */
   readonly #known = new Map<number, { readonly bootId: string; readonly url: string | null }>();
   readonly #asking = new Map<number, Promise<void>>();
 
@@ -26,7 +28,10 @@ export class EtcdMembers {
     return Object.fromEntries([...this.#known].flatMap(([id, { url }]) => (url === null ? [] : [[id, url]])));
   }
 
-  /** Asks the connected peers that have started since they were last asked. It takes a second at most, and never rejects. */
+  /**
+   * Asks the connected peers that have started since they were last asked. It takes a second at most, and never
+   * rejects.
+   */
   async refresh(): Promise<void> {
     const peers = this.#peers;
     for (const id of this.#known.keys()) if (!peers.ids.includes(id)) this.#known.delete(id);

@@ -12,10 +12,15 @@ import { clusterStatus, type StatusParts } from "../parts/node-status.js";
 
 type ReportParts = StatusParts & Pick<NodeParts, "transportOptions" | "shutdown" | "clients" | "group">;
 
-/** The page gives up after five seconds, and a report waits for the peers, the shard map and the shard groups in turn. */
+/**
+ * The page gives up after five seconds, and a report waits for the peers, the shard map and the shard groups in turn.
+ */
 const TIMEOUT_MS = 1000;
 
-/** Returns the sources of the HTTP port's views of the cluster. Concurrent requests share a report, because any caller may ask. */
+/**
+ * Returns the sources of the HTTP port's views of the cluster. Concurrent requests share a report, because any caller
+ * may ask.
+ */
 export function clusterViews(parts: ReportParts): Pick<HttpOptions, "cluster" | "report"> {
   const { runtime, shutdown } = parts;
   const others = new GroupClients((group) => {

@@ -17,7 +17,9 @@ export interface NodeActions {
   status(): NodeStatus;
   /** Lists the users of the cluster. */
   userTable(): Promise<UserTable>;
-  /** Resolves to whether the change was made. @throws KvraftError if the cluster has no authentication, and so no users. */
+  /**
+   * Resolves to whether the change was made. @throws KvraftError if the cluster has no authentication, and so no users.
+   */
   changeUsers(command: UserCommand): Promise<boolean>;
   /** Checks and stores a change of members, if this node leads the system group. */
   changeMembers(request: MemberRequest): Promise<MemberReply>;
@@ -28,7 +30,10 @@ export interface NodeActions {
   /** @throws NotLeaderError, TransferError */
   transferOnce(request: NodeTransfer): Promise<void>;
   snapshot(group: string): Promise<void>;
-  /** Begins a comparison of the replicas in every group, and returns the index of each one's entry. @throws UnavailableError */
+  /**
+   * Begins a comparison of the replicas in every group, and returns the index of each one's entry. @throws
+   * UnavailableError
+   */
   beginComparisons(): Promise<Record<string, number>>;
 }
 

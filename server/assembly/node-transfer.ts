@@ -1,5 +1,6 @@
 // An operator's transfer of leadership, from a client, `KvNode` or etcd's MoveLeader. The engine runs it (see
-// consensus/core/transfer.ts). This file checks the request, and decides how long the engine waits for a stalled target.
+// consensus/core/transfer.ts). This file checks the request, and decides how long the engine waits for a stalled
+// target.
 
 import { TransferError, withWish } from "../../consensus/index.js";
 import { InvalidArgumentError, poll, withDeadline, type CallOptions } from "../../runtime/index.js";
@@ -35,7 +36,8 @@ export async function transferFrom(
     const what = isLearner ? `node ${target} is a learner; the voters` : `there is no node ${target}; known`;
     throw new InvalidArgumentError(`${what} are ${voters.join(", ")}`);
   }
-  // A retry must not undo a later transfer. Each operator's transfer pauses the preference on all nodes, which dates it.
+  // A retry must not undo a later transfer. Each operator's transfer pauses the preference on all nodes, which dates
+  // it.
   if (ageMs !== undefined && preference.hasPausedWithin(ageMs))
     throw new TransferError("the transfer was superseded by a newer one");
   preference.pause();

@@ -10,8 +10,8 @@ function isPino(logger: Partial<Pino>): logger is Pino {
 }
 
 /**
- * Exempts audit lines from the level of a pino logger, by sending them through a child with its own level. Other loggers have no
- * common way to do that, and are returned as they are.
+ * Exempts audit lines from the level of a pino logger, by sending them through a child with its own level. Other
+ * loggers have no common way to do that, and are returned as they are.
  */
 export function auditingAtAnyLevel(logger: Logger): Logger {
   if (!isPino(logger)) return logger;

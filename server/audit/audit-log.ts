@@ -5,7 +5,9 @@ import { RateLimitedLogger, type Logger } from "../../transport/index.js";
 
 const REPEAT_AFTER_MS = 600_000;
 
-/** Records the logins and actions of operators, and denied requests. Each line has `audit: true`, and names its caller. */
+/**
+ * Records the logins and actions of operators, and denied requests. Each line has `audit: true`, and names its caller.
+ */
 export class AuditLog {
   readonly #logger: Logger;
   readonly #clock: Clock;
@@ -29,7 +31,9 @@ export class AuditLog {
     this.#logger.info({ audit: true, role: "process", ...details }, what);
   }
 
-  /** Records an action that clients poll or retry, unless the same connection has had the same line within ten minutes. */
+  /**
+   * Records an action that clients poll or retry, unless the same connection has had the same line within ten minutes.
+   */
   recordOnce(caller: Caller, what: string): void {
     const nowMs = this.#clock.now();
     for (const [key, atMs] of this.#recent) {
@@ -62,7 +66,10 @@ function detailsOf({ role, name, address }: Partial<Caller>): object {
   return { audit: true, role, user: name, address };
 }
 
-/** Passes a reply on, after calling `record` for each action that is not null. Its answer is undefined if the outcome is unknown. */
+/**
+ * Passes a reply on, after calling `record` for each action that is not null. Its answer is undefined if the outcome is
+ * unknown.
+ */
 export function withAnswers<T>(
   actions: readonly (T | null)[],
   pending: Reply | Promise<Reply>,

@@ -1,5 +1,5 @@
-// Revoking a lease is an ordinary write, which the audit log leaves out. It is an operator action only if an operator ends the lease
-// of another user, so those are recorded here, from each request and its reply.
+// Revoking a lease is an ordinary write, which the audit log leaves out. It is an operator action only if an operator
+// ends the lease of another user, so those are recorded here, from each request and its reply.
 
 import { OpKind, RevokeAt, type WriteOp } from "../../kvraft/internal.js";
 import type { Caller } from "../../labrpc/internal.js";

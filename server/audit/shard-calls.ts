@@ -1,5 +1,5 @@
-// Operators manage shards with commands and queries of a key/value group, and not through the node's admin service. So their audit
-// lines are written here, from each request and its reply.
+// Operators manage shards with commands and queries of a key/value group, and not through the node's admin service. So
+// their audit lines are written here, from each request and its reply.
 
 import { isRefusal, OpKind, TransactionAt, TransactionResultAt, type WriteOp } from "../../kvraft/internal.js";
 import type { SharedStep } from "../../service/internal.js";

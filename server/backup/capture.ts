@@ -15,8 +15,8 @@ export interface Capturable {
 }
 
 /**
- * Freezes a state, and returns the bytes of its snapshot. The store's is copy-on-write, so it costs only what later writes replace.
- * A state machine without `hasStableSnapshots` is copied at once.
+ * Freezes a state, and returns the bytes of its snapshot. The store's is copy-on-write, so it costs only what later
+ * writes replace. A state machine without `hasStableSnapshots` is copied at once.
  */
 export function buffersOf(state: Capturable): Iterator<Uint8Array, undefined> {
   const chunks = state.snapshot();

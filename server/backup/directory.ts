@@ -1,7 +1,7 @@
 // A backup from the directory of one stopped node: the way out of a lost majority.
 //
-// A node does not know which of its last entries were committed, so all of them are taken. That keeps every acknowledged write
-// that reached this node, and possibly writes whose clients got no reply.
+// A node does not know which of its last entries were committed, so all of them are taken. That keeps every
+// acknowledged write that reached this node, and possibly writes whose clients got no reply.
 
 import { readdir, readFile } from "node:fs/promises";
 import { basename } from "node:path";
@@ -31,8 +31,9 @@ import { COMMON_OPTIONS, progressOf, type CommonBackupOptions } from "./options.
 import { bytesOf, partsOfGroup } from "./parts.js";
 
 /**
- * The options of `backupFromDirectory`. A directory does not record which state machine a group has, and a store that was taken
- * for something else would be restored with its old revisions. So every group must be named in one of the two lists.
+ * The options of `backupFromDirectory`. A directory does not record which state machine a group has, and a store that
+ * was taken for something else would be restored with its old revisions. So every group must be named in one of the two
+ * lists.
  */
 export interface DirectoryBackupOptions extends CommonBackupOptions {
   /** The key/value groups, as in the node's settings. Default: `["kv"]`. */
@@ -40,13 +41,17 @@ export interface DirectoryBackupOptions extends CommonBackupOptions {
   /** The groups with a program's own state machine. Default: none. */
   readonly customGroups?: readonly string[] | undefined;
   /**
-   * For a sharded store, whose map is in `dir`: the directory of one stopped node of each further cluster. Stop all clusters first.
-   * A backup that lacks a shard cannot be restored.
+   * For a sharded store, whose map is in `dir`: the directory of one stopped node of each further cluster. Stop all
+   * clusters first. A backup that lacks a shard cannot be restored.
    */
   readonly shardDirs?: readonly string[] | undefined;
-  /** Saves what is intact of a damaged group instead of failing: everything before its first bad record. Default: false. */
+  /**
+   * Saves what is intact of a damaged group instead of failing: everything before its first bad record. Default: false.
+   */
   readonly salvage?: boolean | undefined;
-  /** With `salvage`: called with a description of what each damaged group has lost. The backup keeps these as `losses`. */
+  /**
+   * With `salvage`: called with a description of what each damaged group has lost. The backup keeps these as `losses`.
+   */
   readonly onLoss?: ((loss: string) => void) | undefined;
 }
 
@@ -70,10 +75,11 @@ const MEMORY_BYTES = 1 << 20;
 const names = listOf(nonEmpty, "group names");
 
 /**
- * Streams a backup from a stopped node's directory, `DATA_DIR/node-ID`, and changes nothing there. **Acknowledged writes may be
- * missing**, because a majority may have stored them without this node. If the cluster still has a leader, use `backup()`.
- * @throws InvalidArgumentError at once. From the stream: DirectoryLockedError if the node is running; WrongDirectoryError;
- * ConfigError if the options do not name every group; CorruptLogError; FormatTooNewError.
+ * Streams a backup from a stopped node's directory, `DATA_DIR/node-ID`, and changes nothing there. **Acknowledged
+ * writes may be missing**, because a majority may have stored them without this node. If the cluster still has a
+ * leader, use `backup()`.
+ * @throws InvalidArgumentError at once. From the stream: DirectoryLockedError if the node is running;
+ * WrongDirectoryError; ConfigError if the options do not name every group; CorruptLogError; FormatTooNewError.
  * @example
  * await restore(backupFromDirectory("data/node-2"), { dataDir: "new", nodes });
  */
@@ -253,14 +259,19 @@ async function readCluster(
   };
 }
 
-/** Ends a salvaged log at an entry of an earlier term or ballot than its snapshot. The record that truncated it may be the lost one. */
+/**
+ * Ends a salvaged log at an entry of an earlier term or ballot than its snapshot. The record that truncated it may be
+ * the lost one.
+ */
 function withoutStale(state: StoredState): StoredState {
   const term = Number(state.snapshot?.about[0] ?? 0);
   const stale = state.rows.findIndex((row) => Number(row?.[0]) < term);
   return stale < 0 ? state : { ...state, rows: state.rows.slice(0, stale) };
 }
 
-/** Returns the log up to its first hole. Only Paxos has holes, and an entry behind one may depend on the missing entry. */
+/**
+ * Returns the log up to its first hole. Only Paxos has holes, and an entry behind one may depend on the missing entry.
+ */
 function entriesOf({ rows }: Pick<StoredState, "rows">): BackupEntry[] {
   const hole = rows.findIndex((row) => row === undefined);
   // Paxos stores the ballot of the vote before the entry's three fields.
@@ -309,7 +320,10 @@ async function readNodeFile(dir: string, salvages: boolean): Promise<NodeFile | 
   throw new WrongDirectoryError(`${file} has format ${JSON.stringify(node.format)}; use the release that wrote it`);
 }
 
-/** Returns the groups that have data, and those that had some. @throws if one is of an unknown kind, or is lost without `salvages`. */
+/**
+ * Returns the groups that have data, and those that had some. @throws if one is of an unknown kind, or is lost without
+ * `salvages`.
+ */
 async function groupsIn(
   dir: string,
   node: NodeFile,

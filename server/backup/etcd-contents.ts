@@ -29,7 +29,10 @@ export interface EtcdContents {
   readonly revision: number;
   /** The revision of etcd's last compaction, or 0. */
   readonly compactedRevision: number;
-  /** Set if the history is kept: its size, and its first revision. Older changes are compacted, or exceed the node's memory. */
+  /**
+   * Set if the history is kept: its size, and its first revision. Older changes are compacted, or exceed the node's
+   * memory.
+   */
   readonly history?: { readonly bytes: number; readonly firstRevision: number };
   readonly isAuthEnabled: boolean;
   readonly users: readonly EtcdUser[];

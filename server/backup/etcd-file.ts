@@ -38,14 +38,20 @@ export function etcdHeader({ kind }: EtcdContents, group: string): BackupHeader 
   return { createdAtMs: 0, source, release: "etcd", clusterId, engine: DEFAULT_ENGINE, groups: [group] };
 }
 
-/** Copies a stream to the spool, because etcd's file is read by position. Returns the path instead if the source has one. */
+/**
+ * Copies a stream to the spool, because etcd's file is read by position. Returns the path instead if the source has
+ * one.
+ */
 export async function locate(source: Source, spool: Spool): Promise<Positioned | string> {
   if (source.path === undefined) return spool.addBytes(source.chunks);
   await source.close();
   return source.path;
 }
 
-/** Reads the file that `locate` has returned, and keeps it open while `use` runs. @throws BackupFileError, DiskFailedError, HeapTooSmallError */
+/**
+ * Reads the file that `locate` has returned, and keeps it open while `use` runs. @throws BackupFileError,
+ * DiskFailedError, HeapTooSmallError
+ */
 export async function withEtcdFile<T>(
   { onProgress }: Source,
   located: Positioned | string,

@@ -1,5 +1,5 @@
-// Backups in etcd's format. Such a file holds one key/value group that is not sharded. The writer is in etcd/, which is loaded
-// only when one is asked for.
+// Backups in etcd's format. Such a file holds one key/value group that is not sharded. The writer is in etcd/, which is
+// loaded only when one is asked for.
 
 import { InvalidArgumentError, realRuntime, refusal } from "../../runtime/index.js";
 import type { KvStore, Retention } from "../../kvraft/internal.js";
@@ -8,7 +8,9 @@ import { limitsOfNode } from "./etcd-contents.js";
 import { visitBackup, type BackupBytes } from "./format.js";
 import { replayStore } from "./restore-groups.js";
 
-/** Freezes a store, and returns the chunks of its file. They are encoded lazily, and some are empty. @throws BackupError */
+/**
+ * Freezes a store, and returns the chunks of its file. They are encoded lazily, and some are empty. @throws BackupError
+ */
 export type EtcdWriter = (
   group: string,
   store: KvStore & { readonly isSharded: boolean },
@@ -42,7 +44,10 @@ function fittingHistory(): Retention {
   return { bytes, heapBytes, historyBytes, lastsUntilCompacted: true, onEvicted: () => {} };
 }
 
-/** Converts one group of a backup, which it loads into memory. @throws BackupFileError, BackupError, InvalidArgumentError */
+/**
+ * Converts one group of a backup, which it loads into memory. @throws BackupFileError, BackupError,
+ * InvalidArgumentError
+ */
 export async function* toEtcdFormat(
   backup: BackupBytes,
   group: string,

@@ -1,5 +1,6 @@
-// A restored cluster begins its revisions at a floor above all that the old cluster gave out. A fixed step above the backup's revision
-// would repeat numbers at the second restore from one file. So the floor follows the time of day, faster than any cluster writes.
+// A restored cluster begins its revisions at a floor above all that the old cluster gave out. A fixed step above the
+// backup's revision would repeat numbers at the second restore from one file. So the floor follows the time of day,
+// faster than any cluster writes.
 
 import { supports } from "../../service/internal.js";
 
@@ -18,7 +19,10 @@ export function revisionOfClock(nowMs: number, known: number): number {
   return small > 0 && Math.max(small, known) < SMALL_LIMIT ? small : nowMs * MICROSECONDS_PER_MS;
 }
 
-/** A backup cannot know of restores that followed it. Returns the warning that keeps an operator from going back to the small scale. */
+/**
+ * A backup cannot know of restores that followed it. Returns the warning that keeps an operator from going back to the
+ * small scale.
+ */
 export function scaleWarning(floor: number, nowMs: number): string {
   if (floor >= SMALL_LIMIT) {
     const what = "a later restore of an existing backup with smaller revisions would lower them";

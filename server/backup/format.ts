@@ -4,8 +4,9 @@
 //   part       type 1 | number 4 | length 4 | crc 4 | payload | crc 4
 //   order      header, then for each group: group, snapshot..., entries...; then the end mark
 //
-// Format 2 is that of a sharded store. It repeats the header and the groups for each further cluster. Other backups have format 1.
-// A payload's CRC continues that of the previous one, so a part from another backup does not fit in either.
+// Format 2 is that of a sharded store. It repeats the header and the groups for each further cluster. Other backups
+// have format 1. A payload's CRC continues that of the previous one, so a part from another backup does not fit in
+// either.
 //
 // The magic is "KVRAFTBK", and each other checksum covers the fields before it. Parts are numbered from 0. In format 2
 // the first header has `isSharded`. No bytes may follow the end mark. The types and their payloads are:
@@ -88,8 +89,8 @@ const KINDS: readonly unknown[] = ["kv", "system", "custom"] satisfies GroupKind
 const viewOf = (bytes: Uint8Array): DataView => new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
 
 /**
- * Serializes parts, the header first, and adds the end mark. If `parts` throws, the output has no end mark, so no reader takes it
- * for a whole backup. Each yielded buffer is new, and the caller may keep it.
+ * Serializes parts, the header first, and adds the end mark. If `parts` throws, the output has no end mark, so no
+ * reader takes it for a whole backup. Each yielded buffer is new, and the caller may keep it.
  */
 export async function* writeBackup(
   parts: AsyncIterable<BackupPart> | Iterable<BackupPart>,
@@ -131,8 +132,8 @@ function payloadOf(part: BackupPart): Uint8Array {
 }
 
 /**
- * Yields the parts of a backup, each after its checksums have passed, and holds one part in memory. The backup is known to be
- * whole only when the iteration has ended without an error.
+ * Yields the parts of a backup, each after its checksums have passed, and holds one part in memory. The backup is known
+ * to be whole only when the iteration has ended without an error.
  * @throws BackupFileError
  */
 export async function* readParts(source: BackupBytes): AsyncGenerator<BackupPart> {
@@ -260,7 +261,10 @@ class Order {
   }
 }
 
-/** Yields the chunks of a stream, or a buffer that holds the whole backup. @throws InvalidArgumentError for anything else. */
+/**
+ * Yields the chunks of a stream, or a buffer that holds the whole backup. @throws InvalidArgumentError for anything
+ * else.
+ */
 export async function* chunksOf(source: BackupBytes): AsyncGenerator<Uint8Array, void> {
   const isStream = Symbol.asyncIterator in Object(source) || Symbol.iterator in Object(source);
   for await (const chunk of isStream && !isBytes(source) ? source : [source]) {
@@ -329,7 +333,10 @@ interface BackupVisitor {
   onGroup(group: BackupGroup): void | Promise<void>;
 }
 
-/** Reads a backup, and holds one group at a time. The backup is known to be whole only when this resolves. @throws BackupFileError */
+/**
+ * Reads a backup, and holds one group at a time. The backup is known to be whole only when this resolves. @throws
+ * BackupFileError
+ */
 export async function visitBackup(source: BackupBytes, visitor: BackupVisitor): Promise<void> {
   let found: { group: GroupHeader; chunks: Uint8Array[]; entries: BackupEntry[] } | undefined;
   const finishGroup = async (): Promise<void> => {

@@ -28,7 +28,9 @@ export interface InspectedGroup {
   readonly snapshotBytes: number;
   /** The number of log entries behind the snapshot. */
   readonly entries: number;
-  /** Null unless it is a key/value group. `lastRunMs` is the start of the last period that a job of `every` completed. */
+  /**
+   * Null unless it is a key/value group. `lastRunMs` is the start of the last period that a job of `every` completed.
+   */
   readonly store: {
     readonly keys: number;
     readonly leases: number;
@@ -36,8 +38,8 @@ export interface InspectedGroup {
     readonly jobs: readonly { readonly name: string; readonly lastRunMs: number }[];
   } | null;
   /**
-   * Set if the group is part of a sharded store. `name` is its name there, or null if it only holds the map. If the backup does not
-   * cover that store, `isCovered` is false, and `store` counts none of the shards.
+   * Set if the group is part of a sharded store. `name` is its name there, or null if it only holds the map. If the
+   * backup does not cover that store, `isCovered` is false, and `store` counts none of the shards.
    */
   readonly sharding?: {
     readonly name: string | null;
@@ -54,7 +56,10 @@ export interface BackupInspection extends Omit<BackupHeader, "groups"> {
   readonly sha256: string;
   readonly groups: readonly InspectedGroup[];
   readonly users: readonly string[];
-  /** Set for a sharded store: its number of shards, its newest configuration, and its clusters other than the one with the map. */
+  /**
+   * Set for a sharded store: its number of shards, its newest configuration, and its clusters other than the one with
+   * the map.
+   */
   readonly shards?: {
     readonly count: number;
     readonly config: number;
@@ -62,13 +67,16 @@ export interface BackupInspection extends Omit<BackupHeader, "groups"> {
   };
   /** Set if `restore` would refuse the backup, because it has only a part of a sharded store. It gives the reason. */
   readonly problem?: string;
-  /** Set for a file of etcd, whose `release` is "etcd" and whose `createdAtMs` is 0: its contents, and what would not carry over. */
+  /**
+   * Set for a file of etcd, whose `release` is "etcd" and whose `createdAtMs` is 0: its contents, and what would not
+   * carry over.
+   */
   readonly etcd?: EtcdContents;
 }
 
 /**
- * Checks a backup and describes it. It loads one group at a time, as a restore does, and writes nothing. It also takes a
- * snapshot or database file of etcd, which it copies to a temporary file if it is large.
+ * Checks a backup and describes it. It loads one group at a time, as a restore does, and writes nothing. It also takes
+ * a snapshot or database file of etcd, which it copies to a temporary file if it is large.
  * @throws BackupFileError, TimeoutError, AbortError
  * @example
  * const { createdAtMs, groups } = await inspectBackup(createReadStream("kvraft.backup"));

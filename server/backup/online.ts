@@ -1,6 +1,7 @@
-// The receiving side of an online backup (protocol.ts). It finds each group's leader, pulls one piece whenever the reader of the
-// stream asks for more, and writes the file format. Remote clients and nodes differ only in their `BackupRoute`.
-// If the cluster holds a shard map, the clusters of the store's groups follow it in the same file (sharded.ts).
+// The receiving side of an online backup (protocol.ts). It finds each group's leader, pulls one piece whenever the
+// reader of the stream asks for more, and writes the file format. Remote clients and nodes differ only in their
+// `BackupRoute`. If the cluster holds a shard map, the clusters of the store's groups follow it in the same file
+// (sharded.ts).
 
 import {
   AbortError,
@@ -63,7 +64,10 @@ const RETRY_MS = 100;
 /** The search for a leader moves on from a silent node after this time. It is longer than a read barrier may take. */
 const ATTEMPT_MS = 3000;
 const CLOSE_MS = 1000;
-/** Old nodes alone must have answered this many rounds before the backup is refused, because new ones may still be connecting. */
+/**
+ * Old nodes alone must have answered this many rounds before the backup is refused, because new ones may still be
+ * connecting.
+ */
 const OLD_ROUNDS = 5;
 /** The refusals after which another node, or the same one later, may accept the request. */
 const TRANSIENT = ["NOT_LEADER", "TIMEOUT", "BUSY", "STOPPED"];
@@ -85,7 +89,10 @@ export function onlineBackup(route: BackupRoute, options: BackupOptions = {}): A
   );
 }
 
-/** Copies one group's state from its leader into `store`. @throws BackupError, the signal's reason, or what `store` throws */
+/**
+ * Copies one group's state from its leader into `store`. @throws BackupError, the signal's reason, or what `store`
+ * throws
+ */
 export function downloadGroup(
   route: BackupRoute,
   group: string,
@@ -239,7 +246,10 @@ class Download {
     await store.finish().finally(() => this.#cancelled.signal.throwIfAborted());
   }
 
-  /** Cancels the backup if the reader stalls, which would otherwise keep the mover paused for as long as this process lives. */
+  /**
+   * Cancels the backup if the reader stalls, which would otherwise keep the mover paused for as long as this process
+   * lives.
+   */
   async *#unlessStalled(parts: AsyncIterable<BackupPart>): AsyncGenerator<BackupPart> {
     const { clock } = this.#route.runtime;
     const what = `the reader has taken nothing for ${IDLE_MS} ms, so shards may move again; take the backup again`;
@@ -300,7 +310,9 @@ class Download {
     }
   }
 
-  /** Tries the nodes in turn, a hinted leader first, until one accepts the request. Returns that node and its result. */
+  /**
+   * Tries the nodes in turn, a hinted leader first, until one accepts the request. Returns that node and its result.
+   */
   async #find<T>(method: "Plan" | "Open", args: readonly unknown[], problem: string): Promise<[id: number, value: T]> {
     const { clock } = this.#route.runtime;
     const deadline = clock.now() + this.#requestTimeoutMs;
@@ -420,7 +432,10 @@ class Download {
   }
 }
 
-/** Refuses a cluster that has nothing but groups with shards, because their backup could not be restored without the map's. */
+/**
+ * Refuses a cluster that has nothing but groups with shards, because their backup could not be restored without the
+ * map's.
+ */
 function unlessOnlyShards(plan: Plan): Plan {
   const groups = plan.groups.filter(({ kind }) => kind !== "system");
   const { member, mapAddress } = groups[0]?.role ?? {};

@@ -22,7 +22,9 @@ export const FORMATS = ["kvraft", "etcd"] as const;
 export interface BackupOptions extends CommonBackupOptions {
   /** The backup fails if a group has no leader, or the sending node does not reply, for this long. Default: 30,000. */
   readonly requestTimeoutMs?: number;
-  /** With "etcd", the stream is the file of `etcdctl snapshot save`, which holds one key/value group. Default: "kvraft". */
+  /**
+   * With "etcd", the stream is the file of `etcdctl snapshot save`, which holds one key/value group. Default: "kvraft".
+   */
   readonly format?: "kvraft" | "etcd";
   /** The group of a backup in etcd's format. Default: the client's group, or "kv". */
   readonly group?: string;

@@ -1,9 +1,9 @@
 // The RPCs of an online backup. Every node serves them in the reserved group "node".
 //
-// `Plan` lists the groups. `Open` makes a group's leader capture its state under a token that the client chose, `Pull` returns
-// the capture's numbered pieces, and `Close` releases it. Every request can be repeated after a lost reply.
-// If the third argument of `Open` is "etcd", the pieces are a file in etcd's format. If the fourth is true, a node
-// whose files are gone captures its memory, although it does not lead.
+// `Plan` lists the groups. `Open` makes a group's leader capture its state under a token that the client chose, `Pull`
+// returns the capture's numbered pieces, and `Close` releases it. Every request can be repeated after a lost reply. If
+// the third argument of `Open` is "etcd", the pieces are a file in etcd's format. If the fourth is true, a node whose
+// files are gone captures its memory, although it does not lead.
 
 import type { GroupKind } from "./format.js";
 
@@ -48,7 +48,9 @@ export interface Opened {
 export interface Piece {
   readonly bytes: Uint8Array;
   readonly isLast: boolean;
-  /** The CRC-32 of the capture up to the end of this piece, computed as the state is encoded. Release 0.2.0 sends none. */
+  /**
+   * The CRC-32 of the capture up to the end of this piece, computed as the state is encoded. Release 0.2.0 sends none.
+   */
   readonly crc?: number;
 }
 

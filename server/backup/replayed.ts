@@ -1,5 +1,5 @@
-// The first pass over a backup: it replays one group at a time, keeps a summary of each, and relates the key/value groups to a
-// sharded store. Restore, inspection and the refill of a lost shard group share this.
+// The first pass over a backup: it replays one group at a time, keeps a summary of each, and relates the key/value
+// groups to a sharded store. Restore, inspection and the refill of a lost shard group share this.
 
 import type { KvStore } from "../../kvraft/internal.js";
 import { InvariantError } from "../../runtime/index.js";
@@ -174,7 +174,10 @@ export class Replayed {
     return [...new Set(this.clusters.flatMap(({ system }) => system?.users ?? []))];
   }
 
-  /** Returns whether a group is part of a sharded store that the backup does not cover. A restore leaves such a group empty. */
+  /**
+   * Returns whether a group is part of a sharded store that the backup does not cover. A restore leaves such a group
+   * empty.
+   */
   isForeign({ store }: ReplayedStore): boolean {
     const isOwn = store === this.sharded?.mapGroup || this.sharded?.nameOf(store) !== undefined;
     return !isOwn && (store.enrollment !== null || Boolean(store.mapOf));

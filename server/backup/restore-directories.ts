@@ -1,9 +1,9 @@
 // Writes the data directories of a restored cluster, or of all clusters of a sharded store.
 //
-// A node must never start on half of a restore, nor on an empty directory beside full ones. So each directory first gets a
-// node.json that no release accepts. Then all logs are written, and only then the real node.json files. A restore that fails
-// removes what it wrote, and one that finds the remains of a crashed restore replaces them. It keeps the directories
-// that the crashed restore had finished, because nodes may have run on them since.
+// A node must never start on half of a restore, nor on an empty directory beside full ones. So each directory first
+// gets a node.json that no release accepts. Then all logs are written, and only then the real node.json files. A
+// restore that fails removes what it wrote, and one that finds the remains of a crashed restore replaces them. It keeps
+// the directories that the crashed restore had finished, because nodes may have run on them since.
 
 import { basename, dirname } from "node:path";
 
@@ -60,7 +60,9 @@ const directoriesOf = ({ dataDir, ids }: Pick<NewCluster, "dataDir" | "ids">): s
 
 const codeOf = (error: unknown): string | undefined => (error as NodeJS.ErrnoException).code;
 
-/** Returns the files of a node's directory and of its groups, but for locks and the ignore file. node.json comes last. */
+/**
+ * Returns the files of a node's directory and of its groups, but for locks and the ignore file. node.json comes last.
+ */
 async function filesIn(directory: string, disk: Disk): Promise<string[]> {
   const list = async (path: string): Promise<string[]> =>
     (await disk.list(path)).filter((name) => name !== IGNORE_FILE && !/^lock-.*\.sock/.test(name));
@@ -109,7 +111,9 @@ export async function checkEmpty(clusters: readonly Pick<NewCluster, "dataDir" |
   );
 }
 
-/** Writes the directory of every node. @throws WrongDirectoryError, DirectoryLockedError, DiskFullError, DiskFailedError */
+/**
+ * Writes the directory of every node. @throws WrongDirectoryError, DirectoryLockedError, DiskFullError, DiskFailedError
+ */
 export async function writeClusters(clusters: readonly NewCluster[], context: WriteContext): Promise<void> {
   const { disk } = context;
   const { dataDir } = clusters[0] as NewCluster;
@@ -216,7 +220,8 @@ async function writeGroup(cluster: NewCluster & WriteContext, dir: string, group
       const data = await (storage as Required<typeof storage>).take(index, pieces());
       await write({ head, snapshot: { index, about: [group.term, ids], data }, isForeign: true, cutFrom: index + 1 });
     }
-    // All nodes get the same entries, so their first leader commits them. For Paxos each is a vote in the promised ballot.
+    // All nodes get the same entries, so their first leader commits them. For Paxos each is a vote in the promised
+    // ballot.
     const rows = entries.map((entry): Row => (engine === "paxos" ? [term, ...entry] : entry));
     if (rows.length > 0) await write({ head, firstIndex: index + 1, rows });
   } finally {

@@ -1,5 +1,5 @@
-// Converts the groups of a backup into the first state of a new cluster. kvraft's own state machines are replayed and snapshotted
-// anew. A program's state machine is unknown here, so its group keeps its snapshot and its log.
+// Converts the groups of a backup into the first state of a new cluster. kvraft's own state machines are replayed and
+// snapshotted anew. A program's state machine is unknown here, so its group keeps its snapshot and its log.
 //
 // A cluster that is restored from a file of etcd begins at cluster version 3, with a new identity.
 
@@ -67,13 +67,17 @@ function unreadable(name: string, cause: unknown): Error {
   if (cause instanceof HeapTooSmallError) return cause;
   const { message } = cause as Error;
   const why = `group "${name}" of the backup cannot be read: ${message}`;
-  // The checksums have passed, so a broken invariant that names no damage means a format that this release does not know.
+  // The checksums have passed, so a broken invariant that names no damage means a format that this release does not
+  // know.
   if (cause instanceof InvariantError && !message.includes("is damaged"))
     return new BackupFileError("BACKUP_TOO_NEW", why, { cause });
   return new BackupFileError("BACKUP_DAMAGED", `${why}; use another backup`, { cause });
 }
 
-/** Returns a state that is one snapshot without sessions, so that a request of the old cluster is never applied in the new one. */
+/**
+ * Returns a state that is one snapshot without sessions, so that a request of the old cluster is never applied in the
+ * new one.
+ */
 function compacted(
   { name, lastIndex }: { readonly name: string; readonly lastIndex: number },
   sessions: { snapshot(): Iterable<Uint8Array> },
@@ -204,7 +208,9 @@ const NO_MACHINE: StateMachine<unknown, null> = {
   restore: () => {},
 };
 
-/** Keeps the snapshot and the commands of a program's group at their indexes, and adds entries that end its sessions. */
+/**
+ * Keeps the snapshot and the commands of a program's group at their indexes, and adds entries that end its sessions.
+ */
 export async function keepCustom(group: BackupGroup): Promise<FirstState> {
   const { name, index, snapshot } = group;
   const sessions = await replay(group, new Sessions(NO_MACHINE, { newestRules: Infinity }));

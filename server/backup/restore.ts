@@ -43,8 +43,8 @@ export interface RestoreOptions extends CallOptions {
   /** The nodes of the new cluster, as `startNode` takes them. Default: the one node that `openStore` runs. */
   readonly nodes?: readonly NodeAddress[] | string | undefined;
   /**
-   * For a sharded store: the nodes of each group's new cluster, by the group's name. `nodes` is the cluster with the map. A
-   * cluster with a group is written to `dataDir/NAME`. If a cluster runs several groups, name one of them.
+   * For a sharded store: the nodes of each group's new cluster, by the group's name. `nodes` is the cluster with the
+   * map. A cluster with a group is written to `dataDir/NAME`. If a cluster runs several groups, name one of them.
    * @example { east: "1=a:7001,2=b:7001,3=c:7001", west: "1=d:7001,2=e:7001,3=f:7001" }
    */
   readonly shardGroups?: Readonly<Record<string, readonly NodeAddress[] | string>> | undefined;
@@ -53,20 +53,23 @@ export interface RestoreOptions extends CallOptions {
   /** Default: the `clusterId` of the cluster that the backup was taken from. */
   readonly clusterId?: string | undefined;
   /**
-   * A revision, version or fencing token that the new cluster must begin above. It is needed only if this machine's clock is
-   * behind, or if an earlier restore was given one or used a backup from below cluster version 3.
+   * A revision, version or fencing token that the new cluster must begin above. It is needed only if this machine's
+   * clock is behind, or if an earlier restore was given one or used a backup from below cluster version 3.
    */
   readonly above?: number | undefined;
-  /** Makes each job of `every` begin anew, so that it does not run again for the periods since the backup. Default: false. */
+  /**
+   * Makes each job of `every` begin anew, so that it does not run again for the periods since the backup. Default:
+   * false.
+   */
   readonly skipMissedJobs?: boolean | undefined;
   /**
-   * Makes a copy with an identity of its own, so that no client or node of the real cluster ever follows it. Use it to test a
-   * backup. Default: false.
+   * Makes a copy with an identity of its own, so that no client or node of the real cluster ever follows it. Use it to
+   * test a backup. Default: false.
    */
   readonly trial?: boolean | undefined;
   /**
-   * For a file of etcd: keeps its revisions and history, so that watches resume. Use it only if all writers stopped before the
-   * snapshot, and only once for a file. Otherwise revisions and fencing tokens repeat. Default: false.
+   * For a file of etcd: keeps its revisions and history, so that watches resume. Use it only if all writers stopped
+   * before the snapshot, and only once for a file. Otherwise revisions and fencing tokens repeat. Default: false.
    */
   readonly keepRevisions?: boolean | undefined;
   /** For a file of etcd: the group that gets its keys. Default: "kv". */
@@ -92,19 +95,27 @@ export interface RestoredCluster {
   readonly stores: readonly { readonly group: string; readonly keys: number; readonly leases: number }[];
   /** The groups of a program's own state machines, whose state is unchanged. */
   readonly customGroups: readonly string[];
-  /** Set if the cluster has groups of the restored sharded store: each one's name in the store and in the cluster, and its shards. */
+  /**
+   * Set if the cluster has groups of the restored sharded store: each one's name in the store and in the cluster, and
+   * its shards.
+   */
   readonly shardGroups?: readonly {
     readonly name: string;
     readonly group: string;
     readonly shards: readonly number[];
   }[];
-  /** Set if key/value groups were left empty, because they are part of a sharded store that the backup does not cover. */
+  /**
+   * Set if key/value groups were left empty, because they are part of a sharded store that the backup does not cover.
+   */
   readonly emptiedGroups?: readonly string[];
 }
 
 /** The result of `restore`, with the things that an operator should check before the nodes start. */
 export interface RestoreReport extends RestoredCluster {
-  /** When, how and from which cluster the backup was taken. For a file of etcd, `release` is "etcd" and `createdAtMs` is 0. */
+  /**
+   * When, how and from which cluster the backup was taken. For a file of etcd, `release` is "etcd" and `createdAtMs` is
+   * 0.
+   */
   readonly backup: BackupHeader;
   /** Set for a file of etcd: its contents, and what does not carry over. */
   readonly etcd?: EtcdContents;
@@ -122,7 +133,9 @@ export interface RestoreReport extends RestoredCluster {
   readonly isTrial: boolean;
   /** Whether the jobs begin anew. Otherwise they run again for periods after `lastRunMs`. */
   readonly areMissedJobsSkipped: boolean;
-  /** The users, including those that were removed after the backup. Their secrets work only with the old nodes' secret. */
+  /**
+   * The users, including those that were removed after the backup. Their secrets work only with the old nodes' secret.
+   */
   readonly users: readonly string[];
 }
 
@@ -137,13 +150,14 @@ const KEPT_WARNING =
 const MAX_SKEW_MS = 60_000;
 
 /**
- * Makes a new cluster from a backup, offline: writes `dataDir/node-ID` for every node. Its size, ids and engine may differ from
- * the old cluster's. Revisions, versions and fencing tokens continue above all that the old cluster has given out. The whole backup
- * is checked before a node is written, and a restore that fails removes what it wrote. One group is in memory at a time, and the others
- * wait in a temporary file in `dataDir`. The backup of a sharded store makes all of its clusters at once, and needs `shardGroups`.
+ * Makes a new cluster from a backup, offline: writes `dataDir/node-ID` for every node. Its size, ids and engine may
+ * differ from the old cluster's. Revisions, versions and fencing tokens continue above all that the old cluster has
+ * given out. The whole backup is checked before a node is written, and a restore that fails removes what it wrote. One
+ * group is in memory at a time, and the others wait in a temporary file in `dataDir`. The backup of a sharded store
+ * makes all of its clusters at once, and needs `shardGroups`.
  *
- * It also takes a file of `etcdctl snapshot save`, or a stopped etcd member's database. That is copied to the temporary file, and only
- * its keys are held in memory.
+ * It also takes a file of `etcdctl snapshot save`, or a stopped etcd member's database. That is copied to the temporary
+ * file, and only its keys are held in memory.
  *
  * @example
  * import { createReadStream } from "node:fs";

@@ -26,8 +26,8 @@ export interface RunningStore {
 }
 
 /**
- * Checks a backup, and spools the groups that have one of `shards`. It need not have the map, so the backup from the directory of
- * the lost group's last node will do. @throws BackupFileError
+ * Checks a backup, and spools the groups that have one of `shards`. It need not have the map, so the backup from the
+ * directory of the lost group's last node will do. @throws BackupFileError
  */
 export async function findShards(
   backup: BackupBytes,

@@ -1,8 +1,8 @@
 // The sending side of an online backup (protocol.ts).
 //
-// Only `Open` needs the leader. A capture is independent of the log and of the snapshot files, so it outlives a leader change
-// and compaction. It is encoded only as the client pulls, which is the backpressure. Captures pin old values in memory, so their
-// number and their idle time are bounded.
+// Only `Open` needs the leader. A capture is independent of the log and of the snapshot files, so it outlives a leader
+// change and compaction. It is encoded only as the client pulls, which is the backpressure. Captures pin old values in
+// memory, so their number and their idle time are bounded.
 
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
 import { InvalidArgumentError, isCount, KvraftError, onAbort } from "../../runtime/index.js";
@@ -28,7 +28,9 @@ import {
 export const MAX_CAPTURES = 4;
 /** A capture that is not pulled for this long is released, because its client may be gone. */
 export const IDLE_MS = 120_000;
-/** A capture that has been idle for this long gives its place to a new one, so that dead clients cannot block backups. */
+/**
+ * A capture that has been idle for this long gives its place to a new one, so that dead clients cannot block backups.
+ */
 export const EVICTABLE_MS = 15_000;
 const BARRIER_TIMEOUT_MS = 2000;
 const MAX_TOKEN_LENGTH = 64;
@@ -53,7 +55,10 @@ export interface SenderOptions {
   readonly config: { readonly myid: number; readonly clusterId: string; readonly engine: string };
   readonly clusterIdentity: () => string | null;
   readonly groups: ReadonlyMap<string, SendingGroup>;
-  /** Includes an unlisted system group, which is no part of a backup, but which a peer copies if its replica has diverged. */
+  /**
+   * Includes an unlisted system group, which is no part of a backup, but which a peer copies if its replica has
+   * diverged.
+   */
   readonly allGroups?: ReadonlyMap<string, SendingGroup>;
   readonly access: Pick<Access, "checkOperator" | "operate" | "users">;
   readonly clock: Clock;

@@ -1,7 +1,9 @@
-// The part of an online backup that is particular to a sharded store: it pauses the mover, and finds the clusters to copy.
+// The part of an online backup that is particular to a sharded store: it pauses the mover, and finds the clusters to
+// copy.
 //
-// The groups are captured one after another. If a shard moved meanwhile, it could be in none of the captures. So the pause begins before
-// the first capture, each capture is compared with the map, and the file gets its end mark only if no shard has moved by the end.
+// The groups are captured one after another. If a shard moved meanwhile, it could be in none of the captures. So the
+// pause begins before the first capture, each capture is compared with the map, and the file gets its end mark only if
+// no shard has moved by the end.
 
 import { KvraftError, onAbort, type CallOptions } from "../../runtime/index.js";
 import { ifLost, MoveBlockedError, ShardMemberAt, stateOf } from "../../shards/internal.js";
@@ -81,7 +83,9 @@ export class PausedStore {
     this.#captured.push({ name, role });
   }
 
-  /** Returns whether the backup has a group, with all shards that the map gives it. One cluster may run several groups. */
+  /**
+   * Returns whether the backup has a group, with all shards that the map gives it. One cluster may run several groups.
+   */
   has(group: ShardGroup): boolean {
     return this.#captured.some(({ name, role: { member, serving } }) => {
       if (name !== (group.group ?? DEFAULT_GROUP)) return false;

@@ -10,7 +10,9 @@ const HEAD_BYTES = BOLT_MAGIC_AT + BOLT_MAGIC.length;
 
 export type EtcdPass = "checking" | "reading" | "writing";
 
-/** Details of an input that the command line can supply. They matter for a file of etcd, which is read several times. */
+/**
+ * Details of an input that the command line can supply. They matter for a file of etcd, which is read several times.
+ */
 export interface SourceHints {
   /** The path of a regular file with the same bytes, which saves a temporary copy. */
   readonly path?: string | undefined;

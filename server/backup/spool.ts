@@ -1,8 +1,8 @@
-// Holds the groups of a backup between two passes. A stream can be read only once, and the first group cannot be written before the
-// last one is known: the first revision and the owner of each shard depend on all of them.
+// Holds the groups of a backup between two passes. A stream can be read only once, and the first group cannot be
+// written before the last one is known: the first revision and the owner of each shard depend on all of them.
 //
-// Small groups stay in memory. The others go to a temporary file, each as a backup of its own, so that checksums cover them there too.
-// The file is unlinked as soon as it is open, so even a killed process leaves nothing behind.
+// Small groups stay in memory. The others go to a temporary file, each as a backup of its own, so that checksums cover
+// them there too. The file is unlinked as soon as it is open, so even a killed process leaves nothing behind.
 
 import { dirname } from "node:path";
 
@@ -63,7 +63,10 @@ export class Spool {
     }
   }
 
-  /** Stores a whole stream, for a reader that needs random access. @throws DiskFullError, DiskFailedError, and the stream's errors */
+  /**
+   * Stores a whole stream, for a reader that needs random access. @throws DiskFullError, DiskFailedError, and the
+   * stream's errors
+   */
   async addBytes(chunks: AsyncIterable<Uint8Array>): Promise<Pick<DiskFile, "read" | "size">> {
     const fail = (error: unknown): never => {
       throw this.#explain(error);

@@ -7,7 +7,8 @@ import type { Discovery } from "./discovery.js";
 import type { Router } from "./router.js";
 
 /**
- * The connect timeout of admin RPCs. It is short, because a running node connects at once and a dead one is not worth the wait.
+ * The connect timeout of admin RPCs. It is short, because a running node connects at once and a dead one is not worth
+ * the wait.
  */
 export const CONNECT_MS = 1000;
 
@@ -68,7 +69,10 @@ export async function callAdmin(
   return reply;
 }
 
-/** Whether the node was ever reached. A refusal as "busy" counts, because the node is up and the client should keep waiting. */
+/**
+ * Whether the node was ever reached. A refusal as "busy" counts, because the node is up and the client should keep
+ * waiting.
+ */
 export function wasReached(end: TcpEnd): boolean {
   const { node, error } = end.state();
   return node !== null || (error instanceof RefusedError && error.reason === "busy");

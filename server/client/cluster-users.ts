@@ -29,7 +29,10 @@ export interface UserSettings {
 export interface ListedUser extends Omit<UserRecord, "previous" | "nodesKey"> {
   /** Present while the user's previous secret is valid: the time at which it ends, in milliseconds since 1970. */
   readonly overlapUntilMs?: number;
-  /** Present if the user's secret predates a change of the nodes' secret, whose holder can still pose as a node to this user. */
+  /**
+   * Present if the user's secret predates a change of the nodes' secret, whose holder can still pose as a node to this
+   * user.
+   */
   readonly needsReissue?: true;
 }
 
@@ -65,11 +68,11 @@ const CATCH_UP_INTERVAL_MS = 100;
 const PROPAGATION_TIMEOUT_MS = 1000;
 
 /**
- * Manages the users of a cluster. All calls throw RequestRefusedError with the node's code: NOT_PERMITTED if this client is not
- * an operator, NO_SUCH_USER, or NO_USERS if the cluster has neither a secret nor TLS.
+ * Manages the users of a cluster. All calls throw RequestRefusedError with the node's code: NOT_PERMITTED if this
+ * client is not an operator, NO_SUCH_USER, or NO_USERS if the cluster has neither a secret nor TLS.
  *
- * If the cluster holds a shard map, a change applies to all clusters of that store. If it misses one, the error names the group, and
- * the call can be repeated.
+ * If the cluster holds a shard map, a change applies to all clusters of that store. If it misses one, the error names
+ * the group, and the call can be repeated.
  */
 export class ClusterUsers {
   readonly #cluster: Cluster;
@@ -89,7 +92,9 @@ export class ClusterUsers {
     }));
   }
 
-  /** @internal Returns the prefixes that this client may read. Any user may ask. @throws RemoteError from release 0.2.0. */
+  /**
+   * @internal Returns the prefixes that this client may read. Any user may ask. @throws RemoteError from release 0.2.0.
+   */
   async readable(timeoutMs: number): Promise<readonly string[]> {
     return (await this.#cluster.ask("Rights", [], timeoutMs)).readable ?? [];
   }
@@ -106,8 +111,9 @@ export class ClusterUsers {
   }
 
   /**
-   * Adds a user, or updates the given fields of an existing one. Resolves to the user's new secret, which cannot be retrieved
-   * later. Resolves to null if the user keeps its secret, or if the cluster authenticates users by certificate.
+   * Adds a user, or updates the given fields of an existing one. Resolves to the user's new secret, which cannot be
+   * retrieved later. Resolves to null if the user keeps its secret, or if the cluster authenticates users by
+   * certificate.
    */
   async set(name: string, settings: UserSettings = {}, options: Limit = {}): Promise<string | null> {
     checkOptions("users.set", settings, USER_SETTINGS);
@@ -135,18 +141,19 @@ export class ClusterUsers {
       );
     }
     const change = { name, record, timeoutMs, needsAll: false };
-    // A call that fails cannot return its new secret. So this cluster gets the secret last, and a repeated call generates another.
+    // A call that fails cannot return its new secret. So this cluster gets the secret last, and a repeated call
+    // generates another.
     if (generated !== null) await this.#spread({ ...change, needsAll: true }, [status]);
     const statuses = await this.apply(command, timeoutMs);
-    // The map is read after the change, so a group that joins meanwhile is either in it or copies the new record. An operator who
-    // has replaced its own secret can no longer connect.
+    // The map is read after the change, so a group that joins meanwhile is either in it or copies the new record. An
+    // operator who has replaced its own secret can no longer connect.
     if (generated === null || parseUserSecret(own)?.name !== name) await this.#spread(change, statuses);
     return generated?.secret ?? null;
   }
 
   /**
-   * Removes a user and closes its connections. Certificates that name it are refused until it is added again. Below cluster version
-   * 3 they count as those of the default user instead.
+   * Removes a user and closes its connections. Certificates that name it are refused until it is added again. Below
+   * cluster version 3 they count as those of the default user instead.
    */
   async remove(name: string, options: Limit = {}): Promise<void> {
     const change = { name, record: null, timeoutMs: timeoutOf("users.remove", options), needsAll: false };
@@ -166,8 +173,9 @@ export class ClusterUsers {
   }
 
   /**
-   * Applies a change to the other clusters of a sharded store, and returns whether one was changed. After a restart, a replica shows
-   * its shard map only once it has caught up, so this waits for that. If none does, the map's leader spreads the change later.
+   * Applies a change to the other clusters of a sharded store, and returns whether one was changed. After a restart, a
+   * replica shows its shard map only once it has caught up, so this waits for that. If none does, the map's leader
+   * spreads the change later.
    */
   async #spread(change: UserChange, known: readonly NodeStatus[]): Promise<boolean> {
     const { clientOf, runtime, statuses } = this.#cluster;
@@ -195,7 +203,10 @@ export class ClusterUsers {
     return fitted;
   }
 
-  /** @internal Changes this cluster alone, and waits until all reachable nodes have applied the change. Returns their statuses. */
+  /**
+   * @internal Changes this cluster alone, and waits until all reachable nodes have applied the change. Returns their
+   * statuses.
+   */
   async apply(command: UserCommand, timeoutMs: number): Promise<readonly NodeStatus[]> {
     const { ask, statuses, runtime } = this.#cluster;
     const { status } = await ask("ChangeUsers", await this.#fitted(command, timeoutMs), timeoutMs);

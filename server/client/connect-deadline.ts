@@ -9,8 +9,8 @@ const MAX_CONNECT_MS = 30_000;
 export const WAIT_ADVICE = "a program that may start before its cluster can pass connectTimeoutMs: Infinity to connect";
 
 /**
- * Starts the timeout for reaching a first node, and returns a function that gives the milliseconds left. A given timeout is exact.
- * The default one starts again when a slow first DNS lookup of a seed succeeds.
+ * Starts the timeout for reaching a first node, and returns a function that gives the milliseconds left. A given
+ * timeout is exact. The default one starts again when a slow first DNS lookup of a seed succeeds.
  */
 export function connectDeadline(clock: Clock, seeds: readonly Link[], givenMs: number | undefined): () => number {
   const beganAtMs = clock.now();
@@ -22,7 +22,10 @@ export function connectDeadline(clock: Clock, seeds: readonly Link[], givenMs: n
   };
 }
 
-/** Waits for a connection to any node: for `timeoutMs`, and then while time is left. Rejects early if the cluster refuses. */
+/**
+ * Waits for a connection to any node: for `timeoutMs`, and then while time is left. Rejects early if the cluster
+ * refuses.
+ */
 export async function reachAny(discovery: Discovery, timeoutMs: number, leftMs: () => number): Promise<void> {
   const refused = new AbortController();
   let hasTimedOut = false;

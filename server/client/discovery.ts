@@ -1,11 +1,12 @@
 // Member discovery: a client connects to its seeds, asks them for the members, and then connects to those too.
 //
-// An advertised address may mean another machine to the client: behind a tunnel, "127.0.0.1:7002" can be a local cluster with
-// the same name, ids and secret. So a learned address carries no request until its handshake shows the boot id that a trusted
-// node has reported for that member, or the identity and the instance of the client's cluster. From then on it is trusted like a seed.
+// An advertised address may mean another machine to the client: behind a tunnel, "127.0.0.1:7002" can be a local
+// cluster with the same name, ids and secret. So a learned address carries no request until its handshake shows the
+// boot id that a trusted node has reported for that member, or the identity and the instance of the client's cluster.
+// From then on it is trusted like a seed.
 //
-// The client follows the members with a long poll, and asks again whenever it loses a connection. A trusted address can come
-// to lead to another cluster, so home.ts decides which nodes the client believes.
+// The client follows the members with a long poll, and asks again whenever it loses a connection. A trusted address can
+// come to lead to another cluster, so home.ts decides which nodes the client believes.
 
 import type { Clock, TimerHandle } from "../../runtime/index.js";
 import { ANY_INSTANCE, isIdentityRefusal, RefusedError, type TcpEnd } from "../../transport/index.js";
@@ -65,8 +66,8 @@ export class Discovery {
   #isClosed = false;
 
   /**
-   * The members that `status` reports. A program that names its nodes by id gets only those, so that it can examine a single
-   * node. Once the members have changed, such a list is out of date, and counts only as seeds.
+   * The members that `status` reports. A program that names its nodes by id gets only those, so that it can examine a
+   * single node. Once the members have changed, such a list is out of date, and counts only as seeds.
    */
   get reported(): readonly NodeAddress[] {
     const given = this.seeds.flatMap(({ address }) =>
@@ -107,9 +108,9 @@ export class Discovery {
   }
 
   /**
-   * Returns the error with which calls should fail because retrying cannot help, or null. Once the client has met its cluster, another
-   * node at one of its addresses counts as a dead one, because machines are reused. Only if other clusters have taken all addresses is
-   * that an error.
+   * Returns the error with which calls should fail because retrying cannot help, or null. Once the client has met its
+   * cluster, another node at one of its addresses counts as a dead one, because machines are reused. Only if other
+   * clusters have taken all addresses is that an error.
    */
   refusal(): RefusedError | null {
     const ends = this.links.filter(leadsHome).map((link) => this.#fallbacks.explain(link));
@@ -183,7 +184,10 @@ export class Discovery {
     for (const link of this.links) this.#ask(link);
   }
 
-  /** Waits until the client has its own links to these living members, so that it can do without the nodes that it knew before. */
+  /**
+   * Waits until the client has its own links to these living members, so that it can do without the nodes that it knew
+   * before.
+   */
   async reach(ids: readonly number[], timeoutMs: number): Promise<void> {
     const isPending = (id: number): boolean => {
       const link = this.#learned.get(id);
@@ -304,8 +308,8 @@ export class Discovery {
   /** Closes the links to addresses that are no longer listed, opens the missing ones, and checks their boot ids. */
   #relink(listed: readonly Member[]): void {
     for (const [id, link] of this.#learned) {
-      // Until the members have changed, each node lists its own settings, which may name a proxy. A link that works must outlast
-      // the change between such lists, or its calls in flight would be lost.
+      // Until the members have changed, each node lists its own settings, which may name a proxy. A link that works
+      // must outlast the change between such lists, or its calls in flight would be lost.
       const isAlias = this.#listed?.generation === 0 && link.isUsable;
       if (listed.some((member) => member.id === id && (isAlias || link.isAt(member)))) continue;
       this.#learned.delete(id);
@@ -322,8 +326,8 @@ export class Discovery {
   }
 
   /**
-   * Drops a seed's connection to a removed node. The seed keeps dialling: a load balancer then picks another node, and the
-   * address may come to serve a new member or a restored cluster.
+   * Drops a seed's connection to a removed node. The seed keeps dialling: a load balancer then picks another node, and
+   * the address may come to serve a new member or a restored cluster.
    */
   #markRemoved(): void {
     const listed = this.#listed;
@@ -331,8 +335,9 @@ export class Discovery {
       const { isRemoved: wasRemoved, nodeId } = seed;
       const hasChanged = listed !== null && listed.generation > 0 && nodeId !== undefined;
       const isListed = listed?.members.some((member) => seed.isAt(member));
-      // Without a live connection, `nodeId` is that of the last node at the address, which a new member may have taken since.
-      // A new connection may lead to a member that only a newer list names, so it must last until its node has sent one.
+      // Without a live connection, `nodeId` is that of the last node at the address, which a new member may have taken
+      // since. A new connection may lead to a member that only a newer list names, so it must last until its node has
+      // sent one.
       const isUnsure = !seed.end.isResponsive || this.#asking.has(seed);
       const hasSuccessor = isListed === true && isUnsure && seed.address.id === undefined;
       seed.isRemoved = hasChanged && !hasSuccessor && !listed.members.some(({ id }) => id === nodeId);
@@ -351,15 +356,18 @@ export class Discovery {
   }
 
   /**
-   * Whether a member's name has led to another node that is of no use. While DNS fails, the name's last good address may belong to
-   * that node, and only a new connection looks the name up again.
+   * Whether a member's name has led to another node that is of no use. While DNS fails, the name's last good address
+   * may belong to that node, and only a new connection looks the name up again.
    */
   #isMisdirected(link: Link): boolean {
     if (!link.isReady || link.objection === null || link.end.dns === undefined) return false;
     return this.#listed?.members.some((member) => link.isAt(member) && member.id !== link.nodeId) === true;
   }
 
-  /** Schedules a refresh while a link lacks proof or no node has listed the members: the nodes may still have been starting. */
+  /**
+   * Schedules a refresh while a link lacks proof or no node has listed the members: the nodes may still have been
+   * starting.
+   */
   #recheckLater(): void {
     const isUndecided = ({ objection, identity }: Link): boolean =>
       this.home.hasSuccessor || (objection !== null && (identity === null || this.home.identity === null));

@@ -1,6 +1,7 @@
-// A link that expects a node id is refused if another node has taken over the address. That node may belong to the client's cluster
-// all the same: members can swap addresses, and a restore may give them other ids. A fallback is a second link to such an address.
-// It expects no id, and carries no request unless home.ts accepts what its handshake shows.
+// A link that expects a node id is refused if another node has taken over the address. That node may belong to the
+// client's cluster all the same: members can swap addresses, and a restore may give them other ids. A fallback is a
+// second link to such an address. It expects no id, and carries no request unless home.ts accepts what its handshake
+// shows.
 
 import { isIdentityRefusal, RefusedError, type TcpEnd } from "../../transport/index.js";
 import { addressText } from "../config/address-text.js";
@@ -27,8 +28,8 @@ export class FallbackLinks {
   }
 
   /**
-   * Returns the connection that best explains why `link` is refused. With TLS, a link that expects another id ends at the
-   * certificate, so only its fallback learns that the node belongs to another cluster.
+   * Returns the connection that best explains why `link` is refused. With TLS, a link that expects another id ends at
+   * the certificate, so only its fallback learns that the node belongs to another cluster.
    */
   explain(link: Link): TcpEnd {
     const fallback = meetsOtherNode(link) ? this.#links.get(addressText(link.address)) : undefined;

@@ -1,5 +1,5 @@
-// A client's home is the cluster that it first met. An address says little about that, because machines are reused, so the client
-// believes a node only by the identity and the instance that it shows.
+// A client's home is the cluster that it first met. An address says little about that, because machines are reused, so
+// the client believes a node only by the identity and the instance that it shows.
 //
 // - If the first addresses lead to several clusters, the home is that of most of them. A tie is an error.
 // - If the shard map names the identity, no other one counts, however many addresses lead to it.
@@ -31,7 +31,10 @@ export const withRestartAdvice = (refusal: string): string =>
 export interface Survey {
   readonly seeds: readonly Link[];
   readonly links: readonly Link[];
-  /** The links that are trusted as soon as they lead to the home, or to a restore that the client moves to; see fallback-links.ts. */
+  /**
+   * The links that are trusted as soon as they lead to the home, or to a restore that the client moves to; see
+   * fallback-links.ts.
+   */
   readonly fallbacks: readonly Link[];
   /** The newest members that a node of the home has listed. */
   readonly listed: Membership | null;
@@ -180,7 +183,10 @@ function isListed({ end }: Link, listed: Membership | null): boolean {
   return end.bootId !== "" && listed?.members.some(({ bootId }) => bootId === end.bootId) === true;
 }
 
-/** Whether the link reaches a listed member's id at that member's address. The node may have restarted since it was listed. */
+/**
+ * Whether the link reaches a listed member's id at that member's address. The node may have restarted since it was
+ * listed.
+ */
 function isAtMember(link: Link, listed: Membership | null): boolean {
   return listed?.members.some((member) => member.id === link.nodeId && link.isAt(member)) === true;
 }

@@ -24,7 +24,10 @@ export class Link {
   readonly address: SeedAddress;
   readonly end: NodeEnd;
   readonly openedAtMs: number;
-  /** Whether the address is known to lead to the client's cluster. A seed is by definition; a learned address needs proof. */
+  /**
+   * Whether the address is known to lead to the client's cluster. A seed is by definition; a learned address needs
+   * proof.
+   */
   isTrusted: boolean;
   /** The id of the node behind the main connection, once it is known. */
   nodeId: number | undefined;
@@ -86,7 +89,10 @@ export class Link {
     return this.list?.cluster?.identity ?? this.end.clusterIdentity;
   }
 
-  /** The node's instance, or undefined if it is empty. An empty node of release 0.2.0 never says when it has begun a cluster. */
+  /**
+   * The node's instance, or undefined if it is empty. An empty node of release 0.2.0 never says when it has begun a
+   * cluster.
+   */
   get instanceId(): InstanceId | undefined {
     if (this.list === null || this.end.instanceId !== undefined) return this.end.instanceId;
     const { instanceId = null } = this.list.cluster ?? {};
@@ -107,7 +113,10 @@ export class Link {
     return this.address.host === host && this.address.port === port;
   }
 
-  /** Calls node `id`. Behind an address without an id, each connection may reach another node, so such calls name their target. */
+  /**
+   * Calls node `id`. Behind an address without an id, each connection may reach another node, so such calls name their
+   * target.
+   */
   call<R>(id: number, method: string, args: unknown, hint?: CallHint): Promise<R | null> {
     if (this.objection !== null) return Promise.resolve(null);
     if (this.address.id === id || (!this.canForward && this.nodeId === id)) return this.end.call(method, args, hint);
@@ -116,8 +125,8 @@ export class Link {
   }
 
   /**
-   * Records a forwarded call without a reply. If that goes on, a load balancer may have picked a node that is cut off from the
-   * leader, and only a new connection gets another one.
+   * Records a forwarded call without a reply. If that goes on, a load balancer may have picked a node that is cut off
+   * from the leader, and only a new connection gets another one.
    */
   noteFailure(): void {
     if (this.address.id !== undefined) return;

@@ -6,13 +6,16 @@ import type { Link } from "./link.js";
 const LONG_POLL: LongPoll = { isCancelled: false, setQueued: () => {} };
 /** The least time between two polls that bring no news. A node that is closing answers at once. */
 const MIN_INTERVAL_MS = 250;
-/** After a change of members, all nodes are polled for this long. It covers the time that a dead connection takes to fail. */
+/**
+ * After a change of members, all nodes are polled for this long. It covers the time that a dead connection takes to
+ * fail.
+ */
 const CHANGING_MS = 15_000;
 
 /**
- * Follows the members with long polls. One poll is usually enough, and it stays with one node, so that the other connections of an
- * idle client can become dormant. During a change every node gets one, because the polled node may be removed and switched off, and
- * its successor may be replaced too before the client notices the silence.
+ * Follows the members with long polls. One poll is usually enough, and it stays with one node, so that the other
+ * connections of an idle client can become dormant. During a change every node gets one, because the polled node may be
+ * removed and switched off, and its successor may be replaced too before the client notices the silence.
  */
 export class MemberPolls {
   readonly #clock: Clock;
@@ -25,7 +28,10 @@ export class MemberPolls {
   /** The link that was polled last outside a change. */
   #polled: Link | undefined;
   #changingUntilMs = -Infinity;
-  /** Whether a node has prolonged a poll. Only then does the client offer to wait longer still, so a short-lived one never does. */
+  /**
+   * Whether a node has prolonged a poll. Only then does the client offer to wait longer still, so a short-lived one
+   * never does.
+   */
   #wasProlonged = false;
   #isClosed = false;
 
@@ -51,7 +57,10 @@ export class MemberPolls {
     }
   }
 
-  /** Prefers a connection that is in use anyway. A node without a leader may be cut off and never hear of a change, so it is left. */
+  /**
+   * Prefers a connection that is in use anyway. A node without a leader may be cut off and never hear of a change, so
+   * it is left.
+   */
   #choose(links: readonly Link[]): Link {
     const hasLeader = (link: Link): boolean => link.list?.cluster?.hasLeader === true;
     const inUse = links.find((link) => link.end.state().inFlight > 0 && hasLeader(link));

@@ -22,18 +22,19 @@ export interface ClientSettings extends Omit<ClusterConfig, "nodes">, DefaultTim
   /** The key/value group to talk to. Default "kv". */
   readonly group?: string;
   /**
-   * If no node has been reached this many milliseconds after `connect`, calls fail with UNAVAILABLE. The default is 5000; with
-   * Infinity they wait for a node. Once a node has been reached, only `timeoutMs` and a call's signal limit how long it waits.
-   * A slow first DNS lookup extends the default, to at most 30 s.
+   * If no node has been reached this many milliseconds after `connect`, calls fail with UNAVAILABLE. The default is
+   * 5000; with Infinity they wait for a node. Once a node has been reached, only `timeoutMs` and a call's signal limit
+   * how long it waits. A slow first DNS lookup extends the default, to at most 30 s.
    */
   readonly connectTimeoutMs?: number;
   /**
-   * Called with the reason when calls have had no reply for three seconds. They are still retried. `logger` gets a warning too.
+   * Called with the reason when calls have had no reply for three seconds. They are still retried. `logger` gets a
+   * warning too.
    */
   readonly onWaiting?: (waiting: Waiting) => void;
   /**
-   * Whether a node at its connection limit lets this client use the reserve for operators, as the command line does. The reserve is
-   * small, so set this only in administrative tools. It takes an operator's credentials. Default false.
+   * Whether a node at its connection limit lets this client use the reserve for operators, as the command line does.
+   * The reserve is small, so set this only in administrative tools. It takes an operator's credentials. Default false.
    */
   readonly useReserve?: boolean;
   readonly logger?: Logger;
@@ -48,7 +49,10 @@ export const CLIENT_OPTIONS = [
   ..."group connectTimeoutMs timeoutMs onWaiting useReserve logger runtime sockets limits".split(" "),
 ];
 
-/** Returns the options for a client of a group in any cluster, with the settings of an existing client or node, but not its keyring. */
+/**
+ * Returns the options for a client of a group in any cluster, with the settings of an existing client or node, but not
+ * its keyring.
+ */
 export function optionsForGroup(link: LinkOptions, group: Omit<ShardGroup, "name">): SeedOptions {
   const { runtime, sockets, logger, limits, useReserve } = link;
   const { servers: nodes, clusterId = link.clusterId } = group;
@@ -66,7 +70,10 @@ export function withFoundCluster(options: ClientSettings): SeedOptions {
   return { ...found, ...(!hasSecret && { secret, secretFile }), ...given };
 }
 
-/** Returns the jobs that this process runs in a store. Hot reloading may start one again through a new client of the same addresses. */
+/**
+ * Returns the jobs that this process runs in a store. Hot reloading may start one again through a new client of the
+ * same addresses.
+ */
 export function runningJobsIn(addresses: readonly string[], group: string): Map<string, number> {
   const stores = processWide("runningJobs", () => new Map<string, Map<string, number>>());
   return getOrMake(stores, [group, ...addresses.toSorted()].join(" "), () => new Map());

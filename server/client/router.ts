@@ -1,5 +1,6 @@
-// A client's way to each member: a direct link if one answers, and otherwise a node that forwards the call. The choice is made
-// for each call, so the client returns to direct calls as soon as it can. Finding the leader and retrying stay with the caller.
+// A client's way to each member: a direct link if one answers, and otherwise a node that forwards the call. The choice
+// is made for each call, so the client returns to direct calls as soon as it can. Finding the leader and retrying stay
+// with the caller.
 
 import type { CallHint, ClientEnd } from "../../labrpc/internal.js";
 import { getOrMake, type Clock } from "../../runtime/index.js";
@@ -26,7 +27,10 @@ export class Router {
   readonly #failures = new Map<number, number>();
   readonly #strangerAdvice: string | undefined;
 
-  /** `strangerAdvice` replaces the remedy for another cluster at an address, if the program has not chosen the addresses. */
+  /**
+   * `strangerAdvice` replaces the remedy for another cluster at an address, if the program has not chosen the
+   * addresses.
+   */
   constructor(discovery: Discovery, clock: Clock, strangerAdvice?: string) {
     this.#strangerAdvice = strangerAdvice;
     this.#discovery = discovery;
@@ -62,7 +66,8 @@ export class Router {
     const link = this.#directLink(id) ?? links.find(({ nodeId }) => nodeId === id);
     const name = member === undefined ? `node ${id}` : `node ${id} (${addressText(member)})`;
     const own = link === undefined ? null : this.#advised(link, link.end.about().trouble ?? link.objection);
-    // The advertised addresses may never have worked for this client. Then the cause is at the address that it was given.
+    // The advertised addresses may never have worked for this client. Then the cause is at the address that it was
+    // given.
     const down = this.#discovery.seeds.filter(
       (seed) => seed !== link && seed.address.id === undefined && !seed.isUsable,
     );
@@ -72,8 +77,8 @@ export class Router {
   }
 
   /**
-   * Returns one endpoint per member for the replicated service in `group`, as a list that follows the members. A call without a
-   * reply throws the error from `fatalError`, if there is one, instead of being retried.
+   * Returns one endpoint per member for the replicated service in `group`, as a list that follows the members. A call
+   * without a reply throws the error from `fatalError`, if there is one, instead of being retried.
    */
   servers(group: string, fatalError: () => Error | null): ChangingServers {
     const discovery = this.#discovery;
@@ -117,7 +122,8 @@ export class Router {
     let { restores } = discovery;
     discovery.onChange(() => {
       const { members } = discovery;
-      // Calls that are in flight keep their old list. If that had one node, they could not fail over, so wait for the whole list.
+      // Calls that are in flight keep their old list. If that had one node, they could not fail over, so wait for the
+      // whole list.
       if (current.ids.length === 0 && !discovery.isSettled && this.gateways.length > 0) return;
       const isSame = members.length === current.ids.length && members.every(({ id }) => current.ids.includes(id));
       // A new list also makes the client forget the cluster version, which a restore may have lowered.

@@ -35,8 +35,9 @@ export function showsAllMaps(statuses: readonly NodeStatus[]): boolean {
 }
 
 /**
- * Applies a change to the other clusters of the sharded stores whose maps are in the cluster with these statuses. If there is no
- * map, it sends no request. `clientOf` returns a new client of one of that cluster's groups. Returns whether a cluster was changed.
+ * Applies a change to the other clusters of the sharded stores whose maps are in the cluster with these statuses. If
+ * there is no map, it sends no request. `clientOf` returns a new client of one of that cluster's groups. Returns
+ * whether a cluster was changed.
  * @throws KvraftError naming the groups that were missed.
  */
 export async function spreadUser(

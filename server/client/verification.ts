@@ -1,5 +1,6 @@
-// The client's side of `kvraft verify`. It has each group's leader log a comparison, and then polls the nodes' statuses until every
-// replica has a verdict. The replicas judge and repair themselves, so a client that gives up changes nothing.
+// The client's side of `kvraft verify`. It has each group's leader log a comparison, and then polls the nodes' statuses
+// until every replica has a verdict. The replicas judge and repair themselves, so a client that gives up changes
+// nothing.
 
 import { checkOptions, CALL_OPTIONS, InvalidArgumentError, poll, withDeadline } from "../../runtime/index.js";
 import type { CallOptions, Clock } from "../../runtime/index.js";
@@ -18,8 +19,8 @@ export interface ReplicaVerification {
   readonly node: number;
   readonly group: string;
   /**
-   * Besides a `Verdict`, this is `incomparable` for a state machine without `canonicalSnapshot`, whose files are still checked. It is
-   * `unchecked` if the replica took no part, and `reason` then says why.
+   * Besides a `Verdict`, this is `incomparable` for a state machine without `canonicalSnapshot`, whose files are still
+   * checked. It is `unchecked` if the replica took no part, and `reason` then says why.
    */
   readonly outcome: Verdict | "incomparable" | "unchecked";
   readonly reason: string | null;

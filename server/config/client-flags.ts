@@ -14,8 +14,8 @@ export interface ClientFlags {
 }
 
 /**
- * Returns a function that gives the flags for a node with these settings. Only a local user is shown the node's files, because
- * their paths are of no use on another machine.
+ * Returns a function that gives the flags for a node with these settings. Only a local user is shown the node's files,
+ * because their paths are of no use on another machine.
  */
 export function clientFlagsOf(
   config: Omit<ClusterConfig, "nodes">,

@@ -208,7 +208,10 @@ function secretOf(
   throw new ConfigError("secretFile", "secretFile names an empty file; fill it with: openssl rand -hex 32");
 }
 
-/** Decodes a secret file. A shared secret in UTF-16 stays undecoded, as older nodes expect it; newer ones accept both forms. */
+/**
+ * Decodes a secret file. A shared secret in UTF-16 stays undecoded, as older nodes expect it; newer ones accept both
+ * forms.
+ */
 function decodeSecret(bytes: Buffer): string {
   const text = decodeText(bytes).trim();
   return text === "" || parseUserSecret(text) !== null ? text : bytes.toString();

@@ -27,7 +27,10 @@ const HEAP_FRACTION = 1 / 12;
 /** The memory that state-limits.ts reserves on every node covers this many connections. */
 const COVERED_CONNECTIONS = 1024;
 
-/** `maxConnections` replaces the limit by memory. Nothing overrides that by descriptors, because the node needs its files. */
+/**
+ * `maxConnections` replaces the limit by memory. Nothing overrides that by descriptors, because the node needs its
+ * files.
+ */
 export function connectionLimitsOf(config: Config, machine: Machine, descriptors: number): ConnectionLimits {
   const handshakes = Math.min(MAX_HANDSHAKES, Math.ceil(descriptors * HANDSHAKE_FRACTION));
   const reserve = Math.min(MAX_RESERVE, handshakes);

@@ -1,6 +1,7 @@
 // Follows the files that hold secrets and certificates.
 //
-// The files are polled. `fs.watch` would miss Kubernetes' renewal of a mounted secret, which replaces a symbolic link above the file.
+// The files are polled. `fs.watch` would miss Kubernetes' renewal of a mounted secret, which replaces a symbolic link
+// above the file.
 
 import { statSync } from "node:fs";
 import { resolve } from "node:path";
@@ -38,7 +39,10 @@ export function filesOf(tls: TlsConfig | undefined): string[] {
   return [tls?.caFile, tls?.certFile, tls?.keyFile].filter((path) => path !== undefined);
 }
 
-/** Calls `renew` when some files have changed. If it throws, there is one warning, and it is called again until it succeeds. */
+/**
+ * Calls `renew` when some files have changed. If it throws, there is one warning, and it is called again until it
+ * succeeds.
+ */
 export class FileWatch {
   readonly #paths: readonly string[];
   readonly #renew: () => void;
@@ -94,8 +98,8 @@ function stampOf(path: string): string {
 }
 
 /**
- * Returns a client's keyring, which begins with `keys`. It takes up renewed files before each new connection. It also polls the
- * certificates while there are connections, which a withdrawn authority must end.
+ * Returns a client's keyring, which begins with `keys`. It takes up renewed files before each new connection. It also
+ * polls the certificates while there are connections, which a withdrawn authority must end.
  */
 export function clientKeyring(keys: Keys, settings: CredentialSettings, clock: Clock, logger: Logger): Keyring {
   const { secretFile, tls } = credentialsIn(settings);

@@ -68,7 +68,9 @@ export const etcdVersion: Check<string> = (value, field) => {
   throw mustBe(field, "a version of etcd 3 with three numbers, such as 3.5.30", value);
 };
 
-/** Returns undefined if the port is not set. `others` are the node's other listeners, by name. @throws naming the field. */
+/**
+ * Returns undefined if the port is not set. `others` are the node's other listeners, by name. @throws naming the field.
+ */
 export function resolveEtcd(
   settings: EtcdSettings & { readonly maxHistoryBytes: number | undefined },
   groups: readonly string[],
@@ -102,7 +104,9 @@ export function resolveEtcd(
   };
 }
 
-/** @throws ConfigError if the settings offer a way to authenticate that cannot work, or none at all on a port with TLS. */
+/**
+ * @throws ConfigError if the settings offer a way to authenticate that cannot work, or none at all on a port with TLS.
+ */
 export function checkEtcdLogin(
   allowsPassword: boolean,
   tls: { readonly ca: string } | undefined,

@@ -30,11 +30,13 @@ function warnOnce(message: string): void {
 
 /**
  * Returns the options for `connect`. Flags override `KVRAFT_*` variables, which override the file that `--config` or
- * `KVRAFT_CONFIG` names. If none of them names a file or nodes, the file is that of a `kvraft cluster` in the working directory.
+ * `KVRAFT_CONFIG` names. If none of them names a file or nodes, the file is that of a `kvraft cluster` in the working
+ * directory.
  * @throws ConfigError if a setting is invalid or no cluster is found.
  */
 export function findCluster({ environment = process.env, flags, warn = warnOnce }: ClusterSources = {}): FoundCluster {
-  // Names that resemble no setting are left alone: scripts have their own, and Kubernetes sets KVRAFT_PORT for a Service.
+  // Names that resemble no setting are left alone: scripts have their own, and Kubernetes sets KVRAFT_PORT for a
+  // Service.
   for (const { meant, message } of unknownVariables(environment)) if (meant !== undefined) warn(message);
   const local = join(DEFAULT_DATA_DIR, CLUSTER_FILE);
   const { nodes: inFlag, ...otherFlags } = flags ?? {};

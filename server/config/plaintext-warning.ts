@@ -1,8 +1,8 @@
 import { LOOPBACK, type ResolvedNode } from "./config.js";
 
 /**
- * Returns a warning if the settings make clients send a secret over a network unencrypted, or else null. Only the etcd port can:
- * on the native port, a caller proves its secret without sending it.
+ * Returns a warning if the settings make clients send a secret over a network unencrypted, or else null. Only the etcd
+ * port can: on the native port, a caller proves its secret without sending it.
  */
 export function plaintextWarning({
   etcd,

@@ -20,8 +20,9 @@ import { DEFAULT_MAX_PENDING_BYTES, DEFAULT_MAX_SESSIONS } from "../../service/i
 import { clientUrl, ETCD_VERSION, etcdVersion } from "./etcd-config.js";
 import { etcdTlsSettings, tlsSettings } from "./tls-settings.js";
 
-// Every setting of a node is declared here or in tls-settings.ts, once. The types, validation, defaults, flags and environment variables derive from
-// these tables. So does the configuration reference in the manual, which quotes the doc comments below.
+// Every setting of a node is declared here or in tls-settings.ts, once. The types, validation, defaults, flags and
+// environment variables derive from these tables. So does the configuration reference in the manual, which quotes the
+// doc comments below.
 
 const LOG_LEVELS = ["debug", "info", "warn", "error", "silent"] as const;
 /** The lowest severity that `kvraft serve` logs, or "silent" for no log. */
@@ -47,7 +48,8 @@ export const MAX_CONNECTIONS = 1_000_000;
 const MIB = 1024 * 1024;
 const MAX_NAME_LENGTH = 64;
 
-// ---- validators ---------------------------------------------------------------------------------------------------------
+// ---- validators
+// ---------------------------------------------------------------------------------------------------------
 
 /** Validates the name of a group or cluster. Names end up in paths, RPC routes and metric labels. */
 export const nameCheck: Check<string> = (value, field) => {
@@ -152,14 +154,15 @@ export function checkGroupName(group: string, field: string, others: readonly st
   }
 }
 
-// ---- the tables -----------------------------------------------------------------------------------------------------------
+// ---- the tables
+// -----------------------------------------------------------------------------------------------------------
 
 /** The settings that both nodes and clients need in order to talk to a cluster. */
 export const clusterSettings = {
   /**
    * The first members of the cluster, 1 to 9, in any order and the same on each node: `[{id, host, port}]`, or
-   * `1=host:port,2=host:port`. These are the advertised addresses, to which other nodes and clients connect. Once the cluster
-   * exists, the list only gives a node its own address and says where to ask for the members.
+   * `1=host:port,2=host:port`. These are the advertised addresses, to which other nodes and clients connect. Once the
+   * cluster exists, the list only gives a node its own address and says where to ask for the members.
    */
   nodes: setting(
     Object.assign(checkNodes, { fromText: nodesFrom }),
@@ -176,10 +179,14 @@ export const clusterSettings = {
   ),
   /**
    * The secret that nodes and clients share, at least 16 bytes; nodes accept it with or without a trailing line end. A
-   * configuration file also accepts `{"peer": ..., "client": ...}`. There is no flag, because other users of the machine could see it.
+   * configuration file also accepts `{"peer": ..., "client": ...}`. There is no flag, because other users of the
+   * machine could see it.
    */
   secret: setting(hidden(secret), undefined, "<secret>", "secret that nodes and clients share"),
-  /** A file that holds one secret, never the pair of `peer` and `client`. It is UTF-8 or UTF-16; leading and trailing whitespace is ignored. */
+  /**
+   * A file that holds one secret, never the pair of `peer` and `client`. It is UTF-8 or UTF-16; leading and trailing
+   * whitespace is ignored.
+   */
   secretFile: setting(hidden(nonEmpty), undefined, "<path>", "file that holds the secret"),
   /** Mutual TLS. The CA certificate, the certificate and the key are all required, as files or inline. */
   tls: setting(someOf(tlsSettings), undefined),
@@ -188,24 +195,30 @@ export const clusterSettings = {
 /** The settings of one node. Times are in milliseconds, sizes in bytes. */
 export const nodeSettings = {
   ...clusterSettings,
-  /** The secret that is being replaced. The node accepts it too, and uses it with nodes that refuse `secret`. There is no flag. */
+  /**
+   * The secret that is being replaced. The node accepts it too, and uses it with nodes that refuse `secret`. There is
+   * no flag.
+   */
   previousSecret: setting(hidden(secret), undefined, "<secret>", "secret that is being replaced"),
   /** A file that holds the previous secret. If the file is empty, there is none. */
   previousSecretFile: setting(hidden(nonEmpty), undefined, "<path>", "file that holds the secret being replaced"),
   /**
-   * The `id` of this node. The flag and the variable also take a host name that ends in the id, as those of a StatefulSet do:
-   * `kvraft-2` is node 2.
+   * The `id` of this node. The flag and the variable also take a host name that ends in the id, as those of a
+   * StatefulSet do: `kvraft-2` is node 2.
    */
   myid: setting(ownId, undefined, "<id>", "id of this node, or a host name that ends in it (kvraft-2)"),
   /**
-   * Makes a node without data wait until it is added to a running cluster, instead of starting a new one. `nodes` then needs only
-   * this node and one member. It has no effect once the node is a member.
+   * Makes a node without data wait until it is added to a running cluster, instead of starting a new one. `nodes` then
+   * needs only this node and one member. It has no effect once the node is a member.
    */
   join: setting(boolean, false, "", "wait to be added to a running cluster; never start a new one"),
   /** The address to listen on, if it differs from the advertised one in `nodes`. */
   bind: setting(
     someOf({
-      /** The host to listen on, such as `::` (all addresses) or `0.0.0.0` (those of IPv4) in a container. Default: the host in `nodes`. */
+      /**
+       * The host to listen on, such as `::` (all addresses) or `0.0.0.0` (those of IPv4) in a container. Default: the
+       * host in `nodes`.
+       */
       host: setting(nonEmpty, undefined, "<host>", "host to listen on (default: the one in nodes)"),
       /** The port to listen on; 0 picks a free one. Default: the port in `nodes`. */
       port: setting(
@@ -218,19 +231,19 @@ export const nodeSettings = {
     undefined,
   ),
   /**
-   * How long a starting node waits for the host name that it listens on to resolve to this machine. 0 fails at once. The names of
-   * peers are retried without limit.
+   * How long a starting node waits for the host name that it listens on to resolve to this machine. 0 fails at once.
+   * The names of peers are retried without limit.
    */
   resolveTimeout: setting(integer(0, 3_600_000, "milliseconds"), 60_000, "<ms>", "wait for this node's host name"),
   /**
-   * Allows listening on a non-loopback address without a secret or TLS, which is otherwise an error. Anyone who can connect can
-   * then read, write and act as a node.
+   * Allows listening on a non-loopback address without a secret or TLS, which is otherwise an error. Anyone who can
+   * connect can then read, write and act as a node.
    */
   allowUnauthenticated: setting(boolean, false, "", "allow a non-loopback address without a secret or TLS"),
   /**
-   * A follower starts an election after one to two times this long without a message from the leader, or a fortieth of that if the leader's process has died. 20 to 60000. Set it above
-   * the longest pause of process, disk or network; failover time grows with it. Deprecated name: `timeout` (`--timeout`,
-   * `KVRAFT_TIMEOUT`).
+   * A follower starts an election after one to two times this long without a message from the leader, or a fortieth of
+   * that if the leader's process has died. 20 to 60000. Set it above the longest pause of process, disk or network;
+   * failover time grows with it. Deprecated name: `timeout` (`--timeout`, `KVRAFT_TIMEOUT`).
    */
   electionTimeout: setting(milliseconds(20), 500, "<ms>", "election timeout", "timeout"),
   /**
@@ -245,9 +258,10 @@ export const nodeSettings = {
     "learningInterval",
   ),
   /**
-   * The leader batches its messages to a nearby follower that the majority does not need, and sends them at this interval. This
-   * applies to reads, and with Raft also to writes. If another node stalls, calls wait up to this long. Capped at
-   * `heartbeatInterval`; 0 turns it off. Deprecated name: `followerRest` (`--follower-rest`, `KVRAFT_FOLLOWER_REST`).
+   * The leader batches its messages to a nearby follower that the majority does not need, and sends them at this
+   * interval. This applies to reads, and with Raft also to writes. If another node stalls, calls wait up to this long.
+   * Capped at `heartbeatInterval`; 0 turns it off. Deprecated name: `followerRest` (`--follower-rest`,
+   * `KVRAFT_FOLLOWER_REST`).
    */
   followerBatchMs: setting(
     milliseconds(0),
@@ -266,31 +280,33 @@ export const nodeSettings = {
     "data directory; a group is stored in <path>/node-<myid>/<group>",
   ),
   /**
-   * `false` keeps everything in memory, for experiments. A node that stops then loses its data and its vote, so the cluster can
-   * lose acknowledged writes.
+   * `false` keeps everything in memory, for experiments. A node that stops then loses its data and its vote, so the
+   * cluster can lose acknowledged writes.
    */
   enableDataPersistence: setting(boolean, true, "<yes|no>", "store data on disk; no keeps everything in memory"),
   /**
-   * If this node starts with lost or damaged data, it asks the cluster to take it back with a fresh copy. It keeps the old files.
+   * If this node starts with lost or damaged data, it asks the cluster to take it back with a fresh copy. It keeps the
+   * old files.
    */
   replaceLostData: setting(boolean, false, "", "if data are lost or damaged, ask the cluster for a fresh copy"),
   /**
-   * The consensus algorithm of all groups, `raft` or `paxos` (Multi-Paxos). Nodes with different engines refuse each other, and
-   * the engine of existing data cannot be changed.
+   * The consensus algorithm of all groups, `raft` or `paxos` (Multi-Paxos). Nodes with different engines refuse each
+   * other, and the engine of existing data cannot be changed.
    */
   engine: setting(oneOf(ENGINE_NAMES), DEFAULT_ENGINE, "<name>", "consensus algorithm, the same on all nodes"),
   /**
-   * The names of the key/value groups, the same on each node. Each group is an independent store with its own log, and all share
-   * one port. The first is the default.
+   * The names of the key/value groups, the same on each node. Each group is an independent store with its own log, and
+   * all share one port. The first is the default.
    */
   groups: setting(groupNames, [DEFAULT_GROUP] as readonly string[], "<names>", "key/value groups"),
   /**
-   * A group takes a snapshot when its log reaches about this size. At least 1000; -1 disables snapshots, so the log grows without
-   * bound. If it is not set, a small store takes its snapshots earlier.
+   * A group takes a snapshot when its log reaches about this size. At least 1000; -1 disables snapshots, so the log
+   * grows without bound. If it is not set, a small store takes its snapshots earlier.
    */
   maxRaftState: setting(neverOrBytes, 64 * MIB, "<bytes>", "log size that triggers a snapshot; -1 for never"),
   /**
-   * Backpressure: a group delays writes while this many bytes are uncommitted, and clients retry automatically. At least 1000.
+   * Backpressure: a group delays writes while this many bytes are uncommitted, and clients retry automatically. At
+   * least 1000.
    */
   maxPendingBytes: setting(
     stateBytes,
@@ -299,8 +315,8 @@ export const nodeSettings = {
     "delay writes above this many uncommitted bytes",
   ),
   /**
-   * The maximum number of client sessions, and so of clients that write at the same time. Further clients wait until a session is
-   * released.
+   * The maximum number of client sessions, and so of clients that write at the same time. Further clients wait until a
+   * session is released.
    */
   maxSessions: setting(integer(1, 10_000_000), DEFAULT_MAX_SESSIONS, "<count>", "maximum client sessions per group"),
   /**
@@ -309,25 +325,26 @@ export const nodeSettings = {
    */
   maxWatches: setting(integer(1, 10_000_000), undefined, "<count>", "maximum watches and lock waiters per group"),
   /**
-   * The maximum number of client connections, on all ports together. Peers and operators have room on top of it. The process's
-   * limit on open files lowers it if necessary. Default: what the memory holds.
+   * The maximum number of client connections, on all ports together. Peers and operators have room on top of it. The
+   * process's limit on open files lowers it if necessary. Default: what the memory holds.
    */
   maxConnections: setting(integer(1, MAX_CONNECTIONS), undefined, "<count>", "maximum client connections on all ports"),
   /** Whether the TTLs of keys stand still while the cluster is down or has no leader. The leader's setting applies. */
   ttlIgnoresDowntime: setting(boolean, false, "", "do not count the time without a leader toward the TTLs of keys"),
   /**
-   * The maximum size of a value in UTF-8 bytes, up to 15 MiB. The leader's limits apply to all nodes. A write that exceeds a
-   * limit fails and changes nothing; deletes still work.
+   * The maximum size of a value in UTF-8 bytes, up to 15 MiB. The leader's limits apply to all nodes. A write that
+   * exceeds a limit fails and changes nothing; deletes still work.
    */
   maxValueBytes: setting(payloadBytes, 8 * MIB, "<bytes>", "maximum size of a value"),
   /**
-   * The memory that the node may use, from which the default of `maxStateBytes` follows. Set it if the node shares its machine.
-   * Default: the container's limit or the machine's memory, and a quarter of that with `openStore`.
+   * The memory that the node may use, from which the default of `maxStateBytes` follows. Set it if the node shares its
+   * machine. Default: the container's limit or the machine's memory, and a quarter of that with `openStore`.
    */
   maxMemoryBytes: setting(stateBytes, undefined, "<bytes>", "memory for this node (default: the machine's)"),
   /**
-   * The maximum size of a group's state, counted as described in [limits](limits.md#memory). Default: an equal share of two fifths
-   * of `maxMemoryBytes`, and of a third of the heap for its objects. A value that you set replaces both limits.
+   * The maximum size of a group's state, counted as described in [limits](limits.md#memory). Default: an equal share of
+   * two fifths of `maxMemoryBytes`, and of a third of the heap for its objects. A value that you set replaces both
+   * limits.
    */
   maxStateBytes: setting(
     stateBytes,
@@ -338,9 +355,9 @@ export const nodeSettings = {
   /** The maximum number of keys in a group. Default: as many as `maxStateBytes` allows. */
   maxKeys: setting(integer(1), undefined, "<count>", "maximum keys per group"),
   /**
-   * The size of the history of recent changes that a group keeps, in bytes. Watches resume from it, and lists and transactions
-   * use it to read at one revision. 0 keeps no history. Default: 16 MiB, and for etcd's API all changes since the last compaction
-   * that fit into memory.
+   * The size of the history of recent changes that a group keeps, in bytes. Watches resume from it, and lists and
+   * transactions use it to read at one revision. 0 keeps no history. Default: 16 MiB, and for etcd's API all changes
+   * since the last compaction that fit into memory.
    */
   maxHistoryBytes: setting(
     integer(0, Number.MAX_SAFE_INTEGER, "bytes"),
@@ -351,33 +368,33 @@ export const nodeSettings = {
   /** Compacts the revisions of etcd's API once they are this old, at least 1000. Default: only clients compact. */
   historyRetention: setting(retention, undefined, "<ms>", "compact etcd's revisions at this age (default: never)"),
   /**
-   * Holds the cluster version at or below this value, so that nodes can be rolled back to an older release. Setting it on one
-   * node is enough. Default: no hold.
+   * Holds the cluster version at or below this value, so that nodes can be rolled back to an older release. Setting it
+   * on one node is enough. Default: no hold.
    */
   maxClusterVersion: setting(integer(1), undefined, "<version>", "keep the cluster version from rising above this"),
   /** The port of the HTTP server for health, status and metrics; 0 picks a free one. Default: no HTTP server. */
   httpPort: setting(portNumber, undefined, "<port>", "HTTP port for health, status and metrics (default: none)"),
   /**
-   * The host that the HTTP server listens on. It has no authentication, so a non-loopback host requires `exposeMetrics`, or
-   * `allowUnauthenticated` for the status page too. Default: `127.0.0.1`, or `0.0.0.0` with `exposeMetrics` (`::` if that is
-   * `bind.host`).
+   * The host that the HTTP server listens on. It has no authentication, so a non-loopback host requires
+   * `exposeMetrics`, or `allowUnauthenticated` for the status page too. Default: `127.0.0.1`, or `0.0.0.0` with
+   * `exposeMetrics` (`::` if that is `bind.host`).
    */
   httpHost: setting(nonEmpty, undefined, "<host>", "host of the HTTP server (default: 127.0.0.1)"),
   /**
-   * Serves the probes and `/metrics` of the HTTP server to other machines, and `/metrics` of the etcd port without a login. The HTTP
-   * server's other paths answer only on loopback, and the node's own port still needs a secret or TLS.
+   * Serves the probes and `/metrics` of the HTTP server to other machines, and `/metrics` of the etcd port without a
+   * login. The HTTP server's other paths answer only on loopback, and the node's own port still needs a secret or TLS.
    */
   exposeMetrics: setting(boolean, false, "", "serve probes and metrics to other machines"),
   /** The port of etcd's v3 API, for gRPC and JSON; 0 picks a free one. Default: no such API. */
   etcdPort: setting(portNumber, undefined, "<port>", "port of etcd's v3 API (default: none)"),
   /**
-   * The host that etcd's API listens on. A non-loopback host requires a secret or TLS, or `allowUnauthenticated`. With `tls` or
-   * `etcdTls`, this port uses TLS. Default: `127.0.0.1`.
+   * The host that etcd's API listens on. A non-loopback host requires a secret or TLS, or `allowUnauthenticated`. With
+   * `tls` or `etcdTls`, this port uses TLS. Default: `127.0.0.1`.
    */
   etcdHost: setting(nonEmpty, undefined, "<host>", "host of etcd's API (default: 127.0.0.1)"),
   /**
-   * The URL that etcd's member list advertises for this node, such as `http://10.0.0.1:2379`. Default: `etcdHost` and the port,
-   * with the host in `nodes` in place of `0.0.0.0` or `::`.
+   * The URL that etcd's member list advertises for this node, such as `http://10.0.0.1:2379`. Default: `etcdHost` and
+   * the port, with the host in `nodes` in place of `0.0.0.0` or `::`.
    */
   etcdUrl: setting(clientUrl, undefined, "<url>", "advertised URL of etcd's API (default: from its host and port)"),
   /** The key/value group that etcd's API serves. Default: the first in `groups`. */
@@ -395,8 +412,8 @@ export const nodeSettings = {
    */
   etcdVersion: setting(etcdVersion, undefined, "<x.y.z>", `version of etcd to report (default: ${ETCD_VERSION})`),
   /**
-   * The pause between two scrubs, in which a node reads its files back to find damage, and between two comparisons of the
-   * replicas' states. 0 turns both off.
+   * The pause between two scrubs, in which a node reads its files back to find damage, and between two comparisons of
+   * the replicas' states. 0 turns both off.
    */
   verifyInterval: setting(
     integer(0, 2 ** 31 - 1, "milliseconds"),
@@ -405,8 +422,8 @@ export const nodeSettings = {
     "pause between scrubs, and between comparisons of replicas",
   ),
   /**
-   * The graceful shutdown timeout: how long a closing node may take to transfer leadership and finish requests in flight. 0 to
-   * 60000.
+   * The graceful shutdown timeout: how long a closing node may take to transfer leadership and finish requests in
+   * flight. 0 to 60000.
    */
   closeTimeout: setting(milliseconds(0), 5000, "<ms>", "graceful shutdown timeout"),
   /** The log level of `kvraft serve`: `debug`, `info`, `warn`, `error` or `silent`. Audit lines appear at any level. */
@@ -418,7 +435,9 @@ export type Given<S extends Settings, R extends keyof S> = Readonly<Checked<Pick
 
 /** The settings that both nodes and clients need in order to talk to a cluster. */
 export type ClusterConfig = Given<typeof clusterSettings, "nodes">;
-/** The settings for mutual TLS: the CA certificate, the certificate and the private key, as files or inline PEM text. */
+/**
+ * The settings for mutual TLS: the CA certificate, the certificate and the private key, as files or inline PEM text.
+ */
 export type TlsConfig = NonNullable<ClusterConfig["tls"]>;
 /** The settings of one node, as written in a configuration file. Times are in milliseconds, sizes in bytes. */
 export type NodeConfig = Given<typeof nodeSettings, "nodes" | "myid"> & Partial<DeprecatedNodeSettings>;

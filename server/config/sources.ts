@@ -32,7 +32,8 @@ export function readConfigFile(given: string): RawConfig {
 }
 
 /**
- * Reads the object in a JSON file that a person has written. In errors, `what` names the file, and `example` shows a valid property.
+ * Reads the object in a JSON file that a person has written. In errors, `what` names the file, and `example` shows a
+ * valid property.
  * @throws ConfigError
  */
 export function readJsonFile(path: string, what: string, example: string): RawConfig {
@@ -74,7 +75,9 @@ function positionOf(offset: number, content: string): string {
   return `line ${before.length}, column ${(before.at(-1) as string).length + 1}`;
 }
 
-/** Rejects duplicate keys, because the parser would use the last one while a person who reads the file sees the first. */
+/**
+ * Rejects duplicate keys, because the parser would use the last one while a person who reads the file sees the first.
+ */
 function rejectDuplicateKeys(path: string, content: string): void {
   const open: Set<string>[] = [];
   visit(
@@ -122,8 +125,8 @@ export type Environment = Readonly<Record<string, string | undefined>>;
 const PREFIX = "KVRAFT_";
 
 /**
- * Recognizes the variables that Kubernetes sets for each Service. Those of a Service named `kvraft` look like misspelt settings, and
- * one named `kvraft-http` even sets KVRAFT_HTTP_PORT, to "tcp://10.0.0.1:80".
+ * Recognizes the variables that Kubernetes sets for each Service. Those of a Service named `kvraft` look like misspelt
+ * settings, and one named `kvraft-http` even sets KVRAFT_HTTP_PORT, to "tcp://10.0.0.1:80".
  */
 export function isServiceLink(variable: string, environment: Environment): boolean {
   if (variable.endsWith("_PORT") && /^(tcp|udp|sctp):\/\//.test(environment[variable] ?? "")) return true;
@@ -158,9 +161,9 @@ export function unknownVariables(environment: Environment): UnknownVariable[] {
 }
 
 /**
- * Merges the sources of settings: flags override the environment, which overrides the file. Each source is validated separately,
- * so that an error names the setting as it was written: `myid`, `KVRAFT_MYID` or `--myid`. `flags` holds unparsed strings by
- * setting path. The result has no deprecated names.
+ * Merges the sources of settings: flags override the environment, which overrides the file. Each source is validated
+ * separately, so that an error names the setting as it was written: `myid`, `KVRAFT_MYID` or `--myid`. `flags` holds
+ * unparsed strings by setting path. The result has no deprecated names.
  * @throws ConfigError
  */
 export function combine(

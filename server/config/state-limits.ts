@@ -1,9 +1,9 @@
 // Divides the memory among the groups of a node, so that writes fail with STORE_FULL before the process runs out of it.
 //
-// Keys and history may be in memory twice, because a copy-on-write snapshot in progress retains what has been overwritten since
-// it began. So the state gets two fifths of a group's share of the machine's memory. V8's heap has a limit of its own. The state's
-// objects get a third of a group's share of it, and the history a sixteenth. The log keeps its bytes outside the heap, but
-// each entry has objects in it.
+// Keys and history may be in memory twice, because a copy-on-write snapshot in progress retains what has been
+// overwritten since it began. So the state gets two fifths of a group's share of the machine's memory. V8's heap has a
+// limit of its own. The state's objects get a third of a group's share of it, and the history a sixteenth. The log
+// keeps its bytes outside the heap, but each entry has objects in it.
 
 import { DEFAULT_HISTORY_BYTES, type KVServerStatus, type Retention } from "../../kvraft/internal.js";
 import type { Runtime } from "../../runtime/index.js";
@@ -22,12 +22,16 @@ const RESERVED_BYTES = 32 << 20;
 /** The memory that is reserved for those, and for Node.js itself. */
 const RESERVED_MEMORY_BYTES = 128 << 20;
 const MEMORY_FRACTION = 2 / 5;
-/** A node without a disk also holds its log and up to two snapshots in memory, which makes about six times its state. */
+/**
+ * A node without a disk also holds its log and up to two snapshots in memory, which makes about six times its state.
+ */
 const DISKLESS_FRACTION = 1 / 8;
 const STATE_FRACTION = 1 / 3;
 const HISTORY_FRACTION = 1 / 16;
 const LOG_FRACTION = 1 / 16;
-/** Estimates for sizing the log: the heap bytes that one entry takes, and (below) the log bytes of the smallest entry. */
+/**
+ * Estimates for sizing the log: the heap bytes that one entry takes, and (below) the log bytes of the smallest entry.
+ */
 const ENTRY_HEAP_BYTES = 256;
 const MIN_ENTRY_BYTES = 32;
 const KEPT_LOG_BYTES = 8 << 20;
@@ -57,8 +61,8 @@ function stateByMemory(config: Config, heap: Heap, heapLimit: number): number {
 }
 
 /**
- * Returns `maxMemoryBytes` for a node that gets one of so many equal parts of the machine's memory, or undefined if that is not
- * known. It is never too little for the state that the node's heap can hold.
+ * Returns `maxMemoryBytes` for a node that gets one of so many equal parts of the machine's memory, or undefined if
+ * that is not known. It is never too little for the state that the node's heap can hold.
  */
 export function partOfMemory({ heapBytes = 0, memoryBytes }: Heap, parts: number): number | undefined {
   const forHeap = (heapBytes * STATE_FRACTION) / MEMORY_FRACTION + RESERVED_MEMORY_BYTES;
@@ -72,7 +76,8 @@ export function stateLimitsOf(config: Config, heap: Heap): StateLimits {
   const historyShare = Math.floor(share * HISTORY_FRACTION);
   const historyBytes =
     maxHistoryBytes === DEFAULT_HISTORY_BYTES ? Math.min(maxHistoryBytes, historyShare) : maxHistoryBytes;
-  // If `maxHistoryBytes` exceeds the history's share of the heap, the excess comes out of the keys' share, up to 75% of it.
+  // If `maxHistoryBytes` exceeds the history's share of the heap, the excess comes out of the keys' share, up to 75% of
+  // it.
   const stateShare = share * STATE_FRACTION;
   const left = Math.max(stateShare - Math.max(0, historyBytes - historyShare), stateShare / 4);
   const heapBytes = Math.floor(left);
@@ -82,11 +87,17 @@ export function stateLimitsOf(config: Config, heap: Heap): StateLimits {
   return { valueBytes, stateBytes: byMemory, keys, historyBytes, heapBytes };
 }
 
-/** Such a limit changes in steps of this fraction, and only in a store that is this full, because each change is a log entry. */
+/**
+ * Such a limit changes in steps of this fraction, and only in a store that is this full, because each change is a log
+ * entry.
+ */
 const LIMIT_STEP = 1 / 32;
 const MIN_FULLNESS = 1 / 8;
 
-/** Lowers a default limit by the fraction of a store's memory that its count leaves out. Replicas must agree on the count itself. */
+/**
+ * Lowers a default limit by the fraction of a store's memory that its count leaves out. Replicas must agree on the
+ * count itself.
+ */
 export function withRoomForUncounted(
   limits: StateLimits,
   { bytes, uncountedBytes = 0 }: Pick<KVServerStatus, "bytes" | "uncountedBytes">,
@@ -97,7 +108,10 @@ export function withRoomForUncounted(
   return { ...limits, stateBytes: Math.floor(limits.stateBytes * counted) };
 }
 
-/** Returns the memory that a group's keys share with a history beyond its limit. A high `maxStateBytes` does not raise it. */
+/**
+ * Returns the memory that a group's keys share with a history beyond its limit. A high `maxStateBytes` does not raise
+ * it.
+ */
 export function historyBudgetOf(config: Config, heap: Heap): Pick<Retention, "bytes" | "heapBytes" | "historyBytes"> {
   const {
     stateBytes,

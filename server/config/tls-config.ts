@@ -64,8 +64,8 @@ function invalid(name: TlsSetting, part: Part, problem: string): ConfigError {
 }
 
 /**
- * Checks the parts of `next` that differ from `before`, more strictly than OpenSSL, which accepts a bundle up to its first damage,
- * and a certificate of any date. @throws ConfigError
+ * Checks the parts of `next` that differ from `before`, more strictly than OpenSSL, which accepts a bundle up to its
+ * first damage, and a certificate of any date. @throws ConfigError
  */
 export function checkRenewal(name: TlsSetting, before: TransportTls | undefined, next: ResolvedTls): void {
   // OpenSSL judges certificates by the system's clock, whatever the runtime is.
@@ -96,7 +96,9 @@ function begunIn(pem: string): number {
   return last !== "" && "-----BEGIN CERTIFICATE----".startsWith(last) ? whole + 1 : whole;
 }
 
-/** @throws ConfigError if the other nodes, which have the same authorities, would refuse node `id` after this renewal. */
+/**
+ * @throws ConfigError if the other nodes, which have the same authorities, would refuse node `id` after this renewal.
+ */
 export function checkStaysNode(id: number, before: TransportTls, next: TransportTls): void {
   const isSigned = ({ ca, cert }: TransportTls): boolean => leadsTo(certificatesIn(ca), certificatesIn(cert));
   const isNamed = ({ cert, nodeName }: TransportTls): boolean =>
@@ -111,12 +113,16 @@ export function checkStaysNode(id: number, before: TransportTls, next: Transport
   }
 }
 
-/** @throws ConfigError if the etcd port's own authority could issue a certificate that the native port takes for a node's. */
+/**
+ * @throws ConfigError if the etcd port's own authority could issue a certificate that the native port takes for a
+ * node's.
+ */
 export function checkSeparate(etcd: TransportTls, native: TransportTls | undefined): void {
   if (native === undefined || native.nodeName !== undefined) return;
   const ofNodes = certificatesIn(native.ca);
   const ofClients = certificatesIn(etcd.ca);
-  // The way from an intermediate authority to the nodes' root may lead through one that only the port's certificate file has.
+  // The way from an intermediate authority to the nodes' root may lead through one that only the port's certificate
+  // file has.
   const issuers = [...ofClients, ...certificatesIn(etcd.cert)];
   const isShared = (each: X509Certificate): boolean =>
     ofNodes.some(({ publicKey }) => publicKey.equals(each.publicKey)) || leadsTo(ofNodes, [each, ...issuers]);

@@ -5,8 +5,8 @@ import { homedir } from "node:os";
 import { join, resolve } from "node:path";
 
 /**
- * Decodes a text file and drops its byte order mark. The file is UTF-8, or UTF-16, which Windows PowerShell writes for `>`.
- * Without a mark, UTF-16 is recognized by the zero bytes of its first two ASCII characters.
+ * Decodes a text file and drops its byte order mark. The file is UTF-8, or UTF-16, which Windows PowerShell writes for
+ * `>`. Without a mark, UTF-16 is recognized by the zero bytes of its first two ASCII characters.
  */
 export function decodeText(bytes: Uint8Array): string {
   const [a, b, c, d] = bytes;
@@ -19,8 +19,8 @@ export function decodeText(bytes: Uint8Array): string {
 }
 
 /**
- * Replaces a leading `~` by the home directory, which a shell does not do in quotes, files or `--flag=~/x`. A path that exists
- * literally under `folder` is kept, because an older release may have put a node's data into a folder named `~`.
+ * Replaces a leading `~` by the home directory, which a shell does not do in quotes, files or `--flag=~/x`. A path that
+ * exists literally under `folder` is kept, because an older release may have put a node's data into a folder named `~`.
  */
 export function expandHome(path: string, folder = "."): string {
   if (!/^~($|[/\\])/.test(path) || existsSync(resolve(folder, path))) return path;

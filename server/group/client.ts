@@ -30,8 +30,8 @@ export class GroupClient<C, R, Q = never, A = unknown> extends Client<C, R, Q, A
   }
 
   /**
-   * Reads the state on this node: waits until there is a leader and the read is linearizable, then returns the result of `query`.
-   * It works only on the leader; the method `query` works on any node.
+   * Reads the state on this node: waits until there is a leader and the read is linearizable, then returns the result
+   * of `query`. It works only on the leader; the method `query` works on any node.
    * @throws NotLeaderError if another node is the leader. Its `leader` is that node's id.
    */
   read<T>(query: () => T, options: CallOptions = {}): Promise<T> {

@@ -3,8 +3,8 @@ import { MIN_PROTOCOL_VERSION, type ConnectionInfo } from "../../transport/index
 import type { Group } from "./group.js";
 
 /**
- * Keeps the groups of a node on one cluster version. Each log needs its own version entry, because replicas must switch at the
- * same index. The first such entry is the cluster's decision, and the other groups follow it.
+ * Keeps the groups of a node on one cluster version. Each log needs its own version entry, because replicas must switch
+ * at the same index. The first such entry is the cluster's decision, and the other groups follow it.
  */
 export function clusterViewOf(
   groups: ReadonlyMap<string, Group>,
@@ -16,7 +16,8 @@ export function clusterViewOf(
   const isOldPeer = ({ role, protocol }: ConnectionInfo): boolean =>
     role === "peer" && protocol === MIN_PROTOCOL_VERSION;
   return {
-    // A cluster is new only if all its logs are empty: an old one may have a group that is unused, or that was just added.
+    // A cluster is new only if all its logs are empty: an old one may have a group that is unused, or that was just
+    // added.
     isNew: () =>
       groups.size > 0 &&
       [...groups.values()].every((group) => group.wasEmpty && isUnused(group)) &&

@@ -1,8 +1,8 @@
 // Compares the replicas of one group.
 //
-// The leader logs an entry, periodically or for an operator. Each replica hashes a copy-on-write view of its state at that entry,
-// and then asks the other voters for their digests. Each judges only itself, so a wrong leader has no more say than a follower.
-// A copy and its source count once: see lineage.ts.
+// The leader logs an entry, periodically or for an operator. Each replica hashes a copy-on-write view of its state at
+// that entry, and then asks the other voters for their digests. Each judges only itself, so a wrong leader has no more
+// say than a follower. A copy and its source count once: see lineage.ts.
 //
 // Values that are overwritten during a comparison stay in memory until it ends.
 
@@ -122,7 +122,9 @@ export class Comparer {
     return sources;
   }
 
-  /** Asks the voters for their digests of the entry `index` until `isEnough` returns true. @throws the signal's reason */
+  /**
+   * Asks the voters for their digests of the entry `index` until `isEnough` returns true. @throws the signal's reason
+   */
   async collect(index: number, signal: AbortSignal, isEnough: (found: Digests) => boolean): Promise<Digests> {
     const digests = new Map<number, string>();
     const sources = new Map<number, Sources>();
@@ -190,8 +192,8 @@ export class Comparer {
   /** Runs inside `apply`, where the state is exactly that of the entry. */
   #onEntry(index: number, isUrgent: boolean): void {
     const { group, logger, replica } = this.#options;
-    // A slow replica skips a comparison, or it would never finish one. One that replays its log skips the old ones, because a quiet
-    // log may hold thousands.
+    // A slow replica skips a comparison, or it would never finish one. One that replays its log skips the old ones,
+    // because a quiet log may hold thousands.
     const isSkipped = replica.isCaughtUp ? this.#latest?.isDone === false : index < this.#log.status().commitIndex;
     if (this.#isStopped || (!isUrgent && isSkipped)) return;
     this.#cancel.abort();
@@ -242,7 +244,10 @@ export class Comparer {
     return digest;
   }
 
-  /** Polls the voters until a majority agrees, or none can add anything. A voter that returns may still replay the entry. */
+  /**
+   * Polls the voters until a majority agrees, or none can add anything. A voter that returns may still replay the
+   * entry.
+   */
   async #judge(comparison: Comparison, digest: string, signal: AbortSignal): Promise<void> {
     const { group, logger, onConfirmed, onDiverged, replica } = this.#options;
     const { index } = comparison;

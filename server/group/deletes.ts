@@ -4,8 +4,8 @@ import { MAP_SHARD, ShardKind, type NodeShardServer, type ShardCommand } from ".
 type Shards = Pick<NodeShardServer["group"], "serving">;
 
 /**
- * Whether a command of a key/value group is accepted on a full disk. These are the commands that add no data, and the small ones
- * that move shards away.
+ * Whether a command of a key/value group is accepted on a full disk. These are the commands that add no data, and the
+ * small ones that move shards away.
  */
 export function addsNoKeys(command: WriteOp | ShardCommand, shards: Shards): boolean {
   if (command[0] === ShardKind.install) return false;

@@ -1,7 +1,9 @@
 import type { Clock } from "../../runtime/index.js";
 import { extendChecksum } from "../../storage/index.js";
 
-/** Hashing pauses after this much work, or after this many bytes if the clock stands still, as it does in a simulation. */
+/**
+ * Hashing pauses after this much work, or after this many bytes if the clock stands still, as it does in a simulation.
+ */
 const SLICE_MS = 2;
 const SLICE_BYTES = 4 << 20;
 /** A stalled process inflates the measured time. */
@@ -10,12 +12,17 @@ const MAX_PAUSE_MS = 1000;
 export interface DigestOptions {
   readonly clock: Clock;
   readonly signal: AbortSignal;
-  /** The fraction of the thread's time that hashing may take. It is 1 for chunks that must be read before the state changes. */
+  /**
+   * The fraction of the thread's time that hashing may take. It is 1 for chunks that must be read before the state
+   * changes.
+   */
   readonly share: number;
   readonly onProgress: (bytes: number) => void;
 }
 
-/** Returns the CRC-32 and the length of the concatenated chunks. @throws the signal's reason, or what `chunks` throws */
+/**
+ * Returns the CRC-32 and the length of the concatenated chunks. @throws the signal's reason, or what `chunks` throws
+ */
 export async function digestOf(chunks: Iterable<Uint8Array>, options: DigestOptions): Promise<string> {
   const { clock, signal, share, onProgress } = options;
   let crc = 0;

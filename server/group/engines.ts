@@ -8,7 +8,10 @@ import type { EngineName } from "../config/settings.js";
 export interface Engine {
   readonly make: MakeLog;
   readonly describer: Describer;
-  /** Converts state stored by version 0.1 to the current format. That version named servers by their index in the list `ids`. */
+  /**
+   * Converts state stored by version 0.1 to the current format. That version named servers by their index in the list
+   * `ids`.
+   */
   readonly upgrade: (old: StoredState, ids: readonly number[]) => StoredState;
 }
 

@@ -31,8 +31,8 @@ import { Suspension } from "./suspension.js";
 export type { AnyStateMachine, GroupListener, GroupSettings } from "./options.js";
 
 /**
- * The disk did not finish its pending work while the node was closing. Acknowledged writes are safe. The directory stays locked
- * until the disk responds or the process exits. Code `CLOSE_TIMEOUT`.
+ * The disk did not finish its pending work while the node was closing. Acknowledged writes are safe. The directory
+ * stays locked until the disk responds or the process exits. Code `CLOSE_TIMEOUT`.
  */
 export class CloseTimeoutError extends KvraftError {
   static override kvraftName = "CloseTimeoutError";
@@ -45,7 +45,10 @@ export class CloseTimeoutError extends KvraftError {
   }
 }
 
-/** The engine's settings for TCP, which loses no messages. A large window of bytes in flight fills a fast or distant link. */
+/**
+ * The engine's settings for TCP, which loses no messages. A large window of bytes in flight fills a fast or distant
+ * link.
+ */
 const NETWORK: Partial<RaftConfig> = { lossyNetwork: false, maxInflightBytes: 4 << 20 };
 
 /** The maximum overhead of a message that carries a single entry. */
@@ -211,7 +214,10 @@ export class Group {
     return this.kv?.group.slots.has(MAP_SHARD) === true;
   }
 
-  /** Calls `listener` after the shards or the map of this replica have changed, while the log entry is still being applied. */
+  /**
+   * Calls `listener` after the shards or the map of this replica have changed, while the log entry is still being
+   * applied.
+   */
   onShards(listener: () => void): void {
     this.#shardListeners.add(listener);
   }
@@ -289,7 +295,8 @@ export class Group {
   }
 
   /**
-   * Stops the replica at once, and resolves when its storage is closed. Acknowledged writes are kept. @throws CloseTimeoutError
+   * Stops the replica at once, and resolves when its storage is closed. Acknowledged writes are kept. @throws
+   * CloseTimeoutError
    */
   async close(diskTimeoutMs: number): Promise<void> {
     const { clock } = this.#options.runtime;
@@ -313,7 +320,9 @@ export class Group {
     this.#options.listener.onLeader(this.name, leader, term);
   }
 
-  /** Logs that a follower lost entries that it acknowledged in this term. They are resent, but it may have voted twice. */
+  /**
+   * Logs that a follower lost entries that it acknowledged in this term. They are resent, but it may have voted twice.
+   */
   #onFollowerDataLoss(server: number, index: number): void {
     const what = `node ${server} has lost entries that it had acknowledged, up to ${index}; check its disk`;
     this.#options.logger.error({ group: this.name, node: server, index }, what);

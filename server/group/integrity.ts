@@ -1,5 +1,5 @@
-// Keeps one replica free of wrong bytes. The scrubber checks its files against their checksums, the comparer checks its state against
-// the other replicas, and the rebuilder replaces a state that a majority contradicts.
+// Keeps one replica free of wrong bytes. The scrubber checks its files against their checksums, the comparer checks its
+// state against the other replicas, and the rebuilder replaces a state that a majority contradicts.
 
 import { snapshotSenders } from "../../consensus/index.js";
 import type { Service } from "../../labrpc/internal.js";
@@ -17,7 +17,10 @@ import type { GroupStorage } from "./storage.js";
 
 const LEADER_WAIT = { intervalMs: 50, timeoutMs: 2500 };
 const SOURCES_WAIT = { intervalMs: 1000, timeoutMs: 10_000 };
-/** The comparison that confirms a rebuild waits this long, so that `kvraft verify` still sees the one that has caused it. */
+/**
+ * The comparison that confirms a rebuild waits this long, so that `kvraft verify` still sees the one that has caused
+ * it.
+ */
 const CONFIRM_AFTER_MS = 3000;
 
 export interface IntegritySettings extends Pick<RebuilderOptions, "copyFrom"> {
@@ -164,7 +167,10 @@ export class Integrity {
     this.#lineage.save().catch(reportTo(this.#options, "storing the sources of a copy has failed", signal));
   }
 
-  /** Asks for at most one extra comparison per interval, or a replica that always goes wrong would rebuild without pause. */
+  /**
+   * Asks for at most one extra comparison per interval, or a replica that always goes wrong would rebuild without
+   * pause.
+   */
   async #confirmSoon(): Promise<void> {
     const { clock, intervalMs } = this.#options;
     if (intervalMs === 0 || clock.now() < this.#confirmingAtMs + intervalMs) return;

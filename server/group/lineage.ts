@@ -1,8 +1,9 @@
 // Records from which replicas a state was copied, because a copy that agrees with its source proves nothing.
 //
-// A replica becomes a copy when it installs another's snapshot or is rebuilt, and independent again when a comparison confirms its
-// state. Until then its sources only accumulate, so the record holds for whichever state a crash leaves on the disk. Each source is
-// an empty file, `copy-of-ID`, which needs no disk block and has no content that could be damaged.
+// A replica becomes a copy when it installs another's snapshot or is rebuilt, and independent again when a comparison
+// confirms its state. Until then its sources only accumulate, so the record holds for whichever state a crash leaves on
+// the disk. Each source is an empty file, `copy-of-ID`, which needs no disk block and has no content that could be
+// damaged.
 //
 // From cluster version 4 on, replicas with a common source count once in a comparison, and must still be a majority of
 // all voters. A copy does not count at all if its source stopped without naming its own sources. A directory without a
@@ -62,7 +63,10 @@ export class Lineage {
     for (const source of sources ?? [UNKNOWN]) this.#wanted.add(String(source));
   }
 
-  /** Makes the replica independent, unless it has received a copy since the entry `index`, at which its state was confirmed. */
+  /**
+   * Makes the replica independent, unless it has received a copy since the entry `index`, at which its state was
+   * confirmed.
+   */
   confirm(index: number): void {
     if (index <= this.#latestCopyIndex) return;
     this.#wanted.clear();

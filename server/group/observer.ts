@@ -128,8 +128,8 @@ export class GroupWatch implements GroupWatcher {
   }
 
   /**
-   * Starts timing the commands in a storage write. An entry's command is its last field. Trailing entries without one are left
-   * out, because they never reach the state machine.
+   * Starts timing the commands in a storage write. An entry's command is its last field. Trailing entries without one
+   * are left out, because they never reach the state machine.
    */
   #trackWrite({ firstIndex, rows }: StorageWrite, startedAt: number): void {
     if (firstIndex === 0) return;

@@ -31,7 +31,10 @@ export interface GroupSettings extends Pick<
   readonly maxRaftState?: number;
   /** Lets clients in other processes call the group, through any node. By default only the nodes may call it. */
   readonly isOpen?: boolean;
-  /** Returns whether a command adds nothing to the state, like a delete. While the disk is full, only such commands are accepted. */
+  /**
+   * Returns whether a command adds nothing to the state, like a delete. While the disk is full, only such commands are
+   * accepted.
+   */
   // eslint-disable-next-line typescript/no-explicit-any -- as above
   readonly addsNoData?: (command: any) => boolean;
 }

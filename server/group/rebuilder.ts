@@ -1,8 +1,8 @@
 // Replaces the state of a replica that a majority has contradicted.
 //
-// The replica stops serving at once, but goes on voting and storing entries, so the group keeps its majority. It copies the state
-// from a leader that a majority agrees with, as a backup does. A marker file lasts until its own snapshot of that copy is durable,
-// because a restart would otherwise serve the wrong state again.
+// The replica stops serving at once, but goes on voting and storing entries, so the group keeps its majority. It copies
+// the state from a leader that a majority agrees with, as a backup does. A marker file lasts until its own snapshot of
+// that copy is durable, because a restart would otherwise serve the wrong state again.
 
 import { withWish } from "../../consensus/index.js";
 import { Internal, poll, SnapshotBlob, type Clock } from "../../runtime/index.js";
@@ -70,7 +70,10 @@ export class Rebuilder {
     this.#stopped.abort();
   }
 
-  /** Stops serving, and rebuilds the state. `majority` are the nodes that are known to be right, and `why` is for the log. */
+  /**
+   * Stops serving, and rebuilds the state. `majority` are the nodes that are known to be right, and `why` is for the
+   * log.
+   */
   begin(majority: readonly number[], why: string): void {
     const { group, logger, replica } = this.#options;
     if (replica.isRebuilding) return;
@@ -97,7 +100,9 @@ export class Rebuilder {
     this.#marking = this.#marking.then(() => change(directory)).catch(this.#report);
   }
 
-  /** Hands leadership on at once. The replica may still win an election, because its log may be the only complete one. */
+  /**
+   * Hands leadership on at once. The replica may still win an election, because its log may be the only complete one.
+   */
   async #avoidLeading(): Promise<void> {
     const { clock, replica } = this.#options;
     const { raft } = replica;
@@ -133,7 +138,10 @@ export class Rebuilder {
     return copy;
   }
 
-  /** A large copy waits in a temporary file, because memory may not hold it beside the wrong state. The next snapshot removes that. */
+  /**
+   * A large copy waits in a temporary file, because memory may not hold it beside the wrong state. The next snapshot
+   * removes that.
+   */
   readonly #store: CopyStore = async (index, bytes) => {
     const durable = this.#options.storage?.durable;
     if (durable?.take && durable.stats().snapshotBytes > (durable[Internal.paging]?.memoryBytes ?? Infinity))
@@ -144,8 +152,8 @@ export class Rebuilder {
   };
 
   /**
-   * Has the other replicas compare their states again, because the leader took no part in the last comparison, or was wrong too.
-   * A plain majority suffices, because this replica's state is already known to be wrong.
+   * Has the other replicas compare their states again, because the leader took no part in the last comparison, or was
+   * wrong too. A plain majority suffices, because this replica's state is already known to be wrong.
    */
   async #findMajority(): Promise<void> {
     const { clock, comparer } = this.#options;

@@ -8,7 +8,10 @@ const URGENT_BYTES_PER_MS = 200_000;
 /** A repair that has not worked is repeated with exponential backoff, because each attempt writes the whole state. */
 const MIN_RETRY_MS = 1000;
 const MAX_RETRY_MS = 60_000;
-/** A segment can go only once the log has passed its highest index, truncated entries included. So each attempt logs more entries. */
+/**
+ * A segment can go only once the log has passed its highest index, truncated entries included. So each attempt logs
+ * more entries.
+ */
 const NOOP_GROWTH = 16;
 const MAX_NOOPS = 1024;
 const POLL_MS = 50;
@@ -25,7 +28,10 @@ export interface ScrubberOptions {
   readonly logger: Logger;
 }
 
-/** Scrubs the files of one group in the background. The state in memory is intact, so a new snapshot replaces a damaged file. */
+/**
+ * Scrubs the files of one group in the background. The state in memory is intact, so a new snapshot replaces a damaged
+ * file.
+ */
 export class Scrubber {
   readonly #options: ScrubberOptions;
   readonly #stopped = new AbortController();
@@ -101,7 +107,10 @@ export class Scrubber {
     );
   }
 
-  /** Only a later index can replace a snapshot, and only a write begins a new segment. So an idle group first needs an entry. */
+  /**
+   * Only a later index can replace a snapshot, and only a write begins a new segment. So an idle group first needs an
+   * entry.
+   */
   async #takeSnapshot(noops: number): Promise<void> {
     const { clock, logNoop, replica, storage } = this.#options;
     const limits = { intervalMs: POLL_MS, signal: this.#stopped.signal };

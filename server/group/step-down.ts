@@ -1,5 +1,5 @@
-// A leader with a bad disk keeps sending heartbeats, so it gives up leadership when its disk is full, hangs or falls far behind.
-// It also does so before a shutdown.
+// A leader with a bad disk keeps sending heartbeats, so it gives up leadership when its disk is full, hangs or falls
+// far behind. It also does so before a shutdown.
 
 import type { ReplicatedLog } from "../../consensus/index.js";
 import type { StorageWrite } from "../../raft/internal.js";
@@ -7,7 +7,10 @@ import { MICROTASK, type Clock, type TimerHandle } from "../../runtime/index.js"
 import { sizeOfRow } from "../../storage/index.js";
 import type { Logger } from "../../transport/index.js";
 
-/** A leader gives up leadership when more bytes than this wait for its disk: twice the default limit on uncommitted bytes. */
+/**
+ * A leader gives up leadership when more bytes than this wait for its disk: twice the default limit on uncommitted
+ * bytes.
+ */
 const MAX_UNDURABLE_BYTES = 128 << 20;
 
 /** How often a closing leader checks that some node is still left to take over. */
@@ -47,8 +50,8 @@ export class Resignation {
   }
 
   /**
-   * Transfers leadership, or steps down if the transfer fails. Does nothing if this node is not the leader, or if its peers could
-   * not elect one without it, because a degraded leader is better than none.
+   * Transfers leadership, or steps down if the transfer fails. Does nothing if this node is not the leader, or if its
+   * peers could not elect one without it, because a degraded leader is better than none.
    */
   giveWay(): void {
     if (!this.#isLeader || this.#isResigning || !this.#isReplaceable()) return;
@@ -64,8 +67,8 @@ export class Resignation {
       });
   }
 
-  // Whether the active followers that have stored entries beyond `index` form a majority, and so could replace this leader.
-  // Being active is not always enough, because their disks may have the same problem as the leader's.
+  // Whether the active followers that have stored entries beyond `index` form a majority, and so could replace this
+  // leader. Being active is not always enough, because their disks may have the same problem as the leader's.
   #isReplaceable(index = -1): boolean {
     const candidates = this.#log.status().followers.filter(({ active, matchIndex }) => active && matchIndex > index);
     return this.#isMajority(candidates.map(({ id }) => id));
@@ -78,8 +81,9 @@ export class Resignation {
   }
 
   /**
-   * Transfers leadership before a shutdown, so that the peers need not wait for an election timeout. Gives up after `timeoutMs`,
-   * or as soon as too few voters are connected, as when the whole cluster shuts down. The peers then hold an ordinary election.
+   * Transfers leadership before a shutdown, so that the peers need not wait for an election timeout. Gives up after
+   * `timeoutMs`, or as soon as too few voters are connected, as when the whole cluster shuts down. The peers then hold
+   * an ordinary election.
    */
   handOver(timeoutMs: number, connected: () => readonly number[]): Promise<void> {
     const { myid } = this.#options;
@@ -106,7 +110,10 @@ export class Resignation {
     }
   }
 
-  /** Counts the bytes of a write until it is durable. Returns the callback that the storage must call in place of `done`. */
+  /**
+   * Counts the bytes of a write until it is durable. Returns the callback that the storage must call in place of
+   * `done`.
+   */
   track<E>({ rows }: StorageWrite, done: (error: E) => void): (error: E) => void {
     let bytes = 0;
     for (const row of rows) if (row !== undefined) bytes += sizeOfRow(row);
@@ -119,7 +126,10 @@ export class Resignation {
     };
   }
 
-  /** Gives up leadership if the disk falls behind: followers alone can commit, so the leader's unwritten bytes have no bound. */
+  /**
+   * Gives up leadership if the disk falls behind: followers alone can commit, so the leader's unwritten bytes have no
+   * bound.
+   */
   #onBacklog(): void {
     if (this.#undurableBytes <= MAX_UNDURABLE_BYTES || !this.#isLeader || this.#isResigning) return;
     this.#options.logger.error(
@@ -129,7 +139,9 @@ export class Resignation {
     this.giveWay();
   }
 
-  /** Gives up leadership while the disk hangs. The leader's heartbeats continue, so no follower would start an election. */
+  /**
+   * Gives up leadership while the disk hangs. The leader's heartbeats continue, so no follower would start an election.
+   */
   onHang(oldestWaitMs: number): void {
     if (!this.#isLeader) return;
     const then = this.#isReplaceable()

@@ -11,7 +11,10 @@ const RETRY_MS = 500;
 export interface GroupStorageOptions {
   readonly group: string;
   readonly dir: string;
-  /** Returns the record of the newest log file outside the group's directory, by which the loss of that file is detected. */
+  /**
+   * Returns the record of the newest log file outside the group's directory, by which the loss of that file is
+   * detected.
+   */
   readonly witness: () => LogWitness;
   readonly upgrade: (old: StoredState) => StoredState;
   readonly paging: PagingOptions;
@@ -20,7 +23,10 @@ export interface GroupStorageOptions {
   readonly logger: Logger;
 }
 
-/** The log and the snapshots of one group on disk. It is opened before its group, because damage changes how all groups start. */
+/**
+ * The log and the snapshots of one group on disk. It is opened before its group, because damage changes how all groups
+ * start.
+ */
 export class GroupStorage {
   /** Called when a write finds no space. */
   onFull: () => void = () => {};
@@ -50,7 +56,9 @@ export class GroupStorage {
     return storage;
   }
 
-  /** Returns an empty storage that leaves the directory's files alone until `beginAnew`. @throws DirectoryLockedError */
+  /**
+   * Returns an empty storage that leaves the directory's files alone until `beginAnew`. @throws DirectoryLockedError
+   */
   static async defer(options: GroupStorageOptions): Promise<GroupStorage> {
     const { dir, disk, paging } = options;
     const storage = new GroupStorage(options);
@@ -72,7 +80,10 @@ export class GroupStorage {
     return this.#durable as DurableStorage;
   }
 
-  /** Gives a deferred storage its new log, once the damaged files are out of the way. It waits for space. @throws DiskFailedError */
+  /**
+   * Gives a deferred storage its new log, once the damaged files are out of the way. It waits for space. @throws
+   * DiskFailedError
+   */
   async beginAnew(signal: AbortSignal): Promise<void> {
     const { durable } = this;
     if (!(durable instanceof DeferredStorage)) return;

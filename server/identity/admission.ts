@@ -1,9 +1,10 @@
 // Admission keeps a node that has lost its data from voting. Consensus assumes that a node never forgets a vote or an
 // acknowledged entry, but a wiped data directory looks exactly like a new one. So each directory has a random id, its
-// incarnation, and every node persists the incarnations of its peers (identity.ts). A node with a new directory asks its peers
-// whether they know it under another incarnation (`seekAdmission`). Until it is admitted, `AdmissionFilter` drops its consensus
-// messages. At cluster version 1, `replaceLostData` admits it once nothing depends on what it has lost (`mayReplace`). Later
-// versions replace it as a member instead (joining.ts), and from then on the member lists say which incarnation may vote.
+// incarnation, and every node persists the incarnations of its peers (identity.ts). A node with a new directory asks
+// its peers whether they know it under another incarnation (`seekAdmission`). Until it is admitted, `AdmissionFilter`
+// drops its consensus messages. At cluster version 1, `replaceLostData` admits it once nothing depends on what it has
+// lost (`mayReplace`). Later versions replace it as a member instead (joining.ts), and from then on the member lists
+// say which incarnation may vote.
 //
 // For example, nodes 1 and 2 commit a write that node 3 lacks. Node 2 is then wiped, and starts with a new incarnation.
 // If it voted for node 3, the write could be lost. But its peers remember the old incarnation, so a reply from either
@@ -24,16 +25,17 @@ import type { NodeStatus } from "../protocol/status.js";
 import type { Identity } from "./identity.js";
 
 /**
- * A peer knows this node with a different data directory, so the current one was wiped or is the wrong one. The node may have
- * lost acknowledged entries and its vote, so it does not take part in consensus. Code `DATA_LOST`.
+ * A peer knows this node with a different data directory, so the current one was wiped or is the wrong one. The node
+ * may have lost acknowledged entries and its vote, so it does not take part in consensus. Code `DATA_LOST`.
  */
 export class DataLostError extends KvraftError {
   static override kvraftName = "DataLostError";
 
   /**
-   * `hasServed` means that the node was allowed to vote with this directory. The error then says to move it aside first, and never to
-   * delete it, because the witness may be the one that is wrong. `flags` are further flags that the next start needs.
-   * `beganAlone` means that the node is its cluster's only member, so this directory may instead be the only copy of the data.
+   * `hasServed` means that the node was allowed to vote with this directory. The error then says to move it aside
+   * first, and never to delete it, because the witness may be the one that is wrong. `flags` are further flags that the
+   * next start needs. `beganAlone` means that the node is its cluster's only member, so this directory may instead be
+   * the only copy of the data.
    */
   constructor(
     directory: string,
@@ -63,7 +65,9 @@ function describeTwoClusters(directory: string, witness: number, replace: string
   );
 }
 
-/** An empty node was started without `join`, but its peers form a cluster that does not have it. Code `NOT_A_MEMBER`. */
+/**
+ * An empty node was started without `join`, but its peers form a cluster that does not have it. Code `NOT_A_MEMBER`.
+ */
 export class NotAMemberError extends KvraftError {
   static override kvraftName = "NotAMemberError";
 
@@ -99,8 +103,8 @@ const LEADER_METHODS = ["AppendEntries", "InstallSnapshot", "Accept", "Heartbeat
 const Proof = { listed: 1, joined: 2 } as const;
 
 /**
- * A consensus message with the incarnations of its sender and recipient. `from` is null if the sender has no persistence. A
- * message has a `proof` only once the members have changed, so release 0.1.0 never sees one.
+ * A consensus message with the incarnations of its sender and recipient. `from` is null if the sender has no
+ * persistence. A message has a `proof` only once the members have changed, so release 0.1.0 never sees one.
  */
 type Envelope = readonly [from: string | null, to: string | null, args: unknown, proof?: number];
 const EnvelopeAt = { from: 0, to: 1, args: 2, proof: 3 } as const;
@@ -128,9 +132,10 @@ export class AdmissionFilter {
   }
 
   /**
-   * Wraps the end to a member, so that outgoing messages carry the incarnations. An id stands for a bootstrapped voter. `toCaller`
-   * leads to the node that has last called under that id: a Paxos server that lags fetches values from a leader that it does not
-   * know. No other request goes there, because the caller may be the empty successor of a voter.
+   * Wraps the end to a member, so that outgoing messages carry the incarnations. An id stands for a bootstrapped voter.
+   * `toCaller` leads to the node that has last called under that id: a Paxos server that lags fetches values from a
+   * leader that it does not know. No other request goes there, because the caller may be the empty successor of a
+   * voter.
    */
   end(inner: ClientEnd, member: Pick<Member, "id" | "incarnation"> | number, toCaller = inner): ClientEnd {
     const identity = this.#identity;
@@ -184,10 +189,12 @@ export class AdmissionFilter {
     const { state, isPersistent, incarnation } = this.#identity;
     const isFounder = addedAt(state) === null;
     const id = Number(caller?.name);
-    // A peer without persistence never announces an incarnation (the id of its data directory), so `known` is null for it.
+    // A peer without persistence never announces an incarnation (the id of its data directory), so `known` is null for
+    // it.
     const known = this.#identity.incarnationOf(id);
     const incarnationsMatch = !isPersistent || (from === known && (from === null || to === incarnation));
-    // A node that was added answers only to lists that name it. In an older list, its id means the node that it has replaced.
+    // A node that was added answers only to lists that name it. In an older list, its id means the node that it has
+    // replaced.
     const isProven = to === incarnation && (proof === Proof.listed || (proof === Proof.joined && isFounder));
     if (!takesPart(state) || !(isProven || (incarnationsMatch && isFounder))) {
       this.rejected++;
@@ -201,7 +208,9 @@ export class AdmissionFilter {
   }
 }
 
-/** A peer's reply to `Meet`. Only member lists name the incarnation of a peer that `isJoining`, so it is not recorded. */
+/**
+ * A peer's reply to `Meet`. Only member lists name the incarnation of a peer that `isJoining`, so it is not recorded.
+ */
 export type Meeting = MeetReply & { readonly isJoining?: boolean };
 
 /** The operations that admission needs on one peer. */
@@ -217,8 +226,8 @@ export interface AdmissionOptions {
   readonly myid: number;
   readonly peers: readonly AdmissionPeer[];
   /**
-   * Called before each round. Resolves to the peers to meet and to their instance, or to null if meeting them decides nothing,
-   * because this node has to be added. It may admit the node itself.
+   * Called before each round. Resolves to the peers to meet and to their instance, or to null if meeting them decides
+   * nothing, because this node has to be added. It may admit the node itself.
    */
   readonly consult?: () => Promise<{ peers: readonly AdmissionPeer[]; instanceId: string | null } | null>;
   /** Whether one of `peers` is still a member. */
@@ -242,8 +251,8 @@ const WAITING_INTERVAL_MS = 250;
 const ABSENT_MS = 1000;
 
 /**
- * Returns a function that runs a disk write and resolves to whether it succeeded. If the disk is full, that function logs it once
- * and resolves to false, and the caller retries later. After `signal` is aborted it writes nothing.
+ * Returns a function that runs a disk write and resolves to whether it succeeded. If the disk is full, that function
+ * logs it once and resolves to false, and the caller retries later. After `signal` is aborted it writes nothing.
  */
 export function diskFullGuard({
   logger,
@@ -266,16 +275,17 @@ export function diskFullGuard({
 }
 
 /**
- * Decides whether a node with a new data directory may vote, by asking its peers whether they know it under another incarnation.
- * Each peer persists the incarnation before it replies. If any peer knows another one, the node is refused, also after a restart.
- * Otherwise it is admitted in two cases:
+ * Decides whether a node with a new data directory may vote, by asking its peers whether they know it under another
+ * incarnation. Each peer persists the incarnation before it replies. If any peer knows another one, the node is
+ * refused, also after a restart. Otherwise it is admitted in two cases:
  *
  * - All peers have replied. This is a node that starts for the first time.
- * - It forms a majority with peers that were new themselves when they met it and have not been refused, and all other peers are
+ * - It forms a majority with peers that were new themselves when they met it and have not been refused, and all other
+ *   peers are
  * absent. This is a new cluster, some of whose nodes may never have started.
  *
- * An absent peer may know another incarnation; `introduce` detects that when the peer returns. Resolves when the node is admitted
- * or the signal is aborted.
+ * An absent peer may know another incarnation; `introduce` detects that when the peer returns. Resolves when the node
+ * is admitted or the signal is aborted.
  * @throws DataLostError
  */
 export async function seekAdmission(options: AdmissionOptions): Promise<void> {
@@ -341,7 +351,10 @@ async function record(identity: Identity, id: number, { incarnation, isJoining }
   if (isJoining !== true) await identity.meet(id, incarnation, false);
 }
 
-/** Notes that peer `by` knows another incarnation of a node that has served. Returns the error with which that node stops. */
+/**
+ * Notes that peer `by` knows another incarnation of a node that has served. Returns the error with which that node
+ * stops.
+ */
 export function displace(
   identity: Identity,
   by: number,
@@ -353,8 +366,8 @@ export function displace(
 }
 
 /**
- * Introduces an admitted node to all peers, including those that it has never met. No consensus message passes between two nodes
- * until they have met.
+ * Introduces an admitted node to all peers, including those that it has never met. No consensus message passes between
+ * two nodes until they have met.
  * @throws DataLostError
  */
 export async function introduce(options: AdmissionOptions): Promise<void> {
@@ -374,8 +387,8 @@ export async function introduce(options: AdmissionOptions): Promise<void> {
 }
 
 /**
- * The index that all peers must reach before a node that lost its data may vote again: the group's commit index when the leader
- * of `term` was first seen to have committed an entry of that term.
+ * The index that all peers must reach before a node that lost its data may vote again: the group's commit index when
+ * the leader of `term` was first seen to have committed an entry of that term.
  */
 interface CatchUpTarget {
   readonly term: number;
@@ -386,15 +399,15 @@ interface CatchUpTarget {
  * Returns whether this node, which has lost its data, can safely vote again.
  *
  * In each group, all peers must follow one leader in the same term,
- * and hold every entry that earlier leaders may have committed with this node's help. Then no node can campaign in a term in
- * which this node may have voted. That stays true while this node's messages are dropped: entries committed in the meantime do
- * not depend on it, so the peers only need to reach a fixed catch-up target.
+ * and hold every entry that earlier leaders may have committed with this node's help. Then no node can campaign in a
+ * term in which this node may have voted. That stays true while this node's messages are dropped: entries committed in
+ * the meantime do not depend on it, so the peers only need to reach a fixed catch-up target.
  *
- * Peers that are not admitted have lost their data too and take no part. They are ignored as long as the rest form a majority,
- * because that majority holds all new commits, whichever node is admitted first.
+ * Peers that are not admitted have lost their data too and take no part. They are ignored as long as the rest form a
+ * majority, because that majority holds all new commits, whichever node is admitted first.
  *
- * The leader must never have had an acknowledgement from this node, or it would count that towards later commits. If it has had
- * one, this function asks it to transfer leadership.
+ * The leader must never have had an acknowledgement from this node, or it would count that towards later commits. If it
+ * has had one, this function asks it to transfer leadership.
  */
 async function mayReplace(
   options: AdmissionOptions,

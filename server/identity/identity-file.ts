@@ -1,4 +1,5 @@
-// The format of node.json, and how it and the directory around it are read and written. identity.ts says what the file is for.
+// The format of node.json, and how it and the directory around it are read and written. identity.ts says what the file
+// is for.
 
 import { crc32, errorOf, ignoreExpected, shell, type Disk } from "../../runtime/index.js";
 import {
@@ -30,20 +31,28 @@ export interface Content extends StoredState {
   /** The addresses that a restore was given, by node id. They count where the configuration has none. */
   readonly addresses?: Readonly<Record<string, string>>;
   readonly myid: number;
-  /** The ids of the nodes that began the cluster, in ascending order. Data of version 0.1 refer to a node by its index in this list. */
+  /**
+   * The ids of the nodes that began the cluster, in ascending order. Data of version 0.1 refer to a node by its index
+   * in this list.
+   */
   readonly nodes: readonly number[];
   /** The engine that wrote the logs. If it is absent, the engine is Raft. */
   readonly engine?: string;
   /** A random id that is generated with the directory, so a new directory for the same node has a different one. */
   readonly incarnation: string;
   readonly peers: Readonly<Record<string, KnownPeer>>;
-  /** The cluster version, as far as this node knew it. It only relaxes the checks at startup. If it is absent, it is 1. */
+  /**
+   * The cluster version, as far as this node knew it. It only relaxes the checks at startup. If it is absent, it is 1.
+   */
   readonly clusterVersion?: number;
   /** The number of the newest log file of each group that has one. If a listed file is missing, data were lost. */
   readonly groups?: Readonly<Record<string, number>>;
   /** The salt in the header of each of those files, if this release has created it. */
   readonly salts?: Readonly<Record<string, number>>;
-  /** The groups whose files belong to an earlier incarnation, and are moved aside once the cluster has accepted this one. */
+  /**
+   * The groups whose files belong to an earlier incarnation, and are moved aside once the cluster has accepted this
+   * one.
+   */
   readonly damaged?: readonly string[];
 }
 
@@ -55,8 +64,8 @@ export const FILE = "node.json";
 export const UNFINISHED = "of an unfinished restore; run kvraft restore again";
 
 /**
- * The first line has the CRC-32 of the other lines. A checksum counts only in this place: release 0.2.0 keeps the field when it
- * changes the file, but gives it a line of its own.
+ * The first line has the CRC-32 of the other lines. A checksum counts only in this place: release 0.2.0 keeps the field
+ * when it changes the file, but gives it a line of its own.
  */
 const CHECKSUM_LINE = /^\{ "checksum": ".*",\n/;
 
@@ -72,7 +81,8 @@ export function decode(text: string): StoredContent | null {
   const hasChecksum = CHECKSUM_LINE.test(text);
   const secondLineAt = text.indexOf("\n") + 1;
   const isRestIntact = text.slice(0, secondLineAt).includes(`"${checksumOf(text.slice(secondLineAt))}"`);
-  // If only the rest is intact, the damage is in the first line, and must not make the file pass for an earlier release's.
+  // If only the rest is intact, the damage is in the first line, and must not make the file pass for an earlier
+  // release's.
   if (hasChecksum !== isRestIntact) return null;
   try {
     const { checksum: _, ...content } = JSON.parse(text) as StoredContent & { checksum?: string };
@@ -94,7 +104,10 @@ export async function write(directory: string, content: Content, disk: Disk): Pr
   }
 }
 
-/** Returns the error for a node.json that is damaged, or missing beside data. `isAlone` means that the settings name no peer. */
+/**
+ * Returns the error for a node.json that is damaged, or missing beside data. `isAlone` means that the settings name no
+ * peer.
+ */
 export function lostIdentityError(directory: string, what: string, isAlone: boolean): WrongDirectoryError {
   const salvage = shell`kvraft backup salvaged.backup --from-dir ${directory} --salvage`;
   const or = isAlone
@@ -136,7 +149,10 @@ function engineIn({ engine = "raft" }: Pick<Content, "engine">): string {
   return engine;
 }
 
-/** Whether any group has a log here. A node writes node.json first, so a log without that file means that the file was lost. */
+/**
+ * Whether any group has a log here. A node writes node.json first, so a log without that file means that the file was
+ * lost.
+ */
 export async function holdsData(directory: string, disk: Disk): Promise<boolean> {
   return (await groupsWithLogs(directory, disk)).length > 0;
 }

@@ -1,7 +1,7 @@
-// The file node.json identifies a data directory: its cluster, node id, founders and engine, and a random id, the incarnation.
-// It also records the incarnations of the peers and the newest log file of each group. With these a node detects that it was
-// started on the wrong directory, that log files are missing, or that a peer has lost its data. See admission.ts.
-// The file also holds the membership state; see ../membership/README.md.
+// The file node.json identifies a data directory: its cluster, node id, founders and engine, and a random id, the
+// incarnation. It also records the incarnations of the peers and the newest log file of each group. With these a node
+// detects that it was started on the wrong directory, that log files are missing, or that a peer has lost its data. See
+// admission.ts. The file also holds the membership state; see ../membership/README.md.
 
 import { randomBytes, type Disk, type Runtime } from "../../runtime/index.js";
 import { CLUSTER_VERSION, supports } from "../../service/internal.js";
@@ -31,7 +31,10 @@ interface Learned {
 /** The identity of a data directory, stored in its file node.json. A node without persistence keeps it in memory. */
 export class Identity {
   readonly directory: string;
-  /** Whether the node has a data directory. Without one it gets a new incarnation at each start, and peers do not check it. */
+  /**
+   * Whether the node has a data directory. Without one it gets a new incarnation at each start, and peers do not check
+   * it.
+   */
   readonly isPersistent: boolean;
   readonly #disk: Disk;
   readonly #config: ResolvedNode;
@@ -52,7 +55,9 @@ export class Identity {
   /** Whether the content is only in memory. A damaged node changes nothing on disk until its cluster can replace it. */
   #isTentative = false;
   #onRepaired: () => void = () => {};
-  /** Resolves once the cluster has accepted the new incarnation of a damaged node, and the old files are moved aside. */
+  /**
+   * Resolves once the cluster has accepted the new incarnation of a damaged node, and the old files are moved aside.
+   */
   readonly repaired = new Promise<void>((resolve) => (this.#onRepaired = resolve));
   /** How often damage was found at the start, or later in node.json. */
   damageFound = 0;
@@ -73,8 +78,8 @@ export class Identity {
   }
 
   /**
-   * Reads node.json, or creates it at the first start. It must match the configuration, because data of another cluster or node
-   * would be misinterpreted.
+   * Reads node.json, or creates it at the first start. It must match the configuration, because data of another cluster
+   * or node would be misinterpreted.
    * @throws WrongDirectoryError; ConfigError if the path is not a writable directory; DiskFullError
    */
   static async open(config: ResolvedNode, runtime: Runtime, disk: Disk): Promise<Identity> {
@@ -85,7 +90,8 @@ export class Identity {
     const text = isPersistent ? await readText(directory, disk) : null;
     const found = text === null ? null : decode(text);
     if (found !== null) {
-      // A directory that belongs to no cluster yet takes the new list. In a running cluster, the list only says where to ask.
+      // A directory that belongs to no cluster yet takes the new list. In a running cluster, the list only says where
+      // to ask.
       const isBlank = found.blank === true && found.admitted === false;
       const isFree = isBlank && (config.join || config.replaceLostData || Object.keys(found.peers ?? {}).length === 0);
       const mayDiffer = isFree || (!isBlank && supports(found.clusterVersion ?? 1, "memberChanges"));
@@ -106,7 +112,8 @@ export class Identity {
       });
       identity.#text = text;
       identity.damageFound = found.damaged?.length ?? 0;
-      // Record in node.json which logs exist before opening them, so that the next start notices if a corrupt one was removed.
+      // Record in node.json which logs exist before opening them, so that the next start notices if a corrupt one was
+      // removed.
       if (isRelisted || found.incarnation === undefined || found.groups === undefined)
         await identity.#save(identity.#content);
       return identity;
@@ -118,7 +125,8 @@ export class Identity {
     // A single node has no peer to ask, and a node without persistence has nothing to lose.
     const admitted = ids.length === 1 || !isPersistent;
     const clusterVersion = Math.min(config.maxClusterVersion ?? CLUSTER_VERSION, CLUSTER_VERSION);
-    // A sole founder serves at once. If it has lost its disk, the clients of its former cluster must see that from the start.
+    // A sole founder serves at once. If it has lost its disk, the clients of its former cluster must see that from the
+    // start.
     const isNamed = admitted && isPersistent && !config.replaceLostData && supports(clusterVersion, "clusterIdentity");
     const content: Content = {
       format: 1,
@@ -193,7 +201,8 @@ export class Identity {
   }
 
   /**
-   * Persists the state that follows from `event`, and then enters it. So a refusal survives a restart even if its peer is down.
+   * Persists the state that follows from `event`, and then enters it. So a refusal survives a restart even if its peer
+   * is down.
    * @throws DiskFullError, which can be retried; DiskFailedError. Nothing has changed then.
    */
   advance(event: MemberEvent, { instanceId, clusterIdentity, clusterVersion }: Learned = {}): Promise<void> {
@@ -214,14 +223,16 @@ export class Identity {
     });
   }
 
-  /** Enters the state that follows from `event` at once. It is for the events that a node finds again after a restart. */
+  /**
+   * Enters the state that follows from `event` at once. It is for the events that a node finds again after a restart.
+   */
   observe(event: MemberEvent): void {
     this.#state = nextState(this.#state, event) ?? this.#state;
   }
 
   /**
-   * Persists, once, which groups this founder has or has had, and returns them; see group-starts.ts. Resolves to null if the node is
-   * no founder.
+   * Persists, once, which groups this founder has or has had, and returns them; see group-starts.ts. Resolves to null
+   * if the node is no founder.
    * @throws as `advance`
    */
   async seal(running: readonly string[]): Promise<readonly string[] | null> {
@@ -240,7 +251,10 @@ export class Identity {
     return this.#change(() => this.#save({ ...this.#content, clusterVersion }));
   }
 
-  /** Returns the hook with which a group's storage records its newest log file, so that the loss of that file is detected. */
+  /**
+   * Returns the hook with which a group's storage records its newest log file, so that the loss of that file is
+   * detected.
+   */
   witnessOf(group: string): LogWitness {
     const newest = this.isPersistent ? (this.#content.groups?.[group] ?? 0) : 0;
     const salt = newest === 0 ? undefined : this.#content.salts?.[group];
@@ -248,7 +262,8 @@ export class Identity {
   }
 
   /**
-   * Records a group's newest log file. Many groups may start at once, so updates during a write are batched into the next one.
+   * Records a group's newest log file. Many groups may start at once, so updates during a write are batched into the
+   * next one.
    */
   #recordNewest(group: string, newest: number, salt: number): Promise<void> {
     this.#newest[group] = newest;
@@ -266,10 +281,10 @@ export class Identity {
   }
 
   /**
-   * Handles `replaceLostData`. If the whole log of one of these groups is missing, the node takes a new incarnation and keeps its
-   * other data. It must then seek admission again, and the peers forget what it had acknowledged. At cluster version 1, it returns an
-   * error if nothing is missing: the option is then meant for one start, and if left on it could one day replace data that are only temporarily
-   * unavailable.
+   * Handles `replaceLostData`. If the whole log of one of these groups is missing, the node takes a new incarnation and
+   * keeps its other data. It must then seek admission again, and the peers forget what it had acknowledged. At cluster
+   * version 1, it returns an error if nothing is missing: the option is then meant for one start, and if left on it
+   * could one day replace data that are only temporarily unavailable.
    * @throws as `advance`
    */
   async replaceLost(groups: readonly string[], runtime: Runtime): Promise<ConfigError | null> {
@@ -320,7 +335,9 @@ export class Identity {
     });
   }
 
-  /** Like `noteDamage`, for all groups of a directory that the cluster has replaced. Call it before any log is opened. */
+  /**
+   * Like `noteDamage`, for all groups of a directory that the cluster has replaced. Call it before any log is opened.
+   */
   noteOutdated(runtime: Runtime): Promise<void> {
     return this.#change(async () => {
       const damaged = await groupsWithLogs(this.directory, this.#disk);
@@ -337,9 +354,9 @@ export class Identity {
   }
 
   /**
-   * Persists the new incarnation of a damaged node, before the node asks to be replaced. Until then, a node whose files become
-   * readable again starts as it was, so a passing fault of most disks does no harm. A damaged node.json stays until the cluster
-   * has replaced the node, and a crash before that only leads to yet another incarnation.
+   * Persists the new incarnation of a damaged node, before the node asks to be replaced. Until then, a node whose files
+   * become readable again starts as it was, so a passing fault of most disks does no harm. A damaged node.json stays
+   * until the cluster has replaced the node, and a crash before that only leads to yet another incarnation.
    * @throws as `advance`
    */
   async beginRepair(): Promise<void> {
@@ -360,8 +377,8 @@ export class Identity {
   }
 
   /**
-   * Reads node.json back, and resolves to whether it was damaged and is now replaced. It also adds the checksum to a file that an
-   * earlier release has written.
+   * Reads node.json back, and resolves to whether it was damaged and is now replaced. It also adds the checksum to a
+   * file that an earlier release has written.
    * @throws as `advance`
    */
   scrub(): Promise<boolean> {
@@ -383,7 +400,8 @@ export class Identity {
   }
 
   /**
-   * Persists the incarnation of node `id`, unless one is already recorded; `replace` overwrites it. Returns the resulting record.
+   * Persists the incarnation of node `id`, unless one is already recorded; `replace` overwrites it. Returns the
+   * resulting record.
    * @throws as `advance`
    */
   meet(id: number, incarnation: string, replace: boolean): Promise<KnownPeer> {
@@ -408,7 +426,9 @@ export class Identity {
     return done;
   }
 
-  /** Writes node.json. The new content takes effect only once it is durable, because a reply to a peer may depend on it. */
+  /**
+   * Writes node.json. The new content takes effect only once it is durable, because a reply to a peer may depend on it.
+   */
   async #save(content: Content, event?: MemberEvent): Promise<void> {
     if (this.isPersistent && !this.#isTentative) await this.#write(content);
     this.#content = content;

@@ -33,7 +33,10 @@ export interface StoredState {
   readonly blank?: boolean;
   /** The id of the peer that refused this node's admission. */
   readonly witness?: number;
-  /** Whether the refusal came because the peer's cluster has no node with this id. Otherwise the peer knew another incarnation. */
+  /**
+   * Whether the refusal came because the peer's cluster has no node with this id. Otherwise the peer knew another
+   * incarnation.
+   */
   readonly outsider?: boolean;
   /** The generation of the members that added this node. A node that took part in bootstrapping has none. */
   readonly joinedAt?: number;
@@ -103,7 +106,10 @@ function endOf(state: MemberState, { type }: MemberEvent): Phase | null {
   return type === "contradicted" ? { name: "displaced", addedAt: addedAt(state) } : null;
 }
 
-/** Returns `stored` with the fields that record `state`. The states that it leaves alone follow from the settings, or from peers. */
+/**
+ * Returns `stored` with the fields that record `state`. The states that it leaves alone follow from the settings, or
+ * from peers.
+ */
 export function withState<S extends StoredState>(stored: S, state: MemberState): S {
   if (state.name === "data-lost" || state.name === "outsider") {
     return { ...stored, witness: state.by, outsider: state.name === "outsider" };
@@ -115,7 +121,10 @@ export function withState<S extends StoredState>(stored: S, state: MemberState):
   return { ...rest, admitted: true, ...(joinedAt !== null && { joinedAt }), ...(firstGroups && { firstGroups }) } as S;
 }
 
-/** Whether the node sends and accepts consensus messages. One that is leaving still does, because it may have to hand over a group. */
+/**
+ * Whether the node sends and accepts consensus messages. One that is leaving still does, because it may have to hand
+ * over a group.
+ */
 export function takesPart(state: MemberState): boolean {
   return state.name === "founder" || "addedAt" in state;
 }
@@ -125,7 +134,9 @@ export function addedAt(state: MemberState): number | null {
   return "addedAt" in state ? state.addedAt : null;
 }
 
-/** Whether a member list stands for this node only if it names the node's incarnation. The founders' list names none. */
+/**
+ * Whether a member list stands for this node only if it names the node's incarnation. The founders' list names none.
+ */
 export function needsListing(state: MemberState): boolean {
   return state.name === "waiting" || state.name === "rejoining" || addedAt(state) !== null;
 }

@@ -1,5 +1,6 @@
-// Gives a cluster its identity. The leader of the system group commits a random one as soon as the cluster version allows it, and
-// every node then copies it into node.json, so that the node can show it in handshakes before it has replayed any log.
+// Gives a cluster its identity. The leader of the system group commits a random one as soon as the cluster version
+// allows it, and every node then copies it into node.json, so that the node can show it in handshakes before it has
+// replayed any log.
 
 import { ignoreExpected, poll, type Clock } from "../../runtime/index.js";
 import type { Logger } from "../../transport/index.js";

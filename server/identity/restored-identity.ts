@@ -18,8 +18,8 @@ export interface RestoredNode {
 }
 
 /**
- * Writes the node.json of a restored node, which may vote and knows its peers. Call it after the groups' logs are written to
- * `directory`: it records them, and a directory with logs but without the file does not start.
+ * Writes the node.json of a restored node, which may vote and knows its peers. Call it after the groups' logs are
+ * written to `directory`: it records them, and a directory with logs but without the file does not start.
  * @throws DiskFullError, DiskFailedError
  */
 export async function writeRestoredIdentity(directory: string, node: RestoredNode, disk: Disk): Promise<void> {

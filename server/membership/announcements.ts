@@ -1,13 +1,14 @@
-// A learner gets its vote only once the shard map and the connected clients know its address. Voters are removed only after their
-// successors vote, so every machine that a change has dropped may be switched off at once, however many changes follow each other.
+// A learner gets its vote only once the shard map and the connected clients know its address. Voters are removed only
+// after their successors vote, so every machine that a change has dropped may be switched off at once, however many
+// changes follow each other.
 //
-// - Clients follow the members with a long poll, whose next request acknowledges the last reply; see followers.ts. A client that
-//   hangs must not block the cluster, so the wait for clients is limited.
-// - The map's leader stores a group's new addresses, and then has the system group log an acknowledgement. The wait for that has
-//   no limit, because a group whose addresses the map has missed cannot be found again. A group without shards may have left while it was down,
-//   and then gets no acknowledgement any more, so its wait is limited.
-// - The removal of a living voter waits too, because the others may have moved, and it may have the last address that a client knows.
-//   This wait is limited for the map as well, so that a machine can be retired while the map is down.
+// - Clients follow the members with a long poll, whose next request acknowledges the last reply; see followers.ts. A
+//   client that hangs must not block the cluster, so the wait for clients is limited.
+// - The map's leader stores a group's new addresses, and then has the system group log an acknowledgement. The wait for
+//   that has no limit, because a group whose addresses the map has missed cannot be found again. A group without shards
+//   may have left while it was down, and then gets no acknowledgement any more, so its wait is limited.
+// - The removal of a living voter waits too, because the others may have moved, and it may have the last address that a
+//   client knows. This wait is limited for the map as well, so that a machine can be retired while the map is down.
 
 import type { DesiredMembers } from "../../consensus/index.js";
 import { makeService, type Service } from "../../labrpc/internal.js";
@@ -38,7 +39,9 @@ interface Unaware {
   /** The map of a store of which this cluster has shards, and that of a store of which it has none. */
   readonly map: boolean;
   readonly idleMap?: boolean;
-  /** Whether the node's replica of the system group is current. A node that has left it sees no further acknowledgement. */
+  /**
+   * Whether the node's replica of the system group is current. A node that has left it sees no further acknowledgement.
+   */
   readonly isCurrent?: boolean;
   readonly clients: boolean;
   /** Whether clients may be waiting to reconnect to the node. That matters only if it is about to leave. */
@@ -205,7 +208,10 @@ function isMapAck(value: unknown): value is MapAck {
   );
 }
 
-/** Reads the addresses of an inquiry. Each member among them costs a pass over the node's connections, and any client may ask. */
+/**
+ * Reads the addresses of an inquiry. Each member among them costs a pass over the node's connections, and any client
+ * may ask.
+ */
 function addressesIn(args: unknown): string[] {
   const addresses = [args].flat();
   if (addresses.length <= MAX_ADDRESSES && addresses.every((each) => typeof each === "string")) return addresses;

@@ -1,5 +1,5 @@
-// Whether a node that waits to be added can hold the cluster's state. A node that cannot would run out of memory or disk while it
-// copies the state, again after each restart, and the change would never finish.
+// Whether a node that waits to be added can hold the cluster's state. A node that cannot would run out of memory or
+// disk while it copies the state, again after each restart, and the change would never finish.
 //
 // The heap, the memory and the disk are checked in that order. For example, if the leader's snapshots take 300 MB and
 // its logs 100 MB, an empty joiner needs 700 MB of disk space: the logs, and two snapshots of each group.
@@ -23,8 +23,8 @@ export async function measureCapacity(
 }
 
 /**
- * Returns what the joiner lacks, with the remedy, or null if the leader's state fits. A joiner with the leader's memory always
- * passes that check, so that a cluster that is over its limit can still replace a machine.
+ * Returns what the joiner lacks, with the remedy, or null if the leader's state fits. A joiner with the leader's memory
+ * always passes that check, so that a cluster that is over its limit can still replace a machine.
  */
 export function shortageOf(
   joiner: { readonly capacity: Capacity; readonly status: NodeStatus },
@@ -44,7 +44,8 @@ export function shortageOf(
     const what = `has memory for ${stateBytes} bytes of state, but the cluster's groups hold ${state}`;
     return `${what}; give it more memory, and raise its maxMemoryBytes and maxStateBytes if they are set`;
   }
-  // A snapshot stays on disk until its successor is complete. A node that has lost only one group overwrites its other files.
+  // A snapshot stays on disk until its successor is complete. A node that has lost only one group overwrites its other
+  // files.
   const needed = total(leader.status, ({ snapshotBytes, logBytes }) => 2 * snapshotBytes + logBytes);
   const room = freeDiskBytes + total(joiner.status, ({ snapshotBytes, logBytes }) => snapshotBytes + logBytes);
   if (needed <= room) return null;

@@ -50,7 +50,9 @@ export interface MemberAccess {
   readonly call: (id: number, method: string, args: unknown, timeoutMs: number) => Promise<AdminReply>;
   /** Returns the statuses of all members. It throws once its owner is closed. */
   readonly statuses: (timeoutMs: number) => Promise<readonly Sample[]>;
-  /** Whether the owner is node `id`, and has learned that it was removed. It cannot watch the cluster any longer then. */
+  /**
+   * Whether the owner is node `id`, and has learned that it was removed. It cannot watch the cluster any longer then.
+   */
   readonly isRemoved?: (id: number) => boolean;
 }
 
@@ -69,11 +71,11 @@ const LIST_STALL_MS = 3000;
 const POLL_INTERVAL_MS = 100;
 
 /**
- * Lists and changes the members of a cluster. A change only sets the desired members, which are replicated. The cluster then
- * takes the steps by itself, also if the caller or the leader goes away. Repeating a change is harmless.
+ * Lists and changes the members of a cluster. A change only sets the desired members, which are replicated. The cluster
+ * then takes the steps by itself, also if the caller or the leader goes away. Repeating a change is harmless.
  *
- * Changes throw MemberChangeError with the reason for a refusal, NotPermittedError if a client is not an operator, VersionError
- * below cluster version 2, and UnavailableError if there is no leader.
+ * Changes throw MemberChangeError with the reason for a refusal, NotPermittedError if a client is not an operator,
+ * VersionError below cluster version 2, and UnavailableError if there is no leader.
  */
 export class ClusterMembers {
   readonly #cluster: MemberAccess;
@@ -113,8 +115,8 @@ export class ClusterMembers {
   }
 
   /**
-   * Adds an empty node that was started with `join`. It catches up as a learner, and then becomes a voter unless `learner` is
-   * set. Adding a learner again without `learner` promotes it.
+   * Adds an empty node that was started with `join`. It catches up as a learner, and then becomes a voter unless
+   * `learner` is set. Adding a learner again without `learner` promotes it.
    * @example
    * await client.members.add("4=10.0.0.4:7001");
    */
@@ -133,8 +135,8 @@ export class ClusterMembers {
   }
 
   /**
-   * Replaces node `id` with `node`, which has a new id, a new address or a new disk, or is a learner. Without `node`, the
-   * replacement is the empty node that now runs with `join` under the same id and address.
+   * Replaces node `id` with `node`, which has a new id, a new address or a new disk, or is a learner. Without `node`,
+   * the replacement is the empty node that now runs with `join` under the same id and address.
    */
   async replace(id: number, node?: NodeAddress | string, options: MemberChangeOptions = {}): Promise<MemberChange> {
     checkChangeOptions("members.replace", options);

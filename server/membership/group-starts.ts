@@ -1,4 +1,5 @@
-// Decides with which members a group begins, so that a group that is added to the configuration has exactly one history.
+// Decides with which members a group begins, so that a group that is added to the configuration has exactly one
+// history.
 //
 // Until the members first change, every group begins with the founders, which are the cluster's first members. Before
 // that change, the leader seals a majority of the founders: each persists and reports the groups that it has run. If a
@@ -52,7 +53,9 @@ export class GroupStarts {
     return (this.#state.target !== null || this.isFenced(name)) && raft.status().lastIndex === 0;
   }
 
-  /** Gives each group the first members that the system group has recorded. Call it at the start, and after each record. */
+  /**
+   * Gives each group the first members that the system group has recorded. Call it at the start, and after each record.
+   */
   update(): void {
     const { groups, identity } = this.#parts;
     for (const { name, raft } of groups.values()) {

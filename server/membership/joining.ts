@@ -1,6 +1,7 @@
-// `Joining` takes a node through the states in which it has no vote (README.md). In each round it asks its peers for their standing.
-// A `founding` node then seeks admission from the other founders (admission.ts). A `waiting` one waits until a list names its
-// incarnation, and with `replaceLostData` it requests that change itself. staying.ts takes over once the node is a member.
+// `Joining` takes a node through the states in which it has no vote (README.md). In each round it asks its peers for
+// their standing. A `founding` node then seeks admission from the other founders (admission.ts). A `waiting` one waits
+// until a list names its incarnation, and with `replaceLostData` it requests that change itself. staying.ts takes over
+// once the node is a member.
 
 import { Members, type Member, type MemberList } from "../../consensus/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
@@ -42,7 +43,9 @@ export class Joining {
   /** The RPCs with which peers ask this node for its standing, or to be replaced. */
   readonly service: Service;
   readonly #options: JoiningOptions;
-  /** The peers that were logged for returning with a different data directory, each with that directory's incarnation. */
+  /**
+   * The peers that were logged for returning with a different data directory, each with that directory's incarnation.
+   */
   readonly #reported = new Map<number, string>();
   readonly #logged = new Set<string>();
   #requestedAtMs = -Infinity;
@@ -128,15 +131,16 @@ export class Joining {
   }
 
   /**
-   * Whether a peer that knows this node's id with other data may mean another node, so that this one has lost nothing. Either the
-   * peer's address leads to another cluster by now, or another machine has taken the id over. In that case this node must not be told
-   * to replace its successor: it was removed, as staying.ts will find.
+   * Whether a peer that knows this node's id with other data may mean another node, so that this one has lost nothing.
+   * Either the peer's address leads to another cluster by now, or another machine has taken the id over. In that case
+   * this node must not be told to replace its successor: it was removed, as staying.ts will find.
    */
   async #mayMeanAnother(peer: NodeAddress): Promise<boolean> {
     const { config, identity, peers } = this.#options;
     const standing = await peers.standingOf(peer);
     if (typeof standing === "string") {
-      // A peer of release 0.1.0 has no standing, and its members never change. Any other is asked again in the next round.
+      // A peer of release 0.1.0 has no standing, and its members never change. Any other is asked again in the next
+      // round.
       const reply = await peers.callAt<AdminReply>(peer, `${NODE_SERVICE}.Status`, []);
       return reply?.ok !== true || supports(reply.status.maxClusterVersion ?? 1, "memberChanges");
     }
@@ -147,7 +151,8 @@ export class Joining {
     return address !== "" && address !== addressText(config.address);
   }
 
-  // ---- becoming a member --------------------------------------------------------------------------------------------------
+  // ---- becoming a member
+  // --------------------------------------------------------------------------------------------------
 
   /** Takes one step for a node that is not admitted; see `AdmissionOptions.consult`. */
   async #consult(founders: readonly AdmissionPeer[], tryPersist: Persist): Promise<Round> {
@@ -185,8 +190,9 @@ export class Joining {
   }
 
   /**
-   * Whether the founders' round must be finished, although the cluster version has risen since it began. A leader that has recorded this
-   * incarnation takes this node for the member already, and would answer a request to replace it by changing nothing.
+   * Whether the founders' round must be finished, although the cluster version has risen since it began. A leader that
+   * has recorded this incarnation takes this node for the member already, and would answer a request to replace it by
+   * changing nothing.
    */
   #isHalfConfirmed({ newest, reports, silent }: View): boolean {
     const isUnchanged = newest.generation === 0 && reports.every(({ desired }) => (desired?.generation ?? 0) === 0);
@@ -277,11 +283,13 @@ export class Joining {
     this.#logged.add(key);
   }
 
-  // ---- answering peers ----------------------------------------------------------------------------------------------------
+  // ---- answering peers
+  // ----------------------------------------------------------------------------------------------------
 
   #answer(caller: number): Standing | Promise<Standing> {
     const { identity, measure, peers } = this.#options;
-    // A restarted node asks as soon as it listens. Its handshake comes too early, because it dials before it has loaded its data.
+    // A restarted node asks as soon as it listens. Its handshake comes too early, because it dials before it has loaded
+    // its data.
     peers.skipBackoff(caller);
     if (!mayBeAdded(identity.state)) return this.#standing(caller);
     return measure().then((capacity) => ({ ...this.#standing(caller), capacity }));
@@ -354,16 +362,18 @@ export class Joining {
   }
 
   /**
-   * Handles the RPC in which a peer announces the id of its data directory. A member of a cluster with an identity also says which
-   * directory it has `meant`, if it knows one.
+   * Handles the RPC in which a peer announces the id of its data directory. A member of a cluster with an identity also
+   * says which directory it has `meant`, if it knows one.
    * @throws InvalidArgumentError if `id` is not a peer; UnavailableError
    */
   async meet(id: number, incarnation: string, replace: boolean, meant?: string): Promise<Meeting> {
     const { identity, config, peers } = this.#options;
     const { state } = identity;
-    // This node may have forgotten its peers, so its reply could help empty nodes to begin a cluster in place of its own.
+    // This node may have forgotten its peers, so its reply could help empty nodes to begin a cluster in place of its
+    // own.
     if (identity.isDamaged && !this.#hasFoundCluster) throw new UnavailableError("its files are damaged");
-    // The handshake cannot tell a new cluster on a reused machine from the caller's. Recording the caller would shut out a founder.
+    // The handshake cannot tell a new cluster on a reused machine from the caller's. Recording the caller would shut
+    // out a founder.
     if (identity.clusterIdentity === null && meant !== undefined && meant !== identity.incarnation) {
       throw new UnavailableError("it has another data directory than the caller knows");
     }

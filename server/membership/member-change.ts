@@ -27,9 +27,10 @@ export const REFUSALS = [
 ] as const;
 
 /**
- * The cluster refused a change of members, and nothing was changed. The code says why: `NO_SUCH_MEMBER`, `MEMBER_EXISTS`,
- * `TOO_MANY_MEMBERS`, `NO_MAJORITY`, `NODE_UNREACHABLE`, `NODE_MISMATCH`, `NODE_NOT_JOINING` or `NODE_TOO_SMALL`. With the code
- * `SUPERSEDED`, the change was accepted, but a later one undid it before it had finished.
+ * The cluster refused a change of members, and nothing was changed. The code says why: `NO_SUCH_MEMBER`,
+ * `MEMBER_EXISTS`, `TOO_MANY_MEMBERS`, `NO_MAJORITY`, `NODE_UNREACHABLE`, `NODE_MISMATCH`, `NODE_NOT_JOINING` or
+ * `NODE_TOO_SMALL`. With the code `SUPERSEDED`, the change was accepted, but a later one undid it before it had
+ * finished.
  */
 export class MemberChangeError extends KvraftError {
   static override kvraftName = "MemberChangeError";
@@ -81,7 +82,9 @@ export interface Survey {
   readonly credentials?: readonly string[];
   /** Returns the address at which the leader has found a member, which may not be logged yet. */
   readonly locate?: (member: Member) => NodeAddress | undefined;
-  /** Calls a node. Resolves to the reason if it does not answer, or if it is not the node of this cluster with that id. */
+  /**
+   * Calls a node. Resolves to the reason if it does not answer, or if it is not the node of this cluster with that id.
+   */
   readonly probe: (node: NodeAddress) => Promise<Probe | NoProbe>;
   /** Like `probe`, but retries for a few seconds, because the node may have been started just now. */
   readonly probeNew: (node: NodeAddress) => Promise<Probe | NoProbe>;
@@ -126,8 +129,9 @@ async function membersAfter({ add, kind, remove }: MemberRequest, survey: Survey
 }
 
 /**
- * If the member that is logged at the address of `node` now answers elsewhere, returns `members` with its new address, and so on
- * along the chain. Members that have swapped addresses must move in one change, because no two may share an address.
+ * If the member that is logged at the address of `node` now answers elsewhere, returns `members` with its new address,
+ * and so on along the chain. Members that have swapped addresses must move in one change, because no two may share an
+ * address.
  */
 async function withVacated(
   node: NodeAddress,
@@ -263,7 +267,10 @@ async function problemOf(member: DesiredMember, survey: Survey): Promise<string 
   return isWell && !probe.status.isClosing ? null : `node ${member.id} (it has stopped)`;
 }
 
-/** Whether the node that answered holds the data of `member`. If a founder's incarnation is unknown, any node with a vote does. */
+/**
+ * Whether the node that answered holds the data of `member`. If a founder's incarnation is unknown, any node with a
+ * vote does.
+ */
 function isServer({ incarnation, hasJoined }: DesiredMember, probe: Probe): boolean {
   return incarnation === "" && hasJoined !== true ? !probe.isWaiting : incarnation === probe.incarnation;
 }

@@ -1,4 +1,5 @@
-// While a node leads a key/value group, it asks its peers for their memory, and keeps the group's limits in step with the answers.
+// While a node leads a key/value group, it asks its peers for their memory, and keeps the group's limits in step with
+// the answers.
 
 import { Internal } from "../../runtime/index.js";
 import { HANDLERS, supports, type MemoryReport, type StateLimits } from "../../service/internal.js";
@@ -15,7 +16,10 @@ type Parts = Pick<NodeParts, "id" | "config" | "groups" | "identity" | "logger" 
 
 export class MemoryReports {
   readonly #parts: Parts;
-  /** The groups that this node leads, with the reports since its election. An earlier one may be older than the logged one. */
+  /**
+   * The groups that this node leads, with the reports since its election. An earlier one may be older than the logged
+   * one.
+   */
   readonly #led = new Map<NodeShardServer, Map<number, MemoryReport>>();
   readonly #inBackground: SingleFlight<number | NodeShardServer>;
 
@@ -38,7 +42,8 @@ export class MemoryReports {
 
   poll(): void {
     this.#askPeers();
-    // A sole voter may get no report, although the default limits in its log come from other nodes or from another heap.
+    // A sole voter may get no report, although the default limits in its log come from other nodes or from another
+    // heap.
     for (const server of this.#led.keys())
       if (server.raft.status().members.length === 1 && server.limits.heapBytes !== undefined) this.#update(server);
   }

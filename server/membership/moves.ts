@@ -1,9 +1,9 @@
-// Follows members that return at another address. An address is only where to dial: the incarnation in a node's answer says which
-// member it is. A node calls such a member at its new address at once, because an election may depend on it, and then asks the
-// leader to log that address.
+// Follows members that return at another address. An address is only where to dial: the incarnation in a node's answer
+// says which member it is. A node calls such a member at its new address at once, because an election may depend on it,
+// and then asks the leader to log that address.
 //
-// Until the members have changed, the log has no addresses, and `nodes` alone says where to call. It may name a proxy or a tunnel
-// for each peer, which a node must not bypass.
+// Until the members have changed, the log has no addresses, and `nodes` alone says where to call. It may name a proxy
+// or a tunnel for each peer, which a node must not bypass.
 //
 // A node may move to the address of a dead member. `member list` then shows the moved node's old address until the dead
 // member is removed or returns elsewhere.

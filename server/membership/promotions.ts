@@ -2,15 +2,18 @@ import { reportTo, singleFlight, type SingleFlight } from "../../transport/index
 import type { NodeParts } from "../parts/node-parts.js";
 import { allGroups } from "../protocol/status.js";
 
-/** Returns how long the answers of other nodes allow a step. A reconciler polls ten times per election timeout, and must see them. */
+/**
+ * Returns how long the answers of other nodes allow a step. A reconciler polls ten times per election timeout, and must
+ * see them.
+ */
 export const validityMs = (electionTimeoutMs: number): number => Math.max(1000, electionTimeoutMs);
 
 type PromotionParts = Pick<NodeParts, "config" | "logger" | "peers" | "runtime">;
 
 /**
- * Lets a learner vote in a group only once it has caught up in every group. A small group would otherwise promote it at once, and
- * lose its majority if the learner died while it was still copying a large one. The groups have different leaders, so only the
- * learner knows its progress in all of them.
+ * Lets a learner vote in a group only once it has caught up in every group. A small group would otherwise promote it at
+ * once, and lose its majority if the learner died while it was still copying a large one. The groups have different
+ * leaders, so only the learner knows its progress in all of them.
  */
 export class Promotions {
   readonly #parts: PromotionParts;

@@ -21,8 +21,8 @@ export function credentialVariablesOf({ secret, tls }: ResolvedCluster): string[
 }
 
 /**
- * Says how to start an empty node with the settings of a cluster, and which credentials it needs. If the machine `hasData`, the
- * command names a new data directory, so that nothing has to be deleted.
+ * Says how to start an empty node with the settings of a cluster, and which credentials it needs. If the machine
+ * `hasData`, the command names a new data directory, so that nothing has to be deleted.
  */
 export function startCommandOf(node: NodeAddress, { own, credentials = [] }: Cluster, hasData = false): string {
   // The successor of the leader has the leader's id, so it needs another member to ask.

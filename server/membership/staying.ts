@@ -91,8 +91,8 @@ export class Staying {
   }
 
   /**
-   * Transfers leadership if a peer knows newer desired members that lack this node. The system group may drop a node before the
-   * node has applied them, and a group that it leads would then never change.
+   * Transfers leadership if a peer knows newer desired members that lack this node. The system group may drop a node
+   * before the node has applied them, and a group that it leads would then never change.
    */
   async #resignIfUnwanted({ desired }: Report): Promise<void> {
     const { cluster } = this.#options;
@@ -107,7 +107,10 @@ export class Staying {
     await Promise.allSettled(transfers);
   }
 
-  /** Returns the founders whose incarnation some group lacks: they started only after the members had changed, or are leaving. */
+  /**
+   * Returns the founders whose incarnation some group lacks: they started only after the members had changed, or are
+   * leaving.
+   */
   #unmet(): number[] {
     const { identity } = this.#options;
     if (addedAt(identity.state) === null) return [];
@@ -122,7 +125,10 @@ export class Staying {
     return isListed || this.#options.identity.incarnationOf(id) === incarnation;
   }
 
-  /** Whether a report comes from this node's cluster. Without identities, the configuration is the only further evidence. */
+  /**
+   * Whether a report comes from this node's cluster. Without identities, the configuration is the only further
+   * evidence.
+   */
   #isOwn(report: Report): boolean {
     const { identity, config } = this.#options;
     const ours = identity.clusterIdentity;
@@ -197,8 +203,9 @@ export class Staying {
   }
 
   /**
-   * Stops a single restored node if the others in its `nodes` setting have founded an empty cluster that lists it. It must
-   * poll them, because it refuses their calls before they authenticate. A cluster from before the restore does not stop it.
+   * Stops a single restored node if the others in its `nodes` setting have founded an empty cluster that lists it. It
+   * must poll them, because it refuses their calls before they authenticate. A cluster from before the restore does not
+   * stop it.
    * @throws DataLostError
    */
   async #checkConfigured(signal: AbortSignal): Promise<void> {

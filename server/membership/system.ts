@@ -1,5 +1,5 @@
-// A node's part in changing the members. The leader of the system group checks a request and stores the new target. In every
-// group, a reconciler then takes the steps while this node leads.
+// A node's part in changing the members. The leader of the system group checks a request and stores the new target. In
+// every group, a reconciler then takes the steps while this node leads.
 
 import { hasReached, Reconciler, type DesiredMembers, type Member, type MemberStep } from "../../consensus/index.js";
 import { getOrMake, ignoreExpected, onAbort, poll, withDeadline } from "../../runtime/index.js";
@@ -58,7 +58,10 @@ export class System {
     return this.#state.target;
   }
 
-  /** Notes a peer's desired members. A node that the system group has dropped may still lead a group, and has no other source. */
+  /**
+   * Notes a peer's desired members. A node that the system group has dropped may still lead a group, and has no other
+   * source.
+   */
   hear(desired: DesiredMembers): void {
     if (desired.generation <= (this.#newest()?.generation ?? 0)) return;
     this.#heard = desired;
@@ -92,7 +95,8 @@ export class System {
     };
     const mayRemove = (): boolean => this.announcements.allowsRemoval(this.#newest());
     this.#reconcilers = Array.from(groups.values(), ({ name: group, raft: log }) => {
-      // A target exists only at cluster version 2, so every node understands the entries, whatever this group's version is.
+      // A target exists only at cluster version 2, so every node understands the entries, whatever this group's version
+      // is.
       const desired = (): DesiredMembers | null => this.#newest();
       const onStep = (step: MemberStep): void => logger.info({ group, ...step }, "changing the members");
       const onError = reportTo({ logger, group }, "a change of members failed; retrying", signal);
@@ -127,8 +131,9 @@ export class System {
   }
 
   /**
-   * Makes a restored cluster log the addresses of its nodes, as its first change of members. Until then they are only in node.json,
-   * where a node that joins later does not see them. Resolves once any target is stored. @throws the signal's reason
+   * Makes a restored cluster log the addresses of its nodes, as its first change of members. Until then they are only
+   * in node.json, where a node that joins later does not see them. Resolves once any target is stored. @throws the
+   * signal's reason
    */
   async logRestoredMembers(signal: AbortSignal): Promise<void> {
     const { groups, identity, runtime } = this.#parts;
@@ -148,8 +153,8 @@ export class System {
     const limits = { signal };
     if ((await client.read(() => this.desired(), limits)) !== null) return;
     const founders = peers.complete(group.raft.members().committed, transport.advertised);
-    // An address may come from the old cluster's settings, or from an empty node that has called under a member's id. So it counts
-    // only if the member's data directory answers there.
+    // An address may come from the old cluster's settings, or from an empty node that has called under a member's id.
+    // So it counts only if the member's data directory answers there.
     const verified = async (member: Member): Promise<Member> => {
       const given = identity.restoredNodes.find((node) => node.id === member.id)?.address;
       if (member.id === id || given === undefined || given === member.address) return member;
@@ -164,7 +169,9 @@ export class System {
     }
   }
 
-  /** Checks a request, and stores the target that fulfils it. @throws MemberChangeError, NotLeaderError, VersionError */
+  /**
+   * Checks a request, and stores the target that fulfils it. @throws MemberChangeError, NotLeaderError, VersionError
+   */
   async change(request: MemberRequest): Promise<MemberReply> {
     const { clients, config, groups, logger, peers, transport } = this.#parts;
     const group = groups.get(USERS_GROUP) as Group;
@@ -218,7 +225,9 @@ export class System {
     return node.id === id && addresses.includes(addressText(node));
   }
 
-  /** A node cannot call a successor that has its own id, so another node must lead. Unless `dryRun`, this method throws. */
+  /**
+   * A node cannot call a successor that has its own id, so another node must lead. Unless `dryRun`, this method throws.
+   */
   async #handOver({ raft }: Group, dryRun: boolean): Promise<void> {
     if (!raft.status().followers.some(({ active, isVoter }) => active && isVoter)) {
       const what = "no other voter is alive to take over from this node; give its successor another id";
@@ -252,7 +261,10 @@ export class System {
     return typeof probe === "string" ? { trouble: probe } : (probe ?? SILENT);
   }
 
-  /** Answers a leader's `Probe`. Release 0.2.0 expects a failure as text, and never leads a cluster that has an identity. */
+  /**
+   * Answers a leader's `Probe`. Release 0.2.0 expects a failure as text, and never leads a cluster that has an
+   * identity.
+   */
   async relay(node: NodeAddress): Promise<Probe | NoProbe | string> {
     const probe = await this.#call(node);
     return "trouble" in probe && !probe.isStranger ? probe.trouble : probe;

@@ -1,4 +1,5 @@
-// The one verdict on a cluster, and on the sharded store whose map it holds. `kvraft status` and the dashboard both show it.
+// The one verdict on a cluster, and on the sharded store whose map it holds. `kvraft status` and the dashboard both
+// show it.
 
 import { KvraftError, shell } from "../../runtime/index.js";
 import { groupsOf, ifLost, NotShardedError, targetOf } from "../../shards/internal.js";

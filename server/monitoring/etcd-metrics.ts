@@ -1,4 +1,5 @@
-// etcd's names for the figures of the group that the etcd port serves, so that etcd's alert rules and dashboards work unchanged.
+// etcd's names for the figures of the group that the etcd port serves, so that etcd's alert rules and dashboards work
+// unchanged.
 
 import type { EtcdStatus, GroupStatus, NodeStatus } from "../protocol/status.js";
 import { fullness, type StoreStatus } from "../protocol/store-status.js";

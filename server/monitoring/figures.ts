@@ -1,4 +1,5 @@
-// Formats the figures of a status for people. The dashboard shares this module with the command line, so it must not use Node.js APIs.
+// Formats the figures of a status for people. The dashboard shares this module with the command line, so it must not
+// use Node.js APIs.
 
 export const count = (value: number): string => Math.round(value).toLocaleString("en-US");
 

@@ -1,4 +1,5 @@
-// Says what is wrong with one cluster, and what to do about it. `kvraft status` and the dashboard only present these findings.
+// Says what is wrong with one cluster, and what to do about it. `kvraft status` and the dashboard only present these
+// findings.
 
 import { DEFAULT_HISTORY_BYTES } from "../../kvraft/internal.js";
 import { getOrMake } from "../../runtime/index.js";

@@ -14,7 +14,10 @@ interface OpenClient {
 
 const IDLE_MS = 30_000;
 
-/** Keeps a client for each shard group that is being polled, because every new connection is a login in that group's audit log. */
+/**
+ * Keeps a client for each shard group that is being polled, because every new connection is a login in that group's
+ * audit log.
+ */
 export class GroupClients {
   readonly #connectTo: (group: ShardGroup) => StatusClient;
   readonly #clock: Clock;

@@ -1,6 +1,7 @@
-// The one measure of a cluster's health. `healthOf` is a pure function of the nodes' statuses, and `member list`, `status`,
-// `status --can-stop`, the dashboard and the metrics only present its result. It judges each node by `notReady`, which also answers
-// that node's /readyz. It needs only fields that every release reports, because it matters most in the middle of an upgrade.
+// The one measure of a cluster's health. `healthOf` is a pure function of the nodes' statuses, and `member list`,
+// `status`, `status --can-stop`, the dashboard and the metrics only present its result. It judges each node by
+// `notReady`, which also answers that node's /readyz. It needs only fields that every release reports, because it
+// matters most in the middle of an upgrade.
 //
 // The promise: if n voters may fail, then the cluster goes on serving after any n of them have stopped.
 //
@@ -111,8 +112,8 @@ function isLed(name: string, samples: readonly Sample[]): boolean {
 }
 
 /**
- * Returns the committed voters, and those that the group may have at any moment from now. A change goes on by itself, so a promise
- * must hold for its next steps too. A step that waits for a learner that is not ready is not among them.
+ * Returns the committed voters, and those that the group may have at any moment from now. A change goes on by itself,
+ * so a promise must hold for its next steps too. A step that waits for a learner that is not ready is not among them.
  */
 function voterSetsOf(view: GroupView, desired: DesiredMembers | null, ready: readonly Sample[]): number[][] {
   const present = view.members.flatMap(({ id, isVoter }) => (isVoter ? id : []));
@@ -138,9 +139,9 @@ function electorateOf(group: string, voters: readonly number[], ready: readonly 
 export const majorityOf = (voters: readonly number[]): number => (voters.length >> 1) + 1;
 
 /**
- * Whether the voters other than `lost` are sure to elect a leader. One that reaches a majority is not enough, because its neighbours
- * refuse their votes if their logs are longer. So this looks for a k-core: voters that each reach a majority among themselves. The
- * one of them with the longest log wins.
+ * Whether the voters other than `lost` are sure to elect a leader. One that reaches a majority is not enough, because
+ * its neighbours refuse their votes if their logs are longer. So this looks for a k-core: voters that each reach a
+ * majority among themselves. The one of them with the longest log wins.
  */
 export function canElect({ voters, links }: Electorate, lost: readonly number[]): boolean {
   const left = new Set([...links.keys()].filter((id) => !lost.includes(id)));

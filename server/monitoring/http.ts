@@ -48,10 +48,8 @@ export interface HttpServer {
  *   /flags     the flags for the command that the page offers, as JSON; never a secret
  *   /healthz   200 while every group works, 503 with the reasons after one has stopped: restart or repair the node
  *   /livez     the same, under the name that etcd and Kubernetes use
- *   /readyz    200 while the node can serve and has caught up, 503 with the reasons if it cannot: send clients elsewhere
- *   /health    /readyz in etcd's format; with ?serializable=true, /livez
- *   /status    JSON
- *   /metrics   for Prometheus
+ *   /readyz 200 while the node can serve and has caught up, 503 with the reasons if it cannot: send clients elsewhere
+ *   /health /readyz in etcd's format; with ?serializable=true, /livez /status JSON /metrics for Prometheus
  *
  * @throws ListenError
  */
@@ -83,8 +81,8 @@ export async function serveHttp(options: HttpOptions, maxConnections = MAX_CONNE
 /** The maximum number of open HTTP connections. At the limit, a new connection evicts the oldest one. */
 const MAX_CONNECTIONS = 64;
 /**
- * The paths for probes and scrapers. They skip the DNS rebinding check, except on loopback, because probes use host names that
- * the node does not know.
+ * The paths for probes and scrapers. They skip the DNS rebinding check, except on loopback, because probes use host
+ * names that the node does not know.
  */
 const PROBE_PATHS = ["/healthz", "/livez", "/readyz", "/health", "/metrics"];
 
@@ -134,7 +132,10 @@ async function handle(options: HttpOptions, request: IncomingMessage, response: 
   }
 }
 
-/** Returns why a request is forbidden, or null. `host` is its Host header, and `isLocal` says that it arrived on loopback. */
+/**
+ * Returns why a request is forbidden, or null. `host` is its Host header, and `isLocal` says that it arrived on
+ * loopback.
+ */
 export function refusalOf(
   { path, host, port, isLocal }: { path: string; host: string | undefined; port: number | undefined; isLocal: boolean },
   { names, isStatusLocal }: Pick<HttpOptions, "names" | "isStatusLocal">,
@@ -148,8 +149,8 @@ export function refusalOf(
 }
 
 /**
- * Detects DNS rebinding, in which a web site points its own name at this machine so that its page can read from this server. That
- * attack needs a host name, so IP addresses and localhost are safe.
+ * Detects DNS rebinding, in which a web site points its own name at this machine so that its page can read from this
+ * server. That attack needs a host name, so IP addresses and localhost are safe.
  */
 function isUnknownHost(header: string | undefined, names: readonly string[]): boolean {
   // A request without a Host header is not DNS rebinding, because browsers always send one.

@@ -1,6 +1,7 @@
-// A node whose `nodes` lists only itself begins a cluster whenever its disk is empty, because it has no peer to ask. Once its
-// cluster has grown, a lost disk would thus give new clients a second, empty cluster. The node cannot detect that in time, so the
-// operator is warned beforehand. The dashboard shares this module, so it must not use Node.js APIs.
+// A node whose `nodes` lists only itself begins a cluster whenever its disk is empty, because it has no peer to ask.
+// Once its cluster has grown, a lost disk would thus give new clients a second, empty cluster. The node cannot detect
+// that in time, so the operator is warned beforehand. The dashboard shares this module, so it must not use Node.js
+// APIs.
 
 import type { Member } from "../../consensus/index.js";
 import { shell } from "../../runtime/index.js";
@@ -13,7 +14,10 @@ export function isLoneFounder({ foundsAlone = false, peers }: NodeStatus): boole
   return foundsAlone && peers.length > 0;
 }
 
-/** Returns a warning with the cure for each lone founder. `members` are those of a planned change; by default each node's own. */
+/**
+ * Returns a warning with the cure for each lone founder. `members` are those of a planned change; by default each
+ * node's own.
+ */
 export function loneFounderWarnings(samples: readonly Sample[], members?: readonly Addressed[]): string[] {
   return samples.flatMap(({ id, status }) => {
     if (status?.foundsAlone !== true) return [];

@@ -17,7 +17,9 @@ export interface MemberStatus {
   readonly leads: readonly string[];
   /** Why the node takes no part at the moment, or null if it does. */
   readonly problem: string | null;
-  /** Why the node is not ready, as its `/readyz` says, or why it does not answer. A voter counts only if this is empty. */
+  /**
+   * Why the node is not ready, as its `/readyz` says, or why it does not answer. A voter counts only if this is empty.
+   */
   readonly notReady?: readonly string[];
   /** If the node is a voter: the other voters that answer, but that it has no connection to. */
   readonly unreached?: readonly number[];
@@ -39,8 +41,8 @@ export interface MemberOverview {
   /** Whether every group has a leader. */
   readonly hasLeader?: boolean;
   /**
-   * How many more voters may fail, whichever they are. A voter counts if it has caught up in every group, can write to its disk, and
-   * reaches enough others to elect a leader. It is 0 while a group has no leader.
+   * How many more voters may fail, whichever they are. A voter counts if it has caught up in every group, can write to
+   * its disk, and reaches enough others to elect a leader. It is 0 while a group has no leader.
    */
   readonly failuresTolerated: number;
   /** The settings of members that put the cluster at risk, each with its cure. */

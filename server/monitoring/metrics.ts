@@ -319,7 +319,9 @@ export class NodeMetrics {
     });
   }
 
-  /** Starts the series of a group at zero, because Prometheus misses the first increase of a series that had no sample. */
+  /**
+   * Starts the series of a group at zero, because Prometheus misses the first increase of a series that had no sample.
+   */
   observerOf(group: string): GroupObserver {
     this.#groups.add(group);
     for (const counter of [this.#elections, this.#leaders]) counter.inc({ group }, 0);

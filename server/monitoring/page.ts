@@ -1,5 +1,5 @@
-// The build replaces this module with one that holds the page as a string, so that an application's bundler includes the page.
-// This version runs only from the sources.
+// The build replaces this module with one that holds the page as a string, so that an application's bundler includes
+// the page. This version runs only from the sources.
 
 import { readFile } from "node:fs/promises";
 

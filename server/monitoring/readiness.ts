@@ -7,7 +7,10 @@ import { canElect, healthOf, majorityOf, type Health } from "./health.js";
 import { slowMsOf } from "./slowness.js";
 import { problemLines } from "./verdict.js";
 
-/** To count as caught up, a node must apply within this time what its leader had committed when the readiness check began. */
+/**
+ * To count as caught up, a node must apply within this time what its leader had committed when the readiness check
+ * began.
+ */
 export const CATCH_UP_TIMEOUT_MS = 1000;
 const POLL_INTERVAL_MS = 50;
 
@@ -20,8 +23,8 @@ export interface StopVerdict {
 }
 
 /**
- * Notes each leader's commit index, and polls until every node that answers has reached it and has no other problem, or the time is
- * up. The wait also covers an election or a reconnection that is in progress.
+ * Notes each leader's commit index, and polls until every node that answers has reached it and has no other problem, or
+ * the time is up. The wait also covers an election or a reconnection that is in progress.
  */
 export async function checkReadiness(
   sample: () => Promise<readonly Sample[]>,
@@ -62,7 +65,9 @@ function commitIndexes(samples: readonly Sample[]): Map<string, number> {
   return indexes;
 }
 
-/** Says whether every group keeps a caught-up majority without node `id`. @throws ConfigError if there is no such node. */
+/**
+ * Says whether every group keeps a caught-up majority without node `id`. @throws ConfigError if there is no such node.
+ */
 export function stopVerdict(health: Health, id: number): StopVerdict {
   const statuses = health.samples.flatMap(({ status }) => status ?? []);
   // Take the member list from the nodes' statuses too, because the caller may have named only some of the nodes.

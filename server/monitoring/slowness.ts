@@ -75,7 +75,9 @@ export class SlownessWatch {
     });
   }
 
-  /** Reports the time that `needed` samples have reached. Hysteresis keeps a time near the limit from filling the log. */
+  /**
+   * Reports the time that `needed` samples have reached. Hysteresis keeps a time near the limit from filling the log.
+   */
   #judge(peer: number | null, samples: readonly number[], needed: number, limitMs: number): Slowness[] {
     const ms = Math.round(samples.toSorted((a, b) => b - a)[needed - 1] ?? 0);
     return ms >= (this.#isKnown(peer) ? 0.8 * limitMs : limitMs) ? [{ peer, ms }] : [];

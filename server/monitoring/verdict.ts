@@ -1,4 +1,5 @@
-// Puts a cluster's health into words. The dashboard shares this module with the command line, so it must not use Node.js APIs.
+// Puts a cluster's health into words. The dashboard shares this module with the command line, so it must not use
+// Node.js APIs.
 
 import type { MemberOverview } from "./member-overview.js";
 import type { NodeHealth } from "./health.js";

@@ -9,16 +9,17 @@ import {
 import { CallbackError } from "./errors.js";
 
 /**
- * Called on every node, in log order, once for each committed item. The client's promise resolves to the return value, which may
- * be null, a boolean, number, string or Uint8Array, an array or plain object of these, or undefined. The callback must be
- * deterministic: the same items in the same order must give the same results and state on every node, so it must not use clocks
- * or randomness.
+ * Called on every node, in log order, once for each committed item. The client's promise resolves to the return value,
+ * which may be null, a boolean, number, string or Uint8Array, an array or plain object of these, or undefined. The
+ * callback must be deterministic: the same items in the same order must give the same results and state on every node,
+ * so it must not use clocks or randomness.
  *
- * It must be synchronous, because items are applied one at a time. If it throws, returns a promise or returns a value that cannot
- * be encoded, its group stops on that node and it is not called again. The node's other groups keep running.
+ * It must be synchronous, because items are applied one at a time. If it throws, returns a promise or returns a value
+ * that cannot be encoded, its group stops on that node and it is not called again. The node's other groups keep
+ * running.
  *
- * A bare callback has no snapshots. Its group's log is never compacted, and after a restart the whole log is replayed through the
- * callback, which rebuilds any in-memory state. See `PaxosStateMachine`.
+ * A bare callback has no snapshots. Its group's log is never compacted, and after a restart the whole log is replayed
+ * through the callback, which rebuilds any in-memory state. See `PaxosStateMachine`.
  */
 export type PaxosCallback = (bytes: Uint8Array) => unknown;
 
@@ -44,7 +45,10 @@ export function isCommand(value: unknown): boolean {
 
 /** Adapts the callback of one group to the `StateMachine` interface. */
 export class CallbackMachine implements StateMachine<Command, unknown> {
-  /** Declaring this spares the user's `snapshot` a trial call, which would detect whether it returns one array or chunks. */
+  /**
+   * Declaring this spares the user's `snapshot` a trial call, which would detect whether it returns one array or
+   * chunks.
+   */
   readonly hasStableSnapshots = false;
   readonly #group: number;
   readonly #apply: PaxosCallback;
@@ -136,7 +140,10 @@ const OldEndEntryAt = { session: 1, token: 2 } as const;
 type OldRow = readonly [id: number, token: number, last: number, ...answers: Uint8Array[]];
 
 const OLD_MAX_SESSIONS = 10_000;
-/** Converts a numeric session token of version 0.1 to a string. New requests never carry one, but log replay compares them. */
+/**
+ * Converts a numeric session token of version 0.1 to a string. New requests never carry one, but log replay compares
+ * them.
+ */
 const tokenOf = String as (token: number) => string;
 
 /** Reads a group's data from version 0.1. Each of its numbered batches becomes one command with several items. */

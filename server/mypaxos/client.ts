@@ -42,7 +42,10 @@ export interface PaxosClientOptions extends Partial<ClusterConfig> {
 const OPTIONS = [...Object.keys({ ...clusterSettings, ...sendSettings }), "logger", "runtime", "limits"];
 
 const DEFAULT_CLOSE_MS = 10_000;
-/** The maximum number of items in a batch. Nodes refuse a request that encodes more than 65,536 values, and an item is one. */
+/**
+ * The maximum number of items in a batch. Nodes refuse a request that encodes more than 65,536 values, and an item is
+ * one.
+ */
 const MAX_BATCH_ITEMS = 65_000;
 /** The size of a request without its items. */
 const REQUEST_OVERHEAD_BYTES = 256;
@@ -51,18 +54,19 @@ const REQUEST_OVERHEAD_BYTES = 256;
 const END_SESSION_TIMEOUT_MS = 500;
 
 /**
- * Sends items to groups. Each group has its own send buffer, which is sent when it is full (`setSendBufferSize`), when its oldest
- * item has waited for `flushIntervalMs`, when it holds 64 KiB, and on `flush` and `close`.
+ * Sends items to groups. Each group has its own send buffer, which is sent when it is full (`setSendBufferSize`), when
+ * its oldest item has waited for `flushIntervalMs`, when it holds 64 KiB, and on `flush` and `close`.
  *
- * An item's promise resolves to the result of the group's callback on the leader. The items of one client in one group are
- * applied exactly once and in submission order, despite lost replies, leader changes and restarts. A call waits for its result
- * indefinitely, unless its options set a limit.
+ * An item's promise resolves to the result of the group's callback on the leader. The items of one client in one group
+ * are applied exactly once and in submission order, despite lost replies, leader changes and restarts. A call waits for
+ * its result indefinitely, unless its options set a limit.
  *
- * Before sending anything, a call can throw InvalidArgumentError (INVALID_ARGUMENT), EncodeError (ENCODE) if it is too large,
- * NoAddressError (NO_ADDRESS) or ClientClosedError (CLOSED). Later it can throw:
+ * Before sending anything, a call can throw InvalidArgumentError (INVALID_ARGUMENT), EncodeError (ENCODE) if it is too
+ * large, NoAddressError (NO_ADDRESS) or ClientClosedError (CLOSED). Later it can throw:
  * - UnknownGroupError (UNKNOWN_GROUP) or GroupStoppedError (GROUP_STOPPED);
  * - RefusedError (REFUSED) if most nodes refuse this client;
- * - TimeoutError (TIMEOUT), AbortError (ABORTED) or ClientClosedError, whose `maybeApplied` says whether the items may still be
+ * - TimeoutError (TIMEOUT), AbortError (ABORTED) or ClientClosedError, whose `maybeApplied` says whether the items may
+ *   still be
  * applied;
  * - SessionExpiredError (SESSION_EXPIRED) if the nodes evicted this client's session while the outcome was unknown;
  * - an error with the code of the node that refused the request.
@@ -81,8 +85,8 @@ export class PaxosClient implements AsyncDisposable {
   #closing: Promise<void> | undefined;
 
   /**
-   * Connects to `nodes` in the background. Without `nodes`, call `setRemoteAddress` before submitting. One node is enough: it
-   * forwards to the leader, and the client learns the other addresses from it for failover.
+   * Connects to `nodes` in the background. Without `nodes`, call `setRemoteAddress` before submitting. One node is
+   * enough: it forwards to the leader, and the client learns the other addresses from it for failover.
    * @throws ConfigError naming the field.
    */
   constructor(options: PaxosClientOptions = {}) {
@@ -117,8 +121,8 @@ export class PaxosClient implements AsyncDisposable {
   }
 
   /**
-   * Adds an item to a group's buffer. Bytes are copied, and a string is encoded as UTF-8. Resolves to the callback's result, or
-   * undefined if it returned nothing.
+   * Adds an item to a group's buffer. Bytes are copied, and a string is encoded as UTF-8. Resolves to the callback's
+   * result, or undefined if it returned nothing.
    */
   async submit(item: Uint8Array | string, group: number, options: CallOptions = {}): Promise<unknown> {
     checkOptions("submit", options, CALL_OPTIONS);
@@ -126,8 +130,8 @@ export class PaxosClient implements AsyncDisposable {
   }
 
   /**
-   * Sends items as one atomic batch, after everything submitted before. They share one log entry, so no other item comes between
-   * them, and either all are applied or none. Resolves to their results.
+   * Sends items as one atomic batch, after everything submitted before. They share one log entry, so no other item
+   * comes between them, and either all are applied or none. Resolves to their results.
    */
   async submitAll(
     items: readonly (Uint8Array | string)[],
@@ -144,8 +148,8 @@ export class PaxosClient implements AsyncDisposable {
   }
 
   /**
-   * Sends the buffer of a group immediately, or all buffers if `group` is omitted. Resolves once every item submitted there has
-   * settled; each item's own promise has its outcome.
+   * Sends the buffer of a group immediately, or all buffers if `group` is omitted. Resolves once every item submitted
+   * there has settled; each item's own promise has its outcome.
    */
   async flush(group?: number): Promise<void> {
     if (group !== undefined) checkGroupId(group);
@@ -155,8 +159,8 @@ export class PaxosClient implements AsyncDisposable {
   }
 
   /**
-   * Rejects further items, sends the buffers, waits up to `timeoutMs` (default 10 s) for the results, and closes the connections.
-   * Items still pending then fail with CLOSED. Repeated calls return the same promise.
+   * Rejects further items, sends the buffers, waits up to `timeoutMs` (default 10 s) for the results, and closes the
+   * connections. Items still pending then fail with CLOSED. Repeated calls return the same promise.
    */
   close(options: CallOptions = {}): Promise<void> {
     try {

@@ -7,28 +7,31 @@ import { readConfigFile } from "../config/sources.js";
 /** The settings in a MyPaxos conf.json, with the names and defaults of MyPaxos. */
 export const paxosSettings = {
   /**
-   * The first members, 1 to 9, in any order and the same on each node: `[{id, host, port}]`. Each node listens on its host and port,
-   * and the others connect to it there.
+   * The first members, 1 to 9, in any order and the same on each node: `[{id, host, port}]`. Each node listens on its
+   * host and port, and the others connect to it there.
    */
   nodes: nodeSettings.nodes,
   /** The `id` of this node; usually the only setting that differs between nodes. */
   myid: nodeSettings.myid,
   /**
-   * The election timeout: a node tries to take over after one to two times this long without a message from the leader. 20 to
-   * 60000.
+   * The election timeout: a node tries to take over after one to two times this long without a message from the leader.
+   * 20 to 60000.
    */
   timeout: setting(nodeSettings.electionTimeout, 1000),
   /**
-   * The heartbeat interval: how often an idle leader tells the others how far the log is decided. 1 to 60000, capped at a third
-   * of `timeout`, so the MyPaxos sample (1000 and 1000) gives 333. Decisions are announced at once, so unlike in MyPaxos this
-   * does not limit throughput.
+   * The heartbeat interval: how often an idle leader tells the others how far the log is decided. 1 to 60000, capped at
+   * a third of `timeout`, so the MyPaxos sample (1000 and 1000) gives 333. Decisions are announced at once, so unlike
+   * in MyPaxos this does not limit throughput.
    */
   learningInterval: setting(nodeSettings.heartbeatInterval, 1000),
-  /** The data are in `<dataDir>/node-<myid>/group-<id>`. A relative path in a file is resolved against the file's directory. */
+  /**
+   * The data are in `<dataDir>/node-<myid>/group-<id>`. A relative path in a file is resolved against the file's
+   * directory.
+   */
   dataDir: setting(nodeSettings.dataDir, "dataDir"),
   /**
-   * False keeps everything in memory and logs a warning. A restarted node has then forgotten its promises and votes, so the
-   * cluster can lose acknowledged writes. The default in MyPaxos was false.
+   * False keeps everything in memory and logs a warning. A restarted node has then forgotten its promises and votes, so
+   * the cluster can lose acknowledged writes. The default in MyPaxos was false.
    */
   enableDataPersistence: nodeSettings.enableDataPersistence,
 };

@@ -11,8 +11,8 @@ export class UnknownGroupError extends KvraftError {
 }
 
 /**
- * A group has stopped because its callback failed on a majority of nodes; other groups still work. The message ends with the
- * error from one node. Code `GROUP_STOPPED`.
+ * A group has stopped because its callback failed on a majority of nodes; other groups still work. The message ends
+ * with the error from one node. Code `GROUP_STOPPED`.
  */
 export class GroupStoppedError extends KvraftError {
   static override kvraftName = "GroupStoppedError";
@@ -47,8 +47,8 @@ export class ClientClosedError extends KvraftError {
 }
 
 /**
- * The callback of a group threw, or returned an invalid result. This error is the `cause` of the StateMachineError that stops the
- * group on this node, and its own `cause` is what the callback threw. Code `CALLBACK_FAILED`.
+ * The callback of a group threw, or returned an invalid result. This error is the `cause` of the StateMachineError that
+ * stops the group on this node, and its own `cause` is what the callback threw. Code `CALLBACK_FAILED`.
  */
 export class CallbackError extends errorOf("CALLBACK_FAILED") {
   static kvraftName = "CallbackError";

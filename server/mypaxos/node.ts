@@ -24,13 +24,16 @@ export interface PaxosNodeOptions
 export interface PaxosNodeEvents {
   /** A group's leader has changed. `leader` is its node id, or null while no leader is known. */
   leader: [{ group: number; leader: number | null; term: number }];
-  /** A group has stopped on this node because its callback or disk failed or its data were lost. Other groups keep running. */
+  /**
+   * A group has stopped on this node because its callback or disk failed or its data were lost. Other groups keep
+   * running.
+   */
   failure: [error: Error, group: number];
 }
 
 /**
- * One node of a cluster with several groups. Each group is an independent log with its own callback, and all share one process
- * and port. Close the node, or the process does not exit.
+ * One node of a cluster with several groups. Each group is an independent log with its own callback, and all share one
+ * process and port. Close the node, or the process does not exit.
  */
 export class PaxosNode extends EventEmitter<PaxosNodeEvents> implements AsyncDisposable {
   readonly id: number;
@@ -116,7 +119,10 @@ export class PaxosNode extends EventEmitter<PaxosNodeEvents> implements AsyncDis
     return this.#started().leaderOf(groupName(group));
   }
 
-  /** Returns the node's status. Its `groups` are named "group-1" and so on, and a stopped group has the reason in `failure`. */
+  /**
+   * Returns the node's status. Its `groups` are named "group-1" and so on, and a stopped group has the reason in
+   * `failure`.
+   */
   status(): NodeStatus {
     return this.#started().status();
   }

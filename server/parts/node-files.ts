@@ -113,7 +113,10 @@ export class NodeFiles {
     return this.#identity;
   }
 
-  /** A lone node has no peer that would notice that it has returned under another id, or one directory too deep or too high. */
+  /**
+   * A lone node has no peer that would notice that it has returned under another id, or one directory too deep or too
+   * high.
+   */
   #warnOfOtherId(): void {
     const { dataDir, join, myid, nodes } = this.#options.config;
     if (nodes.length > 1 || join) return;
@@ -228,7 +231,10 @@ export class NodeFiles {
     return this.#storages.get(group) ?? null;
   }
 
-  /** Call `closeExcept` even if this fails. @throws what `openStorage` throws; ConfigError if `replaceLostData` is a mistake. */
+  /**
+   * Call `closeExcept` even if this fails. @throws what `openStorage` throws; ConfigError if `replaceLostData` is a
+   * mistake.
+   */
   async open(groups: readonly string[]): Promise<void> {
     const { config, logger, runtime } = this.#options;
     const { identity } = this;
@@ -282,7 +288,9 @@ export class NodeFiles {
     };
   }
 
-  /** Finishes the repair of a damaged node, and then scrubs node.json until `signal` is aborted. @throws DiskFailedError */
+  /**
+   * Finishes the repair of a damaged node, and then scrubs node.json until `signal` is aborted. @throws DiskFailedError
+   */
   async maintain(signal: AbortSignal): Promise<void> {
     const { config, logger, runtime } = this.#options;
     const { identity } = this;
@@ -298,7 +306,10 @@ export class NodeFiles {
     }
   }
 
-  /** An idle node writes nothing, so no failed write would show that its disk is full. An operator may delete kept files at any time. */
+  /**
+   * An idle node writes nothing, so no failed write would show that its disk is full. An operator may delete kept files
+   * at any time.
+   */
   sampleFreeSpace(signal: AbortSignal): Promise<unknown> {
     return poll(this.#options.runtime.clock, { intervalMs: SAMPLE_MS, signal }, async () => {
       const bytes = await this.reserve.disk.freeBytes?.(this.identity.directory).catch(() => undefined);

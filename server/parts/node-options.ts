@@ -25,7 +25,10 @@ export interface NodeOptions extends NodeConfig, DeprecatedNodeOptions {
   readonly limits?: Partial<TransportLimits>;
   /** For tests: returns hooks into the storage, engine and state machine of the named group. */
   readonly watch?: (group: string) => GroupWatcher | undefined;
-  /** @internal For the simulator: the bytes of committed entries, and the largest snapshot, that a group keeps in memory. */
+  /**
+   * @internal For the simulator: the bytes of committed entries, and the largest snapshot, that a group keeps in
+   * memory.
+   */
   readonly logMemoryBytes?: number | undefined;
   /** @internal For `kvraft cluster --shard-groups`: writes wait until their group is part of the sharded store. */
   readonly awaitsShards?: boolean | undefined;
@@ -40,19 +43,23 @@ export interface NodeEvents {
   /** A group has a new snapshot: its own (`isInstalled` false), or the leader's. */
   snapshot: [{ group: string; index: number; bytes: number; isInstalled: boolean }];
   /**
-   * Calls of this node's own clients have had no reply for three seconds. The event has the reason; the calls are still retried.
+   * Calls of this node's own clients have had no reply for three seconds. The event has the reason; the calls are still
+   * retried.
    */
   waiting: [{ group: string } & Waiting];
   /** The node is no longer a member of the cluster, and closes by itself. `reason` says so in words. */
   removed: [{ reason: string }];
   /**
-   * A group has stopped because its disk failed, its state machine threw or its data were lost. Other groups keep running. As
-   * usual in Node.js, an "error" event without a listener crashes the process.
+   * A group has stopped because its disk failed, its state machine threw or its data were lost. Other groups keep
+   * running. As usual in Node.js, an "error" event without a listener crashes the process.
    */
   error: [error: Error, group: string];
 }
 
-/** How long a closing node waits, in ms: `timeoutMs` for the leadership transfer and requests, `diskTimeoutMs` for the disk. */
+/**
+ * How long a closing node waits, in ms: `timeoutMs` for the leadership transfer and requests, `diskTimeoutMs` for the
+ * disk.
+ */
 export interface CloseOptions {
   readonly timeoutMs?: number;
   readonly diskTimeoutMs?: number;

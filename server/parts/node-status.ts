@@ -37,7 +37,8 @@ export type StatusParts = Pick<
 /** Returns the node's membership state, after checking whether the groups have promoted a node that was added. */
 function currentState({ id, identity, groups, system }: StatusParts): MemberState {
   if (addedAt(identity.state) === null) return identity.state;
-  // With Paxos, a promotion that is stored but not chosen gives no vote yet. The status has the voters that are in effect.
+  // With Paxos, a promotion that is stored but not chosen gives no vote yet. The status has the voters that are in
+  // effect.
   const lists = Array.from(groups.values(), ({ raft }) => {
     const { latest, committed } = raft.members();
     return raft.status().members.includes(id) ? latest : committed;

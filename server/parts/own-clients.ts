@@ -33,7 +33,10 @@ export class OwnClients {
   readonly #pooled = new Map<string, PooledClient>();
   readonly #routes = new Map<string, StoreRoutes>();
   #isClosing = false;
-  /** A flag that makes the clients' RPCs fail once the node has closed. It is set after pending calls have had time to finish. */
+  /**
+   * A flag that makes the clients' RPCs fail once the node has closed. It is set after pending calls have had time to
+   * finish.
+   */
   readonly #owner = { name: "the node", isClosed: false };
 
   constructor(options: OwnClientsOptions) {
@@ -82,7 +85,10 @@ export class OwnClients {
     });
   }
 
-  /** Closes all clients. Calls still pending after `timeoutMs` fail with STOPPED. A session left open is evicted eventually. */
+  /**
+   * Closes all clients. Calls still pending after `timeoutMs` fail with STOPPED. A session left open is evicted
+   * eventually.
+   */
   async close(timeoutMs: number): Promise<void> {
     this.#isClosing = true;
     const clients = [...this.#clerks.values(), ...this.#groupClients.values(), ...this.#pooled.values()];

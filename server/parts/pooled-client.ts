@@ -1,7 +1,8 @@
 // A client of a key/value group for many independent callers, as etcd's API has them.
 //
-// A `Client` keeps its commands in order, so it has one request in flight at a time. These callers need no order. Each command
-// therefore borrows a client of its own, and all of those share one batcher pool, as the clerks of a process do.
+// A `Client` keeps its commands in order, so it has one request in flight at a time. These callers need no order. Each
+// command therefore borrows a client of its own, and all of those share one batcher pool, as the clerks of a process
+// do.
 
 import { KV_SERVICE, sizeOf, VERSION_GATE, type StoreClient } from "../../kvraft/internal.js";
 import type { Query, QueryResult, WriteOp, WriteResult } from "../../kvraft/internal.js";
@@ -9,24 +10,30 @@ import type { ClientEnd } from "../../labrpc/internal.js";
 import { withDeadline, type CallOptions, type Clock } from "../../runtime/index.js";
 import { BatcherPool, Client, type ClientOptions, type ServiceCallOptions } from "../../service/internal.js";
 
-/** With one batcher, all calls that arrive during a round trip share the next request. More batchers cost more CPU time. */
+/**
+ * With one batcher, all calls that arrive during a round trip share the next request. More batchers cost more CPU time.
+ */
 const BATCHERS = 1;
 /**
  * On a slow disk or a long link, waiting for that round trip costs more than further requests do. Each batcher needs a
  * session, so the pool keeps to `BATCHERS` if the leader runs out of sessions.
  */
 const SLOW_WRITE_BATCHERS = 32;
-/** If more commands than that are pending, large batches are faster. The pool then keeps to `BATCHERS` for this long. */
+/**
+ * If more commands than that are pending, large batches are faster. The pool then keeps to `BATCHERS` for this long.
+ */
 const HEAVY_LOAD_MS = 1000;
 const MAX_IDLE_CLIENTS = 1024;
 /**
- * Commands of at least this size queue in a few clients. That bounds the bytes on the connection to the leader behind which a
- * keep-alive or a small command may have to wait.
+ * Commands of at least this size queue in a few clients. That bounds the bytes on the connection to the leader behind
+ * which a keep-alive or a small command may have to wait.
  */
 const LARGE_BYTES = 32 << 10;
 const LARGE_CLIENTS = 4;
 
-/** Commands are not copied, so a caller must not change one after submitting it. Concurrent commands apply in any order. */
+/**
+ * Commands are not copied, so a caller must not change one after submitting it. Concurrent commands apply in any order.
+ */
 export class PooledClient extends Client<WriteOp, WriteResult, Query, QueryResult> {
   readonly #clock: Clock;
   readonly #pool: BatcherPool;

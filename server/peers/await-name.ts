@@ -13,8 +13,8 @@ export interface NameWait {
 }
 
 /**
- * Retries `listen` while `host` does not resolve to this machine. An orchestrator publishes a name only after it has started the
- * process.
+ * Retries `listen` while `host` does not resolve to this machine. An orchestrator publishes a name only after it has
+ * started the process.
  * @throws ListenError after `timeoutMs`, or at once if the name is not the cause.
  */
 export async function awaitName<T>({ host, timeoutMs, clock, logger }: NameWait, listen: () => Promise<T>): Promise<T> {

@@ -17,8 +17,8 @@ type Options = Omit<ConnectOptions, "host" | "port" | "expectNodeId">;
 export const keyOf = ({ id, host, port }: NodeAddress): string => `${id}=${host}:${port}`;
 
 /**
- * A node's outbound connections, by id and address: while a node is replaced, some groups still call its old address. Those to
- * members stay open. Others are opened on demand, and closed when they are idle.
+ * A node's outbound connections, by id and address: while a node is replaced, some groups still call its old address.
+ * Those to members stay open. Others are opened on demand, and closed when they are idle.
  */
 export class PeerConnections {
   readonly #options: Options;
@@ -57,7 +57,9 @@ export class PeerConnections {
     return connectTo({ ...this.#options, ...hidden, host, port, expectNodeId: String(id) });
   }
 
-  /** Redials node `id` without waiting out the backoff. The address is not compared, because this node may use a proxy. */
+  /**
+   * Redials node `id` without waiting out the backoff. The address is not compared, because this node may use a proxy.
+   */
   skipBackoff(id: number): void {
     for (const connection of this.#open.values()) if (connection.id === id) connection.end.skipBackoff();
   }

@@ -8,7 +8,8 @@ export function localEnd(server: Server): ClientEnd {
     const handler = server.accept(method);
     if (handler instanceof RemoteError) throw handler;
     try {
-      // Copy the reply, because it may alias the state. The arguments need no copy, because handlers do not retain them.
+      // Copy the reply, because it may alias the state. The arguments need no copy, because handlers do not retain
+      // them.
       return decodeResult(copyResult(await handler(args))) as Reply;
     } catch (cause) {
       throw new RemoteError("HANDLER_FAILED", `the handler of "${method}" failed: ${String(cause)}`, { cause });
@@ -18,8 +19,9 @@ export function localEnd(server: Server): ClientEnd {
 }
 
 /**
- * Returns a RefusedError if the caller has no connection and most nodes refuse it, so that retrying cannot help; otherwise null.
- * Each call creates a new error, because the client records on it whether a write may have been applied.
+ * Returns a RefusedError if the caller has no connection and most nodes refuse it, so that retrying cannot help;
+ * otherwise null. Each call creates a new error, because the client records on it whether a write may have been
+ * applied.
  */
 export function refusalOf(nodes: Iterable<TcpEnd>): RefusedError | null {
   const errors = Array.from(nodes, (node) => node.state().error);
@@ -29,7 +31,10 @@ export function refusalOf(nodes: Iterable<TcpEnd>): RefusedError | null {
   return new RefusedError(first.reason, first.message, first.detail);
 }
 
-/** Wraps an end so that a call without a reply throws the error from `fatalError`, if there is one, instead of being retried. */
+/**
+ * Wraps an end so that a call without a reply throws the error from `fatalError`, if there is one, instead of being
+ * retried.
+ */
 export function withFailFast(end: ClientEnd, fatalError: () => Error | null): ClientEnd {
   const check = <Reply>(reply: Reply | null): Reply | null => {
     const reason = reply === null ? fatalError() : null;

@@ -1,4 +1,5 @@
-// Debian's /etc/hosts maps a machine's own name to 127.0.1.1. A node that listens on that name starts, but no peer can reach it.
+// Debian's /etc/hosts maps a machine's own name to 127.0.1.1. A node that listens on that name starts, but no peer can
+// reach it.
 
 import { isIP } from "../../runtime/index.js";
 import type { Logger, TransportServer } from "../../transport/index.js";
@@ -13,7 +14,10 @@ interface ListeningNode {
 
 export const isLoopback = (address: string): boolean => address === "::1" || /^(::ffff:)?127\./.test(address);
 
-/** Returns a warning if the node listens on loopback because its own name resolves to that, while a peer is on another machine. */
+/**
+ * Returns a warning if the node listens on loopback because its own name resolves to that, while a peer is on another
+ * machine.
+ */
 export function loopbackWarning({ config, transport, peers }: ListeningNode): string | undefined {
   const { host: name } = config.address;
   const { host: bound } = transport.address;

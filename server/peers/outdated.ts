@@ -42,7 +42,10 @@ export async function isOutdated(identity: Identity, address: NodeAddress, peers
   return hasSuccessor(newest) && new Members(ids, self.id).isMajority(agreeing.length);
 }
 
-/** Returns a peer's members, with what the peer knows of node `id`. A founder can be replaced without a change of the logged list. */
+/**
+ * Returns a peer's members, with what the peer knows of node `id`. A founder can be replaced without a change of the
+ * logged list.
+ */
 function completedList(peer: Standing, id: number): MemberList {
   const { generation, members } = intendedOf(peer);
   const complete = (member: Member): Member => ({
@@ -67,7 +70,10 @@ function askUntilLeader(identity: Identity, peers: Peers): Promise<Standing[]> {
   });
 }
 
-/** Whether a peer belongs to the directory's cluster. If the directory names none, the peer must remember this very directory. */
+/**
+ * Whether a peer belongs to the directory's cluster. If the directory names none, the peer must remember this very
+ * directory.
+ */
 function isOwn({ clusterIdentity, instanceId, incarnation }: Identity, peer: Standing): boolean {
   if (peer.instanceId !== instanceId) return false;
   return clusterIdentity === null ? peer.known === incarnation : peer.clusterIdentity === clusterIdentity;

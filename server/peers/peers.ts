@@ -22,7 +22,10 @@ const ADMIN_TIMEOUT_MS = 1000;
 /** Maximum number of nodes whose address is remembered although no list of this node has it. */
 const MAX_HINTS = 64;
 
-/** Whether an RPC can carry entries or snapshots. Heartbeats and votes must not queue behind those (head-of-line blocking). */
+/**
+ * Whether an RPC can carry entries or snapshots. Heartbeats and votes must not queue behind those (head-of-line
+ * blocking).
+ */
 const isBulk = (method: string): boolean => /\.(AppendEntries|InstallSnapshot|Accept|Learn)$/.test(method);
 
 interface Peer extends NodeAddress {
@@ -34,7 +37,9 @@ export type MemberSource = Pick<ReplicatedLog, "members" | "onMembers" | "leader
 
 /** The other members of the cluster, as the logs of this node's groups name them, and the connections to them. */
 export class Peers {
-  /** The members of all groups, this node included, sorted by id. Until a log names any, these are the configured nodes. */
+  /**
+   * The members of all groups, this node included, sorted by id. Until a log names any, these are the configured nodes.
+   */
   nodes: readonly NodeAddress[] = [];
   /** The options with which the node's listener admits peers and forwards the requests of clients to them. */
   readonly listenOptions: Pick<
@@ -48,7 +53,9 @@ export class Peers {
   #logged: readonly NodeAddress[] = [];
   #generation = 0;
   #logs: readonly MemberSource[] = [];
-  /** The addresses that callers have announced or peers have reported. A node that lags knows its leader only by these. */
+  /**
+   * The addresses that callers have announced or peers have reported. A node that lags knows its leader only by these.
+   */
   readonly #hints = new Map<number, NodeAddress>();
   /** The address at which each member has been found, by the key of its logged address, which no longer leads to it. */
   readonly #moved = new Map<string, NodeAddress>();
@@ -57,7 +64,10 @@ export class Peers {
   readonly #listeners = new Set<() => void>();
   readonly #membershipListeners = new Set<() => void>();
   readonly #connections: PeerConnections;
-  /** The address that each peer has last announced. A peer does so once per connection, and an outdated list may replace its hint. */
+  /**
+   * The address that each peer has last announced. A peer does so once per connection, and an outdated list may replace
+   * its hint.
+   */
   readonly #callers = new Map<number, NodeAddress>();
   readonly #config: ResolvedNode;
   readonly #identity: Identity;
@@ -134,8 +144,9 @@ export class Peers {
   }
 
   /**
-   * Tells the peers that this node is listening, because it gets no heartbeats until they have reconnected. The signal is a request
-   * for their standing, which older releases accept too. A peer that misses it reconnects after its backoff.
+   * Tells the peers that this node is listening, because it gets no heartbeats until they have reconnected. The signal
+   * is a request for their standing, which older releases accept too. A peer that misses it reconnects after its
+   * backoff.
    */
   inviteReconnects(): void {
     for (const node of this.nodes) {
@@ -214,7 +225,10 @@ export class Peers {
     this.#announce();
   }
 
-  /** Returns a member's address. A bootstrapped list has none, so it comes from the configuration, or else from the member. */
+  /**
+   * Returns a member's address. A bootstrapped list has none, so it comes from the configuration, or else from the
+   * member.
+   */
   addressOf({ id, address }: Pick<Member, "id" | "address">): NodeAddress | undefined {
     const logged = nodeAt(id, address);
     if (logged !== undefined) return this.#moved.get(keyOf(logged)) ?? logged;
@@ -230,7 +244,10 @@ export class Peers {
     return this.#peers.map(({ id }) => id);
   }
 
-  /** Returns every other node that may know the members: members, configured nodes, and nodes that this one has heard of. */
+  /**
+   * Returns every other node that may know the members: members, configured nodes, and nodes that this one has heard
+   * of.
+   */
   contacts(): NodeAddress[] {
     const all = [
       ...this.nodes,
@@ -242,7 +259,10 @@ export class Peers {
     return [...new Map(all.map((node) => [keyOf(node), node])).values()].filter(({ id }) => id !== this.#config.myid);
   }
 
-  /** Fills in the addresses and incarnations that `list` lacks and this node knows. `own` is needed if it was given port 0. */
+  /**
+   * Fills in the addresses and incarnations that `list` lacks and this node knows. `own` is needed if it was given port
+   * 0.
+   */
   complete(list: MemberList, own: Omit<NodeAddress, "id"> = this.#config.address): MemberList {
     const identity = this.#identity;
     const members = list.members.map((member): Member => {
@@ -315,8 +335,8 @@ export class Peers {
   }
 
   /**
-   * Sends an admin RPC to a peer. Resolves to null if there is no reply within a second, and also if the peer refuses or does not
-   * know the method, because every caller can retry.
+   * Sends an admin RPC to a peer. Resolves to null if there is no reply within a second, and also if the peer refuses
+   * or does not know the method, because every caller can retry.
    */
   call<R>(id: number, method: string, args: unknown): Promise<R | null> {
     const peer = this.#peers.find((each) => each.id === id);
@@ -372,7 +392,8 @@ export class Peers {
     const end = this.#connections.to(node)?.end;
     if (end === undefined) return null;
     const deadline = { timeoutMs };
-    // A connection that was opened for this call, or by a node that is still starting, may need longer than a call waits for it.
+    // A connection that was opened for this call, or by a node that is still starting, may need longer than a call
+    // waits for it.
     const { status, error } = end.state();
     const isNew = this.#logs.length === 0 || !this.#peers.some((peer) => peer.end === end);
     if (status === "connecting" && error === null && isNew) {

@@ -22,9 +22,9 @@ export async function askContacts(peers: Peers): Promise<{ reports: Report[]; si
 }
 
 /**
- * Keeps the reports of the cluster that a node without a vote is meant to be in: the one in its data directory, or else that of
- * most of its configured nodes. A reused machine is also called by its former cluster. So if none of those answers, another node counts
- * only if it has this one as a member, by its id and address.
+ * Keeps the reports of the cluster that a node without a vote is meant to be in: the one in its data directory, or else
+ * that of most of its configured nodes. A reused machine is also called by its former cluster. So if none of those
+ * answers, another node counts only if it has this one as a member, by its id and address.
  */
 export function reportsOfIntended(
   reports: readonly Report[],

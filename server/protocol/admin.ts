@@ -10,8 +10,9 @@ export const NODE_SERVICE = "Node";
 export const PEER_SERVICE = "Peer";
 
 /**
- * Whether an RPC, forwarded or not, is an admin call that may be slow: it works on a large state, or waits behind one that does. Only
- * its caller's `timeoutMs` and the loss of the connection end it. A status is never slow, and is polled.
+ * Whether an RPC, forwarded or not, is an admin call that may be slow: it works on a large state, or waits behind one
+ * that does. Only its caller's `timeoutMs` and the loss of the connection end it. A status is never slow, and is
+ * polled.
  */
 export const isSlowAdminCall = (method: string): boolean =>
   method.includes(`/${NODE_SERVICE}.`) && !method.endsWith(".Status");

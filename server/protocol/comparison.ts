@@ -1,12 +1,15 @@
-// Replica comparison, as nodes and clients share it. The dashboard imports this module, so it must not use Node.js APIs.
+// Replica comparison, as nodes and clients share it. The dashboard imports this module, so it must not use Node.js
+// APIs.
 
 /** The service with which the replicas of one group compare their states. Only peers may call it. */
 export const REPLICA_SERVICE = "Replica";
 
 /**
- * The outcome of a comparison for one replica. From cluster version 4 on, a copy and its source count once towards a majority.
+ * The outcome of a comparison for one replica. From cluster version 4 on, a copy and its source count once towards a
+ * majority.
  * - `agrees`: a majority of the voters have the same state as this replica.
- * - `differs`: a majority have the same state as each other, and this replica has another. It stops serving and rebuilds.
+ * - `differs`: a majority have the same state as each other, and this replica has another. It stops serving and
+ *   rebuilds.
  * - `conflict`: some replicas differ, and no majority says which are right. Nothing is changed.
  * - `unconfirmed`: no replica is known to differ, but too few have answered for a majority.
  */
@@ -16,11 +19,17 @@ export type Verdict = "agrees" | "differs" | "conflict" | "unconfirmed";
 export interface ComparisonStatus {
   /** The index of the log entry at which the replicas compare their states. */
   readonly index: number;
-  /** The checksum of the state. It is null while it is being computed, and if the state machine has no `canonicalSnapshot`. */
+  /**
+   * The checksum of the state. It is null while it is being computed, and if the state machine has no
+   * `canonicalSnapshot`.
+   */
   readonly digest: string | null;
   /** The bytes that have been hashed or read back so far. */
   readonly bytes: number;
-  /** Whether the replica has finished hashing its state and, if an operator asked for the comparison, scrubbing its files. */
+  /**
+   * Whether the replica has finished hashing its state and, if an operator asked for the comparison, scrubbing its
+   * files.
+   */
   readonly isDone: boolean;
   /** The damaged files that this scrub has found. */
   readonly damagedFiles: number;
@@ -28,11 +37,16 @@ export interface ComparisonStatus {
   readonly failure: string | null;
   /** It is null until the other replicas have been asked. */
   readonly verdict: Verdict | null;
-  /** Whether the state was a copy of another replica's, which no earlier comparison had confirmed. Absent before 0.4.0. */
+  /**
+   * Whether the state was a copy of another replica's, which no earlier comparison had confirmed. Absent before 0.4.0.
+   */
   readonly isCopy?: boolean;
 }
 
-/** The nodes from which a state was copied, directly or not. It is empty for an independent replica, and null if they are unknown. */
+/**
+ * The nodes from which a state was copied, directly or not. It is empty for an independent replica, and null if they
+ * are unknown.
+ */
 export type Sources = readonly number[] | null;
 
 /** Returns the digest that a plain majority of the voters have, if there is one. `digests` is by node id. */
@@ -41,7 +55,9 @@ export function majorityDigest(digests: ReadonlyMap<number, string>, voters: rea
   return found.find((digest) => 2 * found.filter((other) => other === digest).length > voters.length);
 }
 
-/** Returns whether the voters that agree are all voters, or are still a majority if each copy and its source count once. */
+/**
+ * Returns whether the voters that agree are all voters, or are still a majority if each copy and its source count once.
+ */
 export function isConclusive(
   agreeing: readonly number[],
   voters: number,

@@ -4,7 +4,9 @@ import type { Member, PollObserver } from "./members.js";
 
 /** A client that has not polled this node for this long follows the members elsewhere, or not at all. */
 const IDLE_MS = 15_000;
-/** A client that was turned away tries again within its longest backoff of one second, and then needs a few round trips. */
+/**
+ * A client that was turned away tries again within its longest backoff of one second, and then needs a few round trips.
+ */
 const RECONNECT_MS = 1500;
 
 interface Follower {
@@ -16,7 +18,10 @@ interface Follower {
   sent: readonly Member[] | undefined;
 }
 
-/** The clients that follow the members through one node, by the remote address of their connection, and what each of them knows. */
+/**
+ * The clients that follow the members through one node, by the remote address of their connection, and what each of
+ * them knows.
+ */
 export class Followers implements PollObserver {
   readonly #clock: Clock;
   readonly #connected: () => readonly string[];
@@ -43,8 +48,9 @@ export class Followers implements PollObserver {
   }
 
   /**
-   * Notes a poll. `proven` has the members if the poll shows that the client has the current list. Otherwise the poll acknowledges
-   * the last reply, because a client has one poll in flight at a node. Returns what the client is known to have.
+   * Notes a poll. `proven` has the members if the poll shows that the client has the current list. Otherwise the poll
+   * acknowledges the last reply, because a client has one poll in flight at a node. Returns what the client is known to
+   * have.
    */
   onPoll(address: string, proven: readonly Member[] | undefined, extraMs = 0): readonly Member[] | undefined {
     const polledAtMs = this.#clock.now();
@@ -63,7 +69,10 @@ export class Followers implements PollObserver {
     if (follower !== undefined) follower.sent = members;
   }
 
-  /** Whether a connected client has yet to learn of a member. `member` is undefined if this node has not learned of it either. */
+  /**
+   * Whether a connected client has yet to learn of a member. `member` is undefined if this node has not learned of it
+   * either.
+   */
   someLack(member: Member | undefined): boolean {
     const nowMs = this.#clock.now();
     const isMember = (each: Member): boolean =>

@@ -36,7 +36,9 @@ export interface Membership {
   readonly generation: number;
   /** The members, sorted by id, with their advertised addresses. */
   readonly members: readonly Member[];
-  /** The replying node's current view of its cluster, which may be newer than at the handshake. Release 0.2.0 omits it. */
+  /**
+   * The replying node's current view of its cluster, which may be newer than at the handshake. Release 0.2.0 omits it.
+   */
   readonly cluster?: {
     readonly identity: string | null;
     /** It is `ANY_INSTANCE` while the node is empty. */
@@ -45,7 +47,9 @@ export interface Membership {
   };
 }
 
-/** Sums up a list, so that a client can say which one it has. It leaves out `hasLeader`, because an election is no news. */
+/**
+ * Sums up a list, so that a client can say which one it has. It leaves out `hasLeader`, because an election is no news.
+ */
 export function digestOf({ generation, members, cluster }: Membership): number {
   return crc32(JSON.stringify([generation, members, cluster?.identity, cluster?.instanceId]));
 }
@@ -85,8 +89,9 @@ function holdMsFor(clients: number, isUntimed: boolean): number {
 }
 
 /**
- * `List` answers at once. `Poll` is a long poll, which answers as soon as the list differs from the digest that the client has sent,
- * and when `signal` says that the node is closing. So even an idle client learns of a new member before the old one is gone.
+ * `List` answers at once. `Poll` is a long poll, which answers as soon as the list differs from the digest that the
+ * client has sent, and when `signal` says that the node is closing. So even an idle client learns of a new member
+ * before the old one is gone.
  */
 export function makeMembersService(source: MembershipSource, node?: PolledNode): Service {
   const List = (): Membership => source.membership();

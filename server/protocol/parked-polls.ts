@@ -1,6 +1,9 @@
 import { onAbort, type Clock, type TimerHandle } from "../../runtime/index.js";
 
-/** A change answers this many polls at a time, with a pause in between, so that thousands of clients cannot delay heartbeats. */
+/**
+ * A change answers this many polls at a time, with a pause in between, so that thousands of clients cannot delay
+ * heartbeats.
+ */
 const BATCH = 256;
 const PAUSE_MS = 20;
 
@@ -16,7 +19,10 @@ interface Parked {
   readonly answer: () => void;
 }
 
-/** The long polls that wait for a digest to change. They share one subscription, so an event computes the digest only once. */
+/**
+ * The long polls that wait for a digest to change. They share one subscription, so an event computes the digest only
+ * once.
+ */
 export class ParkedPolls {
   readonly #clock: Clock;
   readonly #signal: AbortSignal;

@@ -7,8 +7,8 @@ export interface Admission {
   /** The group as the map should name it. It may have the addresses of further members. */
   readonly group: ShardGroup;
   /**
-   * Whether the group's cluster already had the store's users. The caller repeats the request until it has, because copying may take
-   * several requests, and a user may change while it is being copied.
+   * Whether the group's cluster already had the store's users. The caller repeats the request until it has, because
+   * copying may take several requests, and a user may change while it is being copied.
    */
   readonly isComplete: boolean;
   /** In a dry run, the identity of the cluster that has answered, if it has one. */

@@ -19,7 +19,10 @@ export interface Standing {
   /** The incarnation of the node's data directory, or "" if it has none. */
   readonly incarnation: string;
   readonly instanceId: string | null;
-  /** The identity of the node's cluster, or of the one that it waits to join. Release 0.2.0 omits this and the next three fields. */
+  /**
+   * The identity of the node's cluster, or of the one that it waits to join. Release 0.2.0 omits this and the next
+   * three fields.
+   */
   readonly clusterIdentity?: string | null;
   /** The address that the node's own configuration gives it. */
   readonly address?: string;
@@ -53,7 +56,10 @@ export function newestOf(lists: readonly MemberList[]): MemberList {
   return lists.reduce((newest, list) => (list.generation >= newest.generation ? list : newest), none);
 }
 
-/** Returns the members that a peer's cluster has, or is changing to. During a replacement, its lists may have neither node. */
+/**
+ * Returns the members that a peer's cluster has, or is changing to. During a replacement, its lists may have neither
+ * node.
+ */
 export function intendedOf({ lists, desired }: Standing): MemberList {
   return newestOf(desired === null ? lists : [...lists, desired]);
 }
@@ -79,8 +85,9 @@ export function mayBe({ id, incarnation }: Member, self: Self): boolean {
 }
 
 /**
- * Whether a peer's lists prove that a member was removed. The peer may lag, and the steps of one change share a generation. So all
- * its groups must be past generation `addedAt`, which added the member, and have reached `seen`, the newest that the member knows.
+ * Whether a peer's lists prove that a member was removed. The peer may lag, and the steps of one change share a
+ * generation. So all its groups must be past generation `addedAt`, which added the member, and have reached `seen`, the
+ * newest that the member knows.
  */
 export function provesRemoval({ lists, desired }: Standing, self: Self, addedAt: number, seen: number): boolean {
   const isRecent = lists.length > 0 && lists.every(({ generation }) => generation > addedAt && generation >= seen);

@@ -12,7 +12,10 @@ export { fullness, NEARLY_FULL, type StoreStatus } from "./store-status.js";
 /** The client operations that a node has served since it started. */
 export interface Answered {
   readonly operations: number;
-  /** A histogram with buckets up to 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000 ms, and above. */
+  /**
+   * A histogram with buckets up to 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000 ms, and
+   * above.
+   */
   readonly latencies: readonly number[];
 }
 
@@ -38,7 +41,8 @@ export interface GroupStatus {
   /** Whether this node is the leader and has committed everything that earlier leaders may have committed. */
   readonly isSettled: boolean;
   /**
-   * Whether this node has applied what the leader had recently committed. Release 0.1.0 reports neither this nor the versions.
+   * Whether this node has applied what the leader had recently committed. Release 0.1.0 reports neither this nor the
+   * versions.
    */
   readonly isCaughtUp?: boolean;
   /** Present while leadership does not move to a preferred leader: how long that still lasts. */
@@ -52,7 +56,10 @@ export interface GroupStatus {
   readonly members?: MemberList;
   /** Whether the group has not reached the desired members yet. */
   readonly isChangingMembers?: boolean;
-  /** This replica's part in the latest comparison, or null if there was none. Release 0.2.0 omits this and the next three. */
+  /**
+   * This replica's part in the latest comparison, or null if there was none. Release 0.2.0 omits this and the next
+   * three.
+   */
   readonly comparison?: ComparisonStatus | null;
   /** Whether a majority has contradicted this replica, so that it serves nothing until it has copied their state. */
   readonly isRebuilding?: boolean;
@@ -74,7 +81,8 @@ export interface GroupStatus {
   /** The size of the retained log in bytes, excluding the snapshot. */
   readonly logBytes: number;
   /**
-   * The index of the last entry in the newest snapshot. While `disk.isSavingSnapshot` is true, that snapshot is not durable yet.
+   * The index of the last entry in the newest snapshot. While `disk.isSavingSnapshot` is true, that snapshot is not
+   * durable yet.
    */
   readonly snapshotIndex: number;
   /** The size of the snapshot on disk. */
@@ -85,7 +93,10 @@ export interface GroupStatus {
   readonly disk: (StorageStats & { readonly dir: string; readonly recovered: string | null }) | null;
   /** The status of the key/value store, or null if the group has a custom state machine. */
   readonly store: StoreStatus | null;
-  /** The group's shards. It is absent unless the group is part of a sharded store; then `store` has the sums over the shards. */
+  /**
+   * The group's shards. It is absent unless the group is part of a sharded store; then `store` has the sums over the
+   * shards.
+   */
   readonly sharding?: ShardingStatus;
   /** The client operations since the start, or null if latencies are not measured. */
   readonly answered: { readonly reads: Answered; readonly writes: Answered } | null;
@@ -119,9 +130,15 @@ export interface EtcdStatus {
   readonly watches: number;
   /** The revision of the last compaction, or 0. Release 0.2.0 does not report it. */
   readonly compactRevision?: number;
-  /** The revisions that the history has lost since the start before they were compacted. Release 0.2.0 does not report them. */
+  /**
+   * The revisions that the history has lost since the start before they were compacted. Release 0.2.0 does not report
+   * them.
+   */
   readonly evictedRevisions?: number;
-  /** The setting that limits the history, or null if it grows until a client compacts it. Releases before 0.4.0 do not report it. */
+  /**
+   * The setting that limits the history, or null if it grows until a client compacts it. Releases before 0.4.0 do not
+   * report it.
+   */
   readonly historyLimit?: "historyRetention" | "maxHistoryBytes" | null;
   /** The number of finished calls and streams since the start, by method and then by the name of the gRPC status. */
   readonly calls: Readonly<Record<string, Readonly<Record<string, number>>>>;
@@ -136,25 +153,36 @@ export function holdsMapOf({ groups }: NodeStatus, store: string | undefined): b
 
 export const DISK_IS_FULL = "the disk is full";
 
-/** "freeing" means that the node is short of space and replaces its logs with snapshots, and "full" that this was not enough. */
+/**
+ * "freeing" means that the node is short of space and replaces its logs with snapshots, and "full" that this was not
+ * enough.
+ */
 export type DiskSpace = "ok" | "freeing" | "full";
 
 /** The status of a node, as plain data. */
 export interface NodeStatus {
   readonly id: number;
   readonly clusterId: string;
-  /** The random identity of the cluster. It is null below cluster version 3 and without persistence. Release 0.2.0 omits it. */
+  /**
+   * The random identity of the cluster. It is null below cluster version 3 and without persistence. Release 0.2.0 omits
+   * it.
+   */
   readonly clusterIdentity?: string | null;
   /** The version of the package. Nodes of release 0.1.0 report neither this nor the cluster versions. */
   readonly release?: string;
   /** The cluster version that all groups of this node have reached. */
   readonly clusterVersion?: number;
-  /** The highest cluster version that this node accepts: the newest of its release, capped by the setting of the same name. */
+  /**
+   * The highest cluster version that this node accepts: the newest of its release, capped by the setting of the same
+   * name.
+   */
   readonly maxClusterVersion?: number;
   /** The address that the node listens on. Peers and clients connect to `advertised`. */
   readonly address: string;
   readonly advertised: string;
-  /** Present if the node listens on loopback because its own name resolves to that, while a peer is on another machine. */
+  /**
+   * Present if the node listens on loopback because its own name resolves to that, while a peer is on another machine.
+   */
   readonly loopbackWarning?: string;
   readonly http: string | null;
   /** The port for etcd's API. It is absent unless `etcdPort` is set. */
@@ -162,8 +190,8 @@ export interface NodeStatus {
   /** @internal Present during the moment of the start in which `etcdPort` is set, but not open yet. */
   readonly isOpeningEtcd?: true;
   /**
-   * Present while the node has a `previousSecret`. It is "needed" until the cluster has stored the keys that users' secrets rest on.
-   * If the cluster holds a shard map, every shard group must have those keys and the new secret too.
+   * Present while the node has a `previousSecret`. It is "needed" until the cluster has stored the keys that users'
+   * secrets rest on. If the cluster holds a shard map, every shard group must have those keys and the new secret too.
    */
   readonly previousSecret?: "needed" | "removable" | undefined;
   /** Present while the user "default" may read or write every key, although there are named users. */
@@ -171,13 +199,18 @@ export interface NodeStatus {
   readonly pid: number;
   readonly uptimeMs: number;
   readonly persistent: boolean;
-  /** The free space for the data directory, sampled every two seconds, or null if it is unknown. Release 0.2.0 omits it. */
+  /**
+   * The free space for the data directory, sampled every two seconds, or null if it is unknown. Release 0.2.0 omits it.
+   */
   readonly freeDiskBytes?: number | null;
   /** Whether the disk has room for more data. Release 0.2.0 omits it. */
   readonly diskSpace?: DiskSpace;
   /** The part of `freeDiskBytes` that the node holds in reserve. Release 0.2.0 omits it. */
   readonly reserveBytes?: number;
-  /** The files that repairs have set aside, sampled every two seconds. It is omitted if there are none, and before release 0.4.0. */
+  /**
+   * The files that repairs have set aside, sampled every two seconds. It is omitted if there are none, and before
+   * release 0.4.0.
+   */
   readonly keptFiles?: {
     /** The size of all these files. */
     readonly bytes: number;
@@ -187,20 +220,31 @@ export interface NodeStatus {
     /** The paths of the ten largest of those. */
     readonly operatorPaths: readonly string[];
   };
-  /** Whether the node has started with damaged files, and waits for its cluster to replace it. Release 0.2.0 omits it. */
+  /**
+   * Whether the node has started with damaged files, and waits for its cluster to replace it. Release 0.2.0 omits it.
+   */
   readonly isDamaged?: boolean;
   /** How often the node has found damage at its start, or later in node.json. Release 0.2.0 omits it. */
   readonly damageFound?: number;
   readonly engine: string;
   /** How far the node is on its way into or out of the cluster. Release 0.2.0 omits it. */
   readonly memberState?: MemberStateName;
-  /** Whether the node's `nodes` lists only itself, so that it begins a new cluster on an empty disk. Release 0.2.0 omits it. */
+  /**
+   * Whether the node's `nodes` lists only itself, so that it begins a new cluster on an empty disk. Release 0.2.0 omits
+   * it.
+   */
   readonly foundsAlone?: boolean;
-  /** Whether the node may vote. It is false until the peers have confirmed that its data directory is new rather than wiped. */
+  /**
+   * Whether the node may vote. It is false until the peers have confirmed that its data directory is new rather than
+   * wiped.
+   */
   readonly isAdmitted: boolean;
   readonly isClosing: boolean;
   readonly groups: Readonly<Record<string, GroupStatus>>;
-  /** The group that holds the desired members, from cluster version 2. With a secret or TLS, it is `groups.users` instead. */
+  /**
+   * The group that holds the desired members, from cluster version 2. With a secret or TLS, it is `groups.users`
+   * instead.
+   */
   readonly system?: GroupStatus;
   /** The members that the cluster should have, or null if they have never been changed. */
   readonly desired?: DesiredMembers | null;
@@ -222,7 +266,10 @@ export interface NodeStatus {
   readonly expiryWarnings?: readonly string[];
   /** The client connections of all ports, their limit, and what sets it. Release 0.3.0 omits this. */
   readonly connections?: { readonly used: number; readonly limit: number; readonly setBy: string };
-  /** The bytes buffered by all connections: requests in progress, partial frames, and the send queues to peers and clients. */
+  /**
+   * The bytes buffered by all connections: requests in progress, partial frames, and the send queues to peers and
+   * clients.
+   */
   readonly queuedBytes: number;
 }
 

@@ -1,6 +1,9 @@
 // The dashboard shares this module with the nodes, so it must not use Node.js APIs.
 
-/** The size and limits of a key/value store. `bytes` counts keys, values and an overhead per key. A null limit means none. */
+/**
+ * The size and limits of a key/value store. `bytes` counts keys, values and an overhead per key. A null limit means
+ * none.
+ */
 export interface StoreStatus {
   readonly keys: number;
   readonly maxKeys: number | null;
@@ -15,16 +18,23 @@ export interface StoreStatus {
   readonly sessions: number;
   /** The watches and lock waiters of kvraft's own clients that this node holds. It is absent before 0.5.0. */
   readonly watches?: number;
-  /** How long the earliest lease or TTL that has not expired yet is overdue. It is 0 on a follower, and absent before 0.5.0. */
+  /**
+   * How long the earliest lease or TTL that has not expired yet is overdue. It is 0 on a follower, and absent before
+   * 0.5.0.
+   */
   readonly expiryLagMs?: number;
   /**
-   * The store's size as a fraction of what this node's heap or memory holds safely, whichever is scarcer. It can exceed 1.
-   * Releases before 0.4.0 omit this and the next two fields.
+   * The store's size as a fraction of what this node's heap or memory holds safely, whichever is scarcer. It can
+   * exceed 1. Releases before 0.4.0 omit this and the next two fields.
    */
   readonly ownMemory?: { readonly fullness: number; readonly kind: "heap" | "memory" };
-  /** The node whose heap or memory sets `maxBytes`. It is absent if `maxStateBytes` does, and below cluster version 4. */
+  /**
+   * The node whose heap or memory sets `maxBytes`. It is absent if `maxStateBytes` does, and below cluster version 4.
+   */
   readonly limitedBy?: { readonly node: number; readonly kind: "heap" | "memory" };
-  /** Present while only the leader's memory limits the store, because it was too large for a majority at its upgrade. */
+  /**
+   * Present while only the leader's memory limits the store, because it was too large for a majority at its upgrade.
+   */
   readonly keepsOldLimit?: true;
 }
 

@@ -27,9 +27,10 @@ export interface AddressKeeperOptions {
 }
 
 /**
- * Keeps the addresses in the shard map up to date, so that new clients can reach a group whose machines have all been replaced. It
- * follows the members of each group, and stores a configuration that differs only in their addresses. A group that is leaving
- * is followed until its last shard has moved. It also records the identity of a group that has joined without one.
+ * Keeps the addresses in the shard map up to date, so that new clients can reach a group whose machines have all been
+ * replaced. It follows the members of each group, and stores a configuration that differs only in their addresses. A
+ * group that is leaving is followed until its last shard has moved. It also records the identity of a group that has
+ * joined without one.
  */
 export class AddressKeeper {
   readonly #options: AddressKeeperOptions;
@@ -95,7 +96,10 @@ export class AddressKeeper {
     this.#onChange();
   }
 
-  /** Sends a group the acknowledgement that its promotions wait for, once per list of addresses and generation of members. */
+  /**
+   * Sends a group the acknowledgement that its promotions wait for, once per list of addresses and generation of
+   * members.
+   */
   async #confirm(connection: GroupConnection, state: ShardMapState): Promise<void> {
     const summary = summaryOf(connection);
     if (connection.discovery.listed === null || this.#confirmed.get(connection) === summary) return;
@@ -195,8 +199,9 @@ function summaryOf(connection: GroupConnection): string {
 }
 
 /**
- * Returns the groups of a configuration with the addresses in `moved`. No two may share an address, and a group that is down still
- * lists the machines that it has given up. It loses such an address to the new user, unless that is its last one.
+ * Returns the groups of a configuration with the addresses in `moved`. No two may share an address, and a group that is
+ * down still lists the machines that it has given up. It loses such an address to the new user, unless that is its last
+ * one.
  */
 function readdressed(groups: readonly ShardGroup[], moved: readonly ShardGroup[]): ShardGroup[] {
   const result = new Map(groups.map((group) => [group.name, group]));

@@ -1,8 +1,8 @@
 // Prepares a cluster for `kvraft shards join`: checks its nodes, shards and users, enrolls it in the sharded store, and
 // copies the store's users to it.
 //
-// This runs on a node of the cluster that holds the shard map, with that node's credentials. Shards are later moved with
-// the same credentials, so success proves that they work, and an operator needs no account at the new cluster.
+// This runs on a node of the cluster that holds the shard map, with that node's credentials. Shards are later moved
+// with the same credentials, so success proves that they work, and an operator needs no account at the new cluster.
 // Each step can be repeated, and a refused group is left unchanged.
 
 import { InvalidArgumentError, KvraftError, poll, type Clock } from "../../runtime/index.js";
@@ -48,7 +48,10 @@ export interface Users {
 
 const NO_USERS: Users = { own: { users: [], removed: [] }, theirs: { users: [], removed: [] } };
 
-/** The limit for each step. A cluster that has just started needs a moment to elect its leaders and to raise its version. */
+/**
+ * The limit for each step. A cluster that has just started needs a moment to elect its leaders and to raise its
+ * version.
+ */
 const STEP_MS = 4000;
 /** The limit for a step that writes. The group has answered by then, so it is only slow if it takes long. */
 const WRITE_MS = 20_000;
@@ -145,7 +148,10 @@ async function readUsers({ users }: AdmissionContext, client: KvClient, store: s
   return holdsMapOf(theirs.status, store) ? NO_USERS : { own: await users(), theirs };
 }
 
-/** A new cluster's own users would gain access to the store's keys if they stayed, and lose their access if they were replaced. */
+/**
+ * A new cluster's own users would gain access to the store's keys if they stayed, and lose their access if they were
+ * replaced.
+ */
 function checkUsers(given: ShardGroup, { own, theirs }: Users): void {
   const byName = new Map(own.users.map((user) => [user.name, user]));
   const other = theirs.users.find((user) => user.name !== DEFAULT_USER && !isSameUser(user, byName.get(user.name)));
@@ -154,7 +160,9 @@ function checkUsers(given: ShardGroup, { own, theirs }: Users): void {
   throw new GroupInUseError(`${what}, and all clusters of a store share their users; remove that user there`);
 }
 
-/** Makes a cluster's users and removed names equal to the store's, as far as time allows. Returns whether they differed. */
+/**
+ * Makes a cluster's users and removed names equal to the store's, as far as time allows. Returns whether they differed.
+ */
 export async function copyUsers(client: KvClient, { own, theirs }: Users, clock: Clock): Promise<boolean> {
   const surplus = new Map(theirs.users.map((user) => [user.name, user]));
   const changed = own.users.filter((user) => !isSameUser(user, surplus.get(user.name)));

@@ -1,4 +1,5 @@
-// Records in the shard map which cluster each group is. From then on movers, keepers and clients connect to that identity alone.
+// Records in the shard map which cluster each group is. From then on movers, keepers and clients connect to that
+// identity alone.
 
 import type { CallOptions } from "../../runtime/index.js";
 import type { GroupReport, ShardController, ShardGroup, ShardMapState } from "../../shards/internal.js";
@@ -27,8 +28,9 @@ export function missingShard(
 }
 
 /**
- * Records the identity of a group that has passed the admission. Returns false if the map has changed since `state`. If the
- * configuration has the name at other addresses, the record waits for the admission that follows the new configuration.
+ * Records the identity of a group that has passed the admission. Returns false if the map has changed since `state`. If
+ * the configuration has the name at other addresses, the record waits for the admission that follows the new
+ * configuration.
  */
 export async function identifyAdmitted(
   controller: ShardController,
@@ -42,7 +44,10 @@ export async function identifyAdmitted(
   return controller.identify(state, group, limits);
 }
 
-/** Records the identity of a group that has joined without one, if the cluster with that identity proves to be the group. */
+/**
+ * Records the identity of a group that has joined without one, if the cluster with that identity proves to be the
+ * group.
+ */
 export async function identifyJoined(
   controller: ShardController,
   state: ShardMapState,

@@ -21,7 +21,9 @@ export interface NodeMoverOptions {
 /** A mover that has failed starts again after this time. */
 const RESTART_MS = 5000;
 
-/** Runs the background mover while this node leads a group that holds a shard map. In any other group it sets no timer. */
+/**
+ * Runs the background mover while this node leads a group that holds a shard map. In any other group it sets no timer.
+ */
 export class NodeMover {
   readonly #options: NodeMoverOptions;
   #running: AbortController | undefined;

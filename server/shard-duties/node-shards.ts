@@ -15,7 +15,10 @@ import type { StoreRoutes } from "../shards/store-routes.js";
 
 type LinkParts = Pick<NodeParts, "config" | "transportOptions">;
 
-/** Returns the settings with which a node calls other clusters. The node secret or a node's certificate makes it an operator there. */
+/**
+ * Returns the settings with which a node calls other clusters. The node secret or a node's certificate makes it an
+ * operator there.
+ */
 export function linkOptionsOf({ config: { clusterId }, transportOptions }: LinkParts): LinkOptions {
   return { ...transportOptions, clusterId, useReserve: true };
 }

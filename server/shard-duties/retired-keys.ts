@@ -10,8 +10,8 @@ import { clientOf } from "./node-shards.js";
 const CALL_TIMEOUT_MS = 2000;
 
 /**
- * Copies the retired signing keys to each group in this node's shard maps. Returns whether all groups can do without the previous
- * secret: each has stored those keys, and has answered with the current secret, which opens them.
+ * Copies the retired signing keys to each group in this node's shard maps. Returns whether all groups can do without
+ * the previous secret: each has stored those keys, and has answered with the current secret, which opens them.
  */
 export async function shareRetiredKeys(
   parts: Pick<NodeParts, "config" | "transportOptions" | "listed" | "clients" | "shutdown">,

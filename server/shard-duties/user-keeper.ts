@@ -40,7 +40,10 @@ interface Followed {
   lastSeen?: { readonly text: string; readonly sinceMs: number };
 }
 
-/** A reconciler that gives each shard group the users of the map's cluster, so that a group that was down misses no change. */
+/**
+ * A reconciler that gives each shard group the users of the map's cluster, so that a group that was down misses no
+ * change.
+ */
 export class UserKeeper {
   readonly #options: UserKeeperOptions;
   /** The groups, by their JSON, which includes their addresses. */
@@ -101,7 +104,10 @@ export class UserKeeper {
   }
 }
 
-/** An address may lead to another cluster by now. And if a cluster serves two stores, neither can decide its users alone. */
+/**
+ * An address may lead to another cluster by now. And if a cluster serves two stores, neither can decide its users
+ * alone.
+ */
 function servesOnly(store: string, { name, group = DEFAULT_GROUP }: ShardGroup, { groups }: NodeStatus): boolean {
   const stores = Object.values(groups).flatMap(({ sharding }) => sharding?.store ?? []);
   return groups[group]?.sharding?.name === name && stores.every((each) => each === store);

@@ -1,5 +1,6 @@
-// An operator's view of a sharded store. A change checks its arguments, stores the next configuration by compare-and-swap, and then
-// only watches the map: the leader of the map's group moves the shards, so the caller may go away at any time.
+// An operator's view of a sharded store. A change checks its arguments, stores the next configuration by
+// compare-and-swap, and then only watches the map: the leader of the map's group moves the shards, so the caller may go
+// away at any time.
 
 import { RemoteError } from "../../labrpc/internal.js";
 import {
@@ -31,7 +32,10 @@ import { planOf, progressOf, type ShardPlan, type ShardProgress } from "./plan.j
 import type { Admission } from "../protocol/shards.js";
 import { statusOf, type ShardsStatus } from "./store-status.js";
 
-/** The options of a change to a sharded store. If the call ends early, the mover still finishes a change that was stored. */
+/**
+ * The options of a change to a sharded store. If the call ends early, the mover still finishes a change that was
+ * stored.
+ */
 export interface ShardChangeOptions extends CallOptions {
   /** Runs the checks and returns the plan, but changes nothing. */
   readonly dryRun?: boolean | undefined;
@@ -50,15 +54,20 @@ export interface ShardJoinOptions extends ShardChangeOptions {
 
 export interface ShardLeaveOptions extends ShardChangeOptions {
   /**
-   * Gives up a lost group: **its data are lost**, and the other groups get its shards empty, or as `from` has them. Switch its machines
-   * off first. If the call ends early, repeat it. Default: false.
+   * Gives up a lost group: **its data are lost**, and the other groups get its shards empty, or as `from` has them.
+   * Switch its machines off first. If the call ends early, repeat it. Default: false.
    */
   readonly abandon?: boolean | undefined;
   /** With `abandon`: a backup of the store or of the lost group, as a file name or as bytes. */
   readonly from?: BackupBytes | string | undefined;
-  /** With `abandon`: finishes a call that had `from` without that backup, so the remaining shards begin empty. Default: false. */
+  /**
+   * With `abandon`: finishes a call that had `from` without that backup, so the remaining shards begin empty. Default:
+   * false.
+   */
   readonly withoutBackup?: boolean | undefined;
-  /** With `abandon`: a number above every revision of the lost group. It is needed only if those are ahead of the clock. */
+  /**
+   * With `abandon`: a number above every revision of the lost group. It is needed only if those are ahead of the clock.
+   */
   readonly above?: number | undefined;
 }
 
@@ -81,8 +90,8 @@ const RETRY_MS = 250;
 const NODE_CLOSING = ["ABORTED", "CLOSED", "STOPPED"];
 
 /**
- * Manages a sharded store through the cluster that holds its map. All users may call `status` and `where`; the other methods are for
- * operators. All but `init` throw NotShardedError if the store is not sharded.
+ * Manages a sharded store through the cluster that holds its map. All users may call `status` and `where`; the other
+ * methods are for operators. All but `init` throw NotShardedError if the store is not sharded.
  * @example
  * await client.shards.init();
  * await client.shards.join("east", "10.0.1.1:7001,10.0.1.2:7001,10.0.1.3:7001");
@@ -96,8 +105,8 @@ export class ClusterShards<Client = unknown> {
   }
 
   /**
-   * Makes an empty store sharded, for good. `count` is the number of shards: 64 by default, at most 1,024, and fixed from now on. Calls
-   * of clerks wait until the first group has joined.
+   * Makes an empty store sharded, for good. `count` is the number of shards: 64 by default, at most 1,024, and fixed
+   * from now on. Calls of clerks wait until the first group has joined.
    * @throws AlreadyShardedError; GroupInUseError if the store has keys; VersionError below cluster version 2.
    */
   async init(options: CallOptions & { readonly count?: number | undefined } = {}): Promise<void> {
@@ -112,9 +121,11 @@ export class ClusterShards<Client = unknown> {
   }
 
   /**
-   * Adds a key/value group of any cluster, and moves an even share of the shards to it. The group must be empty. Its cluster gets the
-   * users of the store. For a name that has joined, the call updates the addresses and the users, and waits for unfinished moves.
-   * @throws KvraftError: GROUP_IN_USE, VERSION_TOO_LOW, or UNAVAILABLE or REFUSED if this cluster's nodes cannot connect to the group.
+   * Adds a key/value group of any cluster, and moves an even share of the shards to it. The group must be empty. Its
+   * cluster gets the users of the store. For a name that has joined, the call updates the addresses and the users, and
+   * waits for unfinished moves.
+   * @throws KvraftError: GROUP_IN_USE, VERSION_TOO_LOW, or UNAVAILABLE or REFUSED if this cluster's nodes cannot
+   * connect to the group.
    */
   async join(name: string, servers: string | readonly string[], options: ShardJoinOptions = {}): Promise<ShardPlan> {
     checkOptions("shards.join", options, [...CHANGE_OPTIONS, "group", "clusterId"]);
@@ -147,21 +158,23 @@ export class ClusterShards<Client = unknown> {
       configWith(given);
       return configWith((admitted ??= (await this.#admit(given, others.dryRun === true, call)).group));
     };
-    // A user that changed during the admission may have been copied too early, and its operator did not see the group in the map yet.
+    // A user that changed during the admission may have been copied too early, and its operator did not see the group
+    // in the map yet.
     return this.#change("shards.join", others, next, (call) => this.#admit(given, false, call));
   }
 
   /**
-   * Moves all shards of a group to the other groups, and takes the group out of the store. Keep it running for another 30 seconds,
-   * so that its clients get their last replies.
-   * @throws InvalidArgumentError if the group is unknown, or is the last one. With `abandon`: GroupInUseError if it is not lost;
-   * BackupFileError; MoveBlockedError if no group can take a shard; InvalidArgumentError if a repeated call lacks the backup of the
-   * first, or if `from` or `above` comes too late for a shard.
+   * Moves all shards of a group to the other groups, and takes the group out of the store. Keep it running for another
+   * 30 seconds, so that its clients get their last replies.
+   * @throws InvalidArgumentError if the group is unknown, or is the last one. With `abandon`: GroupInUseError if it is
+   * not lost; BackupFileError; MoveBlockedError if no group can take a shard; InvalidArgumentError if a repeated call
+   * lacks the backup of the first, or if `from` or `above` comes too late for a shard.
    * @example
    * const { abandoned } = await client.shards.leave("west", { abandon: true, from: "kv.backup", dryRun: true });
    */
   async leave(name: string, options: ShardLeaveOptions = {}): Promise<ShardPlan> {
-    // A file's stream reports a failure to open as an event, which would end the process while nothing reads the stream.
+    // A file's stream reports a failure to open as an event, which would end the process while nothing reads the
+    // stream.
     (options?.from as Partial<NodeJS.EventEmitter> | undefined)?.on?.("error", () => {});
     checkOptions("shards.leave", options, [...CHANGE_OPTIONS, "abandon", "from", "above", "withoutBackup"]);
     const { abandon = false, from, above, withoutBackup = false, ...others } = options;
@@ -241,7 +254,10 @@ export class ClusterShards<Client = unknown> {
     });
   }
 
-  /** Returns the owners, sizes and moves of all shards. The rates are measured over `sampleMs` (default 1000); with 0 they are null. */
+  /**
+   * Returns the owners, sizes and moves of all shards. The rates are measured over `sampleMs` (default 1000); with 0
+   * they are null.
+   */
   async status(options: CallOptions & { readonly sampleMs?: number | undefined } = {}): Promise<ShardsStatus> {
     checkOptions("shards.status", options, [...CALL_OPTIONS, "sampleMs"]);
     const { sampleMs = DEFAULT_SAMPLE_MS, ...limits } = options;
@@ -306,7 +322,9 @@ export class ClusterShards<Client = unknown> {
     }
   }
 
-  /** `next` returns the configuration that should follow the newest, or the newest itself if it already has the change. */
+  /**
+   * `next` returns the configuration that should follow the newest, or the newest itself if it already has the change.
+   */
   #change(
     name: string,
     { dryRun = false, wait = true, onProgress, ...limits }: ShardChangeOptions,
@@ -374,7 +392,8 @@ export class ClusterShards<Client = unknown> {
         const admission = await withDeadline(clock, "shards.join", call, reply);
         if (admission.isComplete) return admission;
       } catch (error) {
-        // If the node that ran the checks has died or closed, another one repeats them. A verdict is a RequestRefusedError.
+        // If the node that ran the checks has died or closed, another one repeats them. A verdict is a
+        // RequestRefusedError.
         const isClosing = error instanceof KvraftError && NODE_CLOSING.includes(error.code) && !call.signal?.aborted;
         if (!(error instanceof UnavailableError || isClosing) || ++lost > MAX_LOST_REQUESTS) throw error;
         await this.#sleep(RETRY_MS, call);

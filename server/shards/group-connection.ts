@@ -12,8 +12,8 @@ import { NODE_SERVICE, type AdminReply } from "../protocol/admin.js";
 import { ANNOUNCEMENTS_SERVICE, type MapAck } from "../protocol/members.js";
 
 /**
- * Calls are retried for this long before a refusal fails them. Meanwhile their router reads the shard map again: the group may have
- * left, and another cluster may have its addresses now.
+ * Calls are retried for this long before a refusal fails them. Meanwhile their router reads the shard map again: the
+ * group may have left, and another cluster may have its addresses now.
  */
 const REFUSAL_GRACE_MS = 1000;
 
@@ -25,7 +25,10 @@ interface ConnectionOwner {
   readonly onClose: () => void;
 }
 
-/** The connections to the cluster of one group of a sharded store. They follow its members, and never give up on a group that is down. */
+/**
+ * The connections to the cluster of one group of a sharded store. They follow its members, and never give up on a group
+ * that is down.
+ */
 export class GroupConnection {
   readonly group: ShardGroup;
   readonly discovery: Discovery;
@@ -36,7 +39,10 @@ export class GroupConnection {
   #refusedSinceMs: number | undefined;
   #closing: Promise<void> | undefined;
 
-  /** `options` has the credentials, and the `clusterId` for a group that names none. @throws ConfigError for a malformed address. */
+  /**
+   * `options` has the credentials, and the `clusterId` for a group that names none. @throws ConfigError for a malformed
+   * address.
+   */
   constructor(group: ShardGroup, options: LinkOptions, owner: ConnectionOwner) {
     const { clusterId = options.clusterId } = group;
     this.group = group;
@@ -47,8 +53,9 @@ export class GroupConnection {
   }
 
   /**
-   * Returns the endpoints of the group's servers. Closing them closes this connection. If the group `hasJoined` its store, its
-   * addresses and cluster id were right once, so another cluster there is a reused machine and no mistake of the caller.
+   * Returns the endpoints of the group's servers. Closing them closes this connection. If the group `hasJoined` its
+   * store, its addresses and cluster id were right once, so another cluster there is a reused machine and no mistake of
+   * the caller.
    */
   ends(hasJoined = false): GroupEnds {
     const advice =
@@ -71,7 +78,10 @@ export class GroupConnection {
     });
   }
 
-  /** Returns the identity of the cluster that this connection has met, unless a release that shows none could still run it. */
+  /**
+   * Returns the identity of the cluster that this connection has met, unless a release that shows none could still run
+   * it.
+   */
   async lastingIdentity(timeoutMs: number): Promise<string | undefined> {
     const reply = await this.#call<AdminReply>(`${NODE_SERVICE}.Status`, [], timeoutMs);
     const { clusterIdentity, clusterVersion = 1 } = reply?.ok ? reply.status : {};
@@ -79,8 +89,8 @@ export class GroupConnection {
   }
 
   /**
-   * Tells the cluster that the map has these addresses of it, so that it may promote the members among them. Null says that the
-   * map no longer follows it. Returns whether the cluster has logged that. @throws TimeoutError
+   * Tells the cluster that the map has these addresses of it, so that it may promote the members among them. Null says
+   * that the map no longer follows it. Returns whether the cluster has logged that. @throws TimeoutError
    */
   async sendReceipt(
     { store, revision }: ShardMapState,
@@ -101,7 +111,10 @@ export class GroupConnection {
     return reply?.isLogged === true;
   }
 
-  /** Calls a service of any connected member. Resolves to null if there is none, or if it does not reply. @throws TimeoutError */
+  /**
+   * Calls a service of any connected member. Resolves to null if there is none, or if it does not reply. @throws
+   * TimeoutError
+   */
   async #call<R>(method: string, args: unknown, timeoutMs: number): Promise<R | null> {
     // The members take turns, because one may be cut off from the others.
     const usable = this.discovery.links.filter(({ isUsable, isRemoved }) => isUsable && !isRemoved);
@@ -117,15 +130,18 @@ export class GroupConnection {
   }
 
   /**
-   * Whether the group was given by the addresses that its members advertise, as far as the addresses that answer show. A load
-   * balancer or a tunnel is not such an address.
+   * Whether the group was given by the addresses that its members advertise, as far as the addresses that answer show.
+   * A load balancer or a tunnel is not such an address.
    */
   get usesAdvertised(): boolean {
     const met = this.discovery.seeds.filter(({ end }) => end.state().node !== null);
     return met.length > 0 && met.every(({ address, end }) => end.state().node?.advertised === addressText(address));
   }
 
-  /** Returns the addresses that the map should have for the group: those of its members if `usesAdvertised`, else the given ones. */
+  /**
+   * Returns the addresses that the map should have for the group: those of its members if `usesAdvertised`, else the
+   * given ones.
+   */
   currentServers(): readonly string[] {
     const { servers } = this.group;
     const { listed } = this.discovery;
@@ -136,7 +152,9 @@ export class GroupConnection {
     return members.length === 0 ? servers : [...new Set([...kept, ...members])];
   }
 
-  /** Closes the connections. A call in flight gets no reply, so that its client retries it at the group's new addresses. */
+  /**
+   * Closes the connections. A call in flight gets no reply, so that its client retries it at the group's new addresses.
+   */
   close(): Promise<void> {
     this.#owner.onClose();
     return (this.#closing ??= this.discovery.close());
@@ -145,7 +163,8 @@ export class GroupConnection {
   #fatalError(hasJoined: boolean): Error | null {
     if (this.#owner.isClosed()) return new StoppedError("the client was closed before this call completed");
     if (this.#closing !== undefined) return null;
-    // A stranger at the address of a known cluster counts as a dead node: the map may be about to get the new addresses.
+    // A stranger at the address of a known cluster counts as a dead node: the map may be about to get the new
+    // addresses.
     const found = this.discovery.refusal();
     const isKnown = hasJoined || this.group.clusterIdentity !== undefined || this.discovery.home.isKnown;
     const refusal = isKnown && found?.reason === "cluster" ? null : found;

@@ -1,4 +1,5 @@
-// Decides whether a group counts as lost. Both the caller and a node of the map's cluster ask it, because either may be cut off.
+// Decides whether a group counts as lost. Both the caller and a node of the map's cluster ask it, because either may be
+// cut off.
 
 import { ignoreExpected, KvraftError, withDeadline, type CallOptions } from "../../runtime/index.js";
 import { GroupInUseError, ShardMemberAt } from "../../shards/internal.js";
@@ -18,7 +19,9 @@ export const MAP_IS_LOST =
   "the group with the shard map cannot be abandoned; if it is lost, restore the whole store from a backup, or from one " +
   'stopped node of each cluster with "kvraft backup FILE --from-dir DIR --shard-dirs DIRS"';
 
-/** Returns the addresses of the group's nodes that still run. @throws GroupInUseError if it is not lost; NOT_PERMITTED */
+/**
+ * Returns the addresses of the group's nodes that still run. @throws GroupInUseError if it is not lost; NOT_PERMITTED
+ */
 export async function checkLost(
   access: ShardsAccess<unknown>,
   state: ShardMapState,
@@ -57,7 +60,10 @@ async function statusesOf(client: GroupProbe): Promise<NodeStatus[]> {
   }
 }
 
-/** Returns whether the cluster that has replied is the group. Without an identity, only its shards tell it from a wiped one. */
+/**
+ * Returns whether the cluster that has replied is the group. Without an identity, only its shards tell it from a wiped
+ * one.
+ */
 function isGroup({ member, shards }: GroupReport, { store, placements }: ShardMapState, group: ShardGroup): boolean {
   if (group.clusterIdentity !== undefined) return true;
   if (member?.[ShardMemberAt.store] !== store.id || member[ShardMemberAt.name] !== group.name) return false;

@@ -1,5 +1,6 @@
-// No two groups of a configuration may share an address. But a group still lists a machine that it has given up until the map has
-// learned its new members, which never happens while the group is down. Another group may be using that machine by then.
+// No two groups of a configuration may share an address. But a group still lists a machine that it has given up until
+// the map has learned its new members, which never happens while the group is down. Another group may be using that
+// machine by then.
 
 import { groupsOf, type ShardConfig, type ShardGroup, type ShardMapState } from "../../shards/internal.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
@@ -16,12 +17,12 @@ export function sharesAddress({ groups }: ShardConfig, group: ShardGroup): boole
 }
 
 /**
- * Returns the newest configuration without the addresses that a joining group has taken over. A group loses an address only if its
- * identity or cluster id differs from that of the cluster which has answered there, as `met` describes it.
+ * Returns the newest configuration without the addresses that a joining group has taken over. A group loses an address
+ * only if its identity or cluster id differs from that of the cluster which has answered there, as `met` describes it.
  *
- * A group must keep an address, so it loses its last one only in exchange for one that the joining group gives up. Otherwise two
- * groups that have swapped addresses would block each other's join.
- * If the group is not at that address, it counts as down, as it did before.
+ * A group must keep an address, so it loses its last one only in exchange for one that the joining group gives up.
+ * Otherwise two groups that have swapped addresses would block each other's join. If the group is not at that address,
+ * it counts as down, as it did before.
  */
 export function withoutTakenOver(state: ShardMapState, joining: ShardGroup, met: Admission | null): ShardConfig {
   if (met === null) return state.config;

@@ -65,7 +65,9 @@ export class StoreRoutes {
     return new AbandonKeeper({ ...this.#shardOptions(), endsOf, ...options });
   }
 
-  /** Creates the router of some clerks. `onRestored` gets a test for the keys whose leases a restored group has lost. */
+  /**
+   * Creates the router of some clerks. `onRestored` gets a test for the keys whose leases a restored group has lost.
+   */
   router(onRestored: (isLost: (key: string) => boolean) => void): CallRouter {
     return makeRouter({ ...this.#shardOptions(), onRestored, endsOf: (group) => this.open(group).ends(true) });
   }
@@ -76,7 +78,10 @@ export class StoreRoutes {
     return createMap({ name, servers: [] }, { runtime: link.runtime, endsOf: servers }, limits);
   }
 
-  /** Handles a restore of the map's cluster. A backup covers the whole store, so all its groups have lost their sessions. */
+  /**
+   * Handles a restore of the map's cluster. A backup covers the whole store, so all its groups have lost their
+   * sessions.
+   */
   onRestored(): void {
     for (const listener of this.#mapRestoreListeners) listener();
     for (const connection of this.#connections) connection.onRestored();

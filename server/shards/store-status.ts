@@ -111,7 +111,10 @@ export function statusOf(
   return { number: state.config.number, current: state.current, isPaused: state.isPaused, groups, shards };
 }
 
-/** A group remembers the epoch of a shard that has moved on. So a shard that it does not know has been lost, or this is another group. */
+/**
+ * A group remembers the epoch of a shard that has moved on. So a shard that it does not know has been lost, or this is
+ * another group.
+ */
 function lossOf(owned: readonly ShardStatus[], reports: readonly ShardReport[]): string | null {
   const epochs = new Map(reports.map(({ shard, epoch }) => [shard, epoch]));
   const lost = owned.filter(({ shard, epoch }) => (epochs.get(shard) ?? 0) < epoch);

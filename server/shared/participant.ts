@@ -257,7 +257,9 @@ export class Participant {
     return lock === undefined ? this.#failIfUnshared() : this.#takeOver(lock, signal);
   }
 
-  /** An application takes the directory from a command, and from an owner whose small heap keeps the store from growing. */
+  /**
+   * An application takes the directory from a command, and from an owner whose small heap keeps the store from growing.
+   */
   async #wantsHandOver({ owner, node }: Link, signal: AbortSignal): Promise<boolean> {
     const { isCommand, runtime } = this.sharing;
     if (isCommand || this.#unfitness !== undefined) return false;

@@ -107,7 +107,10 @@ export class SpaceGate {
     return group !== undefined && typeof this.#verdictOn(group, 0) === "object";
   }
 
-  /** Returns by how much a group that this node leads can grow on the disks of a majority. It is Infinity if that is unknown. */
+  /**
+   * Returns by how much a group that this node leads can grow on the disks of a majority. It is Infinity if that is
+   * unknown.
+   */
   roomFor(name: string): number {
     const group = this.keeper.groups.find((each) => each.group.name === name)?.group;
     if (group === undefined) return Infinity;
@@ -242,7 +245,10 @@ export class SpaceGate {
     for (const id of peers.ids) void peers.call(id, `${SPACE_SERVICE}.Report`, report);
   }
 
-  /** Transfers each group to a follower with room, if those are a majority. A transfer that fails is repeated at the next tick. */
+  /**
+   * Transfers each group to a follower with room, if those are a majority. A transfer that fails is repeated at the
+   * next tick.
+   */
   #handOver(): void {
     const report = reportTo(this.#options, "leadership transfer failed");
     for (const { group } of this.keeper.groups) {

@@ -33,7 +33,9 @@ export function stateBytesOf({ kv }: Group): number {
   return bytes;
 }
 
-/** The files of one group, as the node's space keeper sees them: what their next snapshot needs, and what it would free. */
+/**
+ * The files of one group, as the node's space keeper sees them: what their next snapshot needs, and what it would free.
+ */
 export class GroupSpace {
   readonly group: Group;
   readonly takesSnapshots: boolean;
@@ -107,7 +109,10 @@ export class GroupSpace {
     return this.fileBytes + this.#storage.stats().busyBytes - this.neededBytes;
   }
 
-  /** The estimated size of the next snapshot, without the history. A state is no larger than the snapshot and log that led to it. */
+  /**
+   * The estimated size of the next snapshot, without the history. A state is no larger than the snapshot and log that
+   * led to it.
+   */
   get neededBytes(): number {
     if (!this.takesSnapshots) return 0;
     const { kv, raft, service } = this.group;
@@ -131,8 +136,8 @@ export class GroupSpace {
   }
 
   /**
-   * Whether a snapshot may free `bytes`. After a delete it frees more than the log. With `isSure`, a log does not count as far as
-   * it has added to the state.
+   * Whether a snapshot may free `bytes`. After a delete it frees more than the log. With `isSure`, a log does not count
+   * as far as it has added to the state.
    */
   mayFree(bytes: number, isSure: boolean): boolean {
     const last = this.#last;
@@ -159,7 +164,10 @@ export class GroupSpace {
     if (this.#last !== undefined) this.#last.retryAtMs = 0;
   }
 
-  /** Replaces the log with a snapshot, unless that is in progress. @throws the signal's reason, or what the snapshot throws */
+  /**
+   * Replaces the log with a snapshot, unless that is in progress. @throws the signal's reason, or what the snapshot
+   * throws
+   */
   compactEarly(signal: AbortSignal): Promise<void> {
     return (this.#compacting ??= this.#compact(signal).finally(() => (this.#compacting = null)));
   }

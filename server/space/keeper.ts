@@ -1,9 +1,11 @@
-// Keeps a node out of the dead end of a full disk, where the log can be freed only by a snapshot for which there is no space.
+// Keeps a node out of the dead end of a full disk, where the log can be freed only by a snapshot for which there is no
+// space.
 //
-// The node holds a reserve (storage/directory/reserve.ts) for the next snapshot of each group, plus a margin for the log. While space is ample,
-// the reserve follows the state in the background. While it is tight, a write is admitted only once the reserve covers it (gate.ts).
-// If the reserve cannot be filled, the node is "freeing": it deletes the files that repairs have kept (kept-files.ts), and replaces
-// its logs with snapshots. If that is not enough, it is "full".
+// The node holds a reserve (storage/directory/reserve.ts) for the next snapshot of each group, plus a margin for the
+// log. While space is ample, the reserve follows the state in the background. While it is tight, a write is admitted
+// only once the reserve covers it (gate.ts). If the reserve cannot be filled, the node is "freeing": it deletes the
+// files that repairs have kept (kept-files.ts), and replaces its logs with snapshots. If that is not enough, it is
+// "full".
 //
 // For example, a state of 80 MB has a margin of 10 MB, and so a reserve of 100 MB. When the disk fills up, the log may
 // take 20 MB of that. After the first 10 MB the node writes a snapshot into the reserve's space, deletes the old
@@ -18,21 +20,33 @@ import type { KeptFiles } from "./kept-files.js";
 import { MIN_FREED_BYTES } from "./shrinker.js";
 
 export const TICK_MS = 500;
-/** The margin is this fraction of the snapshots, so that a disk that is nearly full is not rewritten after every few writes. */
+/**
+ * The margin is this fraction of the snapshots, so that a disk that is nearly full is not rewritten after every few
+ * writes.
+ */
 const MARGIN_FRACTION = 1 / 8;
 const MIN_MARGIN_BYTES = 256 << 10;
-/** Space is ample if this much is free beside two more sets of snapshots. It exceeds what can be written between two checks. */
+/**
+ * Space is ample if this much is free beside two more sets of snapshots. It exceeds what can be written between two
+ * checks.
+ */
 const AMPLE_BYTES = 256 << 20;
 const AMPLE_CHECK_BYTES = 32 << 20;
 /** While space is ample, the reserve grows by at most this much per check, which leaves the disk to the log. */
 const AMPLE_GROWTH_BYTES = 8 << 20;
-/** A quota does not show in the free space. So after a write has found no space, that figure is not believed for this long. */
+/**
+ * A quota does not show in the free space. So after a write has found no space, that figure is not believed for this
+ * long.
+ */
 const DISTRUST_MS = 60_000;
-/** If something else has filled the disk before there was a reserve, writes wait this long for it to pass before they fail. */
+/**
+ * If something else has filled the disk before there was a reserve, writes wait this long for it to pass before they
+ * fail.
+ */
 const GRACE_MS = 3000;
 /**
- * A large log is freed unless this multiple of it is free. A follower cannot hold back a burst, such as an arriving shard, and then
- * needs the space for the burst's entries and for two snapshots.
+ * A large log is freed unless this multiple of it is free. A follower cannot hold back a burst, such as an arriving
+ * shard, and then needs the space for the burst's entries and for two snapshots.
  */
 const HEADROOM_FACTOR = 8;
 /** A write takes space in the log, and again in the reserve. */
@@ -75,7 +89,10 @@ export class SpaceKeeper {
   #keepsLargeHistory = false;
   #writtenBytes = 0;
   #checkAfterBytes = 0;
-  /** The last resort: a log that no snapshot has unblocked may take all of the reserve, because deletes may be waiting behind it. */
+  /**
+   * The last resort: a log that no snapshot has unblocked may take all of the reserve, because deletes may be waiting
+   * behind it.
+   */
   #hasNoFloor = false;
 
   constructor(options: KeeperOptions) {
@@ -115,7 +132,10 @@ export class SpaceKeeper {
     if (this.#timer !== undefined) this.#options.clock.clearTimeout(this.#timer);
   }
 
-  /** Stops, and cuts the reserve down to the one margin that a node needs, because a closed store writes nothing. @throws the disk's error */
+  /**
+   * Stops, and cuts the reserve down to the one margin that a node needs, because a closed store writes
+   * nothing. @throws the disk's error
+   */
   async rest(): Promise<void> {
     this.stop();
     const needed = this.#neededBytes();
@@ -128,7 +148,9 @@ export class SpaceKeeper {
     return !this.isTight || this.#options.reserve.bytes >= needed + marginOf(needed) + WRITE_FACTOR * bytes;
   }
 
-  /** By how much the state can grow before the disk is full. The budget must hold two sets of snapshots and two margins. */
+  /**
+   * By how much the state can grow before the disk is full. The budget must hold two sets of snapshots and two margins.
+   */
   get roomBytes(): number {
     if (this.#budgetBytes === Infinity) return Infinity;
     const half = this.kept.reduce((sum, { freeableBytes }) => sum + freeableBytes, this.#budgetBytes) / 2;
@@ -136,7 +158,10 @@ export class SpaceKeeper {
     return Math.max(0, Math.floor(largestState - this.#neededBytes()));
   }
 
-  /** Whether a snapshot may hold a history of this size. The reserve has no room for a large one, and no write depends on it. */
+  /**
+   * Whether a snapshot may hold a history of this size. The reserve has no room for a large one, and no write depends
+   * on it.
+   */
   fitsHistory(bytes: number): boolean {
     if (!this.#isLargeHistory(bytes)) return true;
     const needed = this.#neededBytes();
@@ -182,7 +207,8 @@ export class SpaceKeeper {
         await this.#check();
       } catch (err) {
         if (this.#stopped.signal.aborted) break;
-        // The reserve must not hold up writes for a fault of its own. If the disk is failing, they find that out themselves.
+        // The reserve must not hold up writes for a fault of its own. If the disk is failing, they find that out
+        // themselves.
         reportTo(this.#options, "keeping disk space in reserve has failed; retrying")(err);
         this.isTight = false;
         this.state = "ok";
@@ -284,13 +310,19 @@ export class SpaceKeeper {
     await this.#trim(bytes);
   }
 
-  /** Shortens a reserve that is far larger than `bytes`. A state that is still being loaded looks small, so the files count too. */
+  /**
+   * Shortens a reserve that is far larger than `bytes`. A state that is still being loaded looks small, so the files
+   * count too.
+   */
   async #trim(bytes: number): Promise<void> {
     const { reserve } = this.#options;
     if (reserve.bytes > 2 * Math.max(bytes, this.#fileBytes())) await reserve.trim(bytes);
   }
 
-  /** Fills the reserve for the snapshots, two margins and `extra`. Returns by how much it exceeds the first two, or falls short. */
+  /**
+   * Fills the reserve for the snapshots, two margins and `extra`. Returns by how much it exceeds the first two, or
+   * falls short.
+   */
   async #fill(extra: number): Promise<number> {
     const { reserve } = this.#options;
     const needed = this.#neededBytes();

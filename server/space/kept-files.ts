@@ -1,7 +1,8 @@
 // The files that repairs have set aside. A file's name says which repair that was, so a restart forgets nothing.
 //
-// The node deletes the files of a scrub or a rebuild when it is short of space, but only after it has read their replacement back.
-// After a rebuild, the other replicas must also have confirmed the new state. Any other kept file may be the last copy of its data.
+// The node deletes the files of a scrub or a rebuild when it is short of space, but only after it has read their
+// replacement back. After a rebuild, the other replicas must also have confirmed the new state. Any other kept file may
+// be the last copy of its data.
 
 import { ignoreExpected, type Clock, type Disk } from "../../runtime/index.js";
 import { supports } from "../../service/internal.js";
@@ -70,7 +71,10 @@ export class KeptFiles {
     return this.#wait !== undefined && this.#options.clock.now() < this.#wait.sinceMs + MAX_WAIT_MS;
   }
 
-  /** Lists the files. A directory that cannot be listed keeps its last result, and a file that cannot be opened counts as empty. */
+  /**
+   * Lists the files. A directory that cannot be listed keeps its last result, and a file that cannot be opened counts
+   * as empty.
+   */
   async survey(): Promise<void> {
     const { dir, disk } = this.#options;
     const known = new Map(this.files.map(({ name, bytes }) => [name, bytes]));
@@ -156,8 +160,9 @@ export function keptFilesStatus(directories: readonly KeptFiles[]): NodeStatus["
 }
 
 /**
- * Scrubs at full speed, and resolves to whether the snapshot is intact, which has replaced every kept file. A later segment that is
- * still to be replaced is no obstacle, because its repair may need the very space that the kept files take.
+ * Scrubs at full speed, and resolves to whether the snapshot is intact, which has replaced every kept file. A later
+ * segment that is still to be replaced is no obstacle, because its repair may need the very space that the kept files
+ * take.
  */
 async function readsBack(storage: DurableStorage, signal: AbortSignal): Promise<boolean> {
   const before = storage.stats();

@@ -1,4 +1,5 @@
-// Requests garbage collections after a node's state has shrunk. V8 collects when a process allocates, and so never in an idle one.
+// Requests garbage collections after a node's state has shrunk. V8 collects when a process allocates, and so never in
+// an idle one.
 
 import { Internal, type Runtime } from "../../runtime/index.js";
 

@@ -1,5 +1,5 @@
-// Keeps a group's log if its replay may have lost writes (kvraft/store/items/damaged-text.ts). Only the release that has
-// written that log can still get them out of it, and a snapshot would delete it.
+// Keeps a group's log if its replay may have lost writes (kvraft/store/items/damaged-text.ts). Only the release that
+// has written that log can still get them out of it, and a snapshot would delete it.
 
 import { Internal } from "../../runtime/index.js";
 import type { Group } from "../group/group.js";

@@ -13,7 +13,9 @@ export class BusyError extends errorOf("BUSY") {
   static kvraftName = "BusyError";
 }
 
-/** After an operator command, the next one waits this many times as long as the command took, within the bounds below. */
+/**
+ * After an operator command, the next one waits this many times as long as the command took, within the bounds below.
+ */
 const COOLDOWN_FACTOR = 9;
 const MIN_COOLDOWN_MS = 100;
 const MAX_COOLDOWN_MS = 5000;
@@ -25,7 +27,10 @@ const WAIVER_INTERVAL_MS = 30_000;
 const MAX_WAIVERS = 2;
 /** A shorter cooldown needs no waiver. */
 const HARMLESS_COOLDOWN_MS = 2000;
-/** A command holds the queue at most this long, so that the snapshot of a large state does not block all others for minutes. */
+/**
+ * A command holds the queue at most this long, so that the snapshot of a large state does not block all others for
+ * minutes.
+ */
 const MAX_HOLD_MS = 3000;
 const MAX_WAITING = 16;
 const CATCH_UP_TIMEOUT_MS = 3000;
@@ -81,10 +86,10 @@ export class Access {
   }
 
   /**
-   * Runs an operator command. Commands run one at a time with a cooldown after each, so that no number of them can keep the
-   * cluster busy. Calls from other nodes skip the queue. A command that `isCheap` spends its time waiting for other nodes, so it
-   * gets the shortest cooldown. One that `isReplaceable`, as a transfer is by a newer one, lets the next command in sooner.
-   * `act` gets the time for which the command has waited for its turn.
+   * Runs an operator command. Commands run one at a time with a cooldown after each, so that no number of them can keep
+   * the cluster busy. Calls from other nodes skip the queue. A command that `isCheap` spends its time waiting for other
+   * nodes, so it gets the shortest cooldown. One that `isReplaceable`, as a transfer is by a newer one, lets the next
+   * command in sooner. `act` gets the time for which the command has waited for its turn.
    * @throws NotPermittedError, BusyError
    */
   async operate<T>(
@@ -131,8 +136,8 @@ export class Access {
   }
 
   /**
-   * Checks that the caller is an operator, after waiting for this node's replica of the users to catch up. It is for calls that
-   * clients may poll, so the audit log leaves out their repetitions.
+   * Checks that the caller is an operator, after waiting for this node's replica of the users to catch up. It is for
+   * calls that clients may poll, so the audit log leaves out their repetitions.
    * @throws NotPermittedError; BusyError if catching up takes too long.
    */
   async checkOperator(caller: Caller | undefined, what: string): Promise<void> {
@@ -149,7 +154,10 @@ export class Access {
     throw new NotPermittedError(`${nameOf(caller)} may not ${what}: that requires the operator role`);
   }
 
-  /** Returns the prefixes that the caller may read. @throws BusyError if this node's replica of the users does not catch up. */
+  /**
+   * Returns the prefixes that the caller may read. @throws BusyError if this node's replica of the users does not catch
+   * up.
+   */
   async readableBy(caller: Caller | undefined): Promise<readonly string[]> {
     if (caller === undefined || !isUser(caller)) return [""];
     await this.untilCurrent();
@@ -173,7 +181,10 @@ export class Access {
     this.audit.recordDenial(caller, what);
   }
 
-  /** Waits until earlier operator commands and the pause after them are over. Returns a function that lets the next one run. */
+  /**
+   * Waits until earlier operator commands and the pause after them are over. Returns a function that lets the next one
+   * run.
+   */
   async #acquire(): Promise<() => void> {
     const before = this.#queueTail;
     let end = (): void => {};

@@ -1,7 +1,8 @@
 // The users, as the native port sees them.
 //
-// A node that has confirmed its users once accepts logins by them, also without a majority, so that users can ask for its status and
-// members. Everything else needs current users: `Access` checks that for stores and operator commands, and this file for custom groups.
+// A node that has confirmed its users once accepts logins by them, also without a majority, so that users can ask for
+// its status and members. Everything else needs current users: `Access` checks that for stores and operator commands,
+// and this file for custom groups.
 
 import { RemoteError, type Services } from "../../labrpc/internal.js";
 import { Internal, poll, type Clock } from "../../runtime/index.js";
@@ -19,7 +20,10 @@ export async function confirmUsers(users: UserStore, clock: Clock, signal: Abort
   await poll(clock, { intervalMs: POLL_MS, signal }, () => (users.wasCurrent = users.isCurrent()));
 }
 
-/** Returns the users for the handshake. `followers` hears of each login that may be refused because they are not current. */
+/**
+ * Returns the users for the handshake. `followers` hears of each login that may be refused because they are not
+ * current.
+ */
 export function usersOfPort(users: UserStore, followers: Followers): Users {
   return {
     find: (name) => users.find(name),

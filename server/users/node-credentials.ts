@@ -1,7 +1,7 @@
 // A node's secrets and certificates, and their replacement while it runs.
 //
-// Certificate files take effect by themselves. Secret files wait for `reload`, because a rolling change of the nodes' secret alters
-// two files, and a node that read only one of them would drop the secret that the others still use.
+// Certificate files take effect by themselves. Secret files wait for `reload`, because a rolling change of the nodes'
+// secret alters two files, and a node that read only one of them would drop the secret that the others still use.
 
 import type { X509Certificate } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
@@ -15,7 +15,10 @@ import { checkRenewal, checkSeparate, checkStaysNode, etcdTlsOf, loadTls } from 
 import type { ResolvedEtcdTls, ResolvedTls, TlsSetting } from "../config/tls-config.js";
 
 const DAY_MS = 86_400_000;
-/** A node warns this long before a certificate expires. A short-lived one is renewed late, so it must also be in its last tenth. */
+/**
+ * A node warns this long before a certificate expires. A short-lived one is renewed late, so it must also be in its
+ * last tenth.
+ */
 const WARNING_MS = 14 * DAY_MS;
 const WARNING_FRACTION = 1 / 10;
 export const EXPIRY_CHECK_MS = 3_600_000;
@@ -26,7 +29,9 @@ export interface Expiry {
   /** The setting that holds it, such as "tls.ca". */
   readonly setting: string;
   readonly subject: string;
-  /** The start of its SHA-256 fingerprint. Subjects and serial numbers repeat between an authority and its successor. */
+  /**
+   * The start of its SHA-256 fingerprint. Subjects and serial numbers repeat between an authority and its successor.
+   */
   readonly fingerprint: string;
   /** Negative once it has expired. */
   readonly daysLeft: number;
@@ -59,7 +64,10 @@ export class NodeCredentials {
     this.logExpiries();
   }
 
-  /** Reads everything again, from other settings if they are given. @throws ConfigError, after which nothing has changed. */
+  /**
+   * Reads everything again, from other settings if they are given. @throws ConfigError, after which nothing has
+   * changed.
+   */
   reload(given?: CredentialSettings): void {
     const settings = given === undefined ? this.#settings : credentialsIn(given);
     const { etcdTls, ...keys } = resolveKeys(settings);
@@ -111,7 +119,10 @@ export class NodeCredentials {
     );
   }
 
-  /** Polls the certificate files of these settings. Each port has its own watch, so that a damaged file holds up only one. */
+  /**
+   * Polls the certificate files of these settings. Each port has its own watch, so that a damaged file holds up only
+   * one.
+   */
   #follow(settings: CredentialSettings): void {
     this.#settings = settings;
     const { tls, etcdTls } = settings;

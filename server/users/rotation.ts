@@ -1,5 +1,6 @@
-// A node's part in changing credentials while it runs: it reloads them, stores the signing keys of a previous secret in the system
-// group (see transport/auth/signing-keys.ts), has them copied to the shard groups, and ends the overlap of a user's two secrets.
+// A node's part in changing credentials while it runs: it reloads them, stores the signing keys of a previous secret in
+// the system group (see transport/auth/signing-keys.ts), has them copied to the shard groups, and ends the overlap of a
+// user's two secrets.
 
 import { ignoreExpected, poll, timeOfDay, type Runtime } from "../../runtime/index.js";
 import { reportTo, type Keyring, type Logger, type SigningKeys } from "../../transport/index.js";
@@ -41,13 +42,19 @@ export class Rotation {
   /** The secrets of which no shard group needs the previous one. */
   #shared: SigningKeys["secrets"] | undefined;
 
-  /** `share` copies the keys to the groups in this node's shard maps, and returns whether all can do without the previous secret. */
+  /**
+   * `share` copies the keys to the groups in this node's shard maps, and returns whether all can do without the
+   * previous secret.
+   */
   constructor(parts: Parts, share: (keys: SigningKeys) => Promise<boolean>) {
     this.#share = share;
     this.#parts = parts;
   }
 
-  /** Reads the credentials again, from other settings if they are given. @throws ConfigError, after which nothing has changed. */
+  /**
+   * Reads the credentials again, from other settings if they are given. @throws ConfigError, after which nothing has
+   * changed.
+   */
   reload(settings?: CredentialSettings): void {
     const { access, credentials, keyring } = this.#parts;
     const before = keyring.secret === undefined ? null : this.#signingKeys();
@@ -64,7 +71,10 @@ export class Rotation {
     this.start();
   }
 
-  /** Stores the signing keys of the previous secret in the background, unless the cluster and its shard groups have them. */
+  /**
+   * Stores the signing keys of the previous secret in the background, unless the cluster and its shard groups have
+   * them.
+   */
   start(): void {
     const { keyring, runtime, shutdown: signal } = this.#parts;
     if (this.#isStoring || keyring.secrets.length < 2) return;

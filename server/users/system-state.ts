@@ -1,4 +1,5 @@
-// The state machine of the system group: the users, the identity of the cluster, and the members that the cluster should have.
+// The state machine of the system group: the users, the identity of the cluster, and the members that the cluster
+// should have.
 
 import type { MemberList } from "../../consensus/index.js";
 import { decode, encode } from "../../runtime/index.js";
@@ -9,7 +10,10 @@ import { UserStore, type UserCommand } from "./users.js";
 /** The kinds 1, 2, 7 and 8 belong to `UserStore`. */
 const SET_TARGET = 3;
 
-/** Sets the target if its generation is the next one. Only cluster version 2 has this command, and its layout must not change. */
+/**
+ * Sets the target if its generation is the next one. Only cluster version 2 has this command, and its layout must not
+ * change.
+ */
 export type TargetCommand = readonly [kind: typeof SET_TARGET, target: Target];
 const TargetCommandAt = { target: 1 } as const;
 
@@ -69,7 +73,10 @@ export class SystemState extends UserStore {
     return this.#firstMembers.get(group);
   }
 
-  /** Drops the target and the groups' first members, whose nodes mean nothing to a restored cluster. Its identity comes from node.json. */
+  /**
+   * Drops the target and the groups' first members, whose nodes mean nothing to a restored cluster. Its identity comes
+   * from node.json.
+   */
   forgetMembers(): void {
     this.#clusterIdentity = null;
     this.#target = null;
@@ -77,7 +84,10 @@ export class SystemState extends UserStore {
     this.#mapAcks.clear();
   }
 
-  /** A target is set by compare-and-swap, so that concurrent commands cannot undo each other. Returns false if it was not set. */
+  /**
+   * A target is set by compare-and-swap, so that concurrent commands cannot undo each other. Returns false if it was
+   * not set.
+   */
   override apply(command: UserCommand | TargetCommand | BeginCommand | IdentityCommand | MapAckCommand): boolean {
     if (command[0] === SET_MAP_ACK) return this.#receive(command[MapAckCommandAt.ack]);
     if (command[0] === SET_IDENTITY) {
@@ -110,7 +120,10 @@ export class SystemState extends UserStore {
     return true;
   }
 
-  /** The snapshot of cluster version 1 has only the users. Version 2 adds two chunks for the members, and version 3 up to four more. */
+  /**
+   * The snapshot of cluster version 1 has only the users. Version 2 adds two chunks for the members, and version 3 up
+   * to four more.
+   */
   override snapshot(): Uint8Array[] {
     const removed = this.removed.length === 0 ? [] : [encode(this.removed)];
     const retired = this.retiredKeys.length === 0 && removed.length === 0 ? [] : [encode(this.retiredKeys)];

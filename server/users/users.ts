@@ -88,7 +88,9 @@ export function isSameUser(user: UserRecord, other: UserRecord | undefined): boo
 export const isSameOverlap = (user: User | undefined, other: User | undefined): boolean =>
   user?.previous?.untilMs === other?.previous?.untilMs;
 
-/** Whether the default user may read or write every key, although it is not the only one of the cluster's `count` users. */
+/**
+ * Whether the default user may read or write every key, although it is not the only one of the cluster's `count` users.
+ */
 export function isDefaultOpen(count: number, user: Pick<UserRecord, "read" | "write"> | undefined): boolean {
   return count > 1 && user !== undefined && (user.read.includes("") || user.write.includes(""));
 }
@@ -97,26 +99,33 @@ export const OPEN_DEFAULT_NOTICE =
   "user default may read or write every key, and so may each caller with the clients' secret or a certificate that names no user; " +
   'once each program has a user of its own, run "kvraft user remove default", or "kvraft user add default --read PREFIXES --write PREFIXES"';
 
-/** The initial default user, which lets every authenticated client read and write all keys until an operator changes it. */
+/**
+ * The initial default user, which lets every authenticated client read and write all keys until an operator changes it.
+ */
 const INITIAL_USER: UserRecord = { name: DEFAULT_USER, role: "client", verifier: null, read: [""], write: [""] };
 
 /**
- * The replicated state machine that holds a cluster's users. A change takes effect on each node when that node applies it. The
- * store holds verifiers, never the secrets themselves. It keeps the names of removed users, whose certificates would otherwise
- * pass for those of the default user.
+ * The replicated state machine that holds a cluster's users. A change takes effect on each node when that node applies
+ * it. The store holds verifiers, never the secrets themselves. It keeps the names of removed users, whose certificates
+ * would otherwise pass for those of the default user.
  */
 export class UserStore implements StateMachine<UserCommand, boolean, typeof TABLE_QUERY | null>, Users {
   /** Whether the users have been current at any time since the node started; see `confirmUsers`. */
   wasCurrent = false;
   readonly #onChange: (name: string) => void;
-  /** Whether this replica has applied every change that it knows of. After a restart it has not, until the log is replayed. */
+  /**
+   * Whether this replica has applied every change that it knows of. After a restart it has not, until the log is
+   * replayed.
+   */
   readonly isCurrent: () => boolean;
   /** The sealed signing keys of the nodes' earlier secrets. A change replaces the array. */
   retiredKeys: readonly Uint8Array[] = [];
   #users = new Map<string, UserRecord>([[DEFAULT_USER, INITIAL_USER]]);
   #removed = new Set<string>();
 
-  /** `onChange` is called with the name of each user that is added or removed, or whose secret, overlap or role changes. */
+  /**
+   * `onChange` is called with the name of each user that is added or removed, or whose secret, overlap or role changes.
+   */
   constructor(onChange: (name: string) => void = () => {}, isCurrent: () => boolean = () => true) {
     this.#onChange = onChange;
     this.isCurrent = isCurrent;
@@ -143,7 +152,10 @@ export class UserStore implements StateMachine<UserCommand, boolean, typeof TABL
     return [...this.#users.values()].toSorted((a, b) => (a.name < b.name ? -1 : 1));
   }
 
-  /** Adds, updates or removes a user. Returns false if the user to remove is unknown, or if there would be too many users. */
+  /**
+   * Adds, updates or removes a user. Returns false if the user to remove is unknown, or if there would be too many
+   * users.
+   */
   apply(command: UserCommand): boolean {
     if (command[0] === OpKind.retireKeys) return this.#retire(command[UserCommandAt.record]);
     if (command[0] === OpKind.alignRemoved) {

@@ -1,4 +1,5 @@
-// Ordering barriers on keys and key prefixes, for key-order.ts. Two operations meet at a barrier only if their keys overlap.
+// Ordering barriers on keys and key prefixes, for key-order.ts. Two operations meet at a barrier only if their keys
+// overlap.
 
 import { getOrMake, KeyMap } from "../../runtime/index.js";
 import { SequenceQueue } from "./sequence-queue.js";
@@ -10,7 +11,10 @@ export interface Holder {
   readonly onBlocking: (() => void) | undefined;
 }
 
-/** An entry in the queue of an ordering barrier: either an operation that blocks later calls on a key, or a blocked call. */
+/**
+ * An entry in the queue of an ordering barrier: either an operation that blocks later calls on a key, or a blocked
+ * call.
+ */
 export class Link {
   previous: this | undefined;
   next: this | undefined;
@@ -30,8 +34,8 @@ export class Link {
 }
 
 /**
- * An ordering barrier: a queue of the operations that block later calls on a key. A call passes once none of them is earlier than
- * it, by sequence number.
+ * An ordering barrier: a queue of the operations that block later calls on a key. A call passes once none of them is
+ * earlier than it, by sequence number.
  */
 export class Barrier extends SequenceQueue<Link> {
   waiters: SequenceQueue<Link> | undefined;
@@ -101,9 +105,9 @@ class PrefixTable extends Table {
 /**
  * The barriers of one kind of conflict, on keys and on prefixes.
  *
- * A prefix must also find the holders of the keys and prefixes under it. For each length of prefix that has been searched, every
- * holder therefore also holds a barrier on its key's prefix of that length. So a call waits at one barrier however many
- * calls it overlaps, and a client that uses no prefixes pays nothing.
+ * A prefix must also find the holders of the keys and prefixes under it. For each length of prefix that has been
+ * searched, every holder therefore also holds a barrier on its key's prefix of that length. So a call waits at one
+ * barrier however many calls it overlaps, and a client that uses no prefixes pays nothing.
  */
 export class Barriers {
   readonly #keys = new Table();
@@ -111,7 +115,9 @@ export class Barriers {
   readonly #under = new Table();
   readonly #lengths = new Set<number>();
 
-  /** Makes `ticket` block later calls on a key or prefix. Returns the list of its links, which continues with `others`. */
+  /**
+   * Makes `ticket` block later calls on a key or prefix. Returns the list of its links, which continues with `others`.
+   */
   hold(ticket: Holder, name: string, isPrefix: boolean, others: Link | undefined): Link {
     if (this.#lengths.size > 0 && this.#isEmpty) this.#lengths.clear();
     const link = new Link(ticket, (isPrefix ? this.#prefixes : this.#keys).open(name), others);

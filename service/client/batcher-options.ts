@@ -22,8 +22,8 @@ export interface BatcherOptions {
   /** Moves some commands of an overfull queue to other batchers. */
   readonly spread: (queue: readonly Call[]) => void;
   /**
-   * @internal Called when a server tells a batcher that its service is sharded. Returns true if the pool's router has taken over
-   * the batcher's calls.
+   * @internal Called when a server tells a batcher that its service is sharded. Returns true if the pool's router has
+   * taken over the batcher's calls.
    */
   readonly redirect: (batcher: { takeAll(): Call[] }) => boolean;
   /** @internal Called when the leader asks for a session back, because other clients are waiting for one. */
@@ -36,7 +36,9 @@ export interface BatcherOptions {
 export interface VersionGate extends Pick<StateMachine<never, unknown>, "minRules" | "followsClusterVersion"> {
   /** @internal Like `minRules`, for a query. */
   [Internal.minQueryRules]?(query: never): number;
-  /** The state machine version of a replica in the client's process. A leader of release 0.1.0 does not report its own. */
+  /**
+   * The state machine version of a replica in the client's process. A leader of release 0.1.0 does not report its own.
+   */
   localRules?(): number;
 }
 

@@ -58,16 +58,20 @@ export interface BatcherPoolOptions {
    */
   readonly splitQueriesAt?: number;
   /**
-   * Called once per request that has had no reply for three seconds (long polls: five), with the reason. The client keeps
-   * retrying its calls until their own deadlines end them.
+   * Called once per request that has had no reply for three seconds (long polls: five), with the reason. The client
+   * keeps retrying its calls until their own deadlines end them.
    */
   readonly onWaiting?: ((waiting: Waiting) => void) | undefined;
   /**
-   * The service's state machine, or its `minRules`. With it, the client never sends a command that needs a higher state machine
-   * version than is in force. A leader that runs older code could not recognize and refuse such a command itself.
+   * The service's state machine, or its `minRules`. With it, the client never sends a command that needs a higher state
+   * machine version than is in force. A leader that runs older code could not recognize and refuse such a command
+   * itself.
    */
   readonly gate?: VersionGate | undefined;
-  /** @internal Creates the router that takes over all calls once a server says that it holds a shard map, or at once without `servers`. */
+  /**
+   * @internal Creates the router that takes over all calls once a server says that it holds a shard map, or at once
+   * without `servers`.
+   */
   readonly makeRouter?: (() => CallRouter) | undefined;
 }
 
@@ -76,21 +80,24 @@ const MAX_REQUEST_BYTES = 64 << 10;
 /** Maximum number of idle long pollers that the pool keeps for reuse. */
 const MAX_IDLE_POLLERS = 128;
 /**
- * Maximum batchers of one kind (commands, queries or urgent queries), and so requests of that kind in flight. Further calls queue
- * in the client: more requests would only wait at the server, where they use up the connection's `maxInFlight`.
+ * Maximum batchers of one kind (commands, queries or urgent queries), and so requests of that kind in flight. Further
+ * calls queue in the client: more requests would only wait at the server, where they use up the connection's
+ * `maxInFlight`.
  */
 export const MAX_BATCHERS = 256;
 /** After the leader has asked for a session back, slow writes get no batchers of their own for this long. */
 const SCARCE_SESSIONS_MS = 600_000;
 
 /**
- * A pool of request batchers for one service. Clients that share a pool have their calls batched together, because one request
- * and one log entry for many calls cost little more than those for a single call.
+ * A pool of request batchers for one service. Clients that share a pool have their calls batched together, because one
+ * request and one log entry for many calls cost little more than those for a single call.
  */
 export class BatcherPool {
   readonly #options: BatcherOptions;
   readonly #runtime: Runtime;
-  /** The target number of batchers each for commands, queries and urgent queries, not counting slow or full batchers. */
+  /**
+   * The target number of batchers each for commands, queries and urgent queries, not counting slow or full batchers.
+   */
   readonly #targetSize: number;
   readonly #splitQueriesAt: number;
   readonly #slowWriteBatchers: (() => number) | undefined;
@@ -146,7 +153,9 @@ export class BatcherPool {
     return this.#options.servers.lastReplies;
   }
 
-  /** Picks a batcher for a client that has no other command in flight. `last` is the batcher of its previous command. */
+  /**
+   * Picks a batcher for a client that has no other command in flight. `last` is the batcher of its previous command.
+   */
   forCommand(last: CommandBatcher | undefined, bytes: number): CommandBatcher {
     const make = (): CommandBatcher => new CommandBatcher(this.#options, this.#runtime);
     if (this.#slowWriteBatchers === undefined) return this.#choose(this.#commands, last, bytes, make);
@@ -232,8 +241,9 @@ export class BatcherPool {
   }
 
   /**
-   * Hands the pending calls of all batchers to the router in one step, so that no later call can overtake them. A sharded service
-   * applies none of the copies that are still in flight. Each long poll follows when it is redirected itself.
+   * Hands the pending calls of all batchers to the router in one step, so that no later call can overtake them. A
+   * sharded service applies none of the copies that are still in flight. Each long poll follows when it is redirected
+   * itself.
    */
   #redirect(denied: Pick<Batcher, "takeAll">, makeRouter: BatcherPoolOptions["makeRouter"]): boolean {
     const router = (this[Internal.router] ??= makeRouter?.());
@@ -244,9 +254,9 @@ export class BatcherPool {
   }
 
   /**
-   * Rebalances a backlog across batchers. A client's commands all use the batcher of its first one, so the backlogs of many
-   * clients can pile up in one batcher, which sends only SHARED_BYTES of them per round trip. The clients that fit into one
-   * request stay, and the others move to idle batchers.
+   * Rebalances a backlog across batchers. A client's commands all use the batcher of its first one, so the backlogs of
+   * many clients can pile up in one batcher, which sends only SHARED_BYTES of them per round trip. The clients that fit
+   * into one request stay, and the others move to idle batchers.
    */
   #spread(queue: readonly Call[]): void {
     const byOwner = new Map<CallOwner, Call[]>();
@@ -270,8 +280,8 @@ export class BatcherPool {
   }
 
   /**
-   * Picks a batcher so that the calls of one event-loop tick share a request. A call waits behind another request only if all
-   * batchers are busy.
+   * Picks a batcher so that the calls of one event-loop tick share a request. A call waits behind another request only
+   * if all batchers are busy.
    */
   #choose<L extends Batcher>(
     batchers: L[],
@@ -293,7 +303,8 @@ export class BatcherPool {
     let idle: L | undefined;
     let seen = 0;
     for (const batcher of batchers) {
-      // Stop at a usable idle batcher: a burst leaves many batchers behind, and scanning them all would slow later calls.
+      // Stop at a usable idle batcher: a burst leaves many batchers behind, and scanning them all would slow later
+      // calls.
       if (++seen > targetSize && idle?.needsSession === false) break;
       if (batcher.isBusy || batcher.isFull) continue;
       if (!batcher.isIdle) return batcher;
@@ -313,7 +324,10 @@ function isGathering(batcher: Batcher): boolean {
   return !batcher.isBusy && !batcher.isFull && !batcher.isIdle;
 }
 
-/** Builds the full name of each method once. The transport looks it up with every call, which takes longer for a new string. */
+/**
+ * Builds the full name of each method once. The transport looks it up with every call, which takes longer for a new
+ * string.
+ */
 function methodsOf(service: string): BatcherOptions["methods"] {
   const names = Object.entries(Method).map(([key, method]) => [key, `${service}.${method}`] as const);
   return Object.fromEntries(names) as Record<keyof typeof Method, string>;

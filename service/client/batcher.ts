@@ -31,27 +31,36 @@ export interface Request {
   early?: EarlyCopy | undefined;
 }
 
-/** The initial and minimum time that an attempt waits for one server before it tries another. Each timeout doubles it. */
+/**
+ * The initial and minimum time that an attempt waits for one server before it tries another. Each timeout doubles it.
+ */
 const ATTEMPT_TIMEOUT_MS = 1000;
 const MAX_ATTEMPT_TIMEOUT_MS = 16_000;
 /**
- * Caps the timeout learned from slow replies: the leader may have been waiting for its quorum, and the next one may be faster.
+ * Caps the timeout learned from slow replies: the leader may have been waiting for its quorum, and the next one may be
+ * faster.
  */
 const MAX_ADAPTED_TIMEOUT_MS = 3000;
-/** The attempt timeout of a long poll, which a healthy server may hold for seconds. failover.ts detects a new leader sooner. */
+/**
+ * The attempt timeout of a long poll, which a healthy server may hold for seconds. failover.ts detects a new leader
+ * sooner.
+ */
 const LONG_POLL_TIMEOUT_MS = 5000;
 
 /** A request without a reply is reported to `onWaiting` after this time. */
 export const WAITING_MS = 3000;
 
 export const LARGE_BYTES = 64 << 10;
-/** If even the fastest round trip exceeds this, a new call uses another batcher and session instead of awaiting a busy one. */
+/**
+ * If even the fastest round trip exceeds this, a new call uses another batcher and session instead of awaiting a busy
+ * one.
+ */
 const SLOW_RTT_MS = 25;
 /** The smoothing factor with which a slower round trip raises the client's estimate of the minimum round-trip time. */
 const RTT_DECAY = 1 / 64;
 /**
- * A request shared by several clients is full at this size. A server starts one request at a time, so a large one delays
- * others.
+ * A request shared by several clients is full at this size. A server starts one request at a time, so a large one
+ * delays others.
  */
 export const SHARED_BYTES = 8 << 10;
 
@@ -63,8 +72,8 @@ const MAX_BACKOFF_MS = 100;
 const NO_REPLY = new Error("no server has replied yet");
 
 /**
- * Batches calls of one kind. It sends one request at a time, made of the calls queued since the previous one, and retries it
- * until a server replies.
+ * Batches calls of one kind. It sends one request at a time, made of the calls queued since the previous one, and
+ * retries it until a server replies.
  */
 export abstract class Batcher implements CallQueue {
   protected readonly isLongPoll: boolean;
@@ -78,7 +87,9 @@ export abstract class Batcher implements CallQueue {
   /** The calls that are not part of a request yet, oldest first. */
   readonly #queue = new Queue<Call>();
   #queuedBytes = 0;
-  /** Whether the queued commands come from several clients and overflow one request, so the pool should rebalance them. */
+  /**
+   * Whether the queued commands come from several clients and overflow one request, so the pool should rebalance them.
+   */
   #isCrowded = false;
   #request: Request | undefined;
   #attemptTimeoutMs = ATTEMPT_TIMEOUT_MS;
@@ -89,7 +100,10 @@ export abstract class Batcher implements CallQueue {
   /** The endpoint that got the last attempt, and the leader hint in its reply. */
   #lastTarget = 0;
   #hint: number | null = null;
-  /** Counts this batcher's consecutive failed attempts during which another batcher had already moved on to another server. */
+  /**
+   * Counts this batcher's consecutive failed attempts during which another batcher had already moved on to another
+   * server.
+   */
   #detours = 0;
   /** Servers whose state machine has stopped. */
   readonly #stopped = new Map<number, boolean>();
@@ -134,7 +148,8 @@ export abstract class Batcher implements CallQueue {
     // A request that carries no calls, such as one that ends a session, also keeps the batcher busy.
     if (this.#inFlight !== null || this.hasLaterRequests) return true;
     const calls = this.#request?.calls ?? [];
-    // A request's calls finish in order, so it is pending if its last call is. That one may be cancelled, so check the first too.
+    // A request's calls finish in order, so it is pending if its last call is. That one may be cancelled, so check the
+    // first too.
     return calls.at(-1)?.isOver === false || calls[0]?.isOver === false;
   }
 
@@ -285,7 +300,8 @@ export abstract class Batcher implements CallQueue {
     for (let call = this.#queue.at(0); call !== undefined; call = this.#queue.at(0)) {
       if (mustWait?.(call) === true) break;
       isShared ||= call.owner !== owner;
-      // Cut the batch at the size at which `isFull` turns calls away, or a call accepted for this batch would wait for the next.
+      // Cut the batch at the size at which `isFull` turns calls away, or a call accepted for this batch would wait for
+      // the next.
       if (isShared && bytes >= SHARED_BYTES) break;
       if (calls.length > 0 && (calls.length === MAX_COMMANDS || bytes + call.bytes > maxBytes)) break;
       bytes += call.bytes;
@@ -302,8 +318,8 @@ export abstract class Batcher implements CallQueue {
   }
 
   /**
-   * Sends a request to one server after another, until a leader replies or all of its calls are cancelled. Each copy has the same
-   * sequence numbers, so `dedup` on the servers applies its commands once.
+   * Sends a request to one server after another, until a leader replies or all of its calls are cancelled. Each copy
+   * has the same sequence numbers, so `dedup` on the servers applies its commands once.
    */
   async #retryLoop(request: Request): Promise<void> {
     const retry = async (): Promise<void> => {
@@ -339,8 +355,8 @@ export abstract class Batcher implements CallQueue {
   protected tryNextServer(request: Request): boolean {
     const { ends, route } = this.options.servers;
     if (route.target === this.#lastTarget) return route.moveOn(this.#hint, isLarge(request));
-    // Another batcher has already switched servers. It may not have found the leader either, so back off after as many failures
-    // as there are servers.
+    // Another batcher has already switched servers. It may not have found the leader either, so back off after as many
+    // failures as there are servers.
     return ++this.#detours >= ends.length;
   }
 
@@ -350,9 +366,10 @@ export abstract class Batcher implements CallQueue {
   }
 
   /**
-   * Sends one RPC to the presumed leader. Resolves to null if no reply arrives within the attempt timeout. `key` identifies all
-   * copies of a request, so that a late reply to an earlier copy is accepted too. Over a slow link that reply is the first to
-   * arrive. With `early`, which the presumed leader must have got, it only waits for that copy's reply.
+   * Sends one RPC to the presumed leader. Resolves to null if no reply arrives within the attempt timeout. `key`
+   * identifies all copies of a request, so that a late reply to an earlier copy is accepted too. Over a slow link that
+   * reply is the first to arrive. With `early`, which the presumed leader must have got, it only waits for that copy's
+   * reply.
    */
   send(method: string, args: unknown, key: unknown = args, early?: EarlyCopy): Promise<Reply | null> {
     const late = this.#late;
@@ -368,8 +385,8 @@ export abstract class Batcher implements CallQueue {
   }
 
   /**
-   * Sends one copy of a request to a server. It allocates as few closures as possible, because every call passes here and may
-   * wait for a long time.
+   * Sends one copy of a request to a server. It allocates as few closures as possible, because every call passes here
+   * and may wait for a long time.
    */
   #send(copy: Copy, method: string, args: unknown, early: EarlyCopy | undefined): void {
     const { servers, target, sentAt } = copy;
@@ -424,7 +441,9 @@ export abstract class Batcher implements CallQueue {
     else copy?.reject(stopped);
   }
 
-  /** Records a reply's leader hint or stopped state. Returns an error if the state machine has stopped on a majority. */
+  /**
+   * Records a reply's leader hint or stopped state. Returns an error if the state machine has stopped on a majority.
+   */
   #learn(reply: Reply): StateMachineError | null {
     if (reply[0] === Status.notLeader) this.#hint = reply[NotLeaderReplyAt.leader];
     if (reply[0] !== Status.stopped) this.#stopped.delete(reply[ReplyAt.server]);
@@ -437,8 +456,8 @@ export abstract class Batcher implements CallQueue {
   }
 
   /**
-   * Adapts the attempt timeout toward twice the last round trip, at most halving it. Timing out early would resend the whole
-   * batch.
+   * Adapts the attempt timeout toward twice the last round trip, at most halving it. Timing out early would resend the
+   * whole batch.
    */
   #adaptTimeout(rttMs: number): void {
     const { servers } = this.options;
@@ -464,7 +483,8 @@ export abstract class Batcher implements CallQueue {
       this.#attemptTimer = clock.setTimeout(this.#onAttemptTimeout, Math.min(left, timeoutMs));
       return;
     }
-    // Double the attempt timeout: if the network is slow rather than the server down, only a longer one ever gets a reply.
+    // Double the attempt timeout: if the network is slow rather than the server down, only a longer one ever gets a
+    // reply.
     this.#attemptTimeoutMs = Math.min(timeoutMs * 2, MAX_ATTEMPT_TIMEOUT_MS);
     this.#finishAttempt(null);
   };

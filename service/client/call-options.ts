@@ -1,7 +1,10 @@
 import type { CallOptions } from "../../runtime/index.js";
 import type { Call, Claim, Reads, Span } from "./call.js";
 
-/** The options of one `submit` or `query` call of a `Client`. The names `claim`, `isExact`, `onBegin`, `reads`, `route` and `span` are reserved. */
+/**
+ * The options of one `submit` or `query` call of a `Client`. The names `claim`, `isExact`, `onBegin`, `reads`, `route`
+ * and `span` are reserved.
+ */
 export interface ServiceCallOptions extends CallOptions {
   /** The name of the call in error messages. Default: "the call". */
   readonly name?: string;
@@ -11,11 +14,20 @@ export interface ServiceCallOptions extends CallOptions {
   readonly longPoll?: boolean;
   /** A small query without a key, such as a keep-alive, that overtakes this client's backlog of other calls. */
   readonly isUrgent?: boolean;
-  /** Marks a query without a key whose result must not reflect this client's later commands. They wait until it has ended. */
+  /**
+   * Marks a query without a key whose result must not reflect this client's later commands. They wait until it has
+   * ended.
+   */
   readonly goesFirst?: boolean;
-  /** Marks a call as part of a multi-call operation (see `track`) that began before `close()`, so the client still accepts it. */
+  /**
+   * Marks a call as part of a multi-call operation (see `track`) that began before `close()`, so the client still
+   * accepts it.
+   */
   readonly isTracked?: boolean;
-  /** @internal Receives the pending call, to cancel it with `endEarly`. For a caller that polls, this is cheaper than an AbortSignal. */
+  /**
+   * @internal Receives the pending call, to cancel it with `endEarly`. For a caller that polls, this is cheaper than an
+   * AbortSignal.
+   */
   readonly onBegin?: (call: Call) => void;
   /** @deprecated Use `longPoll`. */
   readonly waits?: boolean;
@@ -28,8 +40,8 @@ export interface InternalCallOptions extends ServiceCallOptions {
   /** Replaces `key` for a command that touches several keys. */
   readonly span?: Span | undefined;
   /**
-   * Gives the call the position that a multi-call operation reserved with `claim()`, instead of ordering it after all of the
-   * client's earlier calls.
+   * Gives the call the position that a multi-call operation reserved with `claim()`, instead of ordering it after all
+   * of the client's earlier calls.
    */
   readonly claim?: Claim | undefined;
   /** See `RoutingOptions`. */

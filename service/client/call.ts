@@ -14,8 +14,9 @@ export interface CallQueue {
 }
 
 /**
- * @internal Relays calls to the groups of a sharded service, in place of a pool's batchers. It receives each call once the
- * client's call order allows it, and must keep the order of one client's commands and `goesFirst` queries within a shard.
+ * @internal Relays calls to the groups of a sharded service, in place of a pool's batchers. It receives each call once
+ * the client's call order allows it, and must keep the order of one client's commands and `goesFirst` queries within a
+ * shard.
  */
 export interface CallRouter extends CallQueue {
   /** The number of shards, or undefined until the router has routed a call. */
@@ -48,11 +49,19 @@ export interface RoutingOptions extends CallOptions {
 export interface CallOwner {
   /** Called when a call ends. `error` is undefined if the call succeeded. */
   onOver(call: Call, error?: Error): void;
-  /** Called when a query must be resent in its own request, because its result may take long or be too large for a batch. */
+  /**
+   * Called when a query must be resent in its own request, because its result may take long or be too large for a
+   * batch.
+   */
   onAlone(call: Call): void;
-  /** @internal Called when a router has taken a `goesFirst` query, which then need not hold back the calls of other shards. */
+  /**
+   * @internal Called when a router has taken a `goesFirst` query, which then need not hold back the calls of other
+   * shards.
+   */
   onRouted(): void;
-  /** Offers the client another batcher for `count` unsent commands. Returns false if moving could reorder its commands. */
+  /**
+   * Offers the client another batcher for `count` unsent commands. Returns false if moving could reorder its commands.
+   */
   moveTo(carrier: CallQueue, count: number): boolean;
 }
 
@@ -64,18 +73,24 @@ export interface Span {
 }
 
 /**
- * Reserves a position in a client's call order for an operation of several calls, such as a transaction. The operation adds its
- * keys as it discovers them.
+ * Reserves a position in a client's call order for an operation of several calls, such as a transaction. The operation
+ * adds its keys as it discovers them.
  */
 export interface Claim {
-  /** The reserved position in the client's call order, which all calls of the operation share. Undefined after `release`. */
+  /**
+   * The reserved position in the client's call order, which all calls of the operation share. Undefined after
+   * `release`.
+   */
   readonly sequence: number | undefined;
   /**
-   * Makes the client's later commands on this key wait until the multi-call operation releases its position. If `isWrite` is true,
-   * the queries of later multi-call operations wait too.
+   * Makes the client's later commands on this key wait until the multi-call operation releases its position. If
+   * `isWrite` is true, the queries of later multi-call operations wait too.
    */
   add(key: string, isWrite: boolean): void;
-  /** @internal Makes the client's later commands on the keys with this prefix wait, as `add` does for a key that is read. */
+  /**
+   * @internal Makes the client's later commands on the keys with this prefix wait, as `add` does for a key that is
+   * read.
+   */
   addPrefix(prefix: string): void;
   /** Returns whether a command on this key could be sent without waiting for an earlier operation of the client. */
   isFirst(key: string): boolean;

@@ -44,11 +44,14 @@ import { OrderBarrier, KeyOrder, type OrderControl, type QueryForwarder } from "
 import { BatcherPool, type BatcherPoolOptions } from "./batcher-pool.js";
 import { LongPoller, type QueryBatcher } from "./query-batcher.js";
 
-/** The options of a `Client` of a replicated service. A subclass may add its own, but `isBatching` and `makeRouter` are reserved. */
+/**
+ * The options of a `Client` of a replicated service. A subclass may add its own, but `isBatching` and `makeRouter` are
+ * reserved.
+ */
 export interface ClientOptions extends BatcherPoolOptions {
   /**
-   * Estimates the bytes of a command or query. Set it only if callers never mutate one after the call. Default: the client
-   * copies each one and counts its bytes.
+   * Estimates the bytes of a command or query. Set it only if callers never mutate one after the call. Default: the
+   * client copies each one and counts its bytes.
    */
   readonly sizeOf?: (what: never) => number;
   /** Called once the client is closed and has no call in flight. */
@@ -90,9 +93,9 @@ export function invalidOptions(call: string, options: unknown, known: readonly s
 }
 
 /**
- * A client of a replicated service. It retries each call through any number of failures, unless the call has a timeout or a
- * signal, and a successful command was applied exactly once. Many calls may be in flight. Commands take effect in the order in
- * which they were made, unless one waits for an earlier query (see `key`): queries are sent separately.
+ * A client of a replicated service. It retries each call through any number of failures, unless the call has a timeout
+ * or a signal, and a successful command was applied exactly once. Many calls may be in flight. Commands take effect in
+ * the order in which they were made, unless one waits for an earlier query (see `key`): queries are sent separately.
  *
  * Calls reject with:
  * - TimeoutError (code TIMEOUT) or AbortError (ABORTED) if the timeout or the signal ended them.
@@ -125,8 +128,9 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   /** The number of pending commands. */
   #commands = 0;
   /**
-   * `#newest` counts the client's commands. `#newestInDoubt` is that count when a sent command last failed, and is reset to 0 once
-   * a later command succeeds. While it is above 0, the failed command may still be in flight, so the client keeps its batcher.
+   * `#newest` counts the client's commands. `#newestInDoubt` is that count when a sent command last failed, and is
+   * reset to 0 once a later command succeeds. While it is above 0, the failed command may still be in flight, so the
+   * client keeps its batcher.
    */
   #newest = 0;
   #newestInDoubt = 0;
@@ -172,14 +176,17 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     return this.#closing !== undefined;
   }
 
-  /** @internal Describes what the servers last said, for a timeout that belongs to no request. A router knows that only per request. */
+  /**
+   * @internal Describes what the servers last said, for a timeout that belongs to no request. A router knows that only
+   * per request.
+   */
   [Internal.lastReplies](): readonly LastReply[] {
     return this[Internal.router] === undefined ? this.#lastReplies() : [];
   }
 
   /**
-   * @internal Says why the servers that hold `key` do not answer, for the timeout of an operation of several calls. It says
-   * nothing if they do answer, because the operation has then waited for something else, such as a lock's holder.
+   * @internal Says why the servers that hold `key` do not answer, for the timeout of an operation of several calls. It
+   * says nothing if they do answer, because the operation has then waited for something else, such as a lock's holder.
    */
   [Internal.describeStall](key: string | undefined, timeoutMs: number): readonly LastReply[] {
     const router = this[Internal.router];
@@ -240,8 +247,8 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Reserves a position in this client's call order for an operation of several calls, such as a transaction. `onBlocking` is
-   * called when a later call has to wait for the operation, and must not call the client.
+   * Reserves a position in this client's call order for an operation of several calls, such as a transaction.
+   * `onBlocking` is called when a later call has to wait for the operation, and must not call the client.
    */
   claim(onBlocking: () => void): Claim {
     return this.#order.claim(++this.#sequence, onBlocking, this.#sendAll);
@@ -254,8 +261,8 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Refuses further calls, cancels long polls, waits for the other pending calls, and then ends the client's sessions. If the
-   * servers miss that message, the sessions expire eventually.
+   * Refuses further calls, cancels long polls, waits for the other pending calls, and then ends the client's sessions.
+   * If the servers miss that message, the sessions expire eventually.
    */
   close(options: CallOptions = {}): Promise<void> {
     const refused = invalidOptions("close", options, CALL_OPTIONS) ?? refusal("close", options);
@@ -315,8 +322,8 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   }
 
   /**
-   * @internal Sends a call for a `CallRouter`, whose client has validated and ordered it. It has no promise, because a second one for
-   * each routed call is costly: `ends` is called synchronously when the call ends.
+   * @internal Sends a call for a `CallRouter`, whose client has validated and ordered it. It has no promise, because a
+   * second one for each routed call is costly: `ends` is called synchronously when the call ends.
    */
   relay(
     isCommand: boolean,
@@ -407,8 +414,8 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Picks the batcher for a call. A command uses the same batcher as earlier unfinished ones. That keeps their order, and
-   * ensures that no copy of a cancelled command is applied after a later command.
+   * Picks the batcher for a call. A command uses the same batcher as earlier unfinished ones. That keeps their order,
+   * and ensures that no copy of a cancelled command is applied after a later command.
    */
   #batcherFor(isCommand: boolean, bytes: number, { waits, longPoll = waits, isUrgent }: ServiceCallOptions): CallQueue {
     const pool = this.#pool;
@@ -470,7 +477,8 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     onAlone: (call) => {
       // A finished call needs no resending, and no longer blocks other calls on its key.
       if (call.isOver) return;
-      // A query resent as a long poll may be waiting for this client's later command on its key, so it must not block that command.
+      // A query resent as a long poll may be waiting for this client's later command on its key, so it must not block
+      // that command.
       if (!this.#keepsOrder) {
         this.#sendAll(this.#order.leave(call));
         call.key = undefined;

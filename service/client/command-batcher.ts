@@ -32,8 +32,8 @@ import { Pipeline } from "./pipeline.js";
 import { VersionCheck } from "./version-check.js";
 
 /**
- * An idle session may have been evicted, and a command sent in it could only fail. So after this fraction of the session's idle
- * timeout, the next command opens a new session.
+ * An idle session may have been evicted, and a command sent in it could only fail. So after this fraction of the
+ * session's idle timeout, the next command opens a new session.
  */
 const IDLE_FRACTION = 1 / 3;
 /**
@@ -46,7 +46,9 @@ const EMPTY_REQUEST: Request = { calls: [], firstSeq: 0 };
 /** How a request was sent. `isCopy` means that one of its commands had been sent before. */
 type Attempt = Readonly<Record<"isPipelined" | "isCopy" | "hasMore", boolean>>;
 
-/** Batches commands in a client session, so that each is applied exactly once and in the order in which it was added. */
+/**
+ * Batches commands in a client session, so that each is applied exactly once and in the order in which it was added.
+ */
 export class CommandBatcher extends Batcher {
   /** @internal */
   protected override readonly requestKind = "command";
@@ -55,7 +57,10 @@ export class CommandBatcher extends Batcher {
   /** The session id, or 0 if there is no session. */
   #session = 0;
   #token = "";
-  /** The token of the session being opened. Retries reuse it, so that the server recognizes them as the same registration. */
+  /**
+   * The token of the session being opened. Retries reuse it, so that the server recognizes them as the same
+   * registration.
+   */
   #nextToken = "";
   #nextSeq = 1;
   /** Whether the leader has asked this client to end its session, because other clients are waiting for one. */
@@ -81,7 +86,9 @@ export class CommandBatcher extends Batcher {
     return this.#session === 0;
   }
 
-  /** Makes the next request open a new session. The request in flight keeps its own, because it may have been applied. */
+  /**
+   * Makes the next request open a new session. The request in flight keeps its own, because it may have been applied.
+   */
   retireSession(): void {
     this.#sessionUsedAt = -Infinity;
   }
@@ -90,7 +97,8 @@ export class CommandBatcher extends Batcher {
   releaseSession(): void {
     if (!this.isIdle) this.#shouldRelease = true;
     if (!this.isIdle || this.needsSession || !this.#isAcknowledged) return;
-    // Unlike `leave`, this bypasses `send`, which the next request may need at any moment. If it fails, the session expires.
+    // Unlike `leave`, this bypasses `send`, which the next request may need at any moment. If it fails, the session
+    // expires.
     const { servers, methods } = this.options;
     servers.ends[servers.route.target]?.call(methods.endSession, [this.#session, this.#token]).catch(() => {});
     this.#session = 0;
@@ -318,8 +326,8 @@ export class CommandBatcher extends Batcher {
 }
 
 /**
- * Fails the calls that the server denied. `isCopy` means that an earlier copy may have been applied while the caller still had
- * permission.
+ * Fails the calls that the server denied. `isCopy` means that an earlier copy may have been applied while the caller
+ * still had permission.
  */
 export function deny(calls: readonly Call[], denials: readonly Denial[], isCopy: boolean): void {
   for (const [index, why, isVersion, code] of denials) {

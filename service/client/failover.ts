@@ -1,7 +1,7 @@
-// The client's failure detector. A frozen leader closes no connection, and the attempt timeouts of requests and long polls take
-// seconds to expire. So while the server that a client waits for is silent, the client probes the other servers. Once one of them
-// proves to be the leader, every call that waits elsewhere is sent to it. A probe never takes a call from a leader that is only
-// slow, so it is safe to suspect a server early.
+// The client's failure detector. A frozen leader closes no connection, and the attempt timeouts of requests and long
+// polls take seconds to expire. So while the server that a client waits for is silent, the client probes the other
+// servers. Once one of them proves to be the leader, every call that waits elsewhere is sent to it. A probe never takes
+// a call from a leader that is only slow, so it is safe to suspect a server early.
 
 import { Queue, TimeSlicer, turnsOf, type Clock, type TimerHandle } from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
@@ -40,7 +40,9 @@ export class Failover {
   readonly #methods: FailoverOptions["methods"];
   readonly #ends: readonly ClientEnd[];
   readonly #route: Route;
-  /** The attempts that await a reply, oldest first. Linked lists make it cheap to add and remove one for every request. */
+  /**
+   * The attempts that await a reply, oldest first. Linked lists make it cheap to add and remove one for every request.
+   */
   readonly #requests = new Linked();
   readonly #polls = new Linked();
   /** Attempts at a former leader that have yet to be redirected. */
@@ -49,11 +51,14 @@ export class Failover {
   #leader = 0;
   /** Whether a call has been sent to another server since the known leader last replied. */
   #hasStrayed = false;
-  /** The time since which the client's requests have waited without any successful reply. Infinity if no request is waiting. */
+  /**
+   * The time since which the client's requests have waited without any successful reply. Infinity if no request is
+   * waiting.
+   */
   #stalledAt = Infinity;
   /**
-   * For each endpoint: when it last replied, when it got the first heartbeat since then, and when its unanswered probe was
-   * sent.
+   * For each endpoint: when it last replied, when it got the first heartbeat since then, and when its unanswered probe
+   * was sent.
    */
   readonly #repliedAt: number[];
   readonly #heartbeatAt: number[];
@@ -72,7 +77,10 @@ export class Failover {
     this.#probedAt = ends.map(() => -Infinity);
   }
 
-  /** Watches an RPC in flight to detect that its server has gone silent. Unlinking the attempt from its list ends the watch. */
+  /**
+   * Watches an RPC in flight to detect that its server has gone silent. Unlinking the attempt from its list ends the
+   * watch.
+   */
   add(attempt: Attempt, nowMs: number): void {
     if (this.#ends.length === 1) return;
     attempt.linkBefore(attempt.isLongPoll ? this.#polls : this.#requests);
@@ -81,7 +89,10 @@ export class Failover {
     this.#timer ??= this.#clock.setTimeout(this.#check, SUSPECT_MS);
   }
 
-  /** Records that a server is alive, and whether it leads. Call it for every reply, after unlinking the answered attempt. */
+  /**
+   * Records that a server is alive, and whether it leads. Call it for every reply, after unlinking the answered
+   * attempt.
+   */
   onReply(end: number, reply: Reply, nowMs: number): void {
     this.#noteAlive(end, nowMs);
     if (reply[0] === Status.ok && end === this.#route.target) this.#onLeader(end, nowMs);
@@ -131,8 +142,8 @@ export class Failover {
   };
 
   /**
-   * Sends a heartbeat to a quiet server that holds long polls, because their silence alone is no sign of failure. Returns the
-   * milliseconds until the next check.
+   * Sends a heartbeat to a quiet server that holds long polls, because their silence alone is no sign of failure.
+   * Returns the milliseconds until the next check.
    */
   #checkHeartbeat(end: number, nowMs: number): number {
     const quietMs = nowMs - (this.#repliedAt[end] as number);
@@ -143,9 +154,9 @@ export class Failover {
   }
 
   /**
-   * From time `fromMs` on, probes all servers but the suspect for a new leader. Returns the milliseconds until the next check. A
-   * probe asks to end a session that does not exist: in every release a follower refuses that at once, and only a leader with a
-   * majority answers "expired".
+   * From time `fromMs` on, probes all servers but the suspect for a new leader. Returns the milliseconds until the next
+   * check. A probe asks to end a session that does not exist: in every release a follower refuses that at once, and
+   * only a leader with a majority answers "expired".
    */
   #probeFrom(fromMs: number, suspect: number, nowMs: number): number {
     if (nowMs < fromMs) return fromMs - nowMs;

@@ -1,10 +1,11 @@
 // The order of one client's calls that touch the same keys.
 //
-// Commands that are sent keep their order, but queries are sent separately. So a query waits until earlier commands have ended, and a
-// command until earlier queries have ended and earlier commands were sent. Each key has one barrier for commands and one for queries:
-// a call holds the barriers that later calls must wait at. Every wait is for a lower sequence number, so there is no deadlock.
-// A call waits only for calls whose keys or prefixes overlap its own, so in a sharded store it never waits for another group.
-// A Clerk takes reads out of this order if it can answer them otherwise: see kvraft/client/forwarding/read-forwarding.ts.
+// Commands that are sent keep their order, but queries are sent separately. So a query waits until earlier commands
+// have ended, and a command until earlier queries have ended and earlier commands were sent. Each key has one barrier
+// for commands and one for queries: a call holds the barriers that later calls must wait at. Every wait is for a lower
+// sequence number, so there is no deadlock. A call waits only for calls whose keys or prefixes overlap its own, so in a
+// sharded store it never waits for another group. A Clerk takes reads out of this order if it can answer them
+// otherwise: see kvraft/client/forwarding/read-forwarding.ts.
 
 import { KeyMap, KeySet, Queue } from "../../runtime/index.js";
 import { Barriers, unhold, waitAt, type Barrier, type Holder, type Link } from "./barriers.js";
@@ -42,7 +43,9 @@ export interface OrderControl {
   detach(query: Call): void;
 }
 
-/** The ordering state of one call or multi-call operation: the barriers that it holds, and the one at which it waits. */
+/**
+ * The ordering state of one call or multi-call operation: the barriers that it holds, and the one at which it waits.
+ */
 class Ticket implements Holder {
   /** The ordering barriers that a blocked command holds until it is sent, so that later commands cannot overtake it. */
   untilSent: Link | undefined;
@@ -63,7 +66,10 @@ class Ticket implements Holder {
 
 /** Marks a call for which per-key order tracking is deferred, because no pending call can conflict with it. */
 const DEFERRED = new Ticket(0, undefined);
-/** Maximum calls for which per-key order tracking is deferred. Catching up on this many at once takes a few milliseconds. */
+/**
+ * Maximum calls for which per-key order tracking is deferred. Catching up on this many at once takes a few
+ * milliseconds.
+ */
 const MAX_DEFERRED = 8192;
 
 /** Keeps the order of a client's calls that touch the same key. Calls that name no key or prefix never wait. */
@@ -72,8 +78,8 @@ export class KeyOrder {
   readonly #commands = new Barriers();
   readonly #queries = new Barriers();
   /**
-   * The keys that multi-call operations, such as transactions, are going to write. Only the queries of later multi-call operations
-   * wait for these keys, because their results would otherwise be stale.
+   * The keys that multi-call operations, such as transactions, are going to write. Only the queries of later multi-call
+   * operations wait for these keys, because their results would otherwise be stale.
    */
   readonly #claimedWrites = new Barriers();
   /** All keys and prefixes of those operations. No call waits here. */
@@ -83,12 +89,14 @@ export class KeyOrder {
   /** The number of calls and multi-call operations whose per-key order is being tracked. */
   #tickets = 0;
   /**
-   * The oldest call for which per-key order tracking is deferred. Tracking is deferred while the pending calls are all commands or
-   * all queries, because none of them has to wait. The oldest has its own field so that a client that makes one call at a time
-   * never touches the `#deferred` queue, which is costly in cache misses.
+   * The oldest call for which per-key order tracking is deferred. Tracking is deferred while the pending calls are all
+   * commands or all queries, because none of them has to wait. The oldest has its own field so that a client that makes
+   * one call at a time never touches the `#deferred` queue, which is costly in cache misses.
    */
   #firstDeferred: Call | undefined;
-  /** The calls after `#firstDeferred` for which per-key order tracking is deferred, oldest first. Some may have ended. */
+  /**
+   * The calls after `#firstDeferred` for which per-key order tracking is deferred, oldest first. Some may have ended.
+   */
   #deferred: Queue<Call> | undefined;
 
   /** Registers a call, and returns whether it may be sent now. If not, a later `leave` returns it. */
@@ -135,7 +143,10 @@ export class KeyOrder {
     return NONE;
   }
 
-  /** Reserves position `sequence` for a multi-call operation. On its release, `send` gets the calls that it was blocking. */
+  /**
+   * Reserves position `sequence` for a multi-call operation. On its release, `send` gets the calls that it was
+   * blocking.
+   */
   claim(sequence: number, onBlocking: () => void, send: (calls: readonly Call[]) => void): Claim {
     this.#issueDeferred();
     this.#tickets++;
@@ -199,7 +210,9 @@ export class KeyOrder {
     return ticket;
   }
 
-  /** Makes a call wait behind an earlier operation of the client that conflicts with it. Returns false if there is none. */
+  /**
+   * Makes a call wait behind an earlier operation of the client that conflicts with it. Returns false if there is none.
+   */
   #park(ticket: Ticket, call: Call): boolean {
     const barrier =
       call.span === undefined ? this.#barrierAt(call.key as string, false, call) : this.#barrierIn(call.span, ticket);
@@ -256,8 +269,8 @@ function holdAll(ticket: Ticket, { key, span }: Call, barriers: Barriers): Link 
 }
 
 /**
- * Holds back a client's calls until its earlier queries that must not see later commands (`goesFirst`) have ended. Those queries
- * themselves are never held back.
+ * Holds back a client's calls until its earlier queries that must not see later commands (`goesFirst`) have ended.
+ * Those queries themselves are never held back.
  */
 export class OrderBarrier {
   /** The blocking queries and the held calls, oldest first. The first element is always a pending query. */
@@ -271,7 +284,9 @@ export class OrderBarrier {
     this.#calls.push(query);
   }
 
-  /** Returns whether a call may be sent now. If it must wait for an earlier query, a later call of `open` returns it. */
+  /**
+   * Returns whether a call may be sent now. If it must wait for an earlier query, a later call of `open` returns it.
+   */
   enter(call: Call): boolean {
     // A query without a key needs no ordering, and a lease keep-alive must never wait.
     if (this.#calls.length === 0 || !(call.isCommand || call.key !== undefined || call.span !== undefined)) return true;

@@ -11,7 +11,10 @@ export type RequestKind = "command" | "query";
 /** Records each server's last reply, so that a timeout error can say why the call did not finish. */
 export class LastReplies {
   readonly #ends: readonly ClientEnd[];
-  /** For each endpoint: its last refusal, null if the last RPC got no reply, or undefined if it succeeded or none has ended. */
+  /**
+   * For each endpoint: its last refusal, null if the last RPC got no reply, or undefined if it succeeded or none has
+   * ended.
+   */
   readonly #last: (Reply | null | undefined)[] = [];
   /** For each endpoint: when the client began to wait for a reply, or undefined if it is not waiting. */
   readonly #sentAt: (number | undefined)[] = [];
@@ -47,7 +50,9 @@ export class LastReplies {
     due.isGivenUp = false;
   }
 
-  /** @internal Notes that a request is no longer retried. Its result may never come, so any other result ends its stall. */
+  /**
+   * @internal Notes that a request is no longer retried. Its result may never come, so any other result ends its stall.
+   */
   onGivenUp(kind: RequestKind): void {
     this.#due[kind].isGivenUp = true;
   }

@@ -66,9 +66,9 @@ export class UrgentBatcher extends QueryBatcher {
 }
 
 /**
- * A batcher for long polls: it sends one query at a time, whose result may take long or be large. A thousand watches are a thousand
- * long polls, and every young-generation garbage collection copies all that they hold. So a pending poll holds no async function
- * and no closure here.
+ * A batcher for long polls: it sends one query at a time, whose result may take long or be large. A thousand watches
+ * are a thousand long polls, and every young-generation garbage collection copies all that they hold. So a pending poll
+ * holds no async function and no closure here.
  */
 export class LongPoller extends Batcher {
   #calls: readonly Call[] = [];

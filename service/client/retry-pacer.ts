@@ -6,8 +6,9 @@ const MIN_WINDOW = 8;
 const MAX_WINDOW = 256;
 
 /**
- * Slow start for the retries of a client's long polls. Thousands fail together when a leader goes, and if each searched for the next
- * one by itself, they would take all of the client's CPU time. The window doubles after each interval without a failure.
+ * Slow start for the retries of a client's long polls. Thousands fail together when a leader goes, and if each searched
+ * for the next one by itself, they would take all of the client's CPU time. The window doubles after each interval
+ * without a failure.
  */
 export class RetryPacer {
   readonly #clock: Clock;
@@ -21,7 +22,10 @@ export class RetryPacer {
     this.#clock = clock;
   }
 
-  /** Records a failed long poll. Returns null if it may be retried now, and otherwise a promise that resolves when it may. */
+  /**
+   * Records a failed long poll. Returns null if it may be retried now, and otherwise a promise that resolves when it
+   * may.
+   */
   admit(): Promise<void> | null {
     this.#window = MIN_WINDOW;
     this.#timer ??= this.#clock.setTimeout(this.#nextInterval, INTERVAL_MS);

@@ -1,6 +1,6 @@
 /**
- * Leader discovery: chooses the server that a client tries next. Each round tries every server once, and at most one of them
- * twice. So two servers whose leader hints name each other can neither trap the client nor hide a third server.
+ * Leader discovery: chooses the server that a client tries next. Each round tries every server once, and at most one of
+ * them twice. So two servers whose leader hints name each other can neither trap the client nor hide a third server.
  */
 export class Route {
   /** The index of the endpoint to try next. */
@@ -32,7 +32,10 @@ export class Route {
     this.learn(server);
   }
 
-  /** Records that the server just tried knows no leader. It may be a candidate, so it is asked again if others name it as leader. */
+  /**
+   * Records that the server just tried knows no leader. It may be a candidate, so it is asked again if others name it
+   * as leader.
+   */
   noteUndecided(): void {
     this.#undecided[this.target] = this.#round;
   }
@@ -43,11 +46,11 @@ export class Route {
   }
 
   /**
-   * Advances `target` after a failed attempt, following the leader hint `hint` if possible. Returns true if every server has
-   * been tried, so that it is time to back off.
+   * Advances `target` after a failed attempt, following the leader hint `hint` if possible. Returns true if every
+   * server has been tried, so that it is time to back off.
    *
-   * `isLarge` means that the request takes long to send. The leader may only be slow, so it then gets a second attempt before
-   * the request is sent to followers that cannot use it.
+   * `isLarge` means that the request takes long to send. The leader may only be slow, so it then gets a second attempt
+   * before the request is sent to followers that cannot use it.
    */
   moveOn(hint: number | null, isLarge = false): boolean {
     const ends = this.#triedInRound.length;
@@ -73,8 +76,8 @@ export class Route {
   }
 
   /**
-   * Returns a server's endpoint index, or -1. If it has never replied, this guesses that the endpoints are in the servers'
-   * order.
+   * Returns a server's endpoint index, or -1. If it has never replied, this guesses that the endpoints are in the
+   * servers' order.
    */
   #positionOf(server: number): number {
     const known = this.#serverAt.indexOf(server);

@@ -8,8 +8,8 @@ export interface Sequenced {
 }
 
 /**
- * A priority queue by sequence number. Elements that arrive in order sit in a doubly linked list, which adds and removes in O(1).
- * The others sit in a binary heap.
+ * A priority queue by sequence number. Elements that arrive in order sit in a doubly linked list, which adds and
+ * removes in O(1). The others sit in a binary heap.
  */
 export class SequenceQueue<T extends Sequenced> {
   #head: T | undefined;

@@ -5,7 +5,10 @@ import { FIRST_RULES, versionTooLow, type VersionReport } from "../versions.js";
 import type { Batcher, BatcherOptions } from "./batcher.js";
 import { fail, type Call } from "./call.js";
 
-/** Keeps a batcher from sending a call that the version in force does not allow. An older server would refuse its whole batch. */
+/**
+ * Keeps a batcher from sending a call that the version in force does not allow. An older server would refuse its whole
+ * batch.
+ */
 export class VersionCheck {
   readonly #batcher: Pick<Batcher, "send">;
   readonly #options: BatcherOptions;
@@ -18,7 +21,9 @@ export class VersionCheck {
   /** Whether a call needs a higher version than the last one that the servers have reported. */
   readonly isTooNew = (call: Call): boolean => this.#minVersion(call) > this.#options.servers.rules;
 
-  /** Asks for the version in force, and fails the calls that need a higher one. Returns false if no leader has answered. */
+  /**
+   * Asks for the version in force, and fails the calls that need a higher one. Returns false if no leader has answered.
+   */
   async check(calls: readonly Call[]): Promise<boolean> {
     const reply = await this.#batcher.send(this.#options.methods.rules, [true]);
     if (reply?.[0] !== Status.ok) return false;
@@ -33,7 +38,10 @@ export class VersionCheck {
     return true;
   }
 
-  /** Returns the state machine version that a call needs. If `minRules` throws, only that call fails, not its whole batch. */
+  /**
+   * Returns the state machine version that a call needs. If `minRules` throws, only that call fails, not its whole
+   * batch.
+   */
   #minVersion(call: Call): number {
     const { gate } = this.#options;
     if (call.isOver) return 0;

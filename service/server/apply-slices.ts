@@ -1,7 +1,8 @@
 // Bounds the work of the apply loop per turn of the event loop, across all entries and within each.
 //
-// An entry that outlasts its slice pauses, so that heartbeats, votes and disk writes go on. The state is then half changed, and its
-// readers wait for `applying`. They get the turn after that entry, so a series of large entries cannot starve them.
+// An entry that outlasts its slice pauses, so that heartbeats, votes and disk writes go on. The state is then half
+// changed, and its readers wait for `applying`. They get the turn after that entry, so a series of large entries cannot
+// starve them.
 //
 // A keep-alive that overtakes a large write can succeed although another node has already applied the lease's
 // revocation. A lease's first keep-alive under a new leader does wait for the write.
@@ -27,7 +28,10 @@ const MAX_SLICE_MS = 20;
 const CLOCK_CHECK_WORK = 512;
 
 export class ApplySlices {
-  /** Resolves when the entry that has paused is applied, and rejects if the server stops first. Null between two entries. */
+  /**
+   * Resolves when the entry that has paused is applied, and rejects if the server stops first. Null between two
+   * entries.
+   */
   applying: Promise<void> | null = null;
   readonly #runtime: Runtime;
   #checkHeap: (() => void) | undefined;
@@ -57,8 +61,8 @@ export class ApplySlices {
       const { appliedIndex, lastIndex } = this.#status();
       return (appliedIndex - first) / (lastIndex - first);
     };
-    // The heap grows when a batch is decoded, not while it is applied, so the growth so far does not predict the next batch.
-    // An empty log has a progress of NaN.
+    // The heap grows when a batch is decoded, not while it is applied, so the growth so far does not predict the next
+    // batch. An empty log has a progress of NaN.
     const bytesLeft = (): number => this.#logBytes() * (1 - progress()) || 0;
     this.#checkHeap = this.#runtime[Internal.guardHeap]?.(progress, bytesLeft);
   }
@@ -81,7 +85,9 @@ export class ApplySlices {
     return this.#busySinceMs !== Infinity && this.#clock.now() - this.#busySinceMs >= BACKLOG_MS;
   }
 
-  /** Call it after each run of entries. The channel also ends a run in order to yield, so the loop may still be behind. */
+  /**
+   * Call it after each run of entries. The channel also ends a run in order to yield, so the loop may still be behind.
+   */
   onRunEnded(lastApplied: number): void {
     if (this.#busySinceMs === Infinity) return;
     const { appliedIndex, commitIndex } = this.#status();
@@ -95,7 +101,10 @@ export class ApplySlices {
     if (this.#status().killed) throw new StoppedError("this server was stopped");
   }
 
-  /** Applies an entry, and calls `onApplied` in the same step as its last change. Returns a promise only if the entry has paused. */
+  /**
+   * Applies an entry, and calls `onApplied` in the same step as its last change. Returns a promise only if the entry
+   * has paused.
+   */
   run<R>(steps: Steps<R>, onApplied: (result: R) => void): Promise<void> | undefined {
     this.#checkHeap?.();
     const first = this.#runSlice(steps);
@@ -122,7 +131,10 @@ export class ApplySlices {
     }
   }
 
-  /** Like `runSlice`, but it charges for time if that costs more. Simulated time stands still meanwhile, so runs stay deterministic. */
+  /**
+   * Like `runSlice`, but it charges for time if that costs more. Simulated time stands still meanwhile, so runs stay
+   * deterministic.
+   */
   #runSlice<R>(steps: Steps<R>): IteratorResult<void, R> {
     for (;;) {
       const part = new WorkBudget(Math.min(this.#slicer.left, CLOCK_CHECK_WORK));

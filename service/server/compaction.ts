@@ -1,8 +1,8 @@
 // Log compaction: decides when a server takes a snapshot, and streams it to the log.
 //
-// It also bounds the log. A snapshot of a large state takes long, and the log grows meanwhile. So that growth is tied to the
-// snapshot's progress: if the log gains too much, the snapshot first drops its throttle, and then new entries wait. They wait for
-// the next chunks only, not for the end of the snapshot, so writers slow down but do not stall.
+// It also bounds the log. A snapshot of a large state takes long, and the log grows meanwhile. So that growth is tied
+// to the snapshot's progress: if the log gains too much, the snapshot first drops its throttle, and then new entries
+// wait. They wait for the next chunks only, not for the end of the snapshot, so writers slow down but do not stall.
 //
 // For example, with `growsWithState`, `maxRaftState` is 64 MiB and the last snapshot took 200 MiB. The next one begins
 // when the log has grown by 200 MiB. When it has written 40 MiB, it runs unthrottled if the log has gained over 10 MiB
@@ -19,13 +19,18 @@ import { joinChunks, streamChunks } from "../snapshot-chunks.js";
 import type { Replicated } from "../state-machine.js";
 import type { ReadableState } from "./state-access.js";
 
-/** A snapshot starts at this fraction of the target log size, leaving room for unapplied entries, which cannot be compacted. */
+/**
+ * A snapshot starts at this fraction of the target log size, leaving room for unapplied entries, which cannot be
+ * compacted.
+ */
 const SNAPSHOT_AT = 0.75;
 /** Between two snapshots the log grows by at least this fraction of `maxRaftState`. */
 const SNAPSHOT_STEP = SNAPSHOT_AT / 2;
 /** A snapshot drops its throttle if the log gains more than this for each byte that the snapshot has written. */
 const UNTHROTTLED_GAIN = 1 / 4;
-/** New entries wait if the log gains more than this for each byte, beyond a burst of this fraction of `maxRaftState`. */
+/**
+ * New entries wait if the log gains more than this for each byte, beyond a burst of this fraction of `maxRaftState`.
+ */
 const MAX_GAIN = 1 / 2;
 
 /** The settings are those of `ServerOptions`. */
@@ -183,8 +188,8 @@ export class Compaction {
   }
 
   /**
-   * Takes a follow-up snapshot once a lagging server has applied its backlog. Its previous snapshot could compact only the entries
-   * applied by then, and left the log large.
+   * Takes a follow-up snapshot once a lagging server has applied its backlog. Its previous snapshot could compact only
+   * the entries applied by then, and left the log large.
    */
   snapshotIfCaughtUp(): void {
     if (this.#backlogEnd === Infinity) return;

@@ -1,13 +1,14 @@
-// Deduplication, as in §8 of the Raft paper. A leader can commit a command and fail before it replies, so the client's retry puts
-// the command into the log a second time. Each client therefore numbers its commands, and the replicated state keeps each client's
-// last number with the result. Unlike in the paper, a request has several commands, so all results of the last request are kept.
+// Deduplication, as in §8 of the Raft paper. A leader can commit a command and fail before it replies, so the client's
+// retry puts the command into the log a second time. Each client therefore numbers its commands, and the replicated
+// state keeps each client's last number with the result. Unlike in the paper, a request has several commands, so all
+// results of the last request are kept.
 
 import type { Result } from "../results.js";
 import { Linked } from "./lru-map.js";
 
 /**
- * Returns undefined if the command numbered `seq` is new, and must be applied. A duplicate must not be applied: it gets the result
- * of its first copy, or null if that is no longer cached.
+ * Returns undefined if the command numbered `seq` is new, and must be applied. A duplicate must not be applied: it gets
+ * the result of its first copy, or null if that is no longer cached.
  */
 export function dedup({ last, results }: Session, seq: number): Result | undefined {
   if (seq > last) return undefined;

@@ -1,6 +1,6 @@
-// The RPC handlers of a replicated service. A request is parsed once, and then passes the steps that `serve` lists. A write ends
-// in the log (proposal-batcher.ts or sequencer.ts, then proposer.ts), and a read in the local state, after a read
-// barrier (queries.ts).
+// The RPC handlers of a replicated service. A request is parsed once, and then passes the steps that `serve` lists. A
+// write ends in the log (proposal-batcher.ts or sequencer.ts, then proposer.ts), and a read in the local state, after a
+// read barrier (queries.ts).
 //
 // A write is acknowledged only after it is applied, because a leader may have been deposed without knowing. Rights are
 // checked before the log, because every replica must apply whatever is in it. If a step waits, leadership and rights
@@ -95,7 +95,8 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     });
   }
 
-  // ---- steps --------------------------------------------------------------------------------------------------------------
+  // ---- steps
+  // --------------------------------------------------------------------------------------------------------------
 
   /** A follower only redirects the client, because it may not have applied the caller's latest permissions. */
   readonly #checkAccess: SharedStep<C, Q> = (request, proceed) => {
@@ -104,7 +105,10 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     return this.proposer.refuseUnlessLeader() ?? this.authorize(request) ?? proceed(request);
   };
 
-  /** A retry of a request that is still in flight shares its reply, because it would only add to the load that delayed the first. */
+  /**
+   * A retry of a request that is still in flight shares its reply, because it would only add to the load that delayed
+   * the first.
+   */
   readonly #joinRetry: Step<Write<C>> = (write, proceed) => {
     const { session, token, firstSeq, calls: slots } = write;
     // Only the oldest request of a pipeline is retried.
@@ -174,14 +178,15 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
   }
 
   /**
-   * Returns the session token to put in a log entry, or null if the leader has verified it, which keeps the entry short. A new
-   * leader may not know the session yet.
+   * Returns the session token to put in a log entry, or null if the leader has verified it, which keeps the entry
+   * short. A new leader may not know the session yet.
    */
   #proofOf(session: number, token: string): Proof {
     return this.#state.isOwner(session, token) ? null : token;
   }
 
-  // ---- sessions and versions ----------------------------------------------------------------------------------------------
+  // ---- sessions and versions
+  // ----------------------------------------------------------------------------------------------
 
   #register(args: unknown, caller: Caller | undefined): Reply | Promise<Reply> {
     const [token] = parseFields(args, REGISTER) as [string];
@@ -205,7 +210,10 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     return Array.isArray(args) && args[0] === true ? this.#withVersions(report) : report();
   }
 
-  /** Calls `answer` after a read barrier, so that all version entries are applied. If the log has none, writes the first one. */
+  /**
+   * Calls `answer` after a read barrier, so that all version entries are applied. If the log has none, writes the first
+   * one.
+   */
   async #withVersions(answer: () => Reply | Promise<Reply>): Promise<Reply> {
     try {
       await this.#rsm.read(() => null);
@@ -221,7 +229,8 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     return this.#state.rules < FIRST_RULES ? this.#upgrader.begin().catch(() => {}) : null;
   }
 
-  // ---- the leader, as queries.ts needs it ---------------------------------------------------------------------------------
+  // ---- the leader, as queries.ts needs it
+  // ---------------------------------------------------------------------------------
 
   readonly isReadable = (): boolean => this.#rsm[Internal.access].isReadable;
   readonly isReady = (): boolean => !this.#rsm.isRestoring && this.#rsm.failure === null;

@@ -8,7 +8,9 @@ export type Permit = () => void;
 /** A waiting query may resolve to this in place of a result. The client then sends the query again. */
 export const ASK_AGAIN = Symbol("ask again");
 
-/** The part of a service that runs on the leader and is not replicated. The default host only queries the state machine. */
+/**
+ * The part of a service that runs on the leader and is not replicated. The default host only queries the state machine.
+ */
 export interface Host<C, Q, A> {
   /** Returns the commands or queries of a request that the service takes from no caller, or null if there are none. */
   screen?(calls: readonly (Slot<C> | Q)[]): readonly Denial[] | null;
@@ -24,7 +26,10 @@ export interface Host<C, Q, A> {
   prepare?(queries: readonly Q[]): Promise<unknown> | null;
   /** For `mayHold`, see `Read`. Default: true. */
   answer(query: Q, caller: Caller | undefined, mayHold?: boolean): A | Promise<A>;
-  /** Returns whether a long poll's result only ends its watches. It shows no data, so it need not wait for a readable state. */
+  /**
+   * Returns whether a long poll's result only ends its watches. It shows no data, so it need not wait for a readable
+   * state.
+   */
   isRecall?(result: A): boolean;
   /** See `StateMachine.isHistorical`. */
   isHistorical(query: Q): boolean;

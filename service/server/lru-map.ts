@@ -20,13 +20,15 @@ export class Linked {
 }
 
 /**
- * An LRU map with numeric keys, built on an intrusive linked list. A Map could keep this order by deleting and inserting a
- * value on each use, but it allocates a new table every few hundred times.
+ * An LRU map with numeric keys, built on an intrusive linked list. A Map could keep this order by deleting and
+ * inserting a value on each use, but it allocates a new table every few hundred times.
  */
 export class LruMap<V extends Linked> implements Iterable<V> {
   readonly #values = new Map<number, V>();
   readonly #end = new Linked();
-  /** The last value that `sweep` returned, or at first the sentinel. All less recently used values have been swept too. */
+  /**
+   * The last value that `sweep` returned, or at first the sentinel. All less recently used values have been swept too.
+   */
   #swept = this.#end;
 
   get size(): number {
@@ -48,8 +50,8 @@ export class LruMap<V extends Linked> implements Iterable<V> {
   }
 
   /**
-   * Advances a cursor in LRU order and returns the value there, without removing it. A value is returned again only after its
-   * next use. The most recently used value is never returned.
+   * Advances a cursor in LRU order and returns the value there, without removing it. A value is returned again only
+   * after its next use. The most recently used value is never returned.
    */
   sweep(): V | undefined {
     const next = this.#swept.newer;

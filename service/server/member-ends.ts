@@ -2,7 +2,10 @@ import type { ClientEnd } from "../../labrpc/internal.js";
 import type { MemberOptions, ReplicatedLog } from "../../consensus/index.js";
 import type { ServerOptions } from "./rsm.js";
 
-/** Returns an endpoint for each other member of `log`, or undefined for one that cannot be reached. Learners count by default. */
+/**
+ * Returns an endpoint for each other member of `log`, or undefined for one that cannot be reached. Learners count by
+ * default.
+ */
 export function otherEnds(
   options: ServerOptions & MemberOptions,
   log: ReplicatedLog,

@@ -8,12 +8,15 @@ import type { Replicated, StateLimits, StateMachine } from "../state-machine.js"
 import { CLUSTER_VERSION, FIRST_RULES, type ClusterView, type Versions } from "../versions.js";
 
 /**
- * How queries are made linearizable. "barrier" is ReadIndex: the leader confirms its leadership with a majority (dissertation
- * §6.4). "log" appends a log entry, which costs a disk write on every server.
+ * How queries are made linearizable. "barrier" is ReadIndex: the leader confirms its leadership with a majority
+ * (dissertation §6.4). "log" appends a log entry, which costs a disk write on every server.
  */
 export type ReadMode = "barrier" | "log";
 
-/** Authorizes requests on the leader. `command` and `question` return the reason for a denial, or null to allow the call. */
+/**
+ * Authorizes requests on the leader. `command` and `question` return the reason for a denial, or null to allow the
+ * call.
+ */
 export interface Guard<C, Q> {
   /** False while the caller's permissions may be out of date. The server then tells it to try again. Default: true. */
   canJudge?(caller: Caller, commands?: readonly (C | null)[], queries?: readonly Q[]): boolean;
@@ -22,8 +25,8 @@ export interface Guard<C, Q> {
 }
 
 /**
- * The options of `startService`, for commands `C` with results `R` and queries `Q` with answers `A`. A subclass may add its own, but
- * `clusterView` and `onBadSnapshot` are reserved.
+ * The options of `startService`, for commands `C` with results `R` and queries `Q` with answers `A`. A subclass may add
+ * its own, but `clusterView` and `onBadSnapshot` are reserved.
  */
 export interface ServiceOptions<C, R, Q, A> extends ServerOptions, MemberOptions {
   /** The name of the RPC service. Its clients must give the same one. */
@@ -38,8 +41,8 @@ export interface ServiceOptions<C, R, Q, A> extends ServerOptions, MemberOptions
   /** The size limits of the state. Default: none, apart from the state machine's own. */
   readonly limits?: StateLimits;
   /**
-   * Validates a command from a client before it enters the log. A command that makes `apply` throw stops all servers, so check
-   * untrusted input here. Default: accept everything.
+   * Validates a command from a client before it enters the log. A command that makes `apply` throw stops all servers,
+   * so check untrusted input here. Default: accept everything.
    */
   readonly isCommand?: Check;
   readonly isQuery?: Check;
@@ -48,8 +51,8 @@ export interface ServiceOptions<C, R, Q, A> extends ServerOptions, MemberOptions
   /** Authorizes each command and query. Default: every caller may send everything. */
   readonly guard?: Guard<C, Q> | undefined;
   /**
-   * The newest state machine version that this server supports. Raise it with every change to what `apply` does, and let `apply`
-   * follow `context.rules`. It takes effect once all servers support it. Default 1.
+   * The newest state machine version that this server supports. Raise it with every change to what `apply` does, and
+   * let `apply` follow `context.rules`. It takes effect once all servers support it. Default 1.
    */
   readonly rules?: number;
   /** Holds the state machine version at this value or below, so that a server can go back to older code. */
@@ -112,7 +115,10 @@ const ANYTHING: Check = () => true;
 
 export type HandlerOptions<C, R, Q, A> = ReturnType<typeof handlerOptionsOf<C, R, Q, A>>;
 
-/** Validates a service's options, and fills in defaults. Those of a subclass may have further names. @throws InvalidArgumentError */
+/**
+ * Validates a service's options, and fills in defaults. Those of a subclass may have further names. @throws
+ * InvalidArgumentError
+ */
 export function handlerOptionsOf<C, R, Q, A>(options: ServiceOptions<C, R, Q, A>, isSubclass: boolean) {
   if (!isSubclass) checkOptions("startService", options, SERVICE_OPTIONS);
   const { name, stateMachine, runtime, guard, readMode = "barrier", maxSessions = DEFAULT_MAX_SESSIONS } = options;

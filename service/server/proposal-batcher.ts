@@ -18,9 +18,9 @@ interface Waiter<C> {
 }
 
 /**
- * Combines the small requests that arrive in one event-loop tick, on any connection, into one log entry. Each entry has a fixed
- * cost on every server, about that of a small command. Batching adds no latency, because the log also waits for the end of the
- * tick.
+ * Combines the small requests that arrive in one event-loop tick, on any connection, into one log entry. Each entry has
+ * a fixed cost on every server, about that of a small command. Batching adds no latency, because the log also waits for
+ * the end of the tick.
  */
 export class ProposalBatcher<C, R> {
   readonly #atTickEnd: Runtime["atTurnEnd"];

@@ -1,5 +1,5 @@
-// The leader's way into the log: it proposes entries, turns their outcomes into replies, and keeps the log's time and size limits
-// up to date.
+// The leader's way into the log: it proposes entries, turns their outcomes into replies, and keeps the log's time and
+// size limits up to date.
 //
 // An entry whose outcome is unknown gives the reply "retry", never a failure, because the next leader may still commit
 // it. Read `submit` in rsm.ts next.
@@ -16,7 +16,10 @@ import type { Sessions, Results } from "./sessions.js";
 import { writtenLimits, type StateLimits } from "../state-machine.js";
 import { FIRST_RULES, limitsUnder, type Upgrader } from "../versions.js";
 
-/** The leader refreshes the time in the log before a write if it is older than this fraction of the session idle timeout. */
+/**
+ * The leader refreshes the time in the log before a write if it is older than this fraction of the session idle
+ * timeout.
+ */
 const TIME_FRACTION = 1 / 6;
 
 export interface ProposerOptions<C, R> {
@@ -30,12 +33,18 @@ export interface ProposerOptions<C, R> {
 }
 
 export class Proposer<C, R> {
-  /** Replaces the fixed limits. It may build on those in force, so a new leader applies its log before it proposes anything. */
+  /**
+   * Replaces the fixed limits. It may build on those in force, so a new leader applies its log before it proposes
+   * anything.
+   */
   limitPolicy: (() => StateLimits) | undefined;
   readonly #rsm: Rsm<Entry<C>, Results>;
   readonly #log: ReplicatedLog;
   readonly #options: ProposerOptions<C, R>;
-  /** The term, cluster version and time of this server's last settings entry, which puts the leader's clock and size limits into the log. */
+  /**
+   * The term, cluster version and time of this server's last settings entry, which puts the leader's clock and size
+   * limits into the log.
+   */
   #settingsTerm = 0;
   #settingsVersion = 0;
   #settingsAtMs = 0;
@@ -52,12 +61,12 @@ export class Proposer<C, R> {
   }
 
   /**
-   * Proposes an entry, and turns its result or error into a reply. A request that was already applied goes through the log
-   * again and finds its cached results. Looking them up here would be a read of the replicated state, which needs a read
-   * barrier.
+   * Proposes an entry, and turns its result or error into a reply. A request that was already applied goes through the
+   * log again and finds its cached results. Looking them up here would be a read of the replicated state, which needs a
+   * read barrier.
    *
-   * Under backpressure the entry waits here, because no other server could take it. `isFirst` is false once it has waited. This
-   * uses callbacks instead of async functions, because every write passes here.
+   * Under backpressure the entry waits here, because no other server could take it. `isFirst` is false once it has
+   * waited. This uses callbacks instead of async functions, because every write passes here.
    */
   propose<T>(entry: Entry<C>, onResults: (results: Results) => T, isFirst = true): Promise<T | Reply> {
     const refusal = this.refuseUnlessLeader();
@@ -68,7 +77,10 @@ export class Proposer<C, R> {
     });
   }
 
-  /** Like `propose`, for the commands of clients, which also wait while the log is at its bound. Other entries overtake them. */
+  /**
+   * Like `propose`, for the commands of clients, which also wait while the log is at its bound. Other entries overtake
+   * them.
+   */
   proposeCommands<T>(entry: Entry<C>, onResults: (results: Results) => T): Promise<T | Reply> {
     const gate = this.#rsm[Internal.gate];
     return gate.isOpen ? this.propose(entry, onResults) : gate.hold(() => this.propose(entry, onResults));
@@ -96,8 +108,9 @@ export class Proposer<C, R> {
   };
 
   /**
-   * Submits an entry, preceded by a version entry if the log has none, and by a settings entry (time and limits) if one is due.
-   * `isFirst` is false for an entry that has waited under backpressure: a periodic settings entry must not crowd it out again.
+   * Submits an entry, preceded by a version entry if the log has none, and by a settings entry (time and limits) if one
+   * is due. `isFirst` is false for an entry that has waited under backpressure: a periodic settings entry must not
+   * crowd it out again.
    */
   #submit(entry: Entry<C>, isFirst: boolean): Promise<Results> {
     const { state, upgrader } = this.#options;
@@ -128,7 +141,9 @@ export class Proposer<C, R> {
     return limitsUnder(state.clusterVersion, this.limitPolicy?.() ?? limits);
   }
 
-  /** Resolves once the limits of `limitPolicy` are in force, without waiting for a write. Rejects as `Rsm.submit` does. */
+  /**
+   * Resolves once the limits of `limitPolicy` are in force, without waiting for a write. Rejects as `Rsm.submit` does.
+   */
   async updateLimits(): Promise<void> {
     const textOf = (limits: StateLimits): string => JSON.stringify(writtenLimits(limits));
     for (let isWoken = false; ;) {
@@ -146,7 +161,10 @@ export class Proposer<C, R> {
     }
   }
 
-  /** Resolves once the entries of earlier leaders are applied. Concurrent callers share one read barrier, and keep their order. */
+  /**
+   * Resolves once the entries of earlier leaders are applied. Concurrent callers share one read barrier, and keep their
+   * order.
+   */
   #catchUp(): Promise<unknown> {
     const { term } = this.#log.getState();
     this.#catchingUp ??= this.#rsm
@@ -163,7 +181,9 @@ export class Proposer<C, R> {
     return this.#rsm.submit([EntryKind.settings, Math.floor(this.logTime()), ...writtenLimits(this.limits)]);
   }
 
-  /** Estimates the current log time. That clock stops while there is no leader, so an outage does not age the sessions. */
+  /**
+   * Estimates the current log time. That clock stops while there is no leader, so an outage does not age the sessions.
+   */
   logTime(): number {
     const { clock, state } = this.#options;
     const now = clock.now();
@@ -179,7 +199,10 @@ export class Proposer<C, R> {
     return this.#rsm.read(() => null).catch((error: unknown) => replyToError(this.#log, error));
   }
 
-  /** Returns the refusal if this server has failed, rebuilds its state or is not the leader, and otherwise null. It avoids the cost of an Error. */
+  /**
+   * Returns the refusal if this server has failed, rebuilds its state or is not the leader, and otherwise null. It
+   * avoids the cost of an Error.
+   */
   refuseUnlessLeader(): Reply | null {
     const { failure } = this.#rsm;
     if (failure !== null) return replyToError(this.#log, failure);

@@ -11,24 +11,32 @@ export interface Leader<Q, A> {
   readonly id: number;
   readonly runtime: Runtime;
   readonly host: Omit<Host<never, Q, A>, "annotate">;
-  /** Returns whether a query may skip the read barrier: the state machine has not failed, and its state is not being replaced. */
+  /**
+   * Returns whether a query may skip the read barrier: the state machine has not failed, and its state is not being
+   * replaced.
+   */
   isReady(): boolean;
   isReadable(): boolean;
   /** See `StateAccess.whenReadable`. */
   whenReadable(reply: () => Reply | Promise<Reply>): Reply | Promise<Reply>;
   /**
-   * The read barrier. Resolves to null once the state reflects every command completed before the call, or else to the refusal.
+   * The read barrier. Resolves to null once the state reflects every command completed before the call, or else to the
+   * refusal.
    */
   confirm(): Promise<Reply | null>;
-  /** Resolves once a majority has confirmed the leader. Returns undefined if the log cannot do that without a read barrier. */
+  /**
+   * Resolves once a majority has confirmed the leader. Returns undefined if the log cannot do that without a read
+   * barrier.
+   */
   confirmLeadership(): Promise<void> | undefined;
   /** Returns null if the caller may send these queries now, and otherwise the refusal. */
   authorize(read: Read<Q>): Reply | null;
 }
 
 /**
- * Reads of past revisions, such as watches, skip the read barrier for this long after a majority last confirmed the leader. Their
- * results are always correct, but without this bound a partitioned leader would keep its watchers from the new leader forever.
+ * Reads of past revisions, such as watches, skip the read barrier for this long after a majority last confirmed the
+ * leader. Their results are always correct, but without this bound a partitioned leader would keep its watchers from
+ * the new leader forever.
  */
 const TRUSTED_MS = 100;
 
@@ -37,11 +45,14 @@ export class QueryHandler<Q, A> {
   readonly #leader: Leader<Q, A>;
   readonly #slices: QuerySlices;
   #trustedUntil = -Infinity;
-  /** The queries of one tick share a read barrier. A query must not join a barrier that has begun, or it could miss a write. */
+  /**
+   * The queries of one tick share a read barrier. A query must not join a barrier that has begun, or it could miss a
+   * write.
+   */
   readonly #confirmed: () => Promise<Reply | null>;
   /**
-   * The read barrier for historical reads, skipped if a majority confirmed the leader recently. It still waits for the end of the
-   * event-loop tick, because the transport's fair queue cannot throttle requests that are answered at once.
+   * The read barrier for historical reads, skipped if a majority confirmed the leader recently. It still waits for the
+   * end of the event-loop tick, because the transport's fair queue cannot throttle requests that are answered at once.
    */
   readonly #trusted: () => Promise<Reply | null>;
   readonly #tickEnded: () => Promise<void>;
@@ -63,8 +74,8 @@ export class QueryHandler<Q, A> {
   }
 
   /**
-   * Answers urgent queries without waiting for a backlog of entries, which any writer can make long enough for leases to expire.
-   * Null means that they must take the ordinary way.
+   * Answers urgent queries without waiting for a backlog of entries, which any writer can make long enough for leases
+   * to expire. Null means that they must take the ordinary way.
    */
   handleEarly(read: Read<Q>): Promise<Reply | null> | null {
     const leader = this.#leader;
@@ -84,7 +95,8 @@ export class QueryHandler<Q, A> {
   #answerInTurn(read: Read<Q>): Reply | Promise<Reply> {
     const leader = this.#leader;
     if (this.#slices.isOpen && leader.isReadable()) return this.#answer(read);
-    // Deferring the queries keeps them linearizable, but meanwhile permissions may change or the state machine may fail.
+    // Deferring the queries keeps them linearizable, but meanwhile permissions may change or the state machine may
+    // fail.
     const later = (): Reply | Promise<Reply> =>
       leader.authorize(read) ?? (leader.isReady() ? this.#answer(read) : this.handle(read));
     const isUrgent = read.calls.every(this.#isUrgent);
@@ -131,8 +143,8 @@ export class QueryHandler<Q, A> {
   }
 
   /**
-   * Replies to a long poll at the end of the event-loop tick. One write can wake many polls, and the reply to the writer must not
-   * wait behind all of theirs.
+   * Replies to a long poll at the end of the event-loop tick. One write can wake many polls, and the reply to the
+   * writer must not wait behind all of theirs.
    */
   readonly #replyAfterWriters = (result: A): Promise<Reply> => {
     const reply = this.#replyOne(result);

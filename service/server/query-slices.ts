@@ -1,6 +1,9 @@
 import { RoundRobinQueue, SLICE_WORK, TimeSlicer, turnsOf, type Clock } from "../../runtime/index.js";
 
-/** The fixed work charged to a time slice for each reply and each query, on top of the work for the values in the result. */
+/**
+ * The fixed work charged to a time slice for each reply and each query, on top of the work for the values in the
+ * result.
+ */
 export const REPLY_WORK = 64;
 export const QUERY_WORK = 8;
 const BYTES_PER_UNIT = 256;
@@ -16,9 +19,9 @@ export function workOf(value: unknown): number {
 }
 
 /**
- * Cooperative scheduling of a leader's replies to queries. One read barrier or one write can release thousands of them. Once a
- * slice of work is done, the rest waits for a later tick of the event loop, so that heartbeats and writes go in between. Users
- * take turns.
+ * Cooperative scheduling of a leader's replies to queries. One read barrier or one write can release thousands of them.
+ * Once a slice of work is done, the rest waits for a later tick of the event loop, so that heartbeats and writes go in
+ * between. Users take turns.
  */
 export class QuerySlices {
   readonly #slicer: TimeSlicer;
@@ -42,8 +45,8 @@ export class QuerySlices {
   }
 
   /**
-   * Runs `job` in a later time slice. Call it only if the current slice is used up. Urgent jobs go first, but get only half of a
-   * slice while other jobs wait.
+   * Runs `job` in a later time slice. Call it only if the current slice is used up. Urgent jobs go first, but get only
+   * half of a slice while other jobs wait.
    */
   defer<T>(job: () => T | Promise<T>, isUrgent = false, user = ""): Promise<T> {
     return new Promise((resolve, reject) => {

@@ -13,8 +13,8 @@ export type CopyStore = (index: number, bytes: AsyncIterable<Uint8Array>) => Pro
 export type RebuildSource = (after: number) => Promise<StateCopy | null>;
 
 /**
- * The replacement of a server's state by a copy, as the apply loop sees it. The loop first waits for the copy. The server's own log
- * is untouched, so the loop then passes over the entries that the copy already contains.
+ * The replacement of a server's state by a copy, as the apply loop sees it. The loop first waits for the copy. The
+ * server's own log is untouched, so the loop then passes over the entries that the copy already contains.
  */
 export class Rebuild {
   /** Resolves once the state is replaced, and the log has reached it. */

@@ -26,7 +26,9 @@ export function authorize<C, Q>(id: number, guard: Guard<C, Q> | undefined, requ
   return denials.length === 0 ? null : [Status.denied, id, denials];
 }
 
-/** Returns the reply that refuses the commands which need a higher version than is in force, or null if there are none. */
+/**
+ * Returns the reply that refuses the commands which need a higher version than is in force, or null if there are none.
+ */
 export function refuseTooNew<C>(
   id: number,
   machine: Pick<StateMachine<C, unknown>, "minRules" | "followsClusterVersion">,

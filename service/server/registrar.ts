@@ -32,8 +32,8 @@ export class Registrar<C, R> {
   }
 
   /**
-   * Opens a session. If all sessions are in use, a user that has few gets one from the reserve, and other clients queue in FIFO order.
-   * Retries share one registration.
+   * Opens a session. If all sessions are in use, a user that has few gets one from the reserve, and other clients queue
+   * in FIFO order. Retries share one registration.
    */
   register(token: string, user: string): Promise<Reply> {
     const known = this.#registrations.get(token);

@@ -16,17 +16,25 @@ export interface ServerOptions {
   /** The target size of the persisted log, in bytes. Nearing it triggers a snapshot. -1 disables snapshots. */
   readonly maxRaftState: number;
   /**
-   * Lets the log exceed `maxRaftState` until it is as large as the last snapshot, because each snapshot writes the whole state.
-   * It also bounds the log: writes are slowed down if they would outrun a snapshot.
+   * Lets the log exceed `maxRaftState` until it is as large as the last snapshot, because each snapshot writes the
+   * whole state. It also bounds the log: writes are slowed down if they would outrun a snapshot.
    */
   readonly growsWithState?: boolean;
-  /** Also take a snapshot after this many entries, unless `maxRaftState` is -1: each entry takes heap. Default: no limit. */
+  /**
+   * Also take a snapshot after this many entries, unless `maxRaftState` is -1: each entry takes heap. Default: no
+   * limit.
+   */
   readonly maxLogEntries?: number;
   readonly runtime: Runtime;
   readonly config?: Partial<ReplicaConfig>;
-  /** Maximum bytes of commands that are proposed but not yet applied. Beyond it, commands are refused. Default 64 MiB. */
+  /**
+   * Maximum bytes of commands that are proposed but not yet applied. Beyond it, commands are refused. Default 64 MiB.
+   */
   readonly maxPendingBytes?: number;
-  /** Called with the error that stopped this server. Without it, the error is an unhandled rejection, which ends the process. */
+  /**
+   * Called with the error that stopped this server. Without it, the error is an unhandled rejection, which ends the
+   * process.
+   */
   readonly onFailure?: (error: Error) => void;
   readonly onFollowerDataLoss?: NonNullable<LogOptions["onFollowerDataLoss"]>;
   /** @deprecated Use `onFollowerDataLoss`. */

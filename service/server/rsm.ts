@@ -1,8 +1,9 @@
 // The replicated state machine layer: it connects a consensus log (Raft or Paxos) to a state machine.
 //
-// `submit` proposes an entry and registers a waiter under its log index. One apply loop consumes the committed entries and
-// snapshots in order, and resolves a waiter if the entry at its index has the waiter's term. The layer also compacts the log
-// (compaction.ts), replaces a state that has diverged (rebuild.ts), and applies backpressure when too many proposed bytes are pending.
+// `submit` proposes an entry and registers a waiter under its log index. One apply loop consumes the committed entries
+// and snapshots in order, and resolves a waiter if the entry at its index has the waiter's term. The layer also
+// compacts the log (compaction.ts), replaces a state that has diverged (rebuild.ts), and applies backpressure when too
+// many proposed bytes are pending.
 //
 // The index alone would not do, because a new leader can put another entry there. A proposal goes down to `start` in
 // consensus/driver.ts, and a committed entry goes up to sessions.ts.
@@ -46,12 +47,16 @@ interface Waiter<R> {
 }
 
 export const DEFAULT_MAX_PENDING_BYTES = 64 << 20;
-/** The most pending proposals of an earlier term that are rejected per event-loop tick. Each needs a costly stack trace. */
+/**
+ * The most pending proposals of an earlier term that are rejected per event-loop tick. Each needs a costly stack trace.
+ */
 const REJECT_SLICE = 512;
 /** Disk errors are not state machine failures. The log handles them: it stops the server, or waits for free space. */
 const DISK_ERRORS = ["DISK_FULL", "DISK_FAILED", "STORAGE_CLOSED"];
 
-/** A replicated state machine (Figure 1 of the Raft paper): a log keeps the state identical on every server of a group. */
+/**
+ * A replicated state machine (Figure 1 of the Raft paper): a log keeps the state identical on every server of a group.
+ */
 export class Rsm<E, R> {
   /** The consensus log. The caller must register its service with the server's RPC layer. */
   readonly log: ReplicatedLog;
@@ -68,8 +73,8 @@ export class Rsm<E, R> {
   readonly #onFailure: ((error: Error) => void) | undefined;
   readonly #stopListening: () => void;
   /**
-   * The entries proposed here and not yet applied, by log index. Each records its term, because a later leader may reuse an
-   * index.
+   * The entries proposed here and not yet applied, by log index. Each records its term, because a later leader may
+   * reuse an index.
    */
   readonly #waiters = new RingMap<Waiter<R>>();
   /** The total bytes of the entries that were proposed here and are not applied yet. */
@@ -85,8 +90,8 @@ export class Rsm<E, R> {
   #failure: Error | null = null;
 
   /**
-   * Starts a server of the log that applies its entries to `machine`. All options are passed on to the log. A subclass may add its
-   * own, but `sendsChecksums` and `onBadSnapshot` are reserved.
+   * Starts a server of the log that applies its entries to `machine`. All options are passed on to the log. A subclass
+   * may add its own, but `sendsChecksums` and `onBadSnapshot` are reserved.
    * @throws InvalidArgumentError if a setting is invalid; StateMachineError if the stored snapshot cannot be restored.
    */
   constructor(machine: Replicated<E, R>, options: ServerOptions & Pick<LogOptions, "sendsChecksums">) {
@@ -148,7 +153,10 @@ export class Rsm<E, R> {
     return this.#rebuild !== null;
   }
 
-  /** @internal The leader, unless that is this server. A server that is being rebuilt may lead for a moment, but serves nothing. */
+  /**
+   * @internal The leader, unless that is this server. A server that is being rebuilt may lead for a moment, but serves
+   * nothing.
+   */
   get [Internal.otherLeader](): number | null {
     const leader = this.log.leaderHint();
     return leader === this.log.id ? null : leader;
@@ -173,7 +181,10 @@ export class Rsm<E, R> {
     return this.#start(entry);
   }
 
-  /** @internal Like `submit`, without backpressure. It is for the server's own few entries, such as expiries, which must not starve. */
+  /**
+   * @internal Like `submit`, without backpressure. It is for the server's own few entries, such as expiries, which must
+   * not starve.
+   */
   [Internal.submitOwn](entry: E): Promise<R> {
     return this.#refuse() ?? this.#start(entry);
   }
@@ -214,8 +225,8 @@ export class Rsm<E, R> {
   };
 
   /**
-   * Resolves once entries are accepted again after an OverloadedError, or this server stops leading. The caller must then call
-   * `submit`, which wakes the next waiter. Waking one at a time avoids a thundering herd.
+   * Resolves once entries are accepted again after an OverloadedError, or this server stops leading. The caller must
+   * then call `submit`, which wakes the next waiter. Waking one at a time avoids a thundering herd.
    */
   drained(): Promise<void> {
     if (!this.#isOverloaded()) return Promise.resolve();
@@ -243,9 +254,9 @@ export class Rsm<E, R> {
   }
 
   /**
-   * @internal Replaces a wrong state by a copy of another server's. Until then this server applies, proposes and answers nothing,
-   * but it still votes and stores entries. It never sends a snapshot of the wrong state, so take a new one afterwards. The promise
-   * stays pending if the server stops.
+   * @internal Replaces a wrong state by a copy of another server's. Until then this server applies, proposes and
+   * answers nothing, but it still votes and stores entries. It never sends a snapshot of the wrong state, so take a new
+   * one afterwards. The promise stays pending if the server stops.
    */
   rebuild(source: RebuildSource): Promise<void> {
     if (this.#rebuild === null) this[Internal.access].reportDivergence();
@@ -276,7 +287,10 @@ export class Rsm<E, R> {
     this.log.kill();
   }
 
-  /** Feeds applyCh into the state machine: each message once and in order, until the log stops or the state machine fails. */
+  /**
+   * Feeds applyCh into the state machine: each message once and in order, until the log stops or the state machine
+   * fails.
+   */
   async #applyLoop(): Promise<void> {
     try {
       if (this.#restoring !== null) await this.#restoring;
@@ -395,7 +409,8 @@ export class Rsm<E, R> {
 
   #wakeDrained(): void {
     if (this.#drainWaiters.length === 0 || this.#isOverloaded()) return;
-    // Proposals held by backpressure wake each other in turn. A failure or lost leadership breaks that chain, so wake all.
+    // Proposals held by backpressure wake each other in turn. A failure or lost leadership breaks that chain, so wake
+    // all.
     const isOver = this.#failure !== null || !this.log.getState().isLeader;
     for (let left = isOver ? this.#drainWaiters.length : 1; left > 0; left--) this.#drainWaiters.shift()?.();
   }
@@ -415,12 +430,12 @@ export class Rsm<E, R> {
   }
 
   /**
-   * Rejects the waiters of earlier terms. The new leader may or may not have their entries, and without further commands this
-   * server might never find out.
+   * Rejects the waiters of earlier terms. The new leader may or may not have their entries, and without further
+   * commands this server might never find out.
    *
-   * Stepping down within a term rejects no waiter: the term has no other leader, the entry is still in this log, and the next
-   * leader may yet commit it. So a partitioned leader keeps its waiters until it sees a newer term. A caller that cannot wait
-   * for that must set a timeout.
+   * Stepping down within a term rejects no waiter: the term has no other leader, the entry is still in this log, and
+   * the next leader may yet commit it. So a partitioned leader keeps its waiters until it sees a newer term. A caller
+   * that cannot wait for that must set a timeout.
    */
   #onStateChange(): void {
     this.#rejections.renew();

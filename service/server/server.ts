@@ -1,6 +1,6 @@
-// One server of a replicated service. It connects the RPC handlers (handlers.ts) to the log (rsm.ts), whose entries pass the client
-// sessions (sessions.ts), which deduplicate retries, on their way to the state machine. The leader also writes versions, its clock
-// and its size limits into the log, so that all replicas agree.
+// One server of a replicated service. It connects the RPC handlers (handlers.ts) to the log (rsm.ts), whose entries
+// pass the client sessions (sessions.ts), which deduplicate retries, on their way to the state machine. The leader also
+// writes versions, its clock and its size limits into the log, so that all replicas agree.
 
 import { allowShadowing, Internal, type CallOptions } from "../../runtime/index.js";
 import type { Service } from "../../labrpc/internal.js";
@@ -79,12 +79,17 @@ export class ReplicatedService<C, R, Q, A> {
     return { cluster: this.#state.clusterVersion, rules: this.#state.rules };
   }
 
-  /** Whether this server lags the leader's commit index by at most one second, or one election timeout if that is longer. */
+  /**
+   * Whether this server lags the leader's commit index by at most one second, or one election timeout if that is
+   * longer.
+   */
   get isCaughtUp(): boolean {
     return !this.isRestoring && (this.raft.lag?.().ms ?? 0) <= this.#lagLimitMs;
   }
 
-  /** Stricter than `isCaughtUp`: a leader is known, and this server has applied up to the leader's last reported commit. */
+  /**
+   * Stricter than `isCaughtUp`: a leader is known, and this server has applied up to the leader's last reported commit.
+   */
   get isCurrent(): boolean {
     const { isCurrent = true, ms = 0 } = this.raft.lag?.() ?? {};
     return isCurrent && ms <= this.#lagLimitMs && !this.isRestoring;
@@ -139,7 +144,10 @@ export class ReplicatedService<C, R, Q, A> {
     return this.#state;
   }
 
-  /** @internal Makes every replica hash its state, and resolves to the index of that log entry. Rejects as `Rsm.submit` does. */
+  /**
+   * @internal Makes every replica hash its state, and resolves to the index of that log entry. Rejects as `Rsm.submit`
+   * does.
+   */
   async compare(isUrgent: boolean): Promise<number> {
     const [index] = (await this.#rsm.submit([EntryKind.compare, isUrgent])) as [number];
     return index;

@@ -8,7 +8,9 @@ export const WAKE_SLICE = 256;
 /** The queue of clients that wait for a session while all are in use. It has one timer, however many wait. */
 export class SessionQueue {
   readonly #clock: Clock;
-  /** Waiting clients that were woken but found no free session. They are woken again before all others, in LIFO order. */
+  /**
+   * Waiting clients that were woken but found no free session. They are woken again before all others, in LIFO order.
+   */
   readonly #front: (() => void)[] = [];
   readonly #waiting = new Queue<() => void>();
   /** Waiting clients that `callAll` has yet to wake. It wakes only a limited number per tick. */
@@ -31,7 +33,10 @@ export class SessionQueue {
     return this.#front.length + this.#waiting.length;
   }
 
-  /** Resolves when a session has ended, or when it is time to check for an idle one. `isNext` puts the client at the front. */
+  /**
+   * Resolves when a session has ended, or when it is time to check for an idle one. `isNext` puts the client at the
+   * front.
+   */
   wait(isNext: boolean): Promise<void> {
     return new Promise((resolve) => {
       (isNext ? this.#front : this.#waiting).push(resolve);

@@ -1,5 +1,5 @@
-// Each user's share of the sessions. The replicated state does not know the user of a session, so the leader notes it when the
-// session is opened or used.
+// Each user's share of the sessions. The replicated state does not know the user of a session, so the leader notes it
+// when the session is opened or used.
 
 import { fitsReserve, Shares, type Clock } from "../../runtime/index.js";
 

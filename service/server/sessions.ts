@@ -1,7 +1,8 @@
 // Client sessions, which make commands exactly-once (Raft dissertation §6.3).
 //
-// `Sessions` wraps the service's state machine and interprets every log entry. Each command passes `dedup` (dedup.ts) before it
-// is applied. Idle sessions are evicted in LRU order by the time recorded in the log, so that all replicas evict the same ones.
+// `Sessions` wraps the service's state machine and interprets every log entry. Each command passes `dedup` (dedup.ts)
+// before it is applied. Idle sessions are evicted in LRU order by the time recorded in the log, so that all replicas
+// evict the same ones.
 //
 // The sessions are part of every snapshot, or a restored server would apply a retry again. A new command goes on to
 // kvraft/store/kv-store.ts.
@@ -51,12 +52,15 @@ import { CLUSTER_VERSION, FIRST_CLUSTER_VERSION, FIRST_RULES, type Versions } fr
 import { supports } from "../features.js";
 
 /**
- * The result of an entry: the results of its commands, or the id of a new session. Null if nothing was done, because the
- * session does not exist or the session limit is reached. For a bundle, the result of each request.
+ * The result of an entry: the results of its commands, or the id of a new session. Null if nothing was done, because
+ * the session does not exist or the session limit is reached. For a bundle, the result of each request.
  */
 export type Results = readonly (Result | Results)[] | null;
 
-/** A client session as a snapshot stores it, with its last sequence number and the cached results that deduplicate retries. */
+/**
+ * A client session as a snapshot stores it, with its last sequence number and the cached results that deduplicate
+ * retries.
+ */
 export type SessionRow = readonly [id: number, token: string, last: number, usedAtMs: number, ...results: Result[]];
 
 /** Converts the entries and snapshots of release 0.1, whose format depends on the kind of service. */
@@ -75,7 +79,10 @@ export interface SessionsOptions<C> {
   /** The newest state machine version that this server supports. */
   readonly newestRules?: number;
   readonly old?: OldFormat<C>;
-  /** Maximum bytes of cached command results. Numeric results are not counted. Beyond it, results are evicted in LRU order. */
+  /**
+   * Maximum bytes of cached command results. Numeric results are not counted. Beyond it, results are evicted in LRU
+   * order.
+   */
   readonly maxAnswerBytes?: number;
   /** A session that has been idle for this long may be evicted for a new one. */
   readonly idleMs?: number;
@@ -91,11 +98,11 @@ const MAX_RESULT_BYTES = 64 << 20;
 const MAX_ENTRY_RESULT_BYTES = 16 << 20;
 
 /**
- * Applies each client command exactly once, for any state machine. The sessions are replicated state: they change only by
- * applying the log.
+ * Applies each client command exactly once, for any state machine. The sessions are replicated state: they change only
+ * by applying the log.
  *
- * A session's id is the index of the log entry that opened it. Indexes are never reused, so a late duplicate of a registration
- * can create an unused session, but never revive an old one.
+ * A session's id is the index of the log entry that opened it. Indexes are never reused, so a late duplicate of a
+ * registration can create an unused session, but never revive an old one.
  */
 export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   /** @internal Called while an entry is applied that asks the replicas to compare their states. */
@@ -148,7 +155,10 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
     return this.#limits;
   }
 
-  /** Returns whether the session exists and has this token. A session never changes its owner, so the check cannot go stale. */
+  /**
+   * Returns whether the session exists and has this token. A session never changes its owner, so the check cannot go
+   * stale.
+   */
   isOwner(id: number, token: string): boolean {
     return this.#sessions.get(id)?.token === token;
   }
@@ -158,7 +168,10 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
     return this.#sessions.get(id);
   }
 
-  /** Returns whether a session could be opened at log time `timeMs`: fewer than `maxSessions` exist, or one can be evicted. */
+  /**
+   * Returns whether a session could be opened at log time `timeMs`: fewer than `maxSessions` exist, or one can be
+   * evicted.
+   */
   hasRoom(maxSessions: number, timeMs = this.#timeMs): boolean {
     if (this.#sessions.size < maxSessions) return true;
     const { oldest } = this.#sessions;
@@ -218,8 +231,8 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   }
 
   /**
-   * Opens a session, evicting only idle ones: evicting an active client would make it evict another in turn. Entries of release
-   * 0.1 (`isOld`) evict active sessions too, as that release did.
+   * Opens a session, evicting only idle ones: evicting an active client would make it evict another in turn. Entries of
+   * release 0.1 (`isOld`) evict active sessions too, as that release did.
    */
   #open(index: number, token: string, maxSessions: number, isOld: boolean): Results {
     if (!isOld) {
@@ -232,11 +245,12 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   }
 
   /**
-   * Applies the new commands of requests. If copies of a request differ in which commands are cancelled (null), the first copy in
-   * the log decides.
+   * Applies the new commands of requests. If copies of a request differ in which commands are cancelled (null), the
+   * first copy in the log decides.
    *
-   * A small command can have a large result. So from cluster version 3 on, a request ends early once its results fill a reply, and
-   * the client sends the rest again. A request of a bundle may get no results at all, and is then proposed again.
+   * A small command can have a large result. So from cluster version 3 on, a request ends early once its results fill a
+   * reply, and the client sends the rest again. A request of a bundle may get no results at all, and is then proposed
+   * again.
    */
   *#applyBatches(batches: readonly Batch<C>[], context: ApplyContext): Steps<Results[]> {
     const machine = this.#machine;
@@ -279,7 +293,9 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
     return all;
   }
 
-  /** Caches the results of a request that ends with the sequence number `last`, unless the session has seen that number. */
+  /**
+   * Caches the results of a request that ends with the sequence number `last`, unless the session has seen that number.
+   */
   #cache(session: Session, last: number, results: readonly Result[], { rules }: ApplyContext): void {
     if (last <= session.last) return;
     this.#resultBytes += bytesOf(results) - bytesOf(session.results);
@@ -300,7 +316,10 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
     }
   }
 
-  /** Returns the session and marks it as most recently used. Returns undefined if it does not exist or the token is wrong. */
+  /**
+   * Returns the session and marks it as most recently used. Returns undefined if it does not exist or the token is
+   * wrong.
+   */
   #touch(id: number, token: Proof): Session | undefined {
     const session = this.#sessions.get(id);
     if (session === undefined || (token !== null && session.token !== token)) return undefined;
@@ -328,7 +347,10 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
     if (oldest !== undefined) this.#drop(oldest.id);
   }
 
-  /** Captures the state at the time of the call. It must not be a generator, which would read the state only when iterated. */
+  /**
+   * Captures the state at the time of the call. It must not be a generator, which would read the state only when
+   * iterated.
+   */
   snapshot(): Iterable<Uint8Array> {
     this[Internal.newCommands] = 0;
     return this.#withSessions(snapshotOf(this.#machine));

@@ -1,11 +1,12 @@
-// How code outside the apply loop reads a replica's state. The state is half changed while an entry has paused, empty during a
-// restore, and wrong until a rebuild has ended. A short read waits with `whenReadable`. A long read then calls `freeze`.
+// How code outside the apply loop reads a replica's state. The state is half changed while an entry has paused, empty
+// during a restore, and wrong until a rebuild has ended. A short read waits with `whenReadable`. A long read then calls
+// `freeze`.
 
 export interface Frozen<T> {
   readonly view: T;
   /**
-   * Aborts when an installed snapshot or a rebuild begins to replace the state. The reader must then drop the view, because it
-   * may be wrong, and because the heap may not hold two whole states.
+   * Aborts when an installed snapshot or a rebuild begins to replace the state. The reader must then drop the view,
+   * because it may be wrong, and because the heap may not hold two whole states.
    */
   readonly signal: AbortSignal;
 }
@@ -39,8 +40,9 @@ export class StateAccess {
   }
 
   /**
-   * Calls `read` as soon as the state is readable, or never if the server stops first. It takes a callback, because the next change
-   * could begin before the caller of an `await` resumes. If the state is readable now, it creates no promise.
+   * Calls `read` as soon as the state is readable, or never if the server stops first. It takes a callback, because the
+   * next change could begin before the caller of an `await` resumes. If the state is readable now, it creates no
+   * promise.
    */
   whenReadable(read: () => void): void;
   whenReadable<T>(read: () => T | Promise<T>, limits: WaitLimits<T>): T | Promise<T>;
@@ -51,15 +53,17 @@ export class StateAccess {
     return limits.refuse?.() ?? (limits.timed?.() ?? change).then(retry, limits.onError);
   }
 
-  /** Begins a long read. The state must be readable, and `capture` must return a view that later entries do not change. */
+  /**
+   * Begins a long read. The state must be readable, and `capture` must return a view that later entries do not change.
+   */
   freeze<T>(capture: () => T): Frozen<T> {
     this.#views ??= new AbortController();
     return { view: capture(), signal: this.#views.signal };
   }
 
   /**
-   * Calls `listener` when the state turns out to be wrong, just before its views end. It is for readers that outlive an installed
-   * snapshot, as watches do. Returns a function that removes the listener.
+   * Calls `listener` when the state turns out to be wrong, just before its views end. It is for readers that outlive an
+   * installed snapshot, as watches do. Returns a function that removes the listener.
    */
   onDiverged(listener: () => void): () => void {
     this.#divergenceListeners.add(listener);

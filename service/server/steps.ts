@@ -49,7 +49,9 @@ export function parseRead<Q>(args: unknown, caller: Caller | undefined, isQuery:
 }
 
 type Next<T> = (request: T) => Reply | Promise<Reply>;
-/** Middleware: a step replies itself, or passes the request to `proceed`, at once or later. handlers.ts lists the steps. */
+/**
+ * Middleware: a step replies itself, or passes the request to `proceed`, at once or later. handlers.ts lists the steps.
+ */
 export type Step<T> = (request: T, proceed: Next<T>) => Reply | Promise<Reply>;
 /** A step for both writes and reads. */
 export type SharedStep<C, Q> = <T extends Write<C> | Read<Q>>(request: T, proceed: Next<T>) => Reply | Promise<Reply>;

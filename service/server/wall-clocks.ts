@@ -22,13 +22,19 @@ export interface WallClockOptions {
   readonly leadingTerm: () => number;
 }
 
-/** A moment on both clocks of this server. The monotonic one stands still during a suspend, and the wall clock may be set. */
+/**
+ * A moment on both clocks of this server. The monotonic one stands still during a suspend, and the wall clock may be
+ * set.
+ */
 interface Moment {
   readonly monotonicMs: number;
   readonly wallMs: number;
 }
 
-/** The result of a poll: an upper bound for its beginning, and a lower one for its end. They are 0 if too few voters have a clock. */
+/**
+ * The result of a poll: an upper bound for its beginning, and a lower one for its end. They are 0 if too few voters
+ * have a clock.
+ */
 interface Bounds {
   readonly term: number;
   readonly began: Moment;
@@ -64,8 +70,8 @@ export class WallClocks {
   }
 
   /**
-   * Whether the last poll is recent enough for `latestMs`. One of an earlier term is not, because that term may have ended with a
-   * pause of the machine, which stops both its clocks.
+   * Whether the last poll is recent enough for `latestMs`. One of an earlier term is not, because that term may have
+   * ended with a pause of the machine, which stops both its clocks.
    */
   get isFresh(): boolean {
     const bounds = this.#bounds;
@@ -79,7 +85,10 @@ export class WallClocks {
     return bounds.earliestMs + Math.floor(Math.max(0, Math.min(...this.#spansSince(bounds.ended))));
   }
 
-  /** Whether this server's wall clock has jumped since the last poll began. Only another poll can tell if the others have too. */
+  /**
+   * Whether this server's wall clock has jumped since the last poll began. Only another poll can tell if the others
+   * have too.
+   */
   get hasJumped(): boolean {
     const [monotonicMs, wallMs] = this.#bounds === undefined ? [0, 0] : this.#spansSince(this.#bounds.began);
     return Math.abs(wallMs - monotonicMs) > JUMP_MS;
@@ -122,7 +131,9 @@ export class WallClocks {
     this.#poll = this.#candidate = this.#timer = undefined;
   }
 
-  /** Asks all voters. The replies to an earlier round still count, because a round trip may take longer than a round. */
+  /**
+   * Asks all voters. The replies to an earlier round still count, because a round trip may take longer than a round.
+   */
   readonly #round = (): void => {
     const { leadingTerm, method, runtime, voters } = this.#options;
     const term = leadingTerm();

@@ -1,8 +1,10 @@
-// Gives the shards of a lost group to the others. The caller does this instead of the mover, because only it has the backup.
+// Gives the shards of a lost group to the others. The caller does this instead of the mover, because only it has the
+// backup.
 //
-// The group first leaves the configuration, and its shards are fenced in the map. Each shard is then installed at its new group, one
-// epoch above the fence, and the map points the clients there. The caller may die between any two steps. The next one fences anew
-// under a higher epoch, which also stops an earlier caller that is still alive. Copies that were never placed are the keeper's.
+// The group first leaves the configuration, and its shards are fenced in the map. Each shard is then installed at its
+// new group, one epoch above the fence, and the map points the clients there. The caller may die between any two steps.
+// The next one fences anew under a higher epoch, which also stops an earlier caller that is still alive. Copies that
+// were never placed are the keeper's.
 //
 // If the lost group returns, it cannot take its shards back. One transaction in the map has raised their epochs to the
 // floor, which fences their old owner and any earlier run of the command. Each shard is installed at another group, one
@@ -64,7 +66,10 @@ export class Abandoner {
     this.#request = { ...call, timeoutMs: REQUEST_MS };
   }
 
-  /** Carries out a plan whose configuration is the newest. Returns false if the map has changed, so that it needs a new plan. */
+  /**
+   * Carries out a plan whose configuration is the newest. Returns false if the map has changed, so that it needs a new
+   * plan.
+   */
   async run({
     state: before,
     group,
@@ -121,7 +126,9 @@ export class Abandoner {
     return this.#groups.close();
   }
 
-  /** Reads the map, unless a later command has fenced the group. If both went on, they would fence each other forever. */
+  /**
+   * Reads the map, unless a later command has fenced the group. If both went on, they would fence each other forever.
+   */
   async #readInTurn(group: ShardGroup, floor: number): Promise<ShardMapState> {
     const state = await this.#map.read(this.#call);
     if (!state.abandoned?.some((each) => keyOf(each.group) === keyOf(group) && each.epoch > floor)) return state;

@@ -1,5 +1,6 @@
-// The intent record of an abandon: the flags that the command was given. It is written to the map before any other change, so that a
-// repeated command cannot drop the backup by mistake. It outlives the command, so that a flag which comes too late is reported.
+// The intent record of an abandon: the flags that the command was given. It is written to the map before any other
+// change, so that a repeated command cannot drop the backup by mistake. It outlives the command, so that a flag which
+// comes too late is reported.
 
 import { InvalidArgumentError, type CallOptions } from "../../runtime/index.js";
 import { CONFIG_KEY, MAP_FOLDER, put, unchanged, type MapClerk, type ShardMapState } from "../map.js";
@@ -53,7 +54,10 @@ export function checkNeedsNoBackup(name: string, intent: Intent | undefined, fat
   throw new InvalidArgumentError(`${what}; ${advice}`, "from");
 }
 
-/** Reports a flag that has had no effect on some shard, because an earlier command had placed it. @throws InvalidArgumentError */
+/**
+ * Reports a flag that has had no effect on some shard, because an earlier command had placed it. @throws
+ * InvalidArgumentError
+ */
 export function checkApplied(name: string, intent: Intent | undefined, { backupAtMs, above }: RefillFlags): void {
   const check = (flag: string, isMissed: (refill: Intent["refills"][number]) => boolean, advice: string): void => {
     const missed = Object.entries(intent?.refills ?? {}).flatMap(([shard, refill]) => (isMissed(refill) ? shard : []));

@@ -1,5 +1,6 @@
-// Silences the copies that giving up a group has made stale: those of the group itself if it returns, and those that an interrupted
-// move or command has left in the others. A copy is stale if the map has a higher epoch of its shard, so this is safe at any time.
+// Silences the copies that giving up a group has made stale: those of the group itself if it returns, and those that an
+// interrupted move or command has left in the others. A copy is stale if the map has a higher epoch of its shard, so
+// this is safe at any time.
 //
 // The abandoned group's copies are only frozen, because an operator may still want their data. The others' are dropped.
 
@@ -13,7 +14,10 @@ import { isHalfAbandoned, placementsAt } from "./plan.js";
 import { keyOf, Records } from "./records.js";
 
 const REQUEST_MS = 5000;
-/** The time between the starts of two rounds. A request to a silent group takes longer, and is answered as soon as it returns. */
+/**
+ * The time between the starts of two rounds. A request to a silent group takes longer, and is answered as soon as it
+ * returns.
+ */
 const ROUND_MS = 1000;
 
 export interface KeeperOptions extends ShardOptions {

@@ -137,7 +137,9 @@ class Targets {
     });
   }
 
-  /** Prefers the shard's group in the configuration, and then the one with the fewest shards. @throws MoveBlockedError */
+  /**
+   * Prefers the shard's group in the configuration, and then the one with the fewest shards. @throws MoveBlockedError
+   */
   choose(shard: number, size: Size, except: string | null): string {
     const { keys, historyBytes = 0 } = size;
     const sizeAt = (name: string): Size => countedBy(this.#reports.get(name), size);

@@ -18,8 +18,8 @@ export class Records {
   }
 
   /**
-   * The point of no return. Each lost shard gets an epoch that its owner never had, so no mover can move it, and no client that
-   * reads the map can use it, even if the group returns. Returns false if `state` is out of date.
+   * The point of no return. Each lost shard gets an epoch that its owner never had, so no mover can move it, and no
+   * client that reads the map can use it, even if the group returns. Returns false if `state` is out of date.
    */
   fence(
     state: ShardMapState,
@@ -43,7 +43,10 @@ export class Records {
     return this.#write(conditions, [put(keyOf(group), record), ...ops], options);
   }
 
-  /** Points the clients to a shard's new copy. Returns false if the placement has changed, or another command has taken over. */
+  /**
+   * Points the clients to a shard's new copy. Returns false if the placement has changed, or another command has taken
+   * over.
+   */
   place(
     state: ShardMapState,
     lost: ShardGroup,

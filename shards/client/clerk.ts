@@ -22,8 +22,8 @@ function routedClerk({ runtime, maxBytes }: ClerkSettings, router: () => CallRou
 }
 
 /**
- * Creates a client of a sharded store. Within one folder it works like any other clerk, also while shards move. A call that would
- * span folders rejects with `CrossFolderError`, except `scan`.
+ * Creates a client of a sharded store. Within one folder it works like any other clerk, also while shards move. A call
+ * that would span folders rejects with `CrossFolderError`, except `scan`.
  * @throws InvalidArgumentError
  * @example
  * const clerk = makeShardClerk({ map, endsOf: ({ servers }) => servers.map(endTo), runtime });
@@ -34,7 +34,10 @@ export function makeShardClerk(options: ShardOptions): Clerk {
   return routedClerk(options, () => makeRouter(options));
 }
 
-/** Creates a client of the shard map that a group keeps after `createMap`. Its calls reject with `NotShardedError` before that. */
+/**
+ * Creates a client of the shard map that a group keeps after `createMap`. Its calls reject with `NotShardedError`
+ * before that.
+ */
 export function makeMapClerk(servers: GroupEnds, options: ClerkSettings): Clerk {
   const owner = { name: "map", servers: [] };
   const view: MapView = {

@@ -1,5 +1,6 @@
-// A client's cached copy of the shard map. It is read on demand only: while a call has no owner to go to, and when a group has
-// stopped replying. So an idle or healthy client costs the map nothing, and goes on working while the map is unavailable.
+// A client's cached copy of the shard map. It is read on demand only: while a call has no owner to go to, and when a
+// group has stopped replying. So an idle or healthy client costs the map nothing, and goes on working while the map is
+// unavailable.
 
 import { Backoff, forkRandom, type Runtime } from "../../runtime/index.js";
 import type { ShardMapState } from "../map.js";
@@ -11,7 +12,9 @@ export interface DirectoryOptions {
   readonly runtime: Runtime;
   /** Reads the map. Returns null if it has no configuration. */
   readonly read: (signal: AbortSignal) => Promise<MapView | null>;
-  /** Called after each read. Returns whether calls are still waiting for an owner, so that the map must be read again. */
+  /**
+   * Called after each read. Returns whether calls are still waiting for an owner, so that the map must be read again.
+   */
   readonly onRead: () => boolean;
   readonly onError: (error: Error) => void;
 }

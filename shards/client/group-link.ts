@@ -10,10 +10,16 @@ export type LinkOptions = Pick<ShardOptions, "endsOf" | "runtime" | "maxBytes" |
 /** A client of one group, whose commands and results are those of protocol.ts. */
 export type GroupClient = Client<unknown, unknown, unknown>;
 
-/** The number of request batchers per group. A process's calls are spread over all groups, so more would make batches too small. */
+/**
+ * The number of request batchers per group. A process's calls are spread over all groups, so more would make batches
+ * too small.
+ */
 const BATCHERS = 2;
 
-/** The version gate of routed calls. A group with shards has cluster version 2 at least, so only later versions need a check. */
+/**
+ * The version gate of routed calls. A group with shards has cluster version 2 at least, so only later versions need a
+ * check.
+ */
 export const ROUTED_GATE: ClientOptions["gate"] = {
   minRules: (command: Routed<WriteOp>) => minVersionOfShardCommand(command),
   [Internal.minQueryRules]: (query: Routed<Query>) => minVersionOfQuery(query[RoutedAt.inner]),
@@ -62,7 +68,8 @@ export class GroupLink {
     this.#group = group;
     this.pool.servers = this.#ends = this.#options.endsOf(group);
     this.#follow(this.#ends);
-    // Another group may have taken the name. It would not know the sessions, and the next writes would fail as if in doubt.
+    // Another group may have taken the name. It would not know the sessions, and the next writes would fail as if in
+    // doubt.
     this.pool.retireSessions();
     old.close?.().catch(ignoreExpected);
   }
@@ -78,7 +85,8 @@ export class GroupLink {
       if (this.#ends === ends) this.pool.servers = changed;
     });
     ends[Internal.onDisconnected]?.(() => {
-      // A write that first needs a session is not sent until the group replies. So it is not in doubt if the group never returns.
+      // A write that first needs a session is not sent until the group replies. So it is not in doubt if the group
+      // never returns.
       this.pool.retireSessions();
       this.onDisconnected?.();
     });

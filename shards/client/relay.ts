@@ -55,7 +55,9 @@ export class Relay implements CallQueue {
   }
 }
 
-/** The pending commands of one client for one shard, in order. A `goesFirst` query among them holds back those after it. */
+/**
+ * The pending commands of one client for one shard, in order. A `goesFirst` query among them holds back those after it.
+ */
 export class ShardQueue {
   readonly relays = new Set<Relay>();
   /** The number of commands that are with a group, and the epoch that all of them name. */

@@ -1,11 +1,12 @@
-// Relays the calls of a clerk to the groups of a sharded store. It lies beneath the clerk's `Client`, which keeps the order of calls
-// on one key, the deadlines and the claims of transactions as in any store. Each group is reached through a further `Client`.
+// Relays the calls of a clerk to the groups of a sharded store. It lies beneath the clerk's `Client`, which keeps the
+// order of calls on one key, the deadlines and the claims of transactions as in any store. Each group is reached
+// through a further `Client`.
 //
-// Exactly once: sessions never move, so a write goes to another group only if it was never sent, or if its group has answered `moved`.
-// A timeout is no such proof. A query may go anywhere at any time.
-// In order: a client's writes to one shard form a queue. Once the shard has moved, later writes are held until all earlier ones have
-// their replies, and the refused ones are then sent again in order. A group that has refused a published epoch refuses it forever, so
-// no later write can have been applied there.
+// Exactly once: sessions never move, so a write goes to another group only if it was never sent, or if its group has
+// answered `moved`. A timeout is no such proof. A query may go anywhere at any time. In order: a client's writes to one
+// shard form a queue. Once the shard has moved, later writes are held until all earlier ones have their replies, and
+// the refused ones are then sent again in order. A group that has refused a published epoch refuses it forever, so no
+// later write can have been applied there.
 
 import { GroupLeftError } from "../../kvraft/internal.js";
 import { describeLastReplies, getOrMake, InvalidArgumentError, MICROTASK } from "../../runtime/index.js";
@@ -143,7 +144,8 @@ export class Router implements CallRouter {
     await Promise.all([...this.#closing, this.#options.onClose?.()]);
   }
 
-  // ---- sending ------------------------------------------------------------------------------------------------------------
+  // ---- sending
+  // ------------------------------------------------------------------------------------------------------------
 
   #shardAt(place: string | number): number {
     return typeof place === "number" ? place : (this.#options.shardOf ?? hashFolder)(place, this.shardCount as number);
@@ -219,7 +221,8 @@ export class Router implements CallRouter {
     }
   }
 
-  // ---- replies ------------------------------------------------------------------------------------------------------------
+  // ---- replies
+  // ------------------------------------------------------------------------------------------------------------
 
   #onResult(relay: Relay, result: unknown): void {
     this.#leaveTarget(relay).silentTicks = 0;
@@ -235,7 +238,8 @@ export class Router implements CallRouter {
 
   #onError(relay: Relay, error: Error): void {
     const target = this.#leaveTarget(relay);
-    // The next call connects anew. A map without identities does not show that another cluster has joined under the group's name.
+    // The next call connects anew. A map without identities does not show that another cluster has joined under the
+    // group's name.
     if ((error as Partial<KvraftError>).code === "REFUSED" && target.relays.size === 0) this.#closeTarget(target);
     if (error === RECALLED) this.#resend(relay);
     else this.#end(relay, error);
@@ -274,13 +278,15 @@ export class Router implements CallRouter {
     this.#queues.get(relay.call.owner)?.delete(relay.shard);
   }
 
-  // ---- the map ------------------------------------------------------------------------------------------------------------
+  // ---- the map
+  // ------------------------------------------------------------------------------------------------------------
 
   /** Acts on a map that has just been read. Returns whether calls are still waiting for an owner. */
   #onMap(): boolean {
     const { view } = this.#directory;
     if (view === null) return this.#unplaced.size + this.#waiting.size > 0;
-    // A refusal holds while the shard moves. Without a move, the group may have been restored, so it is worth another try.
+    // A refusal holds while the shard moves. Without a move, the group may have been restored, so it is worth another
+    // try.
     const now = this.#options.runtime.clock.now();
     for (const [shard, { epoch, at }] of this.#refused) {
       const placement = view.placements[shard];

@@ -19,7 +19,9 @@ export interface CopyEnds {
   install(offset: number, part: ExportPart): Promise<InstallResult>;
 }
 
-/** Why a copy has stopped: the target has the whole shard, it lacks only the last writes, or the copy must start over. */
+/**
+ * Why a copy has stopped: the target has the whole shard, it lacks only the last writes, or the copy must start over.
+ */
 export type CopyResult = "installed" | "caughtUp" | "interrupted";
 
 /** A copy has failed its checksum. The next attempt starts over, so the mover goes on. */
@@ -46,7 +48,10 @@ export class Copy {
     );
   }
 
-  /** Copies one part. A target that has more of the same export says so, and `offset` skips ahead. @throws MoveBlockedError */
+  /**
+   * Copies one part. A target that has more of the same export says so, and `offset` skips ahead. @throws
+   * MoveBlockedError
+   */
   step(): Promise<CopyResult> {
     return this.#run(() => true);
   }
@@ -62,7 +67,8 @@ export class Copy {
     for (;;) {
       const part = await (reading ?? ends.read(this.offset));
       if (part === Outcome.damaged) throw this.#damaged("in its owner's memory");
-      // After a change of leader at the source, the parts come from another export, which must not be mixed with this one.
+      // After a change of leader at the source, the parts come from another export, which must not be mixed with this
+      // one.
       if (typeof part === "string" || part[0] !== (this.#source ??= part[0])) return "interrupted";
       const [, bytes, isLast, checksums] = part;
       const [before, after] = checksums ?? [];

@@ -104,7 +104,10 @@ export function checkMember({ store }: ShardMapState, { name, servers }: ShardGr
   if (report.hasPlainData) refuse("it has keys or leases of its own, which would be hidden; use an empty cluster");
 }
 
-/** Makes an empty key/value group the holder of a shard map, which `makeMapClerk` reaches. @throws GroupInUseError, VersionError */
+/**
+ * Makes an empty key/value group the holder of a shard map, which `makeMapClerk` reaches. @throws GroupInUseError,
+ * VersionError
+ */
 export async function createMap(group: ShardGroup, options: LinkOptions, limits: CallOptions): Promise<void> {
   const groups = new Groups(options);
   try {

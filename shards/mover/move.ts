@@ -1,8 +1,10 @@
-// The steps of one move: check the target, record it in the map, copy, freeze, copy the rest, publish. Dropping a copy is separate.
+// The steps of one move: check the target, record it in the map, copy, freeze, copy the rest, publish. Dropping a copy
+// is separate.
 //
-// Each step may be repeated by any mover at any time, so a mover can die between any two. A live move copies while the owner serves,
-// and can be cancelled until it is published; the map decides between the two. It needs cluster version 3 in the map, the owner and
-// the target. Any other move freezes first and only goes forward, so everything that could make it fail is checked before its record.
+// Each step may be repeated by any mover at any time, so a mover can die between any two. A live move copies while the
+// owner serves, and can be cancelled until it is published; the map decides between the two. It needs cluster version 3
+// in the map, the owner and the target. Any other move freezes first and only goes forward, so everything that could
+// make it fail is checked before its record.
 //
 // Below cluster version 3, a move cannot be cancelled. If the target's disk fills up, the shard stays frozen until
 // there is room. If the target is abandoned, the move needs a third shard group. An abandon then fails with
@@ -35,7 +37,10 @@ export interface MoveEvent {
   readonly problem?: string;
 }
 
-/** The capacity that moves have claimed at their targets, by shard. A target's report lacks a shard until it is installed there. */
+/**
+ * The capacity that moves have claimed at their targets, by shard. A target's report lacks a shard until it is
+ * installed there.
+ */
 export type Reservations = Map<
   number,
   Required<Pick<ShardReport, "bytes" | "heapBytes" | "keys">> & { readonly to: string; readonly diskBytes: number }
@@ -56,8 +61,9 @@ export interface MoveContext {
 }
 
 /**
- * A live move is cancelled if its target leaves a request unanswered for this long. While the shard serves, the target has time
- * for an election. Each cancellation in a row doubles both times up to the limit, so that a move over a slow link ends too.
+ * A live move is cancelled if its target leaves a request unanswered for this long. While the shard serves, the target
+ * has time for an election. Each cancellation in a row doubles both times up to the limit, so that a move over a slow
+ * link ends too.
  */
 const SERVING_TIMEOUT_MS = 5000;
 const FROZEN_TIMEOUT_MS = 1500;
@@ -70,11 +76,17 @@ const REPLY_TIME_DECAY = 0.8;
 /** The pause before a shard's next move, for each cancellation in a row after the first. */
 const RETRY_MS = 250;
 const MAX_RETRY_MS = 5000;
-/** After a dispute the owner needs time for its repair, and each try copies the shard. This pause doubles with each dispute. */
+/**
+ * After a dispute the owner needs time for its repair, and each try copies the shard. This pause doubles with each
+ * dispute.
+ */
 const DISPUTE_RETRY_MS = 1000;
 const MAX_DISPUTE_RETRY_MS = 60_000;
 
-/** Ends the copy of a live move, which is then cancelled. `cause` is the error of the target, if it has replied with one. */
+/**
+ * Ends the copy of a live move, which is then cancelled. `cause` is the error of the target, if it has replied with
+ * one.
+ */
 class Cancellation extends Error {}
 
 export function silenceOf({ name, servers }: ShardGroup): string {
@@ -158,7 +170,8 @@ export class Move {
     if (await this.#context.map.finish(this.#placement, undefined, this.#options)) this.emit("published", { bytes });
   }
 
-  // ---- live moves ---------------------------------------------------------------------------------------------------------
+  // ---- live moves
+  // ---------------------------------------------------------------------------------------------------------
 
   async #runLive(source?: GroupReport, target?: GroupReport): Promise<void> {
     const { map } = this.#context;
@@ -180,7 +193,10 @@ export class Move {
     if (await map.publish(placement, this.#options)) await this.#activate({ bytes });
   }
 
-  /** Returns the size of the copy once the target has the whole shard. Returns null if it must start over, or is no longer needed. */
+  /**
+   * Returns the size of the copy once the target has the whole shard. Returns null if it must start over, or is no
+   * longer needed.
+   */
   async #copyLive(knownSource?: GroupReport, knownTarget?: GroupReport): Promise<number | null> {
     const { groups } = this.#context;
     const { shard, epoch } = this.#placement;
@@ -228,7 +244,10 @@ export class Move {
     await this.#resume();
   }
 
-  /** Makes the owner of a cancelled move serve under a new epoch, which also fences a late freeze, and points the clients to it. */
+  /**
+   * Makes the owner of a cancelled move serve under a new epoch, which also fences a late freeze, and points the
+   * clients to it.
+   */
   async #resume(): Promise<void> {
     const owner = this.#placement.owner as ShardGroup;
     if ((await this.#submit(owner, ShardKind.resume, this.#placement.epoch)) !== Outcome.done)
@@ -262,7 +281,8 @@ export class Move {
     }
   }
 
-  // ---- steps of both kinds ------------------------------------------------------------------------------------------------
+  // ---- steps of both kinds
+  // ------------------------------------------------------------------------------------------------
 
   emit(step: MoveEvent["step"], details?: Pick<MoveEvent, "bytes" | "problem">): void {
     const { shard, epoch, owner } = this.#placement;
@@ -282,7 +302,9 @@ export class Move {
     return new MoveBlockedError(`${what}; check its addresses and its data directories; ${ifLost(name)}`);
   }
 
-  /** Checks the target's capacity. It must be done before the freeze, because an install ignores the target's limits. */
+  /**
+   * Checks the target's capacity. It must be done before the freeze, because an install ignores the target's limits.
+   */
   #reserve(size: ShardReport, target: GroupReport): void {
     const { shard, bytes, heapBytes = bytes, historyBytes = 0, keys } = countedBy(target, size);
     const { reservations } = this.#context;

@@ -1,9 +1,10 @@
-// The mover is a reconciler: it reads the map, derives the jobs that would bring the shards closer to the newest configuration, starts
-// those that are not running, and aborts those that the map no longer calls for. It keeps no state that matters, and needs no lock.
+// The mover is a reconciler: it reads the map, derives the jobs that would bring the shards closer to the newest
+// configuration, starts those that are not running, and aborts those that the map no longer calls for. It keeps no
+// state that matters, and needs no lock.
 //
-// Each pair of groups copies one shard at a time, which keeps every pause short, and pairs do not wait for each other. So a dead group
-// holds up only the shards that it owns or should receive. Only a request to the target of a move that can be
-// cancelled has a timeout. A change of the map ends the others.
+// Each pair of groups copies one shard at a time, which keeps every pause short, and pairs do not wait for each other.
+// So a dead group holds up only the shards that it owns or should receive. Only a request to the target of a move that
+// can be cancelled has a timeout. A change of the map ends the others.
 
 import {
   Backoff,
@@ -27,13 +28,16 @@ export interface MoverOptions {
   /** Called with each state of the map that the mover has read. A background mover reads it after every change. */
   readonly onState?: ((state: ShardMapState) => void) | undefined;
   /**
-   * The mover ends once this configuration or a later one is current, and throws if a move is blocked. Without it, the mover runs
-   * until it is aborted, and records the problems of blocked moves in the map.
+   * The mover ends once this configuration or a later one is current, and throws if a move is blocked. Without it, the
+   * mover runs until it is aborted, and records the problems of blocked moves in the map.
    */
   readonly until?: number | undefined;
 }
 
-/** While jobs are running, the map is read at this interval, in case another mover or a new configuration has made them obsolete. */
+/**
+ * While jobs are running, the map is read at this interval, in case another mover or a new configuration has made them
+ * obsolete.
+ */
 const POLL_MS = 500;
 /** A group counts as silent after one to two of these intervals. */
 const SILENCE_MS = 1500;
@@ -45,7 +49,9 @@ const CREATIONS_PER_GROUP = 16;
  */
 const PROBE_TIMEOUT_MS = 2000;
 const DROP_TIMEOUT_MS = 60_000;
-/** A background mover shelves the leftover of a group that has left after this many failures: it has been switched off. */
+/**
+ * A background mover shelves the leftover of a group that has left after this many failures: it has been switched off.
+ */
 const MAX_DROP_FAILURES = 30;
 const INITIAL_BACKOFF_MS = 10;
 const MAX_BACKOFF_MS = 2000;
@@ -178,7 +184,8 @@ export class Mover {
     if (timer !== undefined) clock.clearTimeout(timer);
   }
 
-  // ---- jobs ---------------------------------------------------------------------------------------------------------------
+  // ---- jobs
+  // ---------------------------------------------------------------------------------------------------------------
 
   /** Starts and aborts jobs. Returns true if a mover with a goal has reached it. */
   #reconcile(state: ShardMapState): boolean {
@@ -223,7 +230,10 @@ export class Mover {
     return false;
   }
 
-  /** Returns the next moves of each pair of groups. Those that have begun come first, because their shards may be frozen. */
+  /**
+   * Returns the next moves of each pair of groups. Those that have begun come first, because their shards may be
+   * frozen.
+   */
   #moves(state: ShardMapState): [key: string, work: Work][] {
     const perPair = new Map<string, number>();
     const begun = state.placements.filter(({ to }) => to !== null);
@@ -263,7 +273,10 @@ export class Mover {
     await map.forget(leftover, { signal });
   }
 
-  /** Tries a job once. The next reconciliation sees whether it has succeeded, and otherwise tries it again after a backoff. */
+  /**
+   * Tries a job once. The next reconciliation sees whether it has succeeded, and otherwise tries it again after a
+   * backoff.
+   */
   async #try(job: Job, work: Work): Promise<void> {
     const { runtime, until } = this.#options;
     job.isRunning = true;

@@ -1,8 +1,9 @@
 // Has a group's replicas confirm what their leader exports, because a move drops all their copies.
 //
-// The leader logs an entry. From there on each replica hashes the shard's snapshot and its later writes. The leader hashes the very
-// chunks that it exports, and holds back the last part until the vote has passed. A target takes the parts of one export only, so
-// an installed shard is a confirmed one, whatever has happened to the leader or the mover since.
+// The leader logs an entry. From there on each replica hashes the shard's snapshot and its later writes. The leader
+// hashes the very chunks that it exports, and holds back the last part until the vote has passed. A target takes the
+// parts of one export only, so an installed shard is a confirmed one, whatever has happened to the leader or the mover
+// since.
 //
 // A restore, an abandon and the servers of `startShardServer` do without this confirmation.
 //

@@ -13,7 +13,10 @@ export function mapWriteOf(command: ShardCommand): WriteOp | null {
   return command[0] === ShardKind.routed && command[RoutedAt.shard] === MAP_SHARD ? command[RoutedAt.inner] : null;
 }
 
-/** Describes a step of a mover, or returns null for a call that needs no operator. All parts of one transfer get the same text. */
+/**
+ * Describes a step of a mover, or returns null for a call that needs no operator. All parts of one transfer get the
+ * same text.
+ */
 export function describeStep(call: ShardCommand | ShardQuery): string | null {
   const on = (verb: string, shard: number, epoch: number): string => `${verb} shard ${shard} at epoch ${epoch}`;
   switch (call[0]) {
@@ -39,7 +42,10 @@ export function describeStep(call: ShardCommand | ShardQuery): string | null {
   }
 }
 
-/** Describes a write to the map of `group`. An operator may write anything there, so other writes are named by their keys. */
+/**
+ * Describes a write to the map of `group`. An operator may write anything there, so other writes are named by their
+ * keys.
+ */
 export function describeMapWrite(write: WriteOp, group: GroupStore): string {
   if (write[0] === OpKind.grant) return "open a lease in the shard map";
   if (write[0] === OpKind.revoke) return "end a lease in the shard map, and any pause that it holds";

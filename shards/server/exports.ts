@@ -1,8 +1,9 @@
 // The exports of a group's leader, and the throttle on writes that outrun one.
 //
-// An export is no part of the replicated state: only the leader has it, and the next leader starts another. While its shard serves,
-// writers earn one byte for every two that the mover reads, so the copy catches up. Beyond that credit they are in debt, and each
-// request is delayed in proportion to the debt and to its own size. The delay grows until the writers are slow enough.
+// An export is no part of the replicated state: only the leader has it, and the next leader starts another. While its
+// shard serves, writers earn one byte for every two that the mover reads, so the copy catches up. Beyond that credit
+// they are in debt, and each request is delayed in proportion to the debt and to its own size. The delay grows until
+// the writers are slow enough.
 
 import { encodeBriefly, type Runtime } from "../../runtime/index.js";
 import { randomToken, type Frozen, type ReadableState } from "../../service/internal.js";
@@ -12,7 +13,9 @@ import type { Slot } from "./slot.js";
 import { Export } from "./transfer.js";
 import type { Vote } from "./vote.js";
 
-/** Writers begin with a credit of this many parts. The constants below count in this unit, which is 1 MiB by default. */
+/**
+ * Writers begin with a credit of this many parts. The constants below count in this unit, which is 1 MiB by default.
+ */
 const UNIT_PARTS = 4;
 /** The delay of a request of one unit, at a debt of one unit. */
 const DELAY_MS = 100;
@@ -90,7 +93,10 @@ export class Exports {
     if (isIdle || this.#debtOf(store) > MAX_DEBT_UNITS) this.delete(store);
   }
 
-  /** Returns the milliseconds for which a request must wait. `storeOf` returns the store that one of its commands writes. */
+  /**
+   * Returns the milliseconds for which a request must wait. `storeOf` returns the store that one of its commands
+   * writes.
+   */
   delayOf<C>(commands: readonly C[], storeOf: (command: C) => KvStore | undefined): number {
     let debt = 0;
     let bytes = 0;

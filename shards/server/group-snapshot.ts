@@ -1,6 +1,6 @@
-// The snapshot format of a group with shards. It begins as the snapshot of the group's plain store, and is identical to that if the
-// group is not sharded. Further sections follow, each after an empty chunk: the table of shards, and then for each shard in the table
-// its store's snapshot or the parts that have arrived.
+// The snapshot format of a group with shards. It begins as the snapshot of the group's plain store, and is identical to
+// that if the group is not sharded. Further sections follow, each after an empty chunk: the table of shards, and then
+// for each shard in the table its store's snapshot or the parts that have arrived.
 
 import { decode, encode, InvariantError } from "../../runtime/index.js";
 import { RestoredState, type KvStore } from "../../kvraft/internal.js";
@@ -19,8 +19,8 @@ type Table = readonly [enrollment: [store: string, name: string, count: number, 
 export type SavedSlot = Omit<Slot, "store"> & { readonly store?: Pick<KvStore, "snapshot"> };
 
 /**
- * Captures all shards at the time of the call, and encodes them lazily. It must not be a generator, which would capture each store
- * only when its turn came, after later writes.
+ * Captures all shards at the time of the call, and encodes them lazily. It must not be a generator, which would capture
+ * each store only when its turn came, after later writes.
  */
 export function groupSnapshot(
   plain: Iterable<Uint8Array>,

@@ -1,8 +1,10 @@
-// The state machine of a key/value group that can hold shards. Until the group is enrolled or given a map, it is the plain `KvStore`,
-// with the same results and snapshots. After that the plain store stays empty, and each shard is a whole `KvStore` in a slot.
+// The state machine of a key/value group that can hold shards. Until the group is enrolled or given a map, it is the
+// plain `KvStore`, with the same results and snapshots. After that the plain store stays empty, and each shard is a
+// whole `KvStore` in a slot.
 //
-// Whether a write has reached the right group is decided here, in `apply`, and never before the log. The result `moved` then stays
-// in the client's session like any other, and a retry of a write that was applied before the freeze gets its first result.
+// Whether a write has reached the right group is decided here, in `apply`, and never before the log. The result `moved`
+// then stays in the client's session like any other, and a retry of a write that was applied before the freeze gets its
+// first result.
 
 import { Internal, type Steps } from "../../runtime/index.js";
 import { highestNumberOf, isRefusal, isShardKind, KvStore, OpAt, OpKind, Refused } from "../../kvraft/internal.js";
@@ -19,13 +21,18 @@ import type { Enrollment, Slot } from "./slot.js";
 import { Arrival, emptySnapshot } from "./transfer.js";
 import { Usage } from "./usage.js";
 
-/** The map has only a short history, and no other limit: an operator must be able to move shards out of a full group. */
+/**
+ * The map has only a short history, and no other limit: an operator must be able to move shards out of a full group.
+ */
 export const MAP_LIMITS = { valueBytes: Infinity, stateBytes: Infinity, keys: Infinity, historyBytes: 256 << 10 };
 
 export class GroupStore extends KvStore {
   declare readonly apply: (op: WriteOp | ShardCommand, context: WriteContext) => WriteResult;
   enrollment: Enrollment | null = null;
-  /** Called after a change of the slots or the enrollment, while it is still being applied. A log entry changes at most one slot. */
+  /**
+   * Called after a change of the slots or the enrollment, while it is still being applied. A log entry changes at most
+   * one slot.
+   */
   onSlots: ((changed?: Slot, old?: Slot) => void) | undefined;
   /** Called after each write to a shard that was not refused, while it is still being applied. */
   onWrite: ((store: KvStore, op: WriteOp, context: WriteContext) => void) | undefined;
@@ -98,7 +105,10 @@ export class GroupStore extends KvStore {
     this.#passOn(clusterVersion);
   }
 
-  /** A store counts its bytes by the cluster version, so all replicas must tell their shards of a new one at the same entry. */
+  /**
+   * A store counts its bytes by the cluster version, so all replicas must tell their shards of a new one at the same
+   * entry.
+   */
   #passOn(clusterVersion: number): void {
     if (clusterVersion === this.#shardsVersion) return;
     this.#shardsVersion = clusterVersion;
@@ -187,7 +197,8 @@ export class GroupStore extends KvStore {
   }
 
   *#isInUse(): Steps<boolean> {
-    // A lease that is dedicated to a deleted key lasts until the garbage collection, whose timing differs between replicas.
+    // A lease that is dedicated to a deleted key lasts until the garbage collection, whose timing differs between
+    // replicas.
     if (this.size === 0) yield* this.collectAllInSteps();
     return this.size > 0 || this.leases.size > 0;
   }
@@ -195,7 +206,8 @@ export class GroupStore extends KvStore {
   *#createMap(): Steps<Outcome> {
     if (this.#slots.has(MAP_SHARD)) return Outcome.done;
     if (this.enrollment !== null || (yield* this.#isInUse())) return Outcome.inUse;
-    // The map, and through it every shard, begins above the plain store's revisions, so that no fencing token goes back.
+    // The map, and through it every shard, begins above the plain store's revisions, so that no fencing token goes
+    // back.
     const store = this.#newStore();
     void store.restore(emptySnapshot(highestNumberOf(this)));
     this.#set(MAP_SHARD, { epoch: MAP_EPOCH, state: "serving", store });
@@ -249,7 +261,8 @@ export class GroupStore extends KvStore {
       this.#set(shard, { epoch, state: "arriving", arrival: new Arrival(arrival.attempt, "") });
       return Outcome.damaged;
     }
-    // Release 0.2.0 drops the TTL clock and 0.3.0 its deadlines, so all replicas of a group that may run those releases must.
+    // Release 0.2.0 drops the TTL clock and 0.3.0 its deadlines, so all replicas of a group that may run those releases
+    // must.
     const { ttlClock } = restored.keyspace.leases;
     if (!supports(context.rules, "ttlDowntime")) ttlClock.set(0, 0);
     else if (!supports(context.rules, "ttlDeadlines")) ttlClock.set(ttlClock.ms, ttlClock.wallMs);
@@ -304,7 +317,8 @@ export class GroupStore extends KvStore {
     return store;
   }
 
-  // ---- snapshots ----------------------------------------------------------------------------------------------------------
+  // ---- snapshots
+  // ----------------------------------------------------------------------------------------------------------
 
   override snapshot(): Iterable<Uint8Array> {
     return this.isSharded ? groupSnapshot(super.snapshot(), this.enrollment, this.#slots) : super.snapshot();

@@ -1,5 +1,6 @@
-// Permissions in a group with shards. A routed call needs the same rights as the plain one. Every user may read the map and the
-// group's report, because clients route by the map. Only operators may change the map, or take any step of a move.
+// Permissions in a group with shards. A routed call needs the same rights as the plain one. Every user may read the map
+// and the group's report, because clients route by the map. Only operators may change the map, or take any step of a
+// move.
 
 import type { Caller } from "../../labrpc/internal.js";
 import type { Guard } from "../../service/internal.js";
@@ -10,7 +11,10 @@ import type { GroupStore } from "./group-store.js";
 
 type StoreGuard = Guard<WriteOp, Query>;
 
-/** `plain` guards the group's plain store. `isCurrent` says whether the leader has applied all entries of earlier leaders. */
+/**
+ * `plain` guards the group's plain store. `isCurrent` says whether the leader has applied all entries of earlier
+ * leaders.
+ */
 export function withShards(plain: StoreGuard, users: KvGuard, group: GroupStore, isCurrent: () => boolean): StoreGuard {
   const guards = new WeakMap<KvStore, StoreGuard>();
   let absent: readonly [past: StoreGuard, future: StoreGuard] | undefined;

@@ -1,5 +1,5 @@
-// The host of a group with shards. It passes a routed call to the `StoreHost` of its shard, and any other call to the plain host
-// that it wraps, or denies it once the group is sharded. It also exports the shards that are moving.
+// The host of a group with shards. It passes a routed call to the `StoreHost` of its shard, and any other call to the
+// plain host that it wraps, or denies it once the group is sharded. It also exports the shards that are moving.
 
 import { Internal, SLICE_WORK, workDone } from "../../runtime/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
@@ -27,9 +27,13 @@ import { REPAIR_SERVICE, type Peers } from "./peers.js";
 import { Recaller } from "./recaller.js";
 import type { Slot } from "./slot.js";
 
-/** A part of this size takes a few milliseconds to encode and to install, so other shards of both groups hardly wait. */
+/**
+ * A part of this size takes a few milliseconds to encode and to install, so other shards of both groups hardly wait.
+ */
 const PART_BYTES = 256 << 10;
-/** A scan of all shards holds one page of each. Together they take about this many bytes, however many shards there are. */
+/**
+ * A scan of all shards holds one page of each. Together they take about this many bytes, however many shards there are.
+ */
 const SCAN_BYTES = 16 << 20;
 /** How often a write that waits for the group to become sharded is checked again. */
 const AWAIT_SHARDS_MS = 50;
@@ -178,7 +182,8 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     return this.#group.serving(shard, epoch) && this.hosted.get(shard);
   }
 
-  // ---- requests -----------------------------------------------------------------------------------------------------------
+  // ---- requests
+  // -----------------------------------------------------------------------------------------------------------
 
   screen(list: readonly unknown[]): readonly Denial[] | null {
     if (!this.#group.isSharded || !list.some(isPlain)) return null;
@@ -288,7 +293,8 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     return hosted.host.answer(query[RoutedAt.inner], caller, mayHold);
   }
 
-  // ---- exports ------------------------------------------------------------------------------------------------------------
+  // ---- exports
+  // ------------------------------------------------------------------------------------------------------------
 
   #exportable(shard: number, epoch: number): (Slot & { readonly store: KvStore }) | undefined {
     const slot = this.#group.slots.get(shard);
@@ -325,7 +331,10 @@ function needsAnnotation(op: AnyOp): op is Routed<WriteOp> {
   return op?.[0] === ShardKind.routed && (setsTtl(op[RoutedAt.inner]) || op[RoutedAt.inner][0] === OpKind.grant);
 }
 
-/** Returns the key or the prefix that binds a query to one shard. A list has none, because a scan sends it to all shards. */
+/**
+ * Returns the key or the prefix that binds a query to one shard. A list has none, because a scan sends it to all
+ * shards.
+ */
 function keyOf(query: Query | StreamQuery): string | undefined {
   if (typeof query === "string") return query;
   if (query[0] === QueryKind.entry || query[0] === QueryKind.changes) return query[QueryAt.key];

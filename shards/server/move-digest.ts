@@ -2,7 +2,10 @@ import { encodeBriefly } from "../../runtime/index.js";
 import { extendChecksum } from "../../service/internal.js";
 import { SnapshotDigest, type WriteOp } from "../../kvraft/internal.js";
 
-/** The digest of a moving shard has two stages, like its export: the snapshot, and the snapshot with all writes up to the freeze. */
+/**
+ * The digest of a moving shard has two stages, like its export: the snapshot, and the snapshot with all writes up to
+ * the freeze.
+ */
 export type Stage = "base" | "final";
 
 /** One replica's digest of a moving shard, from one log entry on. */

@@ -1,6 +1,9 @@
 import type { ClientEnd } from "../../labrpc/internal.js";
 
-/** The service with which a group's replicas confirm moves and recall reads, from cluster version 4 on. Only peers may call it. */
+/**
+ * The service with which a group's replicas confirm moves and recall reads, from cluster version 4 on. Only peers may
+ * call it.
+ */
 export const REPAIR_SERVICE = "Repair";
 
 /** The other replicas of a group, as a node knows them. */

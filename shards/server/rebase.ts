@@ -1,8 +1,10 @@
-// Converts the groups of a backup into those of a new sharded store, which shares nothing with the old one but its keys.
+// Converts the groups of a backup into those of a new sharded store, which shares nothing with the old one but its
+// keys.
 //
-// Each shard goes to the group with its newest whole copy, so no move is in progress and no leftover remains. The new store has another
-// id, so the groups of either store refuse the other's mover. Every epoch becomes the floor, which is above all epochs of the old store,
-// so the groups of either store also refuse the other's placements. The map is written anew, without any old address.
+// Each shard goes to the group with its newest whole copy, so no move is in progress and no leftover remains. The new
+// store has another id, so the groups of either store refuse the other's mover. Every epoch becomes the floor, which is
+// above all epochs of the old store, so the groups of either store also refuse the other's placements. The map is
+// written anew, without any old address.
 
 import { highestNumberOf, KvStore, OpKind, rebasedSnapshot } from "../../kvraft/internal.js";
 import { SINCE } from "../../service/internal.js";
@@ -29,7 +31,10 @@ interface Copy {
 /** The parts of a group that decide which copy of a shard counts. */
 export type SavedGroup = Pick<GroupStore, "enrollment" | "mapOf" | "slots">;
 
-/** Returns a group with its map, but with an empty store in place of each shard's. So the outlines of all groups fit into memory. */
+/**
+ * Returns a group with its map, but with an empty store in place of each shard's. So the outlines of all groups fit
+ * into memory.
+ */
 export function outlineOf({ enrollment, mapOf, slots }: GroupStore): SavedGroup {
   const empty = new KvStore();
   const outlined = Array.from(slots, ([shard, { epoch, state, store }]) => {
@@ -38,7 +43,9 @@ export function outlineOf({ enrollment, mapOf, slots }: GroupStore): SavedGroup 
   return { enrollment, mapOf, slots: new Map(outlined) };
 }
 
-/** Returns the highest revision, version or epoch that a group has given out, in its plain store, its map or its shards. */
+/**
+ * Returns the highest revision, version or epoch that a group has given out, in its plain store, its map or its shards.
+ */
 export function highestNumberIn(group: GroupStore): number {
   let highest = highestNumberOf(group);
   for (const { epoch, store } of group.slots.values())
@@ -112,8 +119,8 @@ export class SavedStore {
   }
 
   /**
-   * Returns the snapshot with which a group begins in the new store. A group that is no part of the store loses its shards.
-   * `group` is the one that `find` was given, which may be the outline of `whole`.
+   * Returns the snapshot with which a group begins in the new store. A group that is no part of the store loses its
+   * shards. `group` is the one that `find` was given, which may be the outline of `whole`.
    */
   snapshotOf(whole: GroupStore, next: NewStore, group: SavedGroup = whole): Iterable<Uint8Array> {
     const { id, floor, address } = next;
@@ -137,7 +144,10 @@ export class SavedStore {
     );
   }
 
-  /** Builds the new map. It has no pause, problems or leftovers, and of the configurations only the current and the newest. */
+  /**
+   * Builds the new map. It has no pause, problems or leftovers, and of the configurations only the current and the
+   * newest.
+   */
   #map({ id, floor, address, groups: identified }: NewStore): KvStore {
     const old = this.mapGroup.slots.get(MAP_SHARD)?.store as KvStore;
     const map = new KvStore();

@@ -1,9 +1,9 @@
 // Recalls the watches and paged reads that a diverged replica has served as the leader.
 //
-// Their clients simply continue at the next leader, so the recall is a log entry. A replica that still leads appends it before it
-// hands leadership on, and its successor applies it before it answers anything. That entry may be lost, and the replica may have
-// led only earlier, so it also asks the leader until one has confirmed the recall.
-// Below cluster version 4 there is no such entry, and the replica can end only the watches that it holds.
+// Their clients simply continue at the next leader, so the recall is a log entry. A replica that still leads appends it
+// before it hands leadership on, and its successor applies it before it answers anything. That entry may be lost, and
+// the replica may have led only earlier, so it also asks the leader until one has confirmed the recall. Below cluster
+// version 4 there is no such entry, and the replica can end only the watches that it holds.
 //
 // A watch that resumes from a recalled revision gets COMPACTED, and each page of a list names the last recall. The
 // entry has the diverged replica's revisions too, because they may be ahead. In an idle store a later watch resumes
@@ -45,7 +45,9 @@ export class Recaller {
   readonly #options: RecallerOptions;
   readonly #stopped = new AbortController();
   #hasLed = false;
-  /** The last recall that has taken effect here. A recall is named by the last entry that the wrong replica had applied. */
+  /**
+   * The last recall that has taken effect here. A recall is named by the last entry that the wrong replica had applied.
+   */
   #latest = 0;
 
   constructor(options: RecallerOptions) {

@@ -1,4 +1,5 @@
-// One server of a key/value group that can hold shards. The replicated part is `GroupStore`, and `ShardHost` routes the requests.
+// One server of a key/value group that can hold shards. The replicated part is `GroupStore`, and `ShardHost` routes the
+// requests.
 
 import { checkOptions, ignoreExpected, Internal, type TimerHandle } from "../../runtime/index.js";
 import type { Service } from "../../labrpc/internal.js";
@@ -35,7 +36,10 @@ export class ShardServer extends KVServerBase {
   /** The size of the shards that were installed or dropped since the last snapshot that they have caused. */
   #movedBytes = 0;
   #snapshotTimer: TimerHandle | undefined;
-  /** @internal Called after the shards or the map of this replica have come or gone, while an entry is still being applied. */
+  /**
+   * @internal Called after the shards or the map of this replica have come or gone, while an entry is still being
+   * applied.
+   */
   onShards: (() => void) | undefined;
   /** @internal Returns whether the group refuses writes for lack of disk space. */
   isDiskFull: (() => boolean) | undefined;
@@ -134,9 +138,9 @@ export class ShardServer extends KVServerBase {
   }
 
   /**
-   * Takes a snapshot after installs and drops. Otherwise an idle group would keep an installed shard in its log as well, and a
-   * dropped one in its last snapshot. A snapshot writes the whole group, so it waits until the moves have paused, and is left to the
-   * log's own schedule if they were small.
+   * Takes a snapshot after installs and drops. Otherwise an idle group would keep an installed shard in its log as
+   * well, and a dropped one in its last snapshot. A snapshot writes the whole group, so it waits until the moves have
+   * paused, and is left to the log's own schedule if they were small.
    */
   #snapshotSoon(movedBytes: number): void {
     const { maxRaftState, runtime } = this.#options;
@@ -179,16 +183,16 @@ export class ShardServer extends KVServerBase {
 }
 
 /**
- * Starts server `me` of a group that can hold shards, from the state in its persister. Until a `ShardController` gives the group
- * its first shard, it is an ordinary key/value store. Start all servers of a group with this function. `limits` and `maxWatches`
- * bound the whole group.
+ * Starts server `me` of a group that can hold shards, from the state in its persister. Until a `ShardController` gives
+ * the group its first shard, it is an ordinary key/value store. Start all servers of a group with this function.
+ * `limits` and `maxWatches` bound the whole group.
  * @throws InvalidArgumentError if a setting is invalid.
  * @throws StateMachineError if the stored snapshot cannot be restored.
  */
 export function startShardServer(options: ShardServerOptions): ShardServer {
   checkOptions("startShardServer", options, [...KV_SERVER_OPTIONS, "shardOf"]);
-  // Every release with this function supports shards, so the group need not wait until all its servers have confirmed that
-  // version. A later version needs their confirmation, because one of them may run an older release.
+  // Every release with this function supports shards, so the group need not wait until all its servers have confirmed
+  // that version. A later version needs their confirmation, because one of them may run an older release.
   const reached = Math.min(options.maxClusterVersion ?? SINCE.shards, SINCE.shards);
   return new ShardServer({ clusterView: { isNew: () => true, reachedVersion: () => reached }, ...options });
 }

@@ -1,7 +1,7 @@
-// The two ends of a shard's copy. The shard travels as one byte stream of chunks, each after its length: first those of its store's
-// snapshot. In a live move an empty chunk may follow, and then chunks of the writes that the owner has applied since the snapshot.
-// Parts are addressed by offset, so they fit any limit on log entries, whatever the size of a value. A running CRC-32 is computed as
-// each chunk is encoded, and every part carries it to the target's log.
+// The two ends of a shard's copy. The shard travels as one byte stream of chunks, each after its length: first those of
+// its store's snapshot. In a live move an empty chunk may follow, and then chunks of the writes that the owner has
+// applied since the snapshot. Parts are addressed by offset, so they fit any limit on log entries, whatever the size of
+// a value. A running CRC-32 is computed as each chunk is encoded, and every part carries it to the target's log.
 //
 // Writers that outrun the copy are delayed by up to 0.5 s a request.
 
@@ -24,7 +24,9 @@ import { Outcome, type ExportPart } from "../protocol.js";
 const CHANGES_BYTES = 32 << 10;
 const LENGTH_BYTES = 4;
 
-/** A chunk of writes, with the context in which to apply them, and the store's revision and number of keys after them. */
+/**
+ * A chunk of writes, with the context in which to apply them, and the store's revision and number of keys after them.
+ */
 type Changes = readonly [revision: number, keys: number, rules: number, historyBytes: number, ops: WriteOp[]];
 
 /** Returns the snapshot of an empty store whose revisions and versions begin above `floor`. */
@@ -77,8 +79,9 @@ export class Export {
   }
 
   /**
-   * Returns a part, which is shorter than `maxBytes` if the stream has no more yet. `isFrozen` says that no write will follow.
-   * Returns `damaged` if the kept bytes fail their checksum, because a target below cluster version 3 would not notice.
+   * Returns a part, which is shorter than `maxBytes` if the stream has no more yet. `isFrozen` says that no write will
+   * follow. Returns `damaged` if the kept bytes fail their checksum, because a target below cluster version 3 would not
+   * notice.
    */
   read(offset: number, maxBytes: number, isFrozen = true): ExportPart | Outcome {
     this.encodeBeyond(offset + maxBytes);
@@ -133,8 +136,8 @@ export class Export {
 }
 
 /**
- * A shard that is being installed. Each part is decoded when it is applied, so that no single log entry takes long. The state is a
- * function of the parts alone.
+ * A shard that is being installed. Each part is decoded when it is applied, so that no single log entry takes long. The
+ * state is a function of the parts alone.
  */
 export class Arrival {
   readonly attempt: number;
@@ -187,8 +190,8 @@ export class Arrival {
     const restored = this.#restored;
     if (this.#unreadBytes > 0 || this.#chunkBytes >= 0 || !supports(restored.clusterVersion, "shards")) return null;
     if (this.#replica === undefined) yield* this.#finishSnapshot();
-    // The terms of the old group mean nothing here. With term 0, the move is a change of leader to the leases: each one that its
-    // owner renews gets its whole TTL again, and the others keep what the lease clock has left them.
+    // The terms of the old group mean nothing here. With term 0, the move is a change of leader to the leases: each one
+    // that its owner renews gets its whole TTL again, and the others keep what the lease clock has left them.
     restored.keyspace.leases.term = 0;
     return restored;
   }

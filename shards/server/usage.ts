@@ -1,14 +1,18 @@
 // Shares a group's size limits among the stores of its shards.
 //
-// A store's `bytes` includes deleted items until they are garbage-collected, which replicas do at different times. So the totals
-// here are upper bounds. A write that fits under them would also fit under the exact totals. Before a write is refused, all garbage
-// is collected, which makes the refusal the same on every replica. The history is not part of any result, and may differ.
+// A store's `bytes` includes deleted items until they are garbage-collected, which replicas do at different times. So
+// the totals here are upper bounds. A write that fits under them would also fit under the exact totals. Before a write
+// is refused, all garbage is collected, which makes the refusal the same on every replica. The history is not part of
+// any result, and may differ.
 
 import { Internal, type Steps } from "../../runtime/index.js";
 import { isRefusal, Refused, type KvStore, type Refusal } from "../../kvraft/internal.js";
 import type { WriteContext, WriteOp, WriteResult } from "../../kvraft/internal.js";
 
-/** When the histories exceed their limit, the longest is cut by this further fraction of it, so that few writes search for it. */
+/**
+ * When the histories exceed their limit, the longest is cut by this further fraction of it, so that few writes search
+ * for it.
+ */
 const TRIM_FRACTION = 1 / 256;
 
 /** One store's part of the totals. */
@@ -66,7 +70,10 @@ export class Usage {
     return isRefusal(result, Refused.keys) ? withOthers(result, this.keys - counts.keys) : result;
   }
 
-  /** Compacts the longest histories until all fit into `maxBytes`. A busy shard thus cannot push a quiet one's changes out. */
+  /**
+   * Compacts the longest histories until all fit into `maxBytes`. A busy shard thus cannot push a quiet one's changes
+   * out.
+   */
   trimHistory(maxBytes: number): void {
     for (let left = this.#counted.size; this.historyBytes > maxBytes && left > 0; left--) {
       const counts = this.#longestHistory();

@@ -1,12 +1,14 @@
 /**
  * The search's memo of dead-end configurations, keyed by a 64-bit hash that is given as two 32-bit halves.
  *
- * The key covers what must be equal for two configurations to be comparable. Two more fields decide dominance: which optional
- * steps are used (fewer is better) and how far writes are covered (further is better). A dominating configuration can reach
- * everything that the dominated one can.
+ * The key covers what must be equal for two configurations to be comparable. Two more fields decide dominance: which
+ * optional steps are used (fewer is better) and how far writes are covered (further is better). A dominating
+ * configuration can reach everything that the dominated one can.
  */
 export class ConfigSet {
-  /** An open-addressing table, at most 3/4 full. A slot holds both halves of the key and the offset of its first record. */
+  /**
+   * An open-addressing table, at most 3/4 full. A slot holds both halves of the key and the offset of its first record.
+   */
   #slots = new Int32Array(3 * 256);
   #mask = 255;
   #size = 0;

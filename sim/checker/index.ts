@@ -28,11 +28,15 @@ export interface CheckOptions {
   maxNodes?: number;
   /** Set this if keys outside the history were deleted too. A new key may then start at any version. */
   othersDelete?: boolean;
-  /** The value of every key before the history. Default: null, for absent. It cannot be combined with versions or revisions. */
+  /**
+   * The value of every key before the history. Default: null, for absent. It cannot be combined with versions or
+   * revisions.
+   */
   initialValue?: string | null;
   /**
-   * Set this if a get returns "" for a missing key, as the Clerk's does. If a history without revisions also writes "" to
-   * a key, that key's empty gets may be checked against its values only, not against versions, cas or delete results.
+   * Set this if a get returns "" for a missing key, as the Clerk's does. If a history without revisions also writes ""
+   * to a key, that key's empty gets may be checked against its values only, not against versions, cas or delete
+   * results.
    */
   missingAsEmpty?: boolean;
   /** Formats an event's `time` in the explanation of a history without revisions. Default: as milliseconds. */
@@ -69,7 +73,9 @@ export interface CheckResult {
   readonly reason?: Reason;
   /** The key that is not linearizable, or one that could not be decided. */
   readonly key?: string;
-  /** The interval in ns from the counterexample's first call to the return of the operation that cannot be linearized. */
+  /**
+   * The interval in ns from the counterexample's first call to the return of the operation that cannot be linearized.
+   */
   readonly window?: { readonly from: number; readonly to: number };
   /** At most ten operations that contradict one another, in order of call. */
   readonly counterexample?: readonly CheckedOperation[];
@@ -155,11 +161,13 @@ function checkInitialValue(value: unknown, operations: readonly Operation[]): vo
 }
 
 /**
- * Checks whether a history is linearizable: whether each operation can take effect atomically between its invocation and its
- * completion and return the recorded result. Keys start absent by default. If the results include revisions, those define the order,
- * and operations may span several keys. Otherwise keys are independent, and the checker searches for an order for each key.
+ * Checks whether a history is linearizable: whether each operation can take effect atomically between its invocation
+ * and its completion and return the recorded result. Keys start absent by default. If the results include revisions,
+ * those define the order, and operations may span several keys. Otherwise keys are independent, and the checker
+ * searches for an order for each key.
  *
- * A cas that ends in "fail" saw another value. If that event has an `error` field, as in Jepsen, the cas only did not happen.
+ * A cas that ends in "fail" saw another value. If that event has an `error` field, as in Jepsen, the cas only did not
+ * happen.
  *
  * Without `timeoutMs` the checker reads no clock, and the same history always gives the same result.
  *

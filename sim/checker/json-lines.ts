@@ -9,8 +9,8 @@ export function toJsonLines(history: readonly HistoryEvent[]): string {
 }
 
 /**
- * Parses a history from JSON Lines, skipping blank lines. Throws a HistoryError that names the line and the field if an event is
- * malformed or does not match the events before it.
+ * Parses a history from JSON Lines, skipping blank lines. Throws a HistoryError that names the line and the field if an
+ * event is malformed or does not match the events before it.
  */
 export function parseHistory(text: string): HistoryEvent[] {
   const events: HistoryEvent[] = [];

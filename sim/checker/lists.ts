@@ -1,6 +1,7 @@
 /**
- * Doubly linked lists over the integers below `size`, each in at most one list. The search backtracks with "dancing links":
- * an unlinked integer can be relinked in place, provided that all that were unlinked after it have been relinked.
+ * Doubly linked lists over the integers below `size`, each in at most one list. The search backtracks with "dancing
+ * links": an unlinked integer can be relinked in place, provided that all that were unlinked after it have been
+ * relinked.
  */
 export class LinkedLists {
   readonly next: Int32Array;

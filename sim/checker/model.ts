@@ -111,18 +111,18 @@ export interface Beginning {
   /** For an absent key, this is a lower bound on the highest version that it ever had. */
   readonly version: number;
   /**
-   * Whether any key of the store may have been deleted. Versions are never reused, so a new key starts above all deleted
-   * versions, at a version that its own history does not reveal. Without deletes it starts at 1.
+   * Whether any key of the store may have been deleted. Versions are never reused, so a new key starts above all
+   * deleted versions, at a version that its own history does not reveal. Without deletes it starts at 1.
    */
   readonly hasDeletes: boolean;
 }
 
 /**
- * Interns the states of one key as small integers. Without versioned steps, a state is a value. With them, it is a pair of
- * value and version, and all versions above the highest mentioned one count as one.
+ * Interns the states of one key as small integers. Without versioned steps, a state is a value. With them, it is a pair
+ * of value and version, and all versions above the highest mentioned one count as one.
  *
- * For a key that was created after deletes, the version is "open": only a lower bound, until a step reports it. An absent key
- * keeps the highest version that it had, and its next version is above that.
+ * For a key that was created after deletes, the version is "open": only a lower bound, until a step reports it. An
+ * absent key keeps the highest version that it had, and its next version is above that.
  */
 class States {
   readonly values = new ValueTree();

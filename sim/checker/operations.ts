@@ -10,7 +10,10 @@ export interface Operation {
   readonly key: string;
   /** The argument of the invocation. */
   readonly input: HistoryValue | undefined;
-  /** `call` and `ret` are positions among all events in time order. `ret` is NEVER after an info, or without a completion. */
+  /**
+   * `call` and `ret` are positions among all events in time order. `ret` is NEVER after an info, or without a
+   * completion.
+   */
   readonly call: number;
   ret: number;
   outcome: "ok" | "fail" | "info" | "missing";

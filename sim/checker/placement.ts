@@ -21,8 +21,8 @@ function mix(value: number): number {
 }
 
 /**
- * The current configuration of a search: the placed (linearized) steps, the key's state after them, and how far writes are
- * covered (see Search). It also memoizes visited configurations. Steps are placed and undone in stack order.
+ * The current configuration of a search: the placed (linearized) steps, the key's state after them, and how far writes
+ * are covered (see Search). It also memoizes visited configurations. Steps are placed and undone in stack order.
  */
 export class Placement {
   state: number;
@@ -112,7 +112,9 @@ export class Placement {
     return this.returns.next[this.end] === this.end;
   }
 
-  /** Returns the position of the earliest return among the unplaced steps. A step that is called later cannot be next. */
+  /**
+   * Returns the position of the earliest return among the unplaced steps. A step that is called later cannot be next.
+   */
   deadline(): number {
     const first = this.returns.next[this.end] as number;
     return first === this.end ? NEVER : (this.#problem.ret[first] as number);

@@ -6,7 +6,9 @@ import { NEVER } from "./operations.js";
 export interface Readers {
   /** Every observer of put i is called before this position, because by then another put must have overwritten it. */
   readonly horizon: Int32Array;
-  /** The last call before the horizon that reads the put's value, or is a cas that failed on another value; -1 if none. */
+  /**
+   * The last call before the horizon that reads the put's value, or is a cas that failed on another value; -1 if none.
+   */
   readonly last: Int32Array;
 }
 

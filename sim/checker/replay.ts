@@ -8,7 +8,9 @@ import type { Verdict } from "./search.js";
 /** An operation with its real-time constraint. */
 export interface Timed {
   readonly operation: Operation;
-  /** The highest revision that any client had seen before the call, and the operation that saw it. 0 is the empty store. */
+  /**
+   * The highest revision that any client had seen before the call, and the operation that saw it. 0 is the empty store.
+   */
   readonly floor: number;
   readonly witness: Operation | undefined;
 }
@@ -52,8 +54,9 @@ interface Slot {
 /**
  * Replays a history in revision order on a model of the store, and compares the results.
  *
- * A revision that no result claims was created by an operation with an unknown outcome, or by a key's expiry. Only these
- * revisions need a search: the replay backtracks over their possible causes, starting with those that fit later results.
+ * A revision that no result claims was created by an operation with an unknown outcome, or by a key's expiry. Only
+ * these revisions need a search: the replay backtracks over their possible causes, starting with those that fit later
+ * results.
  */
 export class Replay {
   /** The number of revisions replayed so far. */
@@ -74,7 +77,10 @@ export class Replay {
   readonly #othersMisfit: number;
   #last = 0;
 
-  /** With `triesOthersFirst`, the first guess for each revision is a client outside the history, so pending operations come late. */
+  /**
+   * With `triesOthersFirst`, the first guess for each revision is a client outside the history, so pending operations
+   * come late.
+   */
   constructor(operations: readonly Timed[], triesOthersFirst = false) {
     this.#othersMisfit = triesOthersFirst ? -1 : 2.5;
     const answered = operations.filter(({ operation }) => operation.revision !== undefined);
@@ -127,7 +133,10 @@ export class Replay {
     return undefined;
   }
 
-  /** Backtracks to the latest guessed revision and tries its next cause. Returns that revision, or undefined if none is left. */
+  /**
+   * Backtracks to the latest guessed revision and tries its next cause. Returns that revision, or undefined if none is
+   * left.
+   */
   #tryNext(): number | undefined {
     for (let choice = this.#choices.at(-1); choice !== undefined; choice = this.#choices.at(-1)) {
       const { revision, changes, makers, made } = choice;
@@ -173,7 +182,9 @@ export class Replay {
     return ranked.sort((a, b) => b.misfit - a.misfit || ageOf(b.maker) - ageOf(a.maker)).map(({ maker }) => maker);
   }
 
-  /** Scores how badly a cause fits later results. Returns undefined if it would change nothing, or give another result. */
+  /**
+   * Scores how badly a cause fits later results. Returns undefined if it would change nothing, or give another result.
+   */
   #misfitOf(maker: Maker, revision: number): number | undefined {
     const { changes } = this.#model;
     const answer = this.#carryOut(maker, revision);
@@ -225,7 +236,10 @@ export class Replay {
     return { reason: "wrong answer", revision, guesses: this.#choices.length, operation, answer, held, difference };
   }
 
-  /** Whether backtracking is pointless, because no revision was guessed since the key's state was last known for certain. */
+  /**
+   * Whether backtracking is pointless, because no revision was guessed since the key's state was last known for
+   * certain.
+   */
   #isFinal({ revision, difference, held }: Unexplained): boolean {
     const last = this.#choices.at(-1);
     if (last === undefined) return true;

@@ -55,8 +55,8 @@ export function hasRevisions(operations: readonly Operation[]): boolean {
 }
 
 /**
- * Checks a history by its revisions. They give a total order, so it is enough to check that this order respects real time,
- * and to replay it on a model.
+ * Checks a history by its revisions. They give a total order, so it is enough to check that this order respects real
+ * time, and to replay it on a model.
  */
 export function verifyRevisions(
   operations: readonly Operation[],
@@ -75,7 +75,9 @@ export function verifyRevisions(
   return { verdict, nodes, explanation };
 }
 
-/** Removes from list results the keys written by clients outside the history. No other operation may touch these keys. */
+/**
+ * Removes from list results the keys written by clients outside the history. No other operation may touch these keys.
+ */
 function withoutOthers(operations: readonly Operation[]): readonly Operation[] {
   const prefixes = operations.flatMap(({ f, key }) => (f === "others" ? [key] : []));
   if (prefixes.length === 0) return operations;
@@ -188,8 +190,8 @@ const FIRST_ATTEMPT_NODES = 20_000;
 const SECOND_ATTEMPT_NODES = 1_000_000;
 
 /**
- * Backtracking with restarts. A wrong early guess can cost billions of steps, so a search that is stuck starts over with another
- * order of guesses. Each order is a complete search, so any verdict holds.
+ * Backtracking with restarts. A wrong early guess can cost billions of steps, so a search that is stuck starts over
+ * with another order of guesses. Each order is a complete search, so any verdict holds.
  */
 function search(
   timed: readonly Timed[],

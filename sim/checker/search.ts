@@ -15,30 +15,30 @@ const NODES_PER_CLOCK_READ = 1024;
 /**
  * Searches for a linearization of one key's steps: an iterative Wing and Gong search with Lowe's memoization.
  *
- * A configuration is the set of placed (linearized) steps and the state after them. The deadline is the earliest return among
- * the unplaced steps. Only steps called before it are enabled, that is, may be placed next. These pruning rules keep the
- * search small, and each comes with the reason why it is sound:
+ * A configuration is the set of placed (linearized) steps and the state after them. The deadline is the earliest return
+ * among the unplaced steps. Only steps called before it are enabled, that is, may be placed next. These pruning rules
+ * keep the search small, and each comes with the reason why it is sound:
  *
- * 1. Pure steps, which never change the state given their outcome, are placed as soon as they are enabled and legal: moving
- *    them here in any valid order affects no other step. Purity is a property of the step, not of the state: a put of the
- *    key's current value does not qualify, because it separates what comes before it from what follows. A step that fixes an
- *    open version is a choice, like a write: see States.
- * 2. Steps that never return are optional: the search ends when all others are placed. If two configurations differ only in
- *    their placed optional steps, the one with fewer dominates: it can do all that the other can.
- * 3. Symmetry: of two steps of one class (same effect, same outcome), the one called and returned first goes first, because
- *    they can be swapped in any valid order.
+ * 1. Pure steps, which never change the state given their outcome, are placed as soon as they are enabled and legal:
+ *    moving them here in any valid order affects no other step. Purity is a property of the step, not of the state: a
+ *    put of the key's current value does not qualify, because it separates what comes before it from what follows. A
+ *    step that fixes an open version is a choice, like a write: see States.
+ * 2. Steps that never return are optional: the search ends when all others are placed. If two configurations differ
+ *    only in their placed optional steps, the one with fewer dominates: it can do all that the other can.
+ * 3. Symmetry: of two steps of one class (same effect, same outcome), the one called and returned first goes first,
+ *    because they can be swapped in any valid order.
  * 4. Look-ahead: enabled observers, and the one that must return first, have to remain possible: see #isHopeful.
  * 5. All values that no step observes count as one value: see ValueTree.
- * 6. Puts and appends are lazy (except with versions, which count every write). One is placed only if an unplaced step can
- *    observe its result (#isWorthwhile), or if it is at the deadline. Any other is unseen: in a valid order nothing observes
- *    the key between it and the next put, so it may as well stand right before that put. A put therefore "covers" all puts
- *    and appends called before the deadline at which it is placed. A covered write that reaches the deadline may be placed
- *    there without effect; an uncovered one is placed where it is, and is still unseen. The search never tries the
- *    permutations of unseen writes.
+ * 6. Puts and appends are lazy (except with versions, which count every write). One is placed only if an unplaced step
+ *    can observe its result (#isWorthwhile), or if it is at the deadline. Any other is unseen: in a valid order nothing
+ *    observes the key between it and the next put, so it may as well stand right before that put. A put therefore
+ *    "covers" all puts and appends called before the deadline at which it is placed. A covered write that reaches the
+ *    deadline may be placed there without effect; an uncovered one is placed where it is, and is still unseen. The
+ *    search never tries the permutations of unseen writes.
  * 7. A put together with all its readers can stand before a later put in the same way: see #placeClosed.
  *
- * The memo stores a random 64-bit hash of each configuration. A collision could hide a solution, but never invent one, so
- * confirm "not-linearizable" by a second search with other hash keys.
+ * The memo stores a random 64-bit hash of each configuration. A collision could hide a solution, but never invent one,
+ * so confirm "not-linearizable" by a second search with other hash keys.
  */
 export class Search {
   /** Configurations tried so far. */
@@ -56,8 +56,8 @@ export class Search {
   /** No lazy step that must return makes the key absent, so that unseen steps may stand before a removal, too. */
   readonly #removalsCover: boolean;
 
-  // The stack of untried choices of all configurations on the current path, with the states that they lead to. A choice is a
-  // step, or ~i for a covered step i that is placed without effect.
+  // The stack of untried choices of all configurations on the current path, with the states that they lead to. A choice
+  // is a step, or ~i for a covered step i that is placed without effect.
   readonly #choices: number[] = [];
   readonly #choiceStates: number[] = [];
   // For each configuration on the current path: where its choices begin, and what to restore when they are exhausted.
@@ -66,7 +66,8 @@ export class Search {
   readonly #oldState: number[] = [];
   readonly #oldCovered: number[] = [];
 
-  // For pruning 3: the scan in which each class was last seen, and the earliest return and call among its steps in that scan.
+  // For pruning 3: the scan in which each class was last seen, and the earliest return and call among its steps in that
+  // scan.
   #scan = 0;
   readonly #classScan: Int32Array;
   readonly #classReturn: Int32Array;
@@ -151,8 +152,8 @@ export class Search {
   }
 
   /**
-   * Pruning 7, applied right after a put. A covered put is placed before that put, together with the covered reads of its
-   * value, if nothing else can observe it. In any valid order, all its observers can move there with it.
+   * Pruning 7, applied right after a put. A covered put is placed before that put, together with the covered reads of
+   * its value, if nothing else can observe it. In any valid order, all its observers can move there with it.
    */
   #placeClosed(readers: Readers): void {
     const at = this.#at;
@@ -210,7 +211,9 @@ export class Search {
     return this.#problem.appends ? this.#problem.states.values.canBecome(from, to) : from === to;
   }
 
-  /** Whether another unplaced step may, in time, reset the key to a state from which the observer's result is reachable. */
+  /**
+   * Whether another unplaced step may, in time, reset the key to a state from which the observer's result is reachable.
+   */
   #maySupply(observer: number, byVersion: boolean): boolean {
     const at = this.#at;
     const { call, ret, size, total, version } = this.#problem;
@@ -417,8 +420,8 @@ export class Search {
   }
 
   /**
-   * Returns the position before which every observer of x's result is called. By then the key is certainly overwritten: by an
-   * uncovered mandatory step, or because the next observer saw a value that is unreachable from x.
+   * Returns the position before which every observer of x's result is called. By then the key is certainly overwritten:
+   * by an uncovered mandatory step, or because the next observer saw a value that is unreachable from x.
    */
   #horizon(x: number, state: number): number {
     const at = this.#at;

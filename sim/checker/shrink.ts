@@ -36,15 +36,15 @@ export interface Counterexample {
 /**
  * Shrinks the non-linearizable history of one key to a small counterexample.
  *
- * Dropping arbitrary operations would be unsound: any history is wrong without the put that a read depends on. Every change
- * made here is a relaxation, so if the remainder is not linearizable, neither was the whole:
+ * Dropping arbitrary operations would be unsound: any history is wrong without the put that a read depends on. Every
+ * change made here is a relaxation, so if the remainder is not linearizable, neither was the whole:
  *
  * - Truncate after a return. Operations in flight at that point get an unknown outcome.
- * - Start at an anchor, a step after which the key's value is known. Steps that returned before it was called are dropped.
- *   Concurrent steps may come after it or not at all.
+ * - Start at an anchor, a step after which the key's value is known. Steps that returned before it was called are
+ *   dropped. Concurrent steps may come after it or not at all.
  * - Drop a step that never changes the state.
- * - Free a write: it may happen at any time, any number of times, or never. A freed write explains whatever it could have
- *   explained, and need not be shown.
+ * - Free a write: it may happen at any time, any number of times, or never. A freed write explains whatever it could
+ *   have explained, and need not be shown.
  */
 export class Shrinker {
   readonly #beginning: Beginning;
@@ -78,7 +78,10 @@ export class Shrinker {
     return { steps: shown, culprit, anchor: anchor?.step, freed, omitted };
   }
 
-  /** Whether the budget or the time is used up. Preparing a trial takes linear time, so the loops over trials check this too. */
+  /**
+   * Whether the budget or the time is used up. Preparing a trial takes linear time, so the loops over trials check this
+   * too.
+   */
   #isSpent(): boolean {
     return this.#nodesLeft <= 0 || this.#isExpired?.() === true;
   }
@@ -181,8 +184,8 @@ function since(steps: readonly Step[], anchor: Step): Step[] {
 }
 
 /**
- * Returns the key's state right after a step, if the step determines it. With versions, it must determine the version too. An
- * absent key is exempt, because knowing its earlier version would only exclude more orders.
+ * Returns the key's state right after a step, if the step determines it. With versions, it must determine the version
+ * too. An absent key is exempt, because knowing its earlier version would only exclude more orders.
  */
 function valueAfter(step: Step, versioned: boolean): InitialValue | undefined {
   if (step.ret === NEVER) return undefined;

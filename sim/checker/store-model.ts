@@ -16,7 +16,9 @@ export interface Held {
   readonly by: Operation;
 }
 
-/** A mismatch between a recorded result and the model's. The values are undefined if it does not concern a single key. */
+/**
+ * A mismatch between a recorded result and the model's. The values are undefined if it does not concern a single key.
+ */
 export interface Difference {
   readonly key: string | undefined;
   /** Only the versions differ. */

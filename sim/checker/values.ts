@@ -20,9 +20,9 @@ function commonLength(a: string, b: string): number {
 /**
  * Interns the values that a key can hold as small integers.
  *
- * Only observed values matter, so a value is a position in the radix tree of the observed strings. Appending walks down the
- * tree, "can become" means "is an ancestor of", and every value outside the tree is DEAD until it is overwritten. No strings
- * are ever concatenated, and equal values have equal ids, however they were built.
+ * Only observed values matter, so a value is a position in the radix tree of the observed strings. Appending walks down
+ * the tree, "can become" means "is an ancestor of", and every value outside the tree is DEAD until it is overwritten.
+ * No strings are ever concatenated, and equal values have equal ids, however they were built.
  *
  * Add every observed string first, then freeze the tree, then locate values.
  */

@@ -9,8 +9,9 @@ interface Timer {
 }
 
 /**
- * The clock of one machine. It may drift and jump relative to virtual time, but a process sees it as monotonic: after a backward
- * jump it stands still until it has caught up. Each boot gets its own view, whose timers are cancelled when that boot ends.
+ * The clock of one machine. It may drift and jump relative to virtual time, but a process sees it as monotonic: after a
+ * backward jump it stands still until it has caught up. Each boot gets its own view, whose timers are cancelled when
+ * that boot ends.
  */
 export class MachineClock {
   readonly #simClock: Clock;
@@ -28,8 +29,8 @@ export class MachineClock {
   readonly #timers = new Set<Timer>();
 
   /**
-   * Timer callbacks pass through `gate`, which may delay them. Virtual time stands still while code runs, so this clock adds the
-   * time for which `processor` has been busy.
+   * Timer callbacks pass through `gate`, which may delay them. Virtual time stands still while code runs, so this clock
+   * adds the time for which `processor` has been busy.
    */
   constructor(simClock: Clock, gate: (act: () => void) => void, processor: { readonly busyMs: number } | null = null) {
     this.#simClock = simClock;

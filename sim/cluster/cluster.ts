@@ -113,15 +113,17 @@ export interface ClusterOptions {
   /** The speed at which machines encode and decode messages. Default: unlimited. */
   readonly processor?: MachineContext["processor"];
   readonly observer?: NetObserver;
-  /** Records the messages, the cuts, the starts and stops of machines, and the roles and logs of kvraft's own servers. */
+  /**
+   * Records the messages, the cuts, the starts and stops of machines, and the roles and logs of kvraft's own servers.
+   */
   readonly recorder?: RunRecorder;
   /** The server program. It runs at the start and after each restart, with the data that survived on the disk. */
   readonly run: (process: Process) => unknown;
 }
 
 /**
- * Starts a simulated cluster that runs any service. A test can crash, power off and pause its machines, inject clock and disk
- * faults, and cut links.
+ * Starts a simulated cluster that runs any service. A test can crash, power off and pause its machines, inject clock
+ * and disk faults, and cut links.
  */
 export function startCluster(runtime: Runtime, options: ClusterOptions): Cluster {
   checkOptions("startCluster", options, ["servers", "conditions", "disk", "processor", "observer", "recorder", "run"]);

@@ -19,8 +19,8 @@ import { MachineClock } from "./clock.js";
 import { Processor, type ProcessorSpeed } from "./processor.js";
 
 /**
- * One boot of a program, with its own clock, random source, disk and network. After its machine crashes, the process runs no
- * more callbacks, writes nothing and sends nothing.
+ * One boot of a program, with its own clock, random source, disk and network. After its machine crashes, the process
+ * runs no more callbacks, writes nothing and sends nothing.
  */
 export interface Process extends Runtime {
   /** The number of the machine. */
@@ -35,8 +35,8 @@ export interface Process extends Runtime {
   /** RPC endpoints of all servers, including this one, indexed by server number. */
   readonly servers: readonly ClientEnd[];
   /**
-   * Starts serving requests with these services. A call without any withdraws them all. Earlier services of other names stay, with a
-   * warning: pass them again to keep them, or call `serve()` first to withdraw them.
+   * Starts serving requests with these services. A call without any withdraws them all. Earlier services of other names
+   * stay, with a warning: pass them again to keep them, or call `serve()` first to withdraw them.
    */
   serve(...services: Service[]): void;
 }
@@ -223,7 +223,9 @@ export abstract class Machine {
     this.#enter(() => this.run(process));
   }
 
-  /** Kills the program immediately. If `power` is true, the machine also loses power, and unsynced writes may be lost. */
+  /**
+   * Kills the program immediately. If `power` is true, the machine also loses power, and unsynced writes may be lost.
+   */
   crash(power: boolean): void {
     if (!this.isOn) return;
     this.boot++;
@@ -239,8 +241,8 @@ export abstract class Machine {
   }
 
   /**
-   * Pauses the running program. Its timers, messages and disk completions wait until each `pause` has been matched by a `resume`. A crash
-   * ends all pauses.
+   * Pauses the running program. Its timers, messages and disk completions wait until each `pause` has been matched by a
+   * `resume`. A crash ends all pauses.
    */
   pause(): void {
     if (!this.isOn) return;
@@ -250,8 +252,8 @@ export abstract class Machine {
   }
 
   /**
-   * Suspends the machine, as closing a laptop does. It is a `pause` in which the monotonic clock stands still too, while the wall
-   * clock and the process's `suspendedMs` go on. `resume` ends it.
+   * Suspends the machine, as closing a laptop does. It is a `pause` in which the monotonic clock stands still too,
+   * while the wall clock and the process's `suspendedMs` go on. `resume` ends it.
    */
   suspend(): void {
     this.pause();

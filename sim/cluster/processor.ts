@@ -11,8 +11,8 @@ export interface ProcessorSpeed {
 const LEAST_MS = 0.5;
 
 /**
- * Models a machine's single thread. Code runs at one instant of virtual time and its CPU time passes afterwards. Events that
- * reach the machine in the meantime are queued.
+ * Models a machine's single thread. Code runs at one instant of virtual time and its CPU time passes afterwards. Events
+ * that reach the machine in the meantime are queued.
  */
 export class Processor implements Computer {
   readonly #clock: Clock;

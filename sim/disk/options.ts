@@ -10,11 +10,16 @@ export interface SimDiskOptions {
   bytesPerMs?: number;
   /** Whether files offer `writeSynced`, as they do on Linux. */
   writesSynced?: boolean;
-  /** Intercepts every completion, so that it can be delayed while the process is paused. The operation has already taken effect. */
+  /**
+   * Intercepts every completion, so that it can be delayed while the process is paused. The operation has already taken
+   * effect.
+   */
   gate?: (complete: () => void) => void;
 }
 
-/** The kind of an operation on a simulated disk. "names" covers metadata operations, such as opening or renaming a file. */
+/**
+ * The kind of an operation on a simulated disk. "names" covers metadata operations, such as opening or renaming a file.
+ */
 export type DiskOperation = "read" | "write" | "sync" | "names";
 
 /** Faults that a disk injects while it has power. They may be changed at any time. */

@@ -30,12 +30,12 @@ interface SimDirectory {
 const AHEAD_BYTES = 64;
 
 /**
- * The disk of one simulated machine. A write is visible immediately and durable after a sync. A directory entry is durable after
- * a sync of its directory.
+ * The disk of one simulated machine. A write is visible immediately and durable after a sync. A directory entry is
+ * durable after a sync of its directory.
  *
- * On power loss, each unsynced change is dropped (30 %), kept (30 %), torn after a prefix (25 %), or only extends the file with
- * zeros (15 %). The changes are independent, so a later one may survive without an earlier one. A directory keeps none, some or
- * all of its unsynced changes. Operations in flight never complete, because their process is dead.
+ * On power loss, each unsynced change is dropped (30 %), kept (30 %), torn after a prefix (25 %), or only extends the
+ * file with zeros (15 %). The changes are independent, so a later one may survive without an earlier one. A directory
+ * keeps none, some or all of its unsynced changes. Operations in flight never complete, because their process is dead.
  */
 export class SimDisk {
   readonly faults: SimDiskFaults = { capacityBytes: Infinity, syncErrorRate: 0, writeErrorRate: 0, shortWriteRate: 0 };
@@ -191,7 +191,8 @@ export class SimDisk {
     return Object.defineProperty(disk, Internal.probe, { value: probe });
   }
 
-  // ---- directories --------------------------------------------------------------------------------------------------------
+  // ---- directories
+  // --------------------------------------------------------------------------------------------------------
 
   #makeDirectory(path: string): void {
     if (path === "" || this.#directories.has(path)) return;
@@ -277,7 +278,8 @@ export class SimDisk {
     return inode;
   }
 
-  // ---- files --------------------------------------------------------------------------------------------------------------
+  // ---- files
+  // --------------------------------------------------------------------------------------------------------------
 
   #file(inode: Inode, boot: number): DiskFile {
     return {
@@ -366,11 +368,12 @@ export class SimDisk {
     };
   }
 
-  // ---- time and power -------------------------------------------------------------------------------------------------------
+  // ---- time and power
+  // -------------------------------------------------------------------------------------------------------
 
   /**
-   * Runs a disk operation. `begin` takes effect immediately, and `end` after the operation's latency, unless power was lost.
-   * `bytesOf` returns the size of its result; these bytes share the bandwidth with those of other operations.
+   * Runs a disk operation. `begin` takes effect immediately, and `end` after the operation's latency, unless power was
+   * lost. `bytesOf` returns the size of its result; these bytes share the bandwidth with those of other operations.
    */
   #operation<T>(
     boot: number,
@@ -433,7 +436,10 @@ function changeNames(directory: SimDirectory, change: NameChange): void {
   directory.pending.push(change);
 }
 
-/** The result of a dead process's operation. Each call creates a new promise, so that its waiters can be garbage-collected. */
+/**
+ * The result of a dead process's operation. Each call creates a new promise, so that its waiters can be
+ * garbage-collected.
+ */
 function never(): Promise<never> {
   return new Promise(() => {});
 }

@@ -4,7 +4,8 @@ import type { DiskOperation } from "./sim-disk.js";
 
 /**
  * The latencies of a disk's operations. Each is in ms, is sampled uniformly from its range, and is capped at 500 ms. A
- * range beyond that causes one warning per process. For a longer wait, set `extraSyncMs` or `hungUntil` of a machine's `timing`.
+ * range beyond that causes one warning per process. For a longer wait, set `extraSyncMs` or `hungUntil` of a machine's
+ * `timing`.
  */
 export interface DiskTimes {
   readonly writeMs: readonly [min: number, max: number];

@@ -1,5 +1,5 @@
-// Refuses the real I/O of simulated code before it happens. The run fails, and the call never completes, as on a crashed machine.
-// Throwing would not do, because a loop that retries at once would keep the run from ending.
+// Refuses the real I/O of simulated code before it happens. The run fails, and the call never completes, as on a
+// crashed machine. Throwing would not do, because a loop that retries at once would keep the run from ending.
 
 import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
@@ -10,7 +10,10 @@ import { FILE_IO, NETWORK_IO, refusalOf, unwatched, type RealWork } from "./real
 import type { StandIns, WrappedCall } from "./scope.js";
 import { ifSimulated, wrap, type Answer, type CallingRun } from "./wrap.js";
 
-/** Jest loads this module for each test file, but shares Node's modules. So they are wrapped once, and ask the latest copy. */
+/**
+ * Jest loads this module for each test file, but shares Node's modules. So they are wrapped once, and ask the latest
+ * copy.
+ */
 const LATEST = Symbol.for("kvraft.callingRun");
 const INTERCEPTED = Symbol.for("kvraft.intercepted");
 const shared = fs as { [LATEST]?: CallingRun; [INTERCEPTED]?: WeakSet<object> };
@@ -37,7 +40,9 @@ const loaded = new Map<object, object>([
   [globalThis, { fetch: { value: globalThis.fetch } }],
 ]);
 
-/** Attempts to wrap the functions that were fakes the last time. Under Jest, each test file has a `fetch` of its own. */
+/**
+ * Attempts to wrap the functions that were fakes the last time. Under Jest, each test file has a `fetch` of its own.
+ */
 let postponed: (() => void)[] = [fenceFetch];
 
 function fence<This>(holder: object, key: string, answer: Answer<This>): void {
@@ -133,7 +138,8 @@ function fenceSockets(): void {
   const net = process.getBuiltinModule("node:net");
   const refuse = refusing(NETWORK_IO, returnsSelf);
   const dialled = new WeakSet<Socket>();
-  // A socket may also be the pipe of a child process, or a fake in memory. One on a Unix socket has dialled, or has a server.
+  // A socket may also be the pipe of a child process, or a fake in memory. One on a Unix socket has dialled, or has a
+  // server.
   const isOfNetwork = (socket: Socket & { fd?: number; server?: unknown }): boolean => {
     if (isOutput(socket.fd) || socket._write !== net.Socket.prototype._write) return false;
     return dialled.has(socket) || Boolean(socket.server) || socket.connecting || socket.remoteAddress !== undefined;

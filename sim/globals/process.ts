@@ -1,4 +1,5 @@
-// `process.exit` and the listeners of signals belong to the simulated machine whose code calls them, not to the test's process.
+// `process.exit` and the listeners of signals belong to the simulated machine whose code calls them, not to the test's
+// process.
 
 import { EventEmitter } from "node:events";
 import { syncBuiltinESMExports } from "node:module";
@@ -21,7 +22,10 @@ const SIGNAL_EXIT_BASE = 128;
 const STANDARD_SOURCE = /process\.reallyExit|process\._kill|process\.exit unexpectedly called with|ErrorWithStack/;
 
 const wrappers = new WeakSet<object>();
-/** The call that is on its way to Node's function, such as "emit SIGTERM". An earlier wrapper on that way must not answer it again. */
+/**
+ * The call that is on its way to Node's function, such as "emit SIGTERM". An earlier wrapper on that way must not
+ * answer it again.
+ */
 let forwarded = "";
 
 const listenersByRun = new WeakMap<Scopes, Map<Scope, EventEmitter>>();
@@ -36,8 +40,8 @@ const isSignal = (event: unknown): event is NodeJS.Signals =>
   typeof event === "string" && Object.hasOwn(SIGNALS, event);
 
 /**
- * Wraps each function of `process` that is not wrapped now. Others replace them too: vitest puts the real `exit` back after each
- * test file, and signal-exit the real `emit`. A test's mock stays.
+ * Wraps each function of `process` that is not wrapped now. Others replace them too: vitest puts the real `exit` back
+ * after each test file, and signal-exit the real `emit`. A test's mock stays.
  */
 export function installVirtualProcess(callingRun: CallingRun): void {
   let hasChanged = false;
@@ -141,7 +145,10 @@ function emitEverywhere({ args: [signal, ...rest], proceed }: WrappedCall, scope
   return proceed() === true || wasHeard;
 }
 
-/** A signal to the own process goes to the caller's machine. A listener from before the run counts as that machine's too. */
+/**
+ * A signal to the own process goes to the caller's machine. A listener from before the run counts as that machine's
+ * too.
+ */
 function kill({ args: [pid, passed = "SIGTERM"], proceed }: WrappedCall, scopes: Scopes): unknown {
   const found = Object.entries(SIGNALS).find((signal) => (signal as unknown[]).includes(passed));
   if (pid !== process.pid || found === undefined) return proceed();

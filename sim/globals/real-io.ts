@@ -1,6 +1,7 @@
-// Notices when simulated code starts something that finishes in real time: file or network I/O, a job in the thread pool, or a real
-// timer. Virtual time would not wait for it, so the program would seem to hang while the test went on. fence.ts refuses the I/O among that,
-// and a hook notices the rest, and the calls of functions that were saved before the fence stood.
+// Notices when simulated code starts something that finishes in real time: file or network I/O, a job in the thread
+// pool, or a real timer. Virtual time would not wait for it, so the program would seem to hang while the test went on.
+// fence.ts refuses the I/O among that, and a hook notices the rest, and the calls of functions that were saved before
+// the fence stood.
 
 import { createHook, type AsyncHook, type HookCallbacks } from "node:async_hooks";
 

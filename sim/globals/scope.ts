@@ -1,4 +1,5 @@
-// Decides whose clock, randomness and process a virtual global uses. An AsyncLocalStorage carries that along with the calling code.
+// Decides whose clock, randomness and process a virtual global uses. An AsyncLocalStorage carries that along with the
+// calling code.
 
 import { AsyncLocalStorage } from "node:async_hooks";
 
@@ -42,18 +43,27 @@ export interface WrappedCall<This = unknown> {
 /** The functions of Node that a run serves itself, by the object that holds them and their name. */
 export type StandIns = ReadonlyMap<object, Readonly<Record<string, (call: WrappedCall<never>) => unknown>>>;
 
-/** All runs share one storage, because Node 20 keeps a property name for each. The first makes it, because a browser has none. */
+/**
+ * All runs share one storage, because Node 20 keeps a property name for each. The first makes it, because a browser has
+ * none.
+ */
 let storage: AsyncLocalStorage<{ readonly owner: Scopes; readonly scope: Scope }> | undefined;
 let reachableRuns = 0;
 
-/** Before Node 24, an enabled storage slows down every promise. It is needed as long as some code of a run could still wake up. */
+/**
+ * Before Node 24, an enabled storage slows down every promise. It is needed as long as some code of a run could still
+ * wake up.
+ */
 const forgottenRuns = new FinalizationRegistry(() => {
   if (--reachableRuns === 0) storage?.disable();
 });
 
 const unwinding = new WeakSet<object>();
 
-/** Marks an error whose cause has been dealt with, and which only stops the code that gets it. Nobody needs to handle it. */
+/**
+ * Marks an error whose cause has been dealt with, and which only stops the code that gets it. Nobody needs to handle
+ * it.
+ */
 export function asUnwinding(error: Error): Error {
   unwinding.add(error);
   return error;
@@ -91,7 +101,10 @@ export class Scopes {
   /** Whether the run has registered a hook of node:test, which will run in its context. */
   hasTestHooks = false;
   standIns: StandIns | undefined;
-  /** The scheduler starts these before the next event, outside the run, and virtual time stands still until they have settled. */
+  /**
+   * The scheduler starts these before the next event, outside the run, and virtual time stands still until they have
+   * settled.
+   */
   readonly realWork: (() => Promise<unknown>)[] = [];
   /** Fails the run. Its scheduler sets this. */
   fail: (error: Error) => void = () => {};
@@ -109,7 +122,10 @@ export class Scopes {
     return entered?.owner === this ? entered.scope : this.main;
   }
 
-  /** Whether the calling code runs on after its `process.exit`, because that can only throw. Its errors then mean nothing. */
+  /**
+   * Whether the calling code runs on after its `process.exit`, because that can only throw. Its errors then mean
+   * nothing.
+   */
   get hasExited(): boolean {
     return this.#exited.has(this.current);
   }

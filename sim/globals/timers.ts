@@ -13,7 +13,9 @@ interface WaitOptions {
   readonly ref?: boolean | undefined;
 }
 
-/** Stands in for Node's Timeout and Immediate. `ref` and `unref` matter only to a program with an event loop of its own. */
+/**
+ * Stands in for Node's Timeout and Immediate. `ref` and `unref` matter only to a program with an event loop of its own.
+ */
 export class VirtualTimer {
   readonly #scopes: Scopes;
   readonly #scope: Scope;
@@ -114,7 +116,10 @@ function delayOf(delay: unknown): number {
   return ms >= 1 && ms <= MAX_TIMEOUT_MS ? Math.trunc(ms) : 1;
 }
 
-/** Clears a timer, given itself or its number, if it is of the kind that the caller clears. Returns false if it is not a virtual one. */
+/**
+ * Clears a timer, given itself or its number, if it is of the kind that the caller clears. Returns false if it is not a
+ * virtual one.
+ */
 export function clearTimer(scopes: Scopes, timerOrNumber: unknown, isImmediate: boolean): boolean {
   const timer = typeof timerOrNumber === "object" ? timerOrNumber : scopes.numberedTimers.get(Number(timerOrNumber));
   if (!(timer instanceof VirtualTimer)) return false;
@@ -142,7 +147,10 @@ async function sleep({ clock, program }: Scope, ms: number, options: WaitOptions
 
 const realSleep = realFunction(timersPromises.setTimeout);
 
-/** Versions of Node differ in whether a delay must be a number. With an aborted signal, the real function only checks that. */
+/**
+ * Versions of Node differ in whether a delay must be a number. With an aborted signal, the real function only checks
+ * that.
+ */
 async function checkDelay(delay: unknown): Promise<void> {
   await realSleep(delay as number, null, { signal: AbortSignal.abort() }).catch((error: Error) => {
     if (error.name !== "AbortError") throw error;

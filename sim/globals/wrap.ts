@@ -1,5 +1,5 @@
-// Wraps functions of Node for good. The guard's stubs stand only during a run's batches, but a library may save a function earlier, and
-// a promise from outside may wake a program after its run has ended.
+// Wraps functions of Node for good. The guard's stubs stand only during a run's batches, but a library may save a
+// function earlier, and a promise from outside may wake a program after its run has ended.
 
 import { Patch } from "./patch.js";
 import type { Scopes, WrappedCall } from "./scope.js";
@@ -11,7 +11,10 @@ export type Answer<This = unknown> = (call: WrappedCall<This>) => unknown;
 
 type Callable = ((...args: unknown[]) => unknown) & { mock?: unknown; isSinonProxy?: unknown };
 
-/** Lets `answer` serve the calls of a function. Returns false if it is absent, or a test's mock, which must keep its calls. */
+/**
+ * Lets `answer` serve the calls of a function. Returns false if it is absent, or a test's mock, which must keep its
+ * calls.
+ */
 export function wrap<This>(holder: object, key: string, answer: Answer<This>): boolean {
   const real = Reflect.get(holder, key) as Callable | undefined;
   if (typeof real !== "function" || real.mock !== undefined || real.isSinonProxy === true) return false;

@@ -1,6 +1,9 @@
 import { InvalidArgumentError, mustBe, number, positive, someOf } from "../../runtime/index.js";
 
-/** The conditions of a link. Rates are probabilities from 0 to 1. Times are in ms and are sampled uniformly from their ranges. */
+/**
+ * The conditions of a link. Rates are probabilities from 0 to 1. Times are in ms and are sampled uniformly from their
+ * ranges.
+ */
 export interface LinkConditions {
   /** The one-way latency. */
   readonly delayMs: readonly [min: number, max: number];
@@ -81,8 +84,8 @@ export interface Delivery {
 }
 
 /**
- * Derives a message's outcome from three random numbers in [0, 1). Removing a fault changes how the numbers are interpreted, but
- * not which message gets which numbers.
+ * Derives a message's outcome from three random numbers in [0, 1). Removing a fault changes how the numbers are
+ * interpreted, but not which message gets which numbers.
  */
 export function deliveryOf(conditions: LinkConditions, place: number, luck: number, extent: number): Delivery {
   const { loss, slow, late } = conditions;

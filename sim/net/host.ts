@@ -80,7 +80,10 @@ export class Link {
     return this.#cuts > 0 || this.isBlocked;
   }
 
-  /** Calls `inFlight` once the link has transmitted `bytes`. Messages with the same `line` keep their order, as on a connection. */
+  /**
+   * Calls `inFlight` once the link has transmitted `bytes`. Messages with the same `line` keep their order, as on a
+   * connection.
+   */
   carry(line: string, bytes: number, inFlight: () => void): void {
     if (this.pipe.bytesPerMs === Infinity) return inFlight();
     const send = (): void =>
@@ -114,7 +117,9 @@ export class Link {
   }
 }
 
-/** A named machine in the network. It can restart, and the calls and handlers of one boot have no effect in the next. */
+/**
+ * A named machine in the network. It can restart, and the calls and handlers of one boot have no effect in the next.
+ */
 export class Host {
   readonly name: string;
   readonly network: Fabric;
@@ -133,7 +138,10 @@ export class Host {
   stack: Stack | null = null;
   /** Whether the host is powered off. It then does not even refuse connections. */
   isDark = false;
-  /** Until `untilMs`, requests to this host are held back if their method matches. Over TCP, that stalls their connection. */
+  /**
+   * Until `untilMs`, requests to this host are held back if their method matches. Over TCP, that stalls their
+   * connection.
+   */
   hold: { readonly methods: RegExp; readonly untilMs: number } | null = null;
   readonly #links = new Map<string, Link>();
 
@@ -152,7 +160,10 @@ export class Host {
     this.boot = boot;
   }
 
-  /** Returns how long `hold` delays a message to this host. `message` is the method of a request, or the bytes of a TCP segment. */
+  /**
+   * Returns how long `hold` delays a message to this host. `message` is the method of a request, or the bytes of a TCP
+   * segment.
+   */
   heldMs(message: string | Uint8Array): number {
     if (this.hold === null) return 0;
     const leftMs = this.hold.untilMs - this.network.clock.now();
@@ -167,8 +178,8 @@ export class Host {
   }
 
   /**
-   * Ends the current boot. The host stops serving, the calls that it was handling fail after a delay, and its own calls never
-   * complete. If `power` is true, the host is also powered off.
+   * Ends the current boot. The host stops serving, the calls that it was handling fail after a delay, and its own calls
+   * never complete. If `power` is true, the host is also powered off.
    */
   crash(power = false): void {
     this.boot++;
@@ -187,8 +198,8 @@ export class Host {
   }
 
   /**
-   * Returns an RPC endpoint for the host `to`. It works until the current boot ends. If `isMeant` returns false when a request
-   * arrives, the host counts as down, as it does after a handshake with the wrong node.
+   * Returns an RPC endpoint for the host `to`. It works until the current boot ends. If `isMeant` returns false when a
+   * request arrives, the host counts as down, as it does after a handshake with the wrong node.
    */
   end(to: string, isMeant?: () => boolean): ClientEnd {
     const { network, boot } = this;

@@ -3,7 +3,9 @@ import type { RemoteError } from "../../labrpc/internal.js";
 /** The direction of a simulated message: an RPC's request, or its reply. */
 export type Leg = "request" | "reply";
 
-/** Why a message was dropped: random loss, a cut link, a host that is down, a caller that is gone, or an intervention. */
+/**
+ * Why a message was dropped: random loss, a cut link, a host that is down, a caller that is gone, or an intervention.
+ */
 export type NetLoss = "loss" | "cut" | "down" | "gone" | "intervention";
 
 /** One message: a request, or the reply to one. */

@@ -1,5 +1,6 @@
-// Simulated DNS. A network without a `NameServer` connects by host name directly. With one, each host has an IP address, and each
-// process resolves names as Node does: on two threads, in order, and without a way to cancel a lookup.
+// Simulated DNS. A network without a `NameServer` connects by host name directly. With one, each host has an IP
+// address, and each process resolves names as Node does: on two threads, in order, and without a way to cancel a
+// lookup.
 
 import { getOrMake, type Resolver } from "../../runtime/index.js";
 import type { Fabric, Host } from "./host.js";
@@ -19,7 +20,9 @@ export const nameServerOf = (network: Fabric): NameServer | undefined => nameSer
 export class NameServer {
   /** Called when a lookup gets its thread. */
   outcomeOf: (name: string) => LookupOutcome = () => ({ delayMs: 1 });
-  /** If true, a host gets another address at each crash, as a pod does. Its old one goes to the next host that crashes. */
+  /**
+   * If true, a host gets another address at each crash, as a pod does. Its old one goes to the next host that crashes.
+   */
   changesAddresses = false;
   readonly #addresses = new Map<string, string>();
   #released: string | undefined;

@@ -20,13 +20,13 @@ import type { NetObserver } from "./message.js";
 const CONDITIONS = [...Object.keys(quietConditions), "bytesPerMs"];
 
 /**
- * A simulated network of directed links. A call is two messages, a request and a reply. Each may be lost, delayed, reordered or
- * duplicated on its own link, which is decided at send time. A link can be cut in one direction only. A message in flight still
- * arrives if its link is cut or its sender crashes.
+ * A simulated network of directed links. A call is two messages, a request and a reply. Each may be lost, delayed,
+ * reordered or duplicated on its own link, which is decided at send time. A link can be cut in one direction only. A
+ * message in flight still arrives if its link is cut or its sender crashes.
  *
- * Messages are serialized, so the two sides never share an object. If the request or reply is lost, or the handling host
- * crashes, the call resolves to null after `noticeMs` and no reply follows. Each link has its own random stream and uses three
- * numbers per message, so traffic on one link does not affect the outcomes on another.
+ * Messages are serialized, so the two sides never share an object. If the request or reply is lost, or the handling
+ * host crashes, the call resolves to null after `noticeMs` and no reply follows. Each link has its own random stream
+ * and uses three numbers per message, so traffic on one link does not affect the outcomes on another.
  */
 export class LinkNetwork implements Fabric {
   /** The conditions of every link that does not have its own. */
@@ -111,7 +111,9 @@ export class LinkNetwork implements Fabric {
   }
 }
 
-/** Invalid conditions cause only a warning, because releases have accepted them. `checkOptions` reports unknown names. */
+/**
+ * Invalid conditions cause only a warning, because releases have accepted them. `checkOptions` reports unknown names.
+ */
 function warnOfInvalid(conditions: Partial<LinkConditions>): void {
   const known = Object.entries(conditions).filter(([name]) => CONDITIONS.includes(name));
   try {

@@ -7,15 +7,17 @@ interface Transfer {
 }
 
 /**
- * Limited bandwidth that concurrent transfers share equally (processor sharing), so a small transfer finishes quickly however
- * large the others are. Each directed link has a pipe, and so does each disk.
+ * Limited bandwidth that concurrent transfers share equally (processor sharing), so a small transfer finishes quickly
+ * however large the others are. Each directed link has a pipe, and so does each disk.
  */
 export class Pipe {
   readonly #clock: Clock;
   #bytesPerMs: number;
   /** The transfers in flight, in completion order. */
   readonly #transfers: Transfer[] = [];
-  /** The virtual time of processor sharing: the bytes served to a transfer that was active since the pipe's creation. */
+  /**
+   * The virtual time of processor sharing: the bytes served to a transfer that was active since the pipe's creation.
+   */
   #given = 0;
   #givenAtMs = 0;
   #timer: TimerHandle | undefined;

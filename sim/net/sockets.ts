@@ -42,8 +42,9 @@ export interface WriteObserver {
 }
 
 /**
- * The simulated TCP stack of one boot of a host. Connections share the bandwidth of their links, and suffer the same cuts and
- * delays as messages. A process crash resets its connections; after a power loss or a cut, peers receive nothing.
+ * The simulated TCP stack of one boot of a host. Connections share the bandwidth of their links, and suffer the same
+ * cuts and delays as messages. A process crash resets its connections; after a power loss or a cut, peers receive
+ * nothing.
  */
 class TcpStack implements Sockets, Stack {
   readonly host: Host;
@@ -243,7 +244,8 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
     else this.#stack.tell(() => this.emit("connect"));
   }
 
-  // ---- sending ------------------------------------------------------------------------------------------------------------
+  // ---- sending
+  // ------------------------------------------------------------------------------------------------------------
 
   write(chunk: Uint8Array): boolean {
     if (this.#isClosed || this.#isEnding || chunk.length === 0) return true;
@@ -330,7 +332,8 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
     return parts.length === 1 ? Buffer.from(only.buffer, only.byteOffset, only.length) : Buffer.concat(parts, taken);
   }
 
-  // ---- receiving ----------------------------------------------------------------------------------------------------------
+  // ---- receiving
+  // ----------------------------------------------------------------------------------------------------------
 
   pause(): void {
     this.#isPaused = true;
@@ -365,7 +368,10 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
     if (this.#incoming === 0 || random.next() >= JOIN_CHANCE) this.#announce();
   }
 
-  /** Schedules one read, however much data arrives meanwhile, so that a busy program serves its sockets and timers fairly. */
+  /**
+   * Schedules one read, however much data arrives meanwhile, so that a busy program serves its sockets and timers
+   * fairly.
+   */
   #announce(): void {
     if (this.#isReadable) return;
     this.#isReadable = true;
@@ -396,12 +402,14 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
       sender.#unreadBytes -= bytes;
       sender.#pump();
     };
-    // If the sender is not blocked, the update's timing is unobservable. Applying it now saves an event for most messages.
+    // If the sender is not blocked, the update's timing is unobservable. Applying it now saves an event for most
+    // messages.
     if (sender.#queuedBytes === 0 && !this.#way.link.isCut) confirmed();
     else this.#way.carry(confirmed);
   }
 
-  // ---- closing ------------------------------------------------------------------------------------------------------------
+  // ---- closing
+  // ------------------------------------------------------------------------------------------------------------
 
   /** Closes the socket. Data that is already in the kernel's buffer is still sent. */
   destroy(): void {

@@ -1,4 +1,5 @@
-// Writes the pages and plans of simulated runs to the real disk. It is a module of its own, because sim/ also runs in a browser.
+// Writes the pages and plans of simulated runs to the real disk. It is a module of its own, because sim/ also runs in a
+// browser.
 
 import {
   accessSync,
@@ -17,8 +18,8 @@ import { dirname } from "node:path";
 import { InvalidArgumentError } from "../../runtime/index.js";
 
 /**
- * Checks that a file is writable without changing it, so that a bad path fails before a long run. `name` labels the file in
- * the error, and is usually the option that named it.
+ * Checks that a file is writable without changing it, so that a bad path fails before a long run. `name` labels the
+ * file in the error, and is usually the option that named it.
  * @throws InvalidArgumentError with the reason
  */
 export function checkWritable(name: string, file: string): void {
@@ -38,7 +39,9 @@ export function checkWritable(name: string, file: string): void {
   }
 }
 
-/** Writes a file, and creates its missing folders. @throws InvalidArgumentError with the name of the file and the reason */
+/**
+ * Writes a file, and creates its missing folders. @throws InvalidArgumentError with the name of the file and the reason
+ */
 export function writeText(file: string, text: string): void {
   try {
     makeFolders(dirname(file));
@@ -49,8 +52,8 @@ export function writeText(file: string, text: string): void {
 }
 
 /**
- * Creates a folder and its missing parents, and returns the new ones, innermost first. It avoids mkdir's `recursive`, which in
- * Node 20 hangs if the parent cannot have subfolders, as with /proc.
+ * Creates a folder and its missing parents, and returns the new ones, innermost first. It avoids mkdir's `recursive`,
+ * which in Node 20 hangs if the parent cannot have subfolders, as with /proc.
  */
 export function makeFolders(folder: string): string[] {
   if (existsSync(folder)) return [];

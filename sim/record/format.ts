@@ -38,7 +38,8 @@ export type EventKind = (typeof EventKind)[keyof typeof EventKind];
 /**
  * The field names of each kind of message, in wire order. The index of a kind is its number in a record, and
  * replies follow their requests. "entries" are numbers of entries of the record; "votes" are three numbers a vote:
- * instance, ballot, entry; "operations", "results", "content" and "method" are the number of a text; "bytes" are counted.
+ * instance, ballot, entry; "operations", "results", "content" and "method" are the number of a text; "bytes" are
+ * counted.
  */
 export const MESSAGE_FIELDS = {
   RequestVote: ["term", "candidate", "seq", "lastLogIndex", "lastLogTerm", "preVote", "transfer"],

@@ -3,8 +3,9 @@ import type { HistoryEvent } from "../history.js";
 import type { IllegalOperation } from "./format.js";
 
 /**
- * Finds the operation that makes a history non-linearizable. `operations` maps each invocation's position among the history's
- * invocations to its number in the record. Returns null if the history is linearizable or could not be decided.
+ * Finds the operation that makes a history non-linearizable. `operations` maps each invocation's position among the
+ * history's invocations to its number in the record. Returns null if the history is linearizable or could not be
+ * decided.
  */
 export function findIllegal(history: readonly HistoryEvent[], operations: readonly number[]): IllegalOperation | null {
   const result: CheckResult = checkLinearizable(history);

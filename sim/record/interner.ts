@@ -1,7 +1,9 @@
 import { decodeMembers, EntryType, type Entry, type MemberList } from "../../raft/internal.js";
 import { decode, getOrMake } from "../../runtime/index.js";
 
-/** Stores each string and each entry of a record once, because the same command is sent to and stored on every server. */
+/**
+ * Stores each string and each entry of a record once, because the same command is sent to and stored on every server.
+ */
 export class Interner {
   readonly texts: string[] = [];
   /** Two numbers per entry: its term and the index of its text. */

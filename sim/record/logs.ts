@@ -1,4 +1,5 @@
-// Converts stored states to logs for recorders and tests. An instance without a vote is shown as a no-op without an author.
+// Converts stored states to logs for recorders and tests. An instance without a vote is shown as a no-op without an
+// author.
 
 import { entryOf, EntryType, HeadAt, makeEntry, snapshotOf } from "../../consensus/index.js";
 import type { Entry, Message, ReplicaEffect, RequestMessage } from "../../consensus/index.js";

@@ -11,7 +11,8 @@ export class InspectorMissingError extends errorOf("NO_INSPECTOR") {
 const PLACE = '<script type="application/json" id="record">';
 
 /**
- * Returns a self-contained HTML page that shows the run. `template` is the page without a record, by default the package's own.
+ * Returns a self-contained HTML page that shows the run. `template` is the page without a record, by default the
+ * package's own.
  *
  * @throws InspectorMissingError if the default template has not been built.
  */

@@ -91,9 +91,9 @@ export function clientActor(client: number): number {
 }
 
 /**
- * Records a run as a RunRecord without affecting it. Servers are numbered from 0; messages and operations have the numbers that
- * `send` and `invoke` return. Pass the recorder to `startCluster` and `HistoryRecorder` to
- * record messages, crashes and operations. Add other events with `note`.
+ * Records a run as a RunRecord without affecting it. Servers are numbered from 0; messages and operations have the
+ * numbers that `send` and `invoke` return. Pass the recorder to `startCluster` and `HistoryRecorder` to record
+ * messages, crashes and operations. Add other events with `note`.
  */
 export class RunRecorder {
   readonly #options: RecorderOptions;
@@ -145,7 +145,8 @@ export class RunRecorder {
     if (seq !== undefined) this.#nextSeq = seq;
   }
 
-  // ---- messages -------------------------------------------------------------------------------------------------------
+  // ---- messages
+  // -------------------------------------------------------------------------------------------------------
 
   /** Records that `from` sends a request, or the reply to the message `replyTo`. Returns the message's number. */
   send(from: number, to: number, method: string, payload: unknown, replyTo = -1): number {
@@ -154,7 +155,10 @@ export class RunRecorder {
     return this.#add(EventKind.send, from, to, [kind, replyTo, ...content]);
   }
 
-  /** @internal Records what a request is for, if the page does not know its protocol and would guess from the method's name. */
+  /**
+   * @internal Records what a request is for, if the page does not know its protocol and would guess from the method's
+   * name.
+   */
   classify(message: number, purpose: "vote" | "replication"): void {
     const data = this.#data[message] as unknown[];
     if (MESSAGE_KINDS[data[0] as number] === "other") data.push(purpose);
@@ -172,7 +176,8 @@ export class RunRecorder {
     this.#add(EventKind.duplicate, message);
   }
 
-  // ---- servers --------------------------------------------------------------------------------------------------------
+  // ---- servers
+  // --------------------------------------------------------------------------------------------------------
 
   /** Records that a server starts with the given durable state. */
   start(server: number, { term, votedFor, snapshot, entries }: StoredLog = NO_LOG): void {
@@ -250,7 +255,8 @@ export class RunRecorder {
     this.#add(EventKind.restore, server, index, (this.#stores[server] as StoreReplica).restore(bytes));
   }
 
-  // ---- clients --------------------------------------------------------------------------------------------------------
+  // ---- clients
+  // --------------------------------------------------------------------------------------------------------
 
   invoke(client: number, process: number, f: HistoryFunction, key: string, value?: HistoryValue): number {
     const words = [f, key, describeValue(value, LONGEST_VALUE)].map((word) => this.#interner.text(word));
@@ -280,7 +286,8 @@ export class RunRecorder {
     this.#add(EventKind.yield, call, 0, this.#interner.text(text));
   }
 
-  // ---- programs -------------------------------------------------------------------------------------------------------
+  // ---- programs
+  // -------------------------------------------------------------------------------------------------------
 
   /** @internal Records the start of an HTTP request, such as "POST /orders". Returns its number for `callEnds`. */
   [Internal.request](actor: number, side: "sent" | "served", text: string): number {
@@ -305,7 +312,8 @@ export class RunRecorder {
     this.#add(EventKind.program, actor, PROGRAM_EVENTS.indexOf(kind), this.#interner.text(text));
   }
 
-  // ---- the simulation -------------------------------------------------------------------------------------------------
+  // ---- the simulation
+  // -------------------------------------------------------------------------------------------------
 
   faultBegins(number: number, kind: string, text: string, servers: readonly number[] = []): void {
     this.#add(EventKind.faultBegin, number, 0, [this.#interner.text(kind), this.#interner.text(text), ...servers]);

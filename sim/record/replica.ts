@@ -11,8 +11,8 @@ interface ShownState extends Omit<ServerFigures, "votes"> {
 }
 
 /**
- * Returns the part of a runtime that records the role and log of a Raft or Paxos server, while `isAlive` is true. The page has
- * one lane for a machine, so only the first server that starts on the runtime is recorded.
+ * Returns the part of a runtime that records the role and log of a Raft or Paxos server, while `isAlive` is true. The
+ * page has one lane for a machine, so only the first server that starts on the runtime is recorded.
  */
 export function replicaRecording(recorder: RunRecorder, server: number, isAlive: () => boolean): ObserverSource {
   const observer: ReplicaObserver<RequestMessage, Message, ReplicaState> = {

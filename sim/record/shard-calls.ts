@@ -14,7 +14,9 @@ import {
   type ShardQuery,
 } from "../../shards/internal.js";
 
-/** Describes a command or query of a sharded store. `describeInner` describes the ordinary call that a routed one wraps. */
+/**
+ * Describes a command or query of a sharded store. `describeInner` describes the ordinary call that a routed one wraps.
+ */
 export function describeShardCall(
   call: ShardCommand | RepairCommand | ShardQuery,
   describeInner: (inner: never) => string,
@@ -51,7 +53,10 @@ export function describeShardCall(
   }
 }
 
-/** Describes a result that only a sharded store gives: an outcome such as "moved", a report or an export. Otherwise returns null. */
+/**
+ * Describes a result that only a sharded store gives: an outcome such as "moved", a report or an export. Otherwise
+ * returns null.
+ */
 export function describeShardResult(result: unknown): string | null {
   if (typeof result === "string") return result;
   if (typeof result !== "object" || result === null) return null;

@@ -25,8 +25,8 @@ import type { Interner } from "./interner.js";
 import { textOf, type KvEntry } from "./describe.js";
 
 /**
- * Mirrors one server's store by applying the same entries to a second store. This is the only way to see which writes of a
- * retried request took effect.
+ * Mirrors one server's store by applying the same entries to a second store. This is the only way to see which writes
+ * of a retried request took effect.
  */
 export class StoreReplica {
   #store = new GroupStore();
@@ -101,7 +101,9 @@ export class StoreReplica {
     for (const { store } of this.#store.slots.values()) yield* store?.entries() ?? [];
   }
 
-  /** For a range or a lease, yields only existing keys. Any others would have to be written by this same entry first. */
+  /**
+   * For a range or a lease, yields only existing keys. Any others would have to be written by this same entry first.
+   */
   *#keysOf(op: WriteOp | LeaderOp): Iterable<string> {
     switch (op[0]) {
       case OpKind.revoke:

@@ -28,7 +28,8 @@ export function messageContent(kind: number, method: string, payload: unknown, i
   if (!Array.isArray(payload) || fields[0] === "content") {
     return [interner.text(describeData(payload, LONGEST_VALUE)), interner.text(method)];
   }
-  // A snapshot chunk is a nested array in the reply. The checksum after it is left out, because the chunk's length varies.
+  // A snapshot chunk is a nested array in the reply. The checksum after it is left out, because the chunk's length
+  // varies.
   const chunkAt = 3;
   const parts: readonly unknown[] =
     name === "Learn reply" ? [...payload.slice(0, chunkAt), ...((payload[chunkAt] as unknown[]) ?? [])] : payload;

@@ -1,5 +1,6 @@
-// Finds the cause of a file system error whose code misleads: ENOSPC on a disk with free space, or EACCES after a run as root.
-// A diagnosis can be wrong, so it only chooses the message. It never decides whether a remedy, such as the reserve, is tried.
+// Finds the cause of a file system error whose code misleads: ENOSPC on a disk with free space, or EACCES after a run
+// as root. A diagnosis can be wrong, so it only chooses the message. It never decides whether a remedy, such as the
+// reserve, is tried.
 
 import { stat, statfs } from "node:fs/promises";
 import { dirname } from "node:path";
@@ -9,7 +10,9 @@ import { lacksInodes } from "./free-space.js";
 
 type SystemError = Error & { readonly code?: string | undefined; readonly path?: string | undefined };
 
-/** Examines the file system after an operation on `path` has failed, so that `diagnosisOf(error)` can name the cause. */
+/**
+ * Examines the file system after an operation on `path` has failed, so that `diagnosisOf(error)` can name the cause.
+ */
 export async function diagnose(error: SystemError, path = error.path): Promise<void> {
   if (path === undefined) return;
   if (error.code === "ENOSPC" && (await isOutOfInodes(dirname(path)))) noteDiagnosis(error, NO_INODES);

@@ -16,13 +16,13 @@ import { diagnosisOf, DiskFullError, isDiskFull } from "../errors.js";
 import { inheritOwner } from "./file-owner.js";
 
 /**
- * An exclusive lock on a data directory, built on Unix sockets. Each contender listens on its own socket in the directory,
- * and only then probes the others. If one of them accepts a connection, the contender gives up. Of two simultaneous
- * contenders at least one sees the other, so there are never two owners, although both may give up.
+ * An exclusive lock on a data directory, built on Unix sockets. Each contender listens on its own socket in the
+ * directory, and only then probes the others. If one of them accepts a connection, the contender gives up. Of two
+ * simultaneous contenders at least one sees the other, so there are never two owners, although both may give up.
  *
- * The kernel closes a listening socket when its process dies, and the leftover file refuses connections. Unlike a pid file,
- * this stays correct when pids are reused or the processes run in different containers. A stale socket file can be removed
- * without a race, because no two processes use the same name.
+ * The kernel closes a listening socket when its process dies, and the leftover file refuses connections. Unlike a pid
+ * file, this stays correct when pids are reused or the processes run in different containers. A stale socket file can
+ * be removed without a race, because no two processes use the same name.
  *
  * On Windows a contender listens on a named pipe, and an empty file in the directory gives that pipe's name.
  */
@@ -32,7 +32,10 @@ const MAX_PREFIX_BYTES = 68;
 /** The bytes that a symbolic link adds to the path of the temporary directory. */
 const LINK_BYTES = "/kvraft-XXXXXX/d/".length;
 
-/** The names of this process's sockets. The pid in a name proves nothing, because a process in another container may have it too. */
+/**
+ * The names of this process's sockets. The pid in a name proves nothing, because a process in another container may
+ * have it too.
+ */
 const ownNames = (): Set<string> => processWide("directoryLocks", () => new Set());
 
 export interface DirectoryLock extends DiskLock {
@@ -47,7 +50,8 @@ export async function lockDirectory(directory: string): Promise<DirectoryLock> {
   const { prefix, close } = await socketAddressesIn(path);
   try {
     const name = `lock-${process.pid}-${randomBytes(6).toString("hex")}.sock`;
-    // The name appears in the directory only once the server listens. Before that, other processes would take it for stale.
+    // The name appears in the directory only once the server listens. Before that, other processes would take it for
+    // stale.
     const server = await listen(directory, isPipe ? prefix + name : `${prefix}${name}.new`);
     ownNames().add(name);
     const release = async (): Promise<void> => {
@@ -96,7 +100,10 @@ export function socketAddressesIn(directory: string): Promise<Addresses> {
   return process.platform === "win32" ? Promise.resolve(PIPES) : shortPathTo(directory);
 }
 
-/** Returns a path to the directory that is short enough for sockets: its own, one through /proc, or a temporary symbolic link. */
+/**
+ * Returns a path to the directory that is short enough for sockets: its own, one through /proc, or a temporary symbolic
+ * link.
+ */
 async function shortPathTo(directory: string): Promise<Addresses> {
   if (Buffer.byteLength(directory) < MAX_PREFIX_BYTES)
     return { prefix: `${directory}/`, close: () => Promise.resolve() };
@@ -159,7 +166,10 @@ function isAlive(path: string, isPipe: boolean): Promise<boolean> {
   });
 }
 
-/** Probes the lock without taking it, and so without writing. @throws DirectoryLockedError if a running process holds it. */
+/**
+ * Probes the lock without taking it, and so without writing. @throws DirectoryLockedError if a running process holds
+ * it.
+ */
 export async function checkUnlocked(directory: string): Promise<void> {
   const path = absolute(directory);
   const isPipe = process.platform === "win32";

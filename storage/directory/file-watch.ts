@@ -140,7 +140,9 @@ export class FileWatch {
     return this.findMissing();
   }
 
-  /** Returns the path of an open segment or a lock that is lost now, null if none is, and undefined if that is unknown. */
+  /**
+   * Returns the path of an open segment or a lock that is lost now, null if none is, and undefined if that is unknown.
+   */
   async findMissing(): Promise<string | null | undefined> {
     const missing = await this.#findMissingName();
     if (missing !== null || this.inventory === undefined) return missing;

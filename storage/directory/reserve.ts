@@ -1,6 +1,7 @@
-// The reserve is a ballast file that holds disk space for the files beside it, also against other programs. Every write goes through
-// `Reserve.disk`. When one finds no space, the file is shortened by just that much and the write is repeated, so that no other program
-// gets much of the space. The logs may not take the part that the next snapshots need, because only a snapshot can free a log.
+// The reserve is a ballast file that holds disk space for the files beside it, also against other programs. Every write
+// goes through `Reserve.disk`. When one finds no space, the file is shortened by just that much and the write is
+// repeated, so that no other program gets much of the space. The logs may not take the part that the next snapshots
+// need, because only a snapshot can free a log.
 //
 // For example, the disk is full, the reserve has 100 MB, and `logFloor` is 80 MB. An append of 1 MB fails, draws 1 MB
 // from the reserve, and succeeds. After 20 MB of those, appends get the disk's error. The other 80 MB are left for a
@@ -88,7 +89,10 @@ export class Reserve {
     return this.#inner.freeBytes?.(this.directory).catch(() => undefined);
   }
 
-  /** Grows the file to `bytes`, or until the disk is full or a write needs the space. @throws any other error of the disk */
+  /**
+   * Grows the file to `bytes`, or until the disk is full or a write needs the space. @throws any other error of the
+   * disk
+   */
   async fill(bytes: number): Promise<void> {
     const draws = this.#draws;
     const isDue = (): boolean => this.bytes < bytes && this.#draws === draws && !this.#isClosed;

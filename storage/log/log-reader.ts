@@ -1,5 +1,5 @@
-// Reads entries back from the log's segments. It remembers for each entry the extent in which it was last written: a run of whole
-// records, so that each read is checked against their checksums.
+// Reads entries back from the log's segments. It remembers for each entry the extent in which it was last written: a
+// run of whole records, so that each read is checked against their checksums.
 
 import { ChunkedArray } from "../../runtime/index.js";
 import { CorruptLogError, isUnreadable } from "../errors.js";
@@ -36,7 +36,9 @@ export class LogReader {
   readonly #checksum: Checksum;
   readonly #extents: ChunkedArray<Extent>;
   #newest: Extent | null = null;
-  /** An LRU cache, newest first, of the extents in which reads have ended. Each lagging follower continues in its own. */
+  /**
+   * An LRU cache, newest first, of the extents in which reads have ended. Each lagging follower continues in its own.
+   */
   #cache: Loaded[] = [];
 
   constructor(directory: Directory, checksum: Checksum, snapshotIndex: number) {
@@ -67,7 +69,8 @@ export class LogReader {
 
   /**
    * Returns the stored rows from `from` to `to` inclusive. One that is not stored, or has been compacted, is undefined.
-   * @throws CorruptLogError, which is also noted as damage; DiskFullError if the process is out of files; the disk's own error
+   * @throws CorruptLogError, which is also noted as damage; DiskFullError if the process is out of files; the disk's
+   * own error
    */
   async read(from: number, to: number): Promise<(Row | undefined)[]> {
     const rows: (Row | undefined)[] = [];

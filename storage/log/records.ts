@@ -2,9 +2,9 @@ import { decodePooled, encode, isCount } from "../../runtime/index.js";
 import { sizeOfRow } from "../contents.js";
 import { fieldsOf, NO_CHANGE, type Row, type StorageWrite } from "../types.js";
 
-// The payloads of WAL frames. A segment starts with a base record: [last index, size of the previous segment, hard state]. Each
-// later record is [needs, change, change, ...], and a change is a write without its snapshot: [hard state, truncate from, first
-// index, entries].
+// The payloads of WAL frames. A segment starts with a base record: [last index, size of the previous segment, hard
+// state]. Each later record is [needs, change, change, ...], and a change is a write without its snapshot: [hard state,
+// truncate from, first index, entries].
 
 /** The hard state and highest index at some point of the log. */
 export interface LogEnd {
@@ -13,7 +13,9 @@ export interface LogEnd {
   readonly lastIndex: number;
 }
 
-/** The first record of a segment. It repeats the state so far, because earlier segments may be removed by compaction. */
+/**
+ * The first record of a segment. It repeats the state so far, because earlier segments may be removed by compaction.
+ */
 export interface Base extends LogEnd {
   /** The size of the previous segment in bytes. */
   readonly previousEnd: number;
@@ -21,7 +23,10 @@ export interface Base extends LogEnd {
 
 /** A WAL record, which takes effect atomically. */
 export interface LogRecord {
-  /** The index of a snapshot written after this record, or 0. The record takes effect only if that snapshot reached the disk. */
+  /**
+   * The index of a snapshot written after this record, or 0. The record takes effect only if that snapshot reached the
+   * disk.
+   */
   readonly needs: number;
   readonly changes: readonly StorageWrite[];
 }
@@ -35,8 +40,8 @@ export const encodeBase = ({ lastIndex, previousEnd, head }: Base): Uint8Array =
 export const encodeRevocation = (): Uint8Array => encode([REVOKES], "record");
 
 /**
- * Encodes an empty record, which confirms that the snapshot that the previous record depends on is durable. From then on, a
- * missing snapshot is corruption.
+ * Encodes an empty record, which confirms that the snapshot that the previous record depends on is durable. From then
+ * on, a missing snapshot is corruption.
  */
 export const encodeArrival = (): Uint8Array => encode([0], "record");
 
@@ -46,8 +51,8 @@ export const encodeSeal = encodeArrival;
 export const isSeal = (payload: Uint8Array): boolean => Buffer.compare(payload, encodeSeal()) === 0;
 
 /**
- * Encodes a group commit as one record, or as several if it exceeds `maxRecordBytes`. If one write spans several records, a
- * crash may leave only the first ones.
+ * Encodes a group commit as one record, or as several if it exceeds `maxRecordBytes`. If one write spans several
+ * records, a crash may leave only the first ones.
  */
 export function* encodeWrites(
   writes: Iterable<StorageWrite>,
@@ -94,7 +99,9 @@ export function decodeBase(payload: Uint8Array): Base {
   throw new Error("the record is not a segment's base record");
 }
 
-/** Decodes a record, or returns null for a revocation of the previous one. @throws Error if the payload is malformed. */
+/**
+ * Decodes a record, or returns null for a revocation of the previous one. @throws Error if the payload is malformed.
+ */
 export function decodeRecord(payload: Uint8Array): LogRecord | null {
   const [needs, ...changes] = listIn(decodePooled(payload));
   if (needs === REVOKES) return null;

@@ -75,8 +75,8 @@ export function scanSegment(
 }
 
 /**
- * Returns the offset from which damage in the newest segment would be taken for a torn tail and cut off, with the loss of a write.
- * It is null if the segment is sealed, or has only its base record.
+ * Returns the offset from which damage in the newest segment would be taken for a torn tail and cut off, with the loss
+ * of a write. It is null if the segment is sealed, or has only its base record.
  */
 export function unsealedFrom({ frames, syncedEnd }: ScannedSegment): number | null {
   const [, second] = frames;
@@ -107,8 +107,8 @@ interface PlacedRecord extends LogRecord {
 }
 
 /**
- * Replays the WAL, segment by segment, on top of the newest snapshot. It verifies that each segment has the size that its
- * successor recorded, and that the snapshot reaches as far as the log requires.
+ * Replays the WAL, segment by segment, on top of the newest snapshot. It verifies that each segment has the size that
+ * its successor recorded, and that the snapshot reaches as far as the log requires.
  */
 export class Replay {
   readonly contents: Contents<Row>;
@@ -125,7 +125,9 @@ export class Replay {
     this.contents = new Contents<Row>((row) => paged?.keep(fieldsOf(row)) ?? fieldsOf(row), sizeOf, snapshotIndex);
   }
 
-  /** Replays a segment and returns the last index before it. @throws CorruptLogError if it does not continue the log. */
+  /**
+   * Replays a segment and returns the last index before it. @throws CorruptLogError if it does not continue the log.
+   */
   add(segment: ScannedSegment): number {
     const { file, frames, sequence, salt } = segment;
     const [first, ...records] = frames as [ScannedFrame, ...ScannedFrame[]];
@@ -151,9 +153,9 @@ export class Replay {
   }
 
   /**
-   * Ends the WAL replay. If the last record began a snapshot installation, returns whether that snapshot reached the disk;
-   * otherwise null. The caller must log that outcome before any other write, or a later snapshot could make an aborted
-   * installation's record take effect, and the loss of this snapshot would go undetected.
+   * Ends the WAL replay. If the last record began a snapshot installation, returns whether that snapshot reached the
+   * disk; otherwise null. The caller must log that outcome before any other write, or a later snapshot could make an
+   * aborted installation's record take effect, and the loss of this snapshot would go undetected.
    * @throws CorruptLogError
    */
   finish(): "arrived" | "never came" | null {

@@ -10,7 +10,9 @@ import { encodeBase, encodeSeal, type Base, type LogEnd } from "./records.js";
 export interface Segment {
   readonly sequence: number;
   readonly salt: number;
-  /** The segment's size. In the active segment, this is the end of the last complete record and the next append offset. */
+  /**
+   * The segment's size. In the active segment, this is the end of the last complete record and the next append offset.
+   */
   bytes: number;
   /** The highest entry index in all earlier segments. */
   readonly start: number;
@@ -96,8 +98,8 @@ export class Wal {
   }
 
   /**
-   * Appends an empty record, unless the log is sealed. A bad record counts as damage only if a later one proves that it was durable
-   * (format.ts). Every release reads a seal as a record without changes.
+   * Appends an empty record, unless the log is sealed. A bad record counts as damage only if a later one proves that it
+   * was durable (format.ts). Every release reads a seal as a record without changes.
    * @throws The same errors as `append`.
    */
   async seal(): Promise<void> {
@@ -147,7 +149,8 @@ export class Wal {
   }
 
   /**
-   * Compacts the log: removes the oldest segments that a durable snapshot up to `snapshotIndex` covers, unless they are retained.
+   * Compacts the log: removes the oldest segments that a durable snapshot up to `snapshotIndex` covers, unless they are
+   * retained.
    * @throws DiskFullError if some remain; retry later.
    */
   async dropCovered(snapshotIndex: number): Promise<void> {
@@ -178,8 +181,8 @@ export async function createSegment(
 }
 
 /**
- * Writes the content of a new segment and counts its bytes. It stands outside `createSegment` because V8 makes a hidden class
- * for every generator function that is created, and that class keeps alive everything the function can see.
+ * Writes the content of a new segment and counts its bytes. It stands outside `createSegment` because V8 makes a hidden
+ * class for every generator function that is created, and that class keeps alive everything the function can see.
  */
 function* contentOf(
   segment: Segment,

@@ -33,7 +33,10 @@ export function chunksIn(writes: readonly PendingWrite[]): IncomingChunk[] {
   return chunks.length > 1 ? joinIncoming(chunks) : chunks;
 }
 
-/** Returns how many writes form the next group commit: about `groupBytes` of them. A snapshot installation forms its own group. */
+/**
+ * Returns how many writes form the next group commit: about `groupBytes` of them. A snapshot installation forms its own
+ * group.
+ */
 export function groupLength(queue: readonly PendingWrite[], groupBytes: number): number {
   let count = 0;
   for (let bytes = 0; count < queue.length && bytes < groupBytes; count++) {
@@ -70,9 +73,10 @@ export function advanceSnapshot(queue: PendingWrite[]): PendingWrite[] {
 }
 
 /**
- * Turns the writes up to the last snapshot into one installation, without the entries and snapshots that it covers. A follower applies
- * entries before it has stored them. On a full disk, the snapshot that would free space would otherwise wait behind writes for which
- * there is none. On a slow disk, snapshots from other servers can arrive faster than they could be saved one by one.
+ * Turns the writes up to the last snapshot into one installation, without the entries and snapshots that it covers. A
+ * follower applies entries before it has stored them. On a full disk, the snapshot that would free space would
+ * otherwise wait behind writes for which there is none. On a slow disk, snapshots from other servers can arrive faster
+ * than they could be saved one by one.
  */
 export function foldIntoSnapshot(queue: PendingWrite[]): PendingWrite[] {
   const at = queue.findLastIndex(({ write }) => write.snapshot !== null);

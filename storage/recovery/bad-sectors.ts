@@ -6,7 +6,10 @@ import { isUnreadable } from "../errors.js";
 const SECTOR_BYTES = 4096;
 const FILLER = 0xff;
 
-/** Returns a disk for reading. `onUnreadable` is called with the file and the offset of each sector that it has replaced. */
+/**
+ * Returns a disk for reading. `onUnreadable` is called with the file and the offset of each sector that it has
+ * replaced.
+ */
 export function skippingBadSectors(disk: Disk, onUnreadable: (path: string, offset: number) => void): Disk {
   const open: Disk["open"] = async (path, mode) => {
     const file = await disk.open(path, mode);

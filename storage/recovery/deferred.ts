@@ -21,8 +21,8 @@ const NOTHING: StorageStats = {
 };
 
 /**
- * An empty storage for a directory whose damaged files must stay where they are for now. It only holds the directory's lock.
- * Writes wait until `open` has created a new log there.
+ * An empty storage for a directory whose damaged files must stay where they are for now. It only holds the directory's
+ * lock. Writes wait until `open` has created a new log there.
  */
 export class DeferredStorage implements DurableStorage {
   readonly recovery: RecoveryReport = { cut: null, removed: [], lostSnapshot: false, finishedSnapshot: false };
@@ -46,7 +46,9 @@ export class DeferredStorage implements DurableStorage {
     this.#lock = lock;
   }
 
-  /** Continues with the storage that `openEmpty` resolves to. @throws what that throws; the call can then be repeated. */
+  /**
+   * Continues with the storage that `openEmpty` resolves to. @throws what that throws; the call can then be repeated.
+   */
   open(openEmpty: () => Promise<DurableStorage>): Promise<void> {
     const opened = this.#isClosed ? Promise.resolve() : this.#open(openEmpty);
     this.#opening = opened.catch(() => {});

@@ -30,7 +30,9 @@ export interface InspectedSegment {
   readonly file: string;
   readonly bytes: number;
   readonly records: number;
-  /** The number of entries written, which later segments may have replaced. If it is 0, `indices` and `terms` are null. */
+  /**
+   * The number of entries written, which later segments may have replaced. If it is 0, `indices` and `terms` are null.
+   */
   readonly entries: number;
   readonly indices: Range | null;
   readonly terms: Range | null;
@@ -81,7 +83,9 @@ interface Findings {
   readonly problem: KvraftError | null;
 }
 
-/** Reads a data directory without changing or locking it. A running server's current write may look like a torn tail. */
+/**
+ * Reads a data directory without changing or locking it. A running server's current write may look like a torn tail.
+ */
 export async function inspect(dir: string, disk: Disk = nodeDisk, describer?: Describer): Promise<Inspection> {
   try {
     await disk.list(dir);

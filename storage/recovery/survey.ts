@@ -33,7 +33,9 @@ export interface Found<T> {
 export interface FoundLog extends LogEnd {
   readonly state: StoredState;
   readonly segments: Segment[];
-  /** If the last WAL record began a snapshot installation, whether that snapshot reached the disk. See `Replay.finish`. */
+  /**
+   * If the last WAL record began a snapshot installation, whether that snapshot reached the disk. See `Replay.finish`.
+   */
   readonly awaited: ReturnType<Replay["finish"]>;
   /** Reads the entries back. It exists only with paging. */
   readonly reader: LogReader | undefined;
@@ -58,8 +60,8 @@ export interface Survey {
 }
 
 /**
- * Reads and checks everything in a data directory, and changes nothing. With `paging` it streams: of the segments in the current
- * format, only the last two keep their `bytes` and frames. `onSegment` sees each segment whole.
+ * Reads and checks everything in a data directory, and changes nothing. With `paging` it streams: of the segments in
+ * the current format, only the last two keep their `bytes` and frames. `onSegment` sees each segment whole.
  */
 export async function survey(
   directory: Directory,
@@ -143,7 +145,10 @@ function canBeginLog({ version, frames: [base] }: ScannedSegment, snapshotIndex:
   }
 }
 
-/** Replays the segments as they are read. The first error is kept for `finish`, so that the survey still checks the other files. */
+/**
+ * Replays the segments as they are read. The first error is kept for `finish`, so that the survey still checks the
+ * other files.
+ */
 class SegmentReplay {
   readonly #directory: Directory;
   readonly #snapshot: StoredSnapshot | null;

@@ -6,7 +6,10 @@ import { parseFrame } from "../log/replay.js";
 import type { Survey } from "./survey.js";
 import type { Row, StoredSnapshot, StoredState } from "../types.js";
 
-/** A record is a list of steps, each a tuple that starts with one of these tags. Entries are flattened: term, type, data, ... */
+/**
+ * A record is a list of steps, each a tuple that starts with one of these tags. Entries are flattened: term, type,
+ * data, ...
+ */
 const Tag = { base: 0, hardState: 1, entries: 2, reset: 3 } as const;
 type Step = readonly [tag: number, a: number, b: unknown, c: number];
 
@@ -14,7 +17,10 @@ type Step = readonly [tag: number, a: number, b: unknown, c: number];
 class OldLog {
   head: Row | null = null;
   rows: Row[] = [];
-  /** The index of the first entry. The snapshot must cover all earlier entries, and the index at which the log was last reset. */
+  /**
+   * The index of the first entry. The snapshot must cover all earlier entries, and the index at which the log was last
+   * reset.
+   */
   firstIndex = 1;
   resetIndex = 0;
 
@@ -49,8 +55,8 @@ class OldLog {
 }
 
 /**
- * Reads a directory written by version 0.1, which stored the hard state as [term, vote], entries as [term, type, data], and
- * snapshot metadata as [term].
+ * Reads a directory written by version 0.1, which stored the hard state as [term, vote], entries as [term, type, data],
+ * and snapshot metadata as [term].
  * @throws CorruptLogError
  */
 export async function readVersion1(directory: Directory, { names, oldSegments }: Survey): Promise<StoredState> {

@@ -1,6 +1,7 @@
-// Verified reads of a snapshot file. The file has one checksum for all its data, which only a read of the whole file can check. So
-// the running checksum is kept in memory after each block, while the file is written or first read. Every later read is checked
-// against those, and bytes that the disk has changed never reach a follower, whichever release that runs.
+// Verified reads of a snapshot file. The file has one checksum for all its data, which only a read of the whole file
+// can check. So the running checksum is kept in memory after each block, while the file is written or first read. Every
+// later read is checked against those, and bytes that the disk has changed never reach a follower, whichever release
+// that runs.
 //
 // If a block is damaged, the leader takes a new snapshot.
 

@@ -41,7 +41,10 @@ class NewSnapshot {
     this.file = new DataFile(path, out.file, this.checksums);
   }
 
-  /** Creates the file with the data in `chunks`. `mark` is as in `NewFile.begin`. @throws DiskFullError after removing the file. */
+  /**
+   * Creates the file with the data in `chunks`. `mark` is as in `NewFile.begin`. @throws DiskFullError after removing
+   * the file.
+   */
   static async write(
     directory: Directory,
     index: number,
@@ -96,7 +99,10 @@ export class Snapshots {
   /** The one of those that `receive` writes, and whether it is doing so now. */
   #incoming: NewSnapshot | null = null;
   #isReceiving = false;
-  /** The snapshots whose first chunk `receive` has seen. A write is repeated after a full disk, but must not begin again. */
+  /**
+   * The snapshots whose first chunk `receive` has seen. A write is repeated after a full disk, but must not begin
+   * again.
+   */
   readonly #begun = new WeakSet<SnapshotBlob>();
   readonly #scratch = new WeakSet<NewSnapshot>();
   #count = 0;
@@ -120,8 +126,8 @@ export class Snapshots {
   }
 
   /**
-   * Streams a snapshot to a temporary file for `save` to commit. A scratch file is never saved: it is pinned until its reader
-   * releases it, and then makes room for the next snapshot. @throws DiskFullError after removing the file.
+   * Streams a snapshot to a temporary file for `save` to commit. A scratch file is never saved: it is pinned until its
+   * reader releases it, and then makes room for the next snapshot. @throws DiskFullError after removing the file.
    */
   async take(index: number, chunks: AsyncIterable<Uint8Array>, isScratch = false): Promise<SnapshotBlob> {
     const isSpent = (one: NewSnapshot): boolean => this.#scratch.has(one) && !one.file.isPinned;
@@ -140,7 +146,8 @@ export class Snapshots {
   }
 
   /**
-   * Appends a chunk of another server's snapshot to a temporary file for `save` to commit. A first chunk ends the previous transfer.
+   * Appends a chunk of another server's snapshot to a temporary file for `save` to commit. A first chunk ends the
+   * previous transfer.
    * @throws DiskFullError after removing the file. The later chunks of that snapshot are ignored.
    */
   async receive({ index, data, offset, bytes }: IncomingChunk): Promise<void> {
@@ -170,7 +177,10 @@ export class Snapshots {
     await this.#discard((one) => one === incoming && !one.file.isPinned);
   }
 
-  /** Saves a snapshot atomically and durably. @throws DiskFullError; retry later. Any other error means that the disk failed. */
+  /**
+   * Saves a snapshot atomically and durably. @throws DiskFullError; retry later. Any other error means that the disk
+   * failed.
+   */
   async save(snapshot: StoredSnapshot): Promise<void> {
     if (this.beforeSave !== undefined) await this.beforeSave();
     const { index, about, data } = snapshot;
@@ -205,7 +215,9 @@ export class Snapshots {
     }
   }
 
-  /** Closes the superseded snapshots that are open only for followers, whose transfers then begin again with the newest. */
+  /**
+   * Closes the superseded snapshots that are open only for followers, whose transfers then begin again with the newest.
+   */
   async closeSuperseded(): Promise<void> {
     const superseded = this.#files.slice(0, -1).filter(({ isPinned }) => !isPinned);
     this.#files = this.#files.filter((file) => !superseded.includes(file));
@@ -243,8 +255,8 @@ export interface FoundSnapshot {
 }
 
 /**
- * Opens a snapshot and verifies its checksums. Until the owner releases it, its data also stays in memory, or is pinned in the file
- * if that is larger than `memoryBytes`.
+ * Opens a snapshot and verifies its checksums. Until the owner releases it, its data also stays in memory, or is pinned
+ * in the file if that is larger than `memoryBytes`.
  * @throws CorruptLogError, FormatTooNewError
  */
 export async function openSnapshot(
@@ -270,7 +282,8 @@ export async function openSnapshot(
 }
 
 /**
- * Reads a whole snapshot file, and passes its data to `onChunk`. The data are known to be right only once this has resolved.
+ * Reads a whole snapshot file, and passes its data to `onChunk`. The data are known to be right only once this has
+ * resolved.
  * @throws CorruptLogError, FormatTooNewError
  */
 export async function checkSnapshot(

@@ -15,7 +15,9 @@ import { eventually } from "../harness/waiting.js";
 
 type Service = ReplicatedService<null, null, null, null>;
 
-/** A pool of four services. Server 0 begins alone and leads, and the others know only themselves and wait to be added. */
+/**
+ * A pool of four services. Server 0 begins alone and leads, and the others know only themselves and wait to be added.
+ */
 class Pool {
   readonly cluster: ServiceCluster<Service>;
   readonly runtime: SimRuntime;

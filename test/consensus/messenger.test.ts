@@ -15,7 +15,10 @@ const ENGINE = {
   filled: (message, data) => ({ ...message, data }),
 };
 
-/** A server with a snapshot file, of which `read` plays the disk. A peer has asked for a chunk, and the reply is held back. */
+/**
+ * A server with a snapshot file, of which `read` plays the disk. A peer has asked for a chunk, and the reply is held
+ * back.
+ */
 function askedForChunk(read = async () => BYTES) {
   const checksums = new BlockChecksums();
   checksums.add(BYTES);

@@ -1,5 +1,5 @@
-// Checks one part of deploy/ with its own tool, and runs its nodes. Arguments: the part, and a folder in which .ci/run has
-// installed the package and the tools.
+// Checks one part of deploy/ with its own tool, and runs its nodes. Arguments: the part, and a folder in which .ci/run
+// has installed the package and the tools.
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";

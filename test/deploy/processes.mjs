@@ -1,5 +1,5 @@
-// Runs the nodes that a deployment file describes as plain processes. Commands and variables come from the file; only hosts,
-// ports and directories are moved, to loopback and to a scratch folder.
+// Runs the nodes that a deployment file describes as plain processes. Commands and variables come from the file; only
+// hosts, ports and directories are moved, to loopback and to a scratch folder.
 import { execFile, execFileSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";

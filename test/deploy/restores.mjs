@@ -1,5 +1,5 @@
-// Runs the manual's restore procedures as printed. The nodes, the restore and tar are real. docker and kubectl are models
-// that know only the printed commands.
+// Runs the manual's restore procedures as printed. The nodes, the restore and tar are real. docker and kubectl are
+// models that know only the printed commands.
 import assert from "node:assert/strict";
 import { mkdtempSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -20,8 +20,8 @@ const WAITS = ["kubectl wait --for=delete pod --selector app.kubernetes.io/name=
 const STARTS = ["docker compose up --detach --wait", "kubectl apply -f kvraft.yaml"];
 
 /**
- * Backs up the running `nodes`, and restores them by the section `heading`. `start(index, settings)` starts a node again with
- * further variables, and replaces it in `nodes`.
+ * Backs up the running `nodes`, and restores them by the section `heading`. `start(index, settings)` starts a node
+ * again with further variables, and replaces it in `nodes`.
  */
 export async function restores(heading, { nodes, start, machines, scratch }) {
   const section = manual.split(/^#+ /m).find((text) => text.startsWith(`${heading}\n`));

@@ -1,5 +1,6 @@
-// Runs the manual's upgrade procedures for Kubernetes as printed. The nodes are real, and kubectl is a model of the StatefulSet
-// controller: with `podManagementPolicy: Parallel` it replaces outdated pods from the highest down, and ignores the lower ones.
+// Runs the manual's upgrade procedures for Kubernetes as printed. The nodes are real, and kubectl is a model of the
+// StatefulSet controller: with `podManagementPolicy: Parallel` it replaces outdated pods from the highest down, and
+// ignores the lower ones.
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";

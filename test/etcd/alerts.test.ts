@@ -1,7 +1,7 @@
 // @module-tag slow
 
-// Each test causes one fault in a simulated cluster, and evaluates the condition of one of etcd's standard alerts on the nodes'
-// scrapes with and without it.
+// Each test causes one fault in a simulated cluster, and evaluates the condition of one of etcd's standard alerts on
+// the nodes' scrapes with and without it.
 import { expect, test } from "vitest";
 
 import type { NodeCluster } from "../../tools/sweep/nodes/index.js";

@@ -53,7 +53,10 @@ export interface Documented extends SettingSource {
   readonly meaning: string;
 }
 
-/** Describes a table of settings; `file` is its source, and `nested` names the source of a setting whose parts lie elsewhere. */
+/**
+ * Describes a table of settings; `file` is its source, and `nested` names the source of a setting whose parts lie
+ * elsewhere.
+ */
 export function documented(settings: Settings, file: string, nested: Record<string, string> = {}): Documented[] {
   const positions = new Map<string, number>();
   return sourcesOf(settings).map((place) => {

@@ -111,7 +111,10 @@ export function makeHistory(random: Random, workload: Workload): HistoryEvent[] 
   return recorder.events;
 }
 
-/** Returns a copy in which one late read returns what an earlier read of its key saw. The copy is usually not linearizable. */
+/**
+ * Returns a copy in which one late read returns what an earlier read of its key saw. The copy is usually not
+ * linearizable.
+ */
 export function spoil(random: Random, history: readonly HistoryEvent[]): HistoryEvent[] {
   const copy = [...history];
   const reads = copy.flatMap((event, i) =>

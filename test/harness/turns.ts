@@ -1,7 +1,9 @@
 import { workDone } from "../../runtime/index.js";
 import { VirtualClock } from "../../sim/clock.js";
 
-/** Returns the most work that this process charges in one turn while `act` runs. In a simulation, a turn is one event. */
+/**
+ * Returns the most work that this process charges in one turn while `act` runs. In a simulation, a turn is one event.
+ */
 export async function mostWorkPerTurn(act: () => Promise<unknown>, { isSimulated = true } = {}): Promise<number> {
   let last = workDone();
   let most = 0;

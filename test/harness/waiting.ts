@@ -9,8 +9,8 @@ const BACKOFF_STEP_MS = 40;
 const MAX_BACKOFF_MS = 200;
 
 /**
- * The launcher's `until`, with a backoff for an asynchronous `ask`, whose requests would take CPU time from the work that is
- * awaited. To catch a state that passes quickly, give a fixed `pollMs`.
+ * The launcher's `until`, with a backoff for an asynchronous `ask`, whose requests would take CPU time from the work
+ * that is awaited. To catch a state that passes quickly, give a fixed `pollMs`.
  */
 export const until: typeof poll = (limitMs, what, ask, pollMs) => {
   let backoffMs = 0;

@@ -1,6 +1,9 @@
 import { expect, onTestFinished, vi } from "vitest";
 
-/** Keeps the warnings of the running test out of the output. The test fails unless each has one of these texts, and each text occurs. */
+/**
+ * Keeps the warnings of the running test out of the output. The test fails unless each has one of these texts, and each
+ * text occurs.
+ */
 export function expectWarnings(...texts: string[]): void {
   // A story calls this for each of its seeds.
   if (vi.isMockFunction(Reflect.get(process, "emitWarning"))) return;

@@ -1,4 +1,5 @@
-// Three nodes of the installed package. Each has a network namespace, a small tmpfs, a wall clock and a limit on open files.
+// Three nodes of the installed package. Each has a network namespace, a small tmpfs, a wall clock and a limit on open
+// files.
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { readdirSync, readFileSync, renameSync, statfsSync, writeFileSync } from "node:fs";

@@ -1,4 +1,5 @@
-// The mixed load of one round: recorded reads and writes, keys with a TTL, a lock, a watch, etcd's API and short-lived clients.
+// The mixed load of one round: recorded reads and writes, keys with a TTL, a lock, a watch, etcd's API and short-lived
+// clients.
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 

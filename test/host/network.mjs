@@ -1,4 +1,5 @@
-// A private network: a bridge, a network namespace for each node, dnsmasq as the name server, and nftables to drop packets.
+// A private network: a bridge, a network namespace for each node, dnsmasq as the name server, and nftables to drop
+// packets.
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { writeFileSync } from "node:fs";
@@ -7,7 +8,9 @@ export const ROOT = "/run";
 const SUBNET = "10.77.0";
 /** The address of the clients and of the name server. */
 const BRIDGE = `${SUBNET}.1`;
-/** dnsmasq forwards each name that it does not know to this address, which never answers. So such a name fails slowly. */
+/**
+ * dnsmasq forwards each name that it does not know to this address, which never answers. So such a name fails slowly.
+ */
 const SILENT = `${SUBNET}.254`;
 
 export const sh = (script) => execFileSync("sh", ["-ec", script], { encoding: "utf8" });

@@ -24,7 +24,8 @@ export function inChild(copy: string, job: Job): Promise<Answer> {
       // Node 20 parses these certificates at every start. A test is known to catch its mutant with the default seed.
       env: { ...process.env, NODE_EXTRA_CA_CERTS: "", TEST_SEED: "1" },
       stdio: ["ignore", "ignore", "pipe", "ipc"],
-      // The child gets its own process group, so that killing the group also ends any hung test process that it started.
+      // The child gets its own process group, so that killing the group also ends any hung test process that it
+      // started.
       detached: true,
     });
     const killAll = (): void => {

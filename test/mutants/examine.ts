@@ -41,7 +41,10 @@ export interface Tools {
   readonly pages?: { readonly folder: string; readonly template: string } | undefined;
 }
 
-/** Runs each check that the mutant names. A catch is repeated without the bug, because it proves nothing if that fails too. */
+/**
+ * Runs each check that the mutant names. A catch is repeated without the bug, because it proves nothing if that fails
+ * too.
+ */
 export async function examine(mutant: Mutant, tools: Tools): Promise<Report> {
   const begun = performance.now();
   const changed = changedSources(mutant, (file) => readFileSync(join(tools.root, file), "utf8"));

@@ -20,7 +20,9 @@ export interface Mutant {
   readonly engine?: EngineName;
   /** The sweep runs scenarios of this kind alone. "nodes", "shards" and "fleet" select those sweeps. */
   readonly scenario?: ScenarioName | "nodes" | "shards" | "fleet";
-  /** The sweep of fleets skips the seeds whose plans lack these steps in this order, because a fleet takes long to run. */
+  /**
+   * The sweep of fleets skips the seeds whose plans lack these steps in this order, because a fleet takes long to run.
+   */
   readonly steps?: readonly StepKind[];
   /** A test of the labs must fail, and name the rule. The list in table.ts takes this from lab-checks.ts. */
   readonly lab?: LabCheck | undefined;

@@ -74,7 +74,10 @@ function judge(vitest: Vitest): Told {
   return { caught: false, by: "", detail: "" };
 }
 
-/** Returns a pattern that matches one test. Vitest matches it against the names of the suites and the test, joined by spaces. */
+/**
+ * Returns a pattern that matches one test. Vitest matches it against the names of the suites and the test, joined by
+ * spaces.
+ */
 function patternOf(fullName: string): RegExp {
   const names = fullName.split(" > ").map((name) => name.replaceAll(/[\\^$.*+?()[\]{}|]/g, String.raw`\$&`));
   return new RegExp(`^${names.join(" (> )?")}$`);

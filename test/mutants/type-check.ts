@@ -1,7 +1,7 @@
 // Finds the mutants that no longer plant their bug, because they name something that the code does not have.
 //
-// Such a mutant crashes, and any check would seem to catch it. Other type errors, such as an unused variable, do not matter.
-// Mutants that do not overlap are compiled together, and a batch with errors is bisected.
+// Such a mutant crashes, and any check would seem to catch it. Other type errors, such as an unused variable, do not
+// matter. Mutants that do not overlap are compiled together, and a batch with errors is bisected.
 
 import { spawnSync } from "node:child_process";
 import { cpSync, readdirSync, readFileSync, writeFileSync } from "node:fs";

@@ -1,4 +1,5 @@
-// The worker process that searches for a bug. It runs from a compiled tree, and loads only the check that its job needs.
+// The worker process that searches for a bug. It runs from a compiled tree, and loads only the check that its job
+// needs.
 
 import type { Job, Tell, Told } from "./job.js";
 

@@ -83,7 +83,9 @@ function addEverybody(cluster: Cluster): void {
   throw new Error("the members cannot be changed after 20 s without faults");
 }
 
-/** Runs schedules with changes of members, and counts those in which the voters changed and those with a checked outage. */
+/**
+ * Runs schedules with changes of members, and counts those in which the voters changed and those with a checked outage.
+ */
 function runWithChanges(make: MakeCluster, firstSeed: number, seeds: number) {
   let voterChanges = 0;
   let outages = 0;

@@ -1,7 +1,7 @@
 // @module-tag slow
 
-// A replica that has restored its state must answer like one that has applied every write: at each revision that it keeps, and on
-// both ports. The answers are compared as clients get them, with the ends of pages and the encoded bytes.
+// A replica that has restored its state must answer like one that has applied every write: at each revision that it
+// keeps, and on both ports. The answers are compared as clients get them, with the ends of pages and the encoded bytes.
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 
@@ -123,7 +123,10 @@ const byLiveMove: Route = (store) => {
   };
 };
 
-/** A cluster from a backup begins above the old revisions, so the store that it is compared with has applied none of them. */
+/**
+ * A cluster from a backup begins above the old revisions, so the store that it is compared with has applied none of
+ * them.
+ */
 const fromBackup = (store: KvStore): KvStore => restore(rebasedSnapshot(store, 10_000, new Set()));
 
 test.each([

@@ -44,7 +44,8 @@ describe("election timers (§5.2)", () => {
       expect(Math.min(...timeouts)).toBeGreaterThan(syncMs);
       return Math.round((Math.max(...timeouts) - Math.min(...timeouts)) / syncMs);
     };
-    // Each server that times out during a candidate's sync splits the vote, so a range of one sync can fail for minutes.
+    // Each server that times out during a candidate's sync splits the vote, so a range of one sync can fail for
+    // minutes.
     expect(Array.from({ length: 9 }, spreadAfterElection)).toEqual([1, 1, 1, 1, 2, 4, 8, 8, 8]);
     cluster.ask(0, appendEntries({ term: state.term, leader: 1 }));
     expect(drawTimeout()).toBeLessThan(450);

@@ -61,7 +61,10 @@ export class Build {
     return runNode([this.script, ...args], this.directory);
   }
 
-  /** Returns the output of `kvraft WORDS --help`. It runs the command's bundle in this process, because there are dozens of commands. */
+  /**
+   * Returns the output of `kvraft WORDS --help`. It runs the command's bundle in this process, because there are dozens
+   * of commands.
+   */
   async help(...words: readonly string[]): Promise<string> {
     const file = MAIN_MODULES.map((path) => join(this.directory, path)).find((path) => existsSync(path))!;
     const { main } = this.load(file) as typeof Cli;
@@ -119,8 +122,8 @@ export const latest = Build.of(LATEST);
 export const isBehind = ({ clusterVersion }: Release): boolean => clusterVersion < CLUSTER_VERSION;
 
 /**
- * Chooses the releases whose nodes run beside current ones, from those that have the tested feature, oldest first. A shallow run
- * takes the oldest and the latest, so that its cost does not grow with each release.
+ * Chooses the releases whose nodes run beside current ones, from those that have the tested feature, oldest first. A
+ * shallow run takes the oldest and the latest, so that its cost does not grow with each release.
  */
 export function toMixWith(releases: readonly Release[]): readonly Release[] {
   return byDepth([...new Set([releases[0], releases.at(-1)!])], releases);

@@ -183,7 +183,8 @@ test("a client of 0.2.0 follows its upgraded cluster through a real restore, but
   await restore("--trial");
   const tester = cluster.clientOf(current);
   expect(await tester.clerk.get(key, LIMIT)).toBe("saved");
-  // A call that waits for the connection is sent as soon as the handshake ends, so the trial itself must refuse the old client.
+  // A call that waits for the connection is sent as soon as the handshake ends, so the trial itself must refuse the old
+  // client.
   await until(WAIT_MS, "the old client reports the trial", async () => {
     const calls = [clerk.get(key, { timeoutMs: 2000 }), clerk.put(key, "astray", { timeoutMs: 2000 })];
     expect(await Promise.all(calls.map(codeOf))).toEqual(["TIMEOUT", "TIMEOUT"]);

@@ -16,7 +16,10 @@ export const SECRET = "the secret of the release tests";
 /** The size of a cluster that needs a leader and a follower, but no majority while a node is down. */
 export const FEW_NODES = byDepth(2, 3);
 
-/** The election timeout and the heartbeat interval, by the names that every release knows. Heartbeats are most of an idle node's work. */
+/**
+ * The election timeout and the heartbeat interval, by the names that every release knows. Heartbeats are most of an
+ * idle node's work.
+ */
 const TIMING = { timeout: 750, learningInterval: 250 };
 
 /** A cluster of processes, each of which may run another build. */
@@ -75,7 +78,8 @@ export class MixedCluster extends ProcessCluster {
   /** Returns a client of that build, which is closed after the test. */
   clientOf(build: Build, options: Partial<ClientOptions> = {}): KvClient {
     const secret = this.#secret === undefined ? {} : { secret: this.#secret };
-    // By default a client gives up on its first connection after a few seconds. The first release waits for ever, and has no such option.
+    // By default a client gives up on its first connection after a few seconds. The first release waits for ever, and
+    // has no such option.
     const timeout = build.directory === Build.of(FORMAT_1).directory ? {} : { connectTimeoutMs: WAIT_MS };
     const client = build.connect({ nodes: this.nodes, ...secret, ...timeout, ...options });
     this.#clients.push(client);
@@ -142,7 +146,10 @@ export async function takeSnapshots(client: KvClient, ids: readonly number[]): P
   await until(WAIT_MS, "the snapshots are saved", areSaved);
 }
 
-/** Resolves once all nodes are at this cluster version, which by default is the newest. Nodes of 0.1.0 report none, and have 1. */
+/**
+ * Resolves once all nodes are at this cluster version, which by default is the newest. Nodes of 0.1.0 report none, and
+ * have 1.
+ */
 export async function awaitClusterVersion(client: KvClient, version = CLUSTER_VERSION): Promise<void> {
   const areThere = async () => (await statuses(client)).every(({ clusterVersion = 1 }) => clusterVersion === version);
   await until(WAIT_MS, `all nodes are at cluster version ${version}`, areThere);

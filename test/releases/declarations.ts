@@ -1,8 +1,9 @@
 // Compares the type declarations of two builds by walking each export's old and new type side by side.
 //
-// Plain assignability does not work here: a class with private fields is nominal, so its two builds are never assignable to
-// each other. The walk tracks variance instead. An input (a parameter or option) must accept all that it accepted and require
-// nothing new. An output (a result) must keep its members and gain no new kind of value, such as null.
+// Plain assignability does not work here: a class with private fields is nominal, so its two builds are never
+// assignable to each other. The walk tracks variance instead. An input (a parameter or option) must accept all that it
+// accepted and require nothing new. An output (a result) must keep its members and gain no new kind of value, such as
+// null.
 import { join, sep } from "node:path";
 
 import ts from "@typescript/typescript6";
@@ -23,7 +24,10 @@ const OPTIONS: ts.CompilerOptions = {
   typeRoots: [join(ROOT, "node_modules/@types")],
 };
 
-/** All comparisons need the declarations of the language, of Node and of the current build, so each file is parsed only once. */
+/**
+ * All comparisons need the declarations of the language, of Node and of the current build, so each file is parsed only
+ * once.
+ */
 const parsed = new Map<string, ts.SourceFile | undefined>();
 const uncached = ts.createCompilerHost(OPTIONS);
 const host: ts.CompilerHost = {

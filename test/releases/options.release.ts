@@ -1,5 +1,5 @@
-// A call that a release accepted stays valid. This gives each public call the options of other calls, on the current code and on
-// each release. The current code may refuse what a release ignored only if ignoring it loses something.
+// A call that a release accepted stays valid. This gives each public call the options of other calls, on the current
+// code and on each release. The current code may refuse what a release ignored only if ignoring it loses something.
 
 import net from "node:net";
 import { basename } from "node:path";
@@ -84,7 +84,9 @@ const MODULES = [
 ];
 const exported = await Promise.all(MODULES.map(async ({ path }) => Object.keys(await vi.importActual(path))));
 
-/** Returns the table of calls on a release's modules. The rows of exports that the release lacks fail with a TypeError. */
+/**
+ * Returns the table of calls on a release's modules. The rows of exports that the release lacks fail with a TypeError.
+ */
 async function tableOf(build: Build): Promise<typeof TABLE> {
   // Before `openStore`, a program got a clerk from a node. The table calls `firstConfig` as soon as it is loaded.
   const substitutes = { openStore: (options) => clerkOfNode(build, options), firstConfig: () => ({}) };
@@ -106,7 +108,10 @@ async function clerkOfNode(build: Build, { runtime, ...others }) {
   return (await build.load("kvraft/server").startNode({ ...settings, secret, runtime, sockets })).clerk;
 }
 
-/** Makes one call of a table with each of `options` in turn. Returns those for whose error, or lack of one, `fits` holds. */
+/**
+ * Makes one call of a table with each of `options` in turn. Returns those for whose error, or lack of one, `fits`
+ * holds.
+ */
 async function select(table: typeof TABLE, name: string, options: readonly string[], fits: (error?) => boolean) {
   const selected: string[] = [];
   await simulate({ seed: 1 }, async (runtime) => {

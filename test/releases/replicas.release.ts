@@ -1,4 +1,5 @@
-// In a mixed cluster both releases apply the same log. This feeds random commands to both stores and compares every result.
+// In a mixed cluster both releases apply the same log. This feeds random commands to both stores and compares every
+// result.
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 
@@ -29,7 +30,9 @@ function expectEqual(is: unknown, was: unknown, call: unknown): void {
   if (!isDeepStrictEqual(is, was)) expect(is, JSON.stringify(call)).toEqual(was);
 }
 
-/** Answers a query as a client sees it. A page of a list may end early, and the client then reads on up to its limit. */
+/**
+ * Answers a query as a client sees it. A page of a list may end early, and the client then reads on up to its limit.
+ */
 function answerOf(store: KvStore, query: Query): unknown {
   const answer = store.query(query);
   if (query[0] !== QueryKind.list) return answer;

@@ -1,5 +1,5 @@
-// A sample of everything that a store can hold. One build writes it, and another build must read the same and be able to
-// use every feature on it.
+// A sample of everything that a store can hold. One build writes it, and another build must read the same and be able
+// to use every feature on it.
 import { isDeepStrictEqual } from "node:util";
 
 import { expect } from "vitest";
@@ -87,8 +87,9 @@ export async function writeSample(clerk: Clerk, prefix: string): Promise<Sample>
 }
 
 /**
- * From cluster version 4 on, a snapshot holds short entries and their TTLs in pages of 16 KiB, and long ones beside the pages.
- * This fills several pages, leaves a hole in one, and writes keys and values on both sides of the limits of a short entry.
+ * From cluster version 4 on, a snapshot holds short entries and their TTLs in pages of 16 KiB, and long ones beside the
+ * pages. This fills several pages, leaves a hole in one, and writes keys and values on both sides of the limits of a
+ * short entry.
  */
 async function writePages(clerk: Clerk, prefix: string, key: (name: string) => string): Promise<void> {
   // The sample's lists cover these keys, so they need not be read by name.
@@ -106,14 +107,18 @@ async function writePages(clerk: Clerk, prefix: string, key: (name: string) => s
   ]);
 }
 
-/** Any release may come to hold a sample. The number in each key keeps their order the same at every cluster version. */
+/**
+ * Any release may come to hold a sample. The number in each key keeps their order the same at every cluster version.
+ */
 async function writeRandomContents(clerk: Clerk, prefix: string): Promise<void> {
   const contents = contentsFor(new SeededRandom(SEED), RELEASES);
   const put = (i: number) => clerk.put(`${prefix}random/${i}/${contents.key()}`, contents.value(), LIMIT);
   await Promise.all(Array.from({ length: 10 }, (_, i) => put(i)));
 }
 
-/** Reads the sample in every way that its release could. The result is plain data, which can be compared across builds. */
+/**
+ * Reads the sample in every way that its release could. The result is plain data, which can be compared across builds.
+ */
 export async function readSample(
   clerk: Clerk,
   { prefix, keys, coordination }: Sample,

@@ -36,7 +36,8 @@ const LOST_SINCE_0_2 = [
   "type: a mock for connect of kvraft/server no longer compiles",
 ];
 
-// The latest release alone is not enough: it may have lost a name, or marked as internal one that an earlier release offered.
+// The latest release alone is not enough: it may have lost a name, or marked as internal one that an earlier release
+// offered.
 test.each(COMPATIBLE_RELEASES)("the current build has the whole public surface of $name", async (release) => {
   expect(await losses(release, current)).toEqual(release === FORMAT_2 ? LOST_SINCE_0_2 : []);
 });
@@ -69,7 +70,8 @@ const DAMAGES: readonly (readonly [string, Damage])[] = [
 ];
 
 describe("the check reports", () => {
-  // One damaged copy serves all these tests. It is a copy of the release, so that later changes cannot outdate the damages.
+  // One damaged copy serves all these tests. It is a copy of the release, so that later changes cannot outdate the
+  // damages.
   let reported: Promise<string[]> | undefined;
   test.each(DAMAGES)("%s", async (line) => {
     reported ??= losses(FORMAT_2, Build.of(FORMAT_2).damaged(...DAMAGES.map(([, damage]) => damage)));

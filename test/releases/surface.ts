@@ -1,5 +1,5 @@
-// The public surface of a build, apart from its types, as a set of lines such as "flag: kvraft put --ttl <value>". A later
-// build is compatible if it has every line of the release.
+// The public surface of a build, apart from its types, as a set of lines such as "flag: kvraft put --ttl <value>". A
+// later build is compatible if it has every line of the release.
 import { readFileSync } from "node:fs";
 
 import { until } from "../harness/waiting.js";

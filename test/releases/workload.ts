@@ -20,7 +20,10 @@ export const WORKLOAD_PREFIXES = [PREFIX, `locks/${LOCK}`];
 
 type Clerks = Pick<KvClient, "clerk" | "makeClerk">;
 
-/** A writer, a watcher and a lock holder, none of which may notice an upgrade. The writer puts one new key after another. */
+/**
+ * A writer, a watcher and a lock holder, none of which may notice an upgrade. The writer puts one new key after
+ * another.
+ */
 export class Workload {
   readonly #client: Clerks;
   readonly #lock: Lock;

@@ -1,5 +1,5 @@
-// Compiles wrappers and mocks of the type `typeof f` for every exported function. A new overload can break these although it
-// breaks no call, so the comparison of signatures in declarations.ts does not notice.
+// Compiles wrappers and mocks of the type `typeof f` for every exported function. A new overload can break these
+// although it breaks no call, so the comparison of signatures in declarations.ts does not notice.
 import { join } from "node:path";
 
 import type ts from "@typescript/typescript6";

@@ -1,5 +1,5 @@
-// External harnesses depend on these names. This file calls each one through the public entry points, and test/package/smoke/contract.ts checks
-// their types.
+// External harnesses depend on these names. This file calls each one through the public entry points, and
+// test/package/smoke/contract.ts checks their types.
 import { expect, test } from "vitest";
 
 import * as root from "../../index.js";

@@ -19,7 +19,8 @@ export const { options } = ts.convertCompilerOptionsFromJson(
   (JSON.parse(readText("tsconfig.json")) as { compilerOptions: unknown }).compilerOptions,
   ROOT,
 );
-// Loading libraries takes most of the time. This one has the promises, collections and iterators that lead to other types.
+// Loading libraries takes most of the time. This one has the promises, collections and iterators that lead to other
+// types.
 export const program = ts.createProgram(
   ENTRY_POINTS.map(({ file }) => ROOT + file),
   { ...options, lib: ["lib.es2018.d.ts"], types: [] },

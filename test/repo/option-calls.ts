@@ -1,5 +1,5 @@
-// Finds every call of the published API that takes options, from its types. The search starts at the exports, and follows
-// members, results and the arguments of callbacks, so that it also finds `tx.put` and `job.close`.
+// Finds every call of the published API that takes options, from its types. The search starts at the exports, and
+// follows members, results and the arguments of callbacks, so that it also finds `tx.put` and `job.close`.
 
 import ts from "@typescript/typescript6";
 
@@ -9,7 +9,10 @@ import { readText, ROOT } from "../harness/documents.js";
 const NOT_OPTIONS =
   /^(ShardMapState|MemberChange|Runtime|Clock|Random|Caller|HistoryToken|Replicated|\w*StateMachine|\w*Observer|ClientEnd|Storage|Schema|Slot|ShardGroup|RunRecord)$/;
 
-/** Returns the option names of each call, by "function", "new Class" or "Type.method". A second options object adds " 2". */
+/**
+ * Returns the option names of each call, by "function", "new Class" or "Type.method". A second options object adds "
+ * 2".
+ */
 export function findCallsWithOptions(): Map<string, string[]> {
   const { exports } = JSON.parse(readText("package.json")) as {
     exports: Record<string, { types?: { default: string } }>;

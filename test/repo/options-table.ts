@@ -1,4 +1,5 @@
-// How to make each public call that takes options. A row prepares the receiver and valid arguments, and leaves the options open.
+// How to make each public call that takes options. A row prepares the receiver and valid arguments, and leaves the
+// options open.
 
 import { EventEmitter } from "node:events";
 

@@ -1,6 +1,6 @@
 // @module-tag slow
-// No argument is dropped silently: every public call that takes options refuses a misspelling of each of them, a number and
-// a function. If you add such a call, check its options with `checkOptions`, and add a row to options-table.ts.
+// No argument is dropped silently: every public call that takes options refuses a misspelling of each of them, a number
+// and a function. If you add such a call, check its options with `checkOptions`, and add a row to options-table.ts.
 
 import net from "node:net";
 

@@ -1,6 +1,7 @@
 // @module-tag slow
-// On a user's object or subclass, kvraft uses only documented names and the symbols of runtime/internal-keys.ts. The first tests check
-// that in the declarations. The last ones watch running servers, and so also find a name that a cast hides.
+// On a user's object or subclass, kvraft uses only documented names and the symbols of runtime/internal-keys.ts. The
+// first tests check that in the declarations. The last ones watch running servers, and so also find a name that a cast
+// hides.
 
 import ts from "@typescript/typescript6";
 import { describe, expect, test } from "vitest";
@@ -38,7 +39,10 @@ const MADE_BY_KVRAFT = [
   "ShardMapState",
   "UserRecord",
 ];
-/** kvraft reports unknown options, so all their names are its own. If a subclass may add options, the type lists the reserved names. */
+/**
+ * kvraft reports unknown options, so all their names are its own. If a subclass may add options, the type lists the
+ * reserved names.
+ */
 const SETTINGS = /Options$|^TransportTls$/;
 
 const exported = ENTRY_POINTS.flatMap(({ file }) => exportsOf(file));
@@ -93,7 +97,8 @@ test("no exported class reads an internal member of its own by a string key", ()
   expect([...found]).toEqual(["KvNode"]);
 });
 
-// Other modules read the internal getters only on instances that kvraft has constructed, so a subclass may replace them.
+// Other modules read the internal getters only on instances that kvraft has constructed, so a subclass may replace
+// them.
 test.each([KvStore, Client, ReplicatedService, Rsm, Sessions])(
   "a subclass of $name can use the internal names for its own members",
   (Base) => {
@@ -179,7 +184,8 @@ describe("only documented names are read", () => {
       await first.close();
       const second = await start();
       expect(await second.rsm("own").query("k")).toEqual(["v", 1]);
-      // The comment of `Logger` documents this method of pino. As a member, it would make the type reject other loggers.
+      // The comment of `Logger` documents this method of pino. As a member, it would make the type reject other
+      // loggers.
       expect([...spy.undocumented]).toEqual(["Logger.child"]);
     }));
 });

@@ -1,5 +1,6 @@
-// Finds the classes that no entry point exports, but whose members a program can reach through an exported type. The release
-// check (test/releases/declarations.ts) freezes those members, so mark the way to a new class @internal unless that is meant.
+// Finds the classes that no entry point exports, but whose members a program can reach through an exported type. The
+// release check (test/releases/declarations.ts) freezes those members, so mark the way to a new class @internal unless
+// that is meant.
 
 import ts from "@typescript/typescript6";
 

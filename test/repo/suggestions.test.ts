@@ -1,4 +1,5 @@
-// Walks the product's source for the commands, flags, options and pages that its messages name, and checks that they exist.
+// Walks the product's source for the commands, flags, options and pages that its messages name, and checks that they
+// exist.
 
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
@@ -29,10 +30,15 @@ const lines = [...sources, "deploy/prometheus/alerts.yml"].flatMap((file) =>
     .map((text) => ({ file: file.replaceAll("\\", "/"), text })),
 );
 
-/** A command follows a quote, an indentation or a word that introduces it, and ends at a quote, a gap or punctuation. */
+/**
+ * A command follows a quote, an indentation or a word that introduces it, and ends at a quote, a gap or punctuation.
+ */
 const COMMAND =
   /(?:["'`]|^ {2}|npx |: |\b(?:run|write|[Ss]ee) )kvraft ((?:'[^']*'|"[^"$]*"(?= |$)|\$\{[^}]*\}|[^"'`\\;])+)/g;
-/** Text that names kvraft, but no command, such as the tags of formats. The marker of an unfinished restore is part of the data format. */
+/**
+ * Text that names kvraft, but no command, such as the tags of formats. The marker of an unfinished restore is part of
+ * the data format.
+ */
 const PROSE = /^(restore again|rules\b|\d)/;
 /** A value for each placeholder. Others stand for any word. */
 const VALUES: Readonly<Record<string, string>> = {
@@ -62,7 +68,10 @@ function commandsIn(text: string): string[] {
   return found.map((command) => command.replace(/(?<!\.\.)\.$/, "").trim()).filter((command) => !PROSE.test(command));
 }
 
-/** Returns why the command line rejects a command, or null. Of one with computed parts, only the name and the flags are known. */
+/**
+ * Returns why the command line rejects a command, or null. Of one with computed parts, only the name and the flags are
+ * known.
+ */
 async function refusalOf(command: string): Promise<string | null> {
   const typed = command.replace(/\$\{[^}]*\}/g, "$").match(/'[^']*'|"[^"]*"|\S+/g) ?? [];
   const words = typed.map((word) => VALUES[word] ?? word);

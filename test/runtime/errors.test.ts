@@ -1,6 +1,7 @@
 // @module-tag slow
 
-// An application's bundler may minify the package, and include it twice. These tests walk the error classes of two such copies.
+// An application's bundler may minify the package, and include it twice. These tests walk the error classes of two such
+// copies.
 import { readdirSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";

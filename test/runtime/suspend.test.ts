@@ -8,7 +8,8 @@ const system = { wallMs: 1e12, uptimeMs: 0 };
 afterEach(() => void vi.restoreAllMocks());
 
 test("the real runtime counts a suspend, but not a step of the wall clock", async () => {
-  // The count belongs to the module, so this test needs its own copy. That copy gets a monotonic clock that stands still.
+  // The count belongs to the module, so this test needs its own copy. That copy gets a monotonic clock that stands
+  // still.
   vi.spyOn(Object.getPrototypeOf(performance), "now").mockReturnValue(5);
   vi.resetModules();
   const { realRuntime } = await import("../../runtime/real.js");

@@ -1,6 +1,7 @@
 // @module-tag slow
 
-// Walks the method tables of both ports. A call that is denied to a user with all keys is an operator action, and must have an audit line.
+// Walks the method tables of both ports. A call that is denied to a user with all keys is an operator action, and must
+// have an audit line.
 
 import { expect, test } from "vitest";
 

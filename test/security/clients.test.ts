@@ -89,7 +89,9 @@ describe("a request costs no more than a small multiple of its size", () => {
 });
 
 describe("a stalled frame is dropped with its connection", () => {
-  /** Sends part of a frame at once, and then a few bytes every second. Returns how long the server keeps the connection. */
+  /**
+   * Sends part of a frame at once, and then a few bytes every second. Returns how long the server keeps the connection.
+   */
   const drip = (most: number, perSecond: number): Promise<number> =>
     simulate({ seed: SEED, limitMs: 600_000 }, async (world) => {
       const machines: Process[] = [];

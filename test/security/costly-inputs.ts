@@ -7,7 +7,10 @@ import { StreamKind } from "../../kvraft/stream-protocol.js";
 import { MAX_SHARDS } from "../../shards/config.js";
 import { MAP_EPOCH, MAP_SHARD, ShardKind, type Member } from "../../shards/protocol.js";
 
-/** The reader may read these keys, and the writer may also write them. `FILLED` holds many keys, and `LARGE` one long value. */
+/**
+ * The reader may read these keys, and the writer may also write them. `FILLED` holds many keys, and `LARGE` one long
+ * value.
+ */
 export const PREFIX = "app/";
 export const FILLED = "app/filled/";
 export const LARGE = "app/large";
@@ -59,7 +62,9 @@ export function etcdInputs({ name, request }: Method, bytes: number): object[] {
   return [...(name === "leaseRevoke" ? [] : [filled(request, bytes)]), ...(own[name] ?? [])];
 }
 
-/** Returns the requests that are costly only as JSON: many values, and long integers, which the gateway has to quote. */
+/**
+ * Returns the requests that are costly only as JSON: many values, and long integers, which the gateway has to quote.
+ */
 export function jsonInputs(bytes: number): string[] {
   return ["[]", "1".repeat(19)].map((value) => `{"x":[${times(valuesIn(bytes), () => value).join()}]}`);
 }
@@ -118,7 +123,9 @@ export function nativeQueries(bytes: number): Table<typeof QueryKind & typeof St
   };
 }
 
-/** Returns a call of each kind that a group of a sharded store takes besides routed ones, for a shard that it serves. */
+/**
+ * Returns a call of each kind that a group of a sharded store takes besides routed ones, for a shard that it serves.
+ */
 export function shardCalls(bytes: number, { member, shard, epoch }: ServedShard) {
   const part = new Uint8Array(bytes);
   return {

@@ -23,7 +23,10 @@ export function closed<T extends EtcdClient | KvClient>(client: T): T {
   return client;
 }
 
-/** Starts a cluster with secrets, and logs in as root and as "web", which may write "a/" and "drop/", and read "a/" and "news/". */
+/**
+ * Starts a cluster with secrets, and logs in as root and as "web", which may write "a/" and "drop/", and read "a/" and
+ * "news/".
+ */
 export async function scene(
   protocol: EtcdClientOptions["protocol"] = "grpc",
   options: Partial<NodeOptions> = {},

@@ -69,7 +69,8 @@ test("an unauthenticated peer cannot read another client's data", async () => {
 test("an unauthenticated peer cannot freeze a node", async () => {
   const log = new LogBook();
   const nodes = await TestNodes.start(3, { secret: SECRET, logger: log });
-  // The first message is cheap even if references are followed. The second would then hang the node, and this test with it.
+  // The first message is cheap even if references are followed. The second would then hang the node, and this test with
+  // it.
   for (const levels of [10, 99]) {
     log.lines.length = 0;
     for (const { port } of nodes.addresses) {

@@ -1,6 +1,7 @@
 // @module-tag slow
 
-// The etcd services of whole nodes in virtual time, and their native port, while the group of users has no leader or no majority.
+// The etcd services of whole nodes in virtual time, and their native port, while the group of users has no leader or no
+// majority.
 
 import { describe, expect, test } from "vitest";
 

@@ -5,7 +5,10 @@ import { TestNodes } from "../harness/process/nodes.js";
 
 export const SECRET = "the secret of the nodes";
 export const LIMIT = { timeoutMs: 5000 };
-/** In real time any write may be resent, which sets `maybeApplied`. test/server/simulated/client/denials.test.ts checks that field. */
+/**
+ * In real time any write may be resent, which sets `maybeApplied`. test/server/simulated/client/denials.test.ts checks
+ * that field.
+ */
 export const DENIED = { code: "NOT_PERMITTED" };
 
 /** Creates a user who may read and write only "a/", unless `also` says otherwise. */

@@ -8,7 +8,9 @@ export const SECRET = "the secret of the nodes";
 export const LIMIT = { timeoutMs: 5000 };
 export { DENIED } from "./prefix-scene.js";
 
-/** The client shares the nodes' clock, so that a stall uses up none of its timeouts. It is closed when the test ends. */
+/**
+ * The client shares the nodes' clock, so that a stall uses up none of its timeouts. It is closed when the test ends.
+ */
 export function client(nodes: TestNodes, secret: string): KvClient {
   const made = connect({ nodes: nodes.addresses, secret, runtime: stallFreeRuntime() });
   onTestFinished(() => made.close());

@@ -17,7 +17,8 @@ test("a client cannot write in another client's session, or end it", async () =>
   const call = (method: string, args: unknown): Promise<Reply | null> => other.call(`kv/KVServer.${method}`, args);
   const token = "t".repeat(22);
   const [, , [own]] = (await call("Register", [token])) as unknown as [number, number, [number]];
-  // A session id is a log index, so the other client can guess it. Forged sequence numbers would suppress the owner's writes.
+  // A session id is a log index, so the other client can guess it. Forged sequence numbers would suppress the owner's
+  // writes.
   const writes = Array.from({ length: 64 }, () => [OpKind.put, "junk", "x"]);
   for (let session = 1; session < own; session++) {
     const replies = [await call("Request", [session, token, 1, writes]), await call("EndSession", [session, token])];

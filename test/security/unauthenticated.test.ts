@@ -174,10 +174,12 @@ test("a node that runs out of open files waits and loses nothing", async () => {
   limitFiles(140);
   await using client = connectNodes({ nodes: [at] });
   await client.clerk.put("k0", "v", { timeoutMs: 20_000 });
-  // libuv frees a spare descriptor for a moment to refuse a connection, and the snapshot could take it. So none may arrive later.
+  // libuv frees a spare descriptor for a moment to refuse a connection, and the snapshot could take it. So none may
+  // arrive later.
   const crowd = new Crowd(at.port, 300, false);
   await until(() => crowd.closed > 300 - 140, "the crowd has taken all files");
-  // The node closes the crowd's connections after its handshake timeout, which slow writes outlast. That must free no file.
+  // The node closes the crowd's connections after its handshake timeout, which slow writes outlast. That must free no
+  // file.
   limitFiles(3);
   // The log has exceeded its limit, and the snapshot that compacts it needs a new file.
   for (let i = 0; i < 20; i++) await client.clerk.put(`k${i}`, "v".repeat(500), { timeoutMs: 10_000 });

@@ -1,8 +1,8 @@
-// Walks the method tables of both ports, so a new method is in it by default. Each method gets its costliest inputs, singly and
-// many at once, from a stranger, a reader and a writer. Meanwhile another user renews a lease on both ports.
+// Walks the method tables of both ports, so a new method is in it by default. Each method gets its costliest inputs,
+// singly and many at once, from a stranger, a reader and a writer. Meanwhile another user renews a lease on both ports.
 //
-// The etcd port is walked over gRPC and over the JSON gateway. A sharded store serves only the native port. There the commands and
-// queries are routed to the shard of `PREFIX`, and the walk includes those that move shards.
+// The etcd port is walked over gRPC and over the JSON gateway. A sharded store serves only the native port. There the
+// commands and queries are routed to the shard of `PREFIX`, and the walk includes those that move shards.
 
 import { request as http1Request } from "node:http";
 import { connect as connectHttp2 } from "node:http2";
@@ -53,8 +53,8 @@ export interface WalkOptions {
   readonly etcdPort: number;
   readonly isSharded?: boolean;
   /**
-   * The clients' runtime, whose clock must be the node's. If theirs left out stalls and the node's did not, they would ping too
-   * rarely on a busy machine, and the node would close their connections as idle.
+   * The clients' runtime, whose clock must be the node's. If theirs left out stalls and the node's did not, they would
+   * ping too rarely on a busy machine, and the node would close their connections as idle.
    */
   readonly runtime: Runtime;
 }
@@ -98,8 +98,8 @@ export class Walk {
   }
 
   /**
-   * Sends each input whose name matches `many` times at once, inside `around`. A deep run first sends it singly. The largest has
-   * about `bytes`.
+   * Sends each input whose name matches `many` times at once, inside `around`. A deep run first sends it singly. The
+   * largest has about `bytes`.
    */
   async oneByOne(
     bytes: number,
@@ -189,7 +189,10 @@ export class Walk {
     return place === undefined ? call : [ShardKind.routed, place.shard, place.epoch, call];
   }
 
-  /** Puts this many keys under `FILLED`. The first ones belong to `LEASE`. It also gives `LARGE` a value of `valueBytes`. */
+  /**
+   * Puts this many keys under `FILLED`. The first ones belong to `LEASE`. It also gives `LARGE` a value of
+   * `valueBytes`.
+   */
   async fill(keys: number, valueBytes: number): Promise<void> {
     const { clerk } = this.#owner;
     await clerk.put(LARGE, "v".repeat(valueBytes));

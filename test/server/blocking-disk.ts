@@ -1,5 +1,6 @@
-// A slow write to the real disk outlasts the short election timeouts of tests, and then costs a leader its term. This disk writes
-// real files with synchronous calls, so a slow write stalls the process, and `stallFreeRuntime` leaves that time out.
+// A slow write to the real disk outlasts the short election timeouts of tests, and then costs a leader its term. This
+// disk writes real files with synchronous calls, so a slow write stalls the process, and `stallFreeRuntime` leaves that
+// time out.
 import * as fs from "node:fs";
 
 import type { Disk, DiskFile } from "../../runtime/index.js";
@@ -21,7 +22,10 @@ function fileOf(fd: number): DiskFile {
   };
 }
 
-/** For nodes in the test's own process whose leader must not change. It flushes nothing, because the page cache outlives them. */
+/**
+ * For nodes in the test's own process whose leader must not change. It flushes nothing, because the page cache outlives
+ * them.
+ */
 export const blockingDisk: Disk = {
   makeDirectory: (path, isPrivate) => nodeDisk.makeDirectory(path, isPrivate),
   list: async (directory) => fs.readdirSync(directory),

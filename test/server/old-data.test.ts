@@ -9,8 +9,8 @@ import { openStorage } from "../../storage/index.js";
 import { ROOT } from "../harness/documents.js";
 import { freePorts, scratch } from "../harness/process/nodes.js";
 
-// test/fixtures/0.1 holds the data directories of three clusters that version 0.1.0 wrote: a store and a state machine on each
-// engine, and groups with callbacks. All have a snapshot followed by a log, several terms, and open sessions.
+// test/fixtures/0.1 holds the data directories of three clusters that version 0.1.0 wrote: a store and a state machine
+// on each engine, and groups with callbacks. All have a snapshot followed by a log, several terms, and open sessions.
 
 const OLD = `${ROOT}test/fixtures/0.1`;
 const IDS = [3, 5, 9];

@@ -5,7 +5,9 @@ import { ApplySlices } from "../../service/server/apply-slices.js";
 
 const COMMAND_WORK = 32;
 
-/** Applies entries whose commands each advance the clock by `commandMs`. Returns the number of commands in each turn. */
+/**
+ * Applies entries whose commands each advance the clock by `commandMs`. Returns the number of commands in each turn.
+ */
 async function commandsPerTurn(entries: number, commands: number, commandMs: number): Promise<number[]> {
   let now = 0;
   const turns = [0];

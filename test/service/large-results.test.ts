@@ -1,4 +1,5 @@
-// Small commands with large results: no entry holds more than a few replies of them, and every caller still gets its own.
+// Small commands with large results: no entry holds more than a few replies of them, and every caller still gets its
+// own.
 import { expect, test } from "vitest";
 
 import { makeRaft } from "../../raft/index.js";

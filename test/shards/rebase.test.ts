@@ -10,7 +10,10 @@ const FLOOR = 5000;
 const groupAt = (name: string, host = "old") => ({ name, servers: [`${host}-${name}:1`] });
 const apply = (group: GroupStore, ...op: unknown[]) => group.apply(op as never, { rules: 3, limits: MAP_LIMITS });
 
-/** Returns a store with one shard, after `steps` steps of its move from east to west. The group north has yet to be admitted. */
+/**
+ * Returns a store with one shard, after `steps` steps of its move from east to west. The group north has yet to be
+ * admitted.
+ */
 function stoppedAfter(steps: number, kind: "frozen" | "live" | "cancelled" = "frozen") {
   const map = new GroupStore();
   const east = new GroupStore();

@@ -33,8 +33,8 @@ function highestIn(calls: readonly Call[]): number {
 }
 
 /**
- * Tries every order of the operations on every key. Where something was deleted, a key begins at any version above those that it
- * had: the history of the store tells which, that of the key does not.
+ * Tries every order of the operations on every key. Where something was deleted, a key begins at any version above
+ * those that it had: the history of the store tells which, that of the key does not.
  */
 export function bruteForce(history: readonly HistoryEvent[]): boolean {
   const calls = new Map<string, Call[]>();

@@ -214,7 +214,10 @@ describe("process.exit", () => {
 
 const ORIGINAL = { exit: Reflect.get(process, "exit"), kill: Reflect.get(process, "kill") };
 
-/** Puts a function in the place of one of `process` until the test ends, as vitest does between files and signal-exit at any time. */
+/**
+ * Puts a function in the place of one of `process` until the test ends, as vitest does between files and signal-exit at
+ * any time.
+ */
 function replaceInProcess(name: string, replacement: unknown): void {
   const before = Reflect.get(process, name);
   Reflect.set(process, name, replacement);

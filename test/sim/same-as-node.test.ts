@@ -1,4 +1,5 @@
-// Small programs must give the same result on this Node and under virtual globals. CI runs this on the oldest and the newest Node.
+// Small programs must give the same result on this Node and under virtual globals. CI runs this on the oldest and the
+// newest Node.
 import crypto from "node:crypto";
 import { promisify } from "node:util";
 import timers from "node:timers/promises";

@@ -7,7 +7,9 @@ import { InvalidArgumentError, KvraftError, realRuntime } from "../../runtime/in
 import { type SimReport, type SimRuntime, simulate, SimulationDeadlock, SimulationTimeout } from "../../sim/index.js";
 import { SEED, storedSeed } from "../harness/runner/depth.js";
 
-/** Servers, lossy calls, sleeps and chance: something of everything that a simulation can do. Returns its trace hash. */
+/**
+ * Servers, lossy calls, sleeps and chance: something of everything that a simulation can do. Returns its trace hash.
+ */
 async function busySimulation(runtime: SimRuntime): Promise<string> {
   const { clock, random } = runtime;
   const network = new Network(runtime);
@@ -305,7 +307,10 @@ describe("sim: the end of a simulation", () => {
 });
 
 describe("sim: the same seed is the same run", () => {
-  /** Changes when the simulation or the network behaves differently, and for no other reason: not by pool, nor by machine. */
+  /**
+   * Changes when the simulation or the network behaves differently, and for no other reason: not by pool, nor by
+   * machine.
+   */
   const HASH_OF_SEED_7 = "727b5e2c53e0c7f4";
 
   test("in this and every other process, under threads and under forks", async () => {

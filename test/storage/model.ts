@@ -27,8 +27,8 @@ function numberOf(row: Row | undefined): number | "damaged" | undefined {
 }
 
 /**
- * Says what a storage may hold after a crash. Each write leads through states, one for each of its rows, because a crash
- * may leave a part of a write; a recovery must come to one of them, not before the last that was acknowledged.
+ * Says what a storage may hold after a crash. Each write leads through states, one for each of its rows, because a
+ * crash may leave a part of a write; a recovery must come to one of them, not before the last that was acknowledged.
  */
 export class Model {
   readonly #random: Random;

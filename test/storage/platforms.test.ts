@@ -15,7 +15,9 @@ import { scratch } from "../harness/process/nodes.js";
 
 const OTHER = "lock-4242-0123456789ab.sock";
 
-/** Makes a long directory with spaces the working directory. There, Linux takes a pipe's name for that of a socket file. */
+/**
+ * Makes a long directory with spaces the working directory. There, Linux takes a pipe's name for that of a socket file.
+ */
 function enterLongDirectory(): string {
   const directory = join(scratch(), "My Projects", "é".repeat(70));
   fs.mkdirSync(directory, { recursive: true });

@@ -43,7 +43,9 @@ async function survive(boots: number, options: BootsOptions, firstSeed = SEED): 
   return marks;
 }
 
-/** Returns the error and the number (from 1) of the first seed that exposes the bug, or null if none of `budget` does. */
+/**
+ * Returns the error and the number (from 1) of the first seed that exposes the bug, or null if none of `budget` does.
+ */
 async function catchBug(budget: number, options: BootsOptions): Promise<{ run: number; error: Error } | null> {
   for (let run = 1; run <= budget; run++) {
     try {

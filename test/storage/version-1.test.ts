@@ -10,8 +10,8 @@ import { inspect, openStorage, type DurableStorage, type StoredState } from "../
 import { ROOT } from "../harness/documents.js";
 import { SEED } from "../harness/runner/depth.js";
 
-// Version 0.1 wrote this directory: a snapshot from another server, entries that others replaced, several segments, and at
-// the end a write that was interrupted.
+// Version 0.1 wrote this directory: a snapshot from another server, entries that others replaced, several segments, and
+// at the end a write that was interrupted.
 const OLD = join(ROOT, "test/fixtures/0.1/segments");
 
 async function putOldFiles(machine: SimDisk): Promise<void> {

@@ -187,7 +187,8 @@ test(
     cluster.machine(leader).timing.hungUntil = hungAt + 62_000;
     const { term } = kvOf(cluster, leader);
     await clerk.append("k", "b");
-    // Its heartbeats go on, so nobody deposes it; it must notice by itself, once a disk that is only slow would be done.
+    // Its heartbeats go on, so nobody deposes it; it must notice by itself, once a disk that is only slow would be
+    // done.
     await cluster.until(() => kvOf(cluster, leader).role !== "leader");
     expect(clock.now() - hungAt).toBeLessThanOrEqual(7000);
     // One of the others leads, and the group goes on.

@@ -135,7 +135,8 @@ test("a crash at any step of installing a snapshot leaves the old state or the n
         await story.settled();
         story.disk.losePower(() => survives, survives);
         await story.start();
-        // The server finds the old log without the snapshot, or the snapshot without the old log, and goes on from there.
+        // The server finds the old log without the snapshot, or the snapshot without the old log, and goes on from
+        // there.
         const { snapshot } = story.storage.load();
         expect(story.found).toEqual(snapshot === null ? ["a", "b", "c", "d"] : []);
         if (install.settled) expect(snapshot).toMatchObject({ index: 3, about: [2] });

@@ -54,7 +54,8 @@ async function prepare(scene: Scene, id: number): Promise<void> {
 }
 
 async function whileRunning(scene: Scene, id: number): Promise<void> {
-  // The node would overwrite damage in node.json unseen: when it records the cluster's version or identity, or a new segment.
+  // The node would overwrite damage in node.json unseen: when it records the cluster's version or identity, or a new
+  // segment.
   const [segment, snapshot, identity] = FILES;
   await until(REPAIR_MS, "node.json is complete", () => {
     const stored = JSON.parse(readFileSync(join(folderOf(scene, id, identity), "node.json"), "utf8"));

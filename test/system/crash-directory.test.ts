@@ -39,7 +39,8 @@ async function wipe({ cluster, load }: Scene): Promise<void> {
     expect(refused.errors).toMatch(/"code":"DATA_LOST"/);
     expect(refused.errors).toMatch(/node \d knows this node with different data.*must not vote.*--replace-lost-data/);
   }
-  // A vote from the wiped node could elect a node that has missed writes. Killing the leader leaves only one intact node.
+  // A vote from the wiped node could elect a node that has missed writes. Killing the leader leaves only one intact
+  // node.
   await cluster.kill(leader);
   const forgetful = cluster.launch(wiped);
   await within(END_MS, "the wiped node ends", forgetful.ended);

@@ -11,7 +11,10 @@ import { byDepth } from "../harness/runner/depth.js";
 
 beforeEach(() => needs("linux"));
 
-/** Fills one node's disk for a while, in a way that no reserve helps with. The node must report it, give up leadership, and recover when space is freed. */
+/**
+ * Fills one node's disk for a while, in a way that no reserve helps with. The node must report it, give up leadership,
+ * and recover when space is freed.
+ */
 async function fillFor({ cluster, load }: Scene, disk: SmallDisk, role: "leader" | "follower"): Promise<void> {
   const before = await cluster.leader();
   const victim = role === "leader" ? before.id : (cluster.others(before.id)[0] as number);

@@ -82,8 +82,8 @@ function settledLeader(cluster: Scene["cluster"]) {
   });
 }
 
-// A leader rightly steps down if it or its last follower stalls for an election timeout. So only the disturbed follower has a
-// short timeout here: it soon calls for an election, and nothing else can explain a new term.
+// A leader rightly steps down if it or its last follower stalls for an election timeout. So only the disturbed follower
+// has a short timeout here: it soon calls for an election, and nothing else can explain a new term.
 crashTest(
   "a follower that is cut off does not depose the leader, even when it returns",
   { settings: { timeout: STEADY_TIMEOUT_MS, heartbeatInterval: TIMEOUT_MS / 5, maxRaftState: MAX_RAFT_STATE } },

@@ -18,13 +18,16 @@ const SHORT_PAUSE_MS = 3 * TIMEOUT_MS;
 const LONG_PAUSE_MS = transportLimits.idleMs.defaultValue + 1000;
 const KEY = "the leader's";
 const READS = 5;
-/** The time that a read gets after the old leader resumes. As a follower it never replies, and its client knows no other node. */
+/**
+ * The time that a read gets after the old leader resumes. As a follower it never replies, and its client knows no other
+ * node.
+ */
 const READ_MS = 600;
 
 /**
- * Pauses the leader until a successor has overwritten a key, while reads queue up in the old leader's socket. On resuming,
- * it may see either the reads or the new term first. With `isCutOff` it sees only the reads, and still believes that it
- * leads. It must never reply with the stale value.
+ * Pauses the leader until a successor has overwritten a key, while reads queue up in the old leader's socket. On
+ * resuming, it may see either the reads or the new term first. With `isCutOff` it sees only the reads, and still
+ * believes that it leads. It must never reply with the stale value.
  */
 async function pauseLeader(scene: Scene, pauseMs: number, isCutOff: boolean): Promise<void> {
   const { cluster, load, random, links } = scene;

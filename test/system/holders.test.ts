@@ -60,7 +60,9 @@ class Crowd {
     this.#orders = orders;
   }
 
-  /** Lets holders come and go until fewer than `left` remain. Otherwise all could finish before the test has killed one. */
+  /**
+   * Lets holders come and go until fewer than `left` remain. Otherwise all could finish before the test has killed one.
+   */
   runUntil(left: number): void {
     this.#pauseBelow = left;
     for (const resume of this.#paused.splice(0)) resume();

@@ -12,7 +12,9 @@ import { scratch, TestNodes } from "../harness/process/nodes.js";
 
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
 
-/** Copies the command as a package manager installs it, and starts a node for it. `preload` runs before each command. */
+/**
+ * Copies the command as a package manager installs it, and starts a node for it. `preload` runs before each command.
+ */
 async function install(preload: string) {
   const folder = scratch();
   for (const file of ["package.json", "kvraft.cjs", "dist/bundle/esm"])

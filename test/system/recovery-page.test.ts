@@ -1,6 +1,7 @@
 // @module-tag slow
 
-// Brings about the disasters of docs/operate/recovery.md on real processes, and types that page's commands into a shell.
+// Brings about the disasters of docs/operate/recovery.md on real processes, and types that page's commands into a
+// shell.
 
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

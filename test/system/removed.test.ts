@@ -6,7 +6,10 @@ import { Exit } from "../../tools/cli/outside.js";
 import { TestNodes } from "../harness/process/nodes.js";
 import { BUILT_SERVER, Program } from "../harness/process/processes.js";
 
-/** Bodies of `close` that imitate a hung disk, each with the expected log message. A pending write would keep the process alive too. */
+/**
+ * Bodies of `close` that imitate a hung disk, each with the expected log message. A pending write would keep the
+ * process alive too.
+ */
 const CLOSES = [
   ["throw new Error('the disk did not finish')", "closing has failed"],
   ["await new Promise(() => setInterval(() => {}, 1000))", "graceful shutdown timed out"],

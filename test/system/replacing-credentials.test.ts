@@ -1,7 +1,7 @@
 // @module-tag slow
 
-// Types the commands of docs/operate/replacing-credentials.md into a shell, while a program uses each port of three real nodes.
-// Each machine is a folder, which stands for its /etc/kvraft.
+// Types the commands of docs/operate/replacing-credentials.md into a shell, while a program uses each port of three
+// real nodes. Each machine is a folder, which stands for its /etc/kvraft.
 
 import { execFile } from "node:child_process";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";

@@ -1,6 +1,7 @@
 // @module-tag slow
 
-// An operator rebuilds a sharded store under a client, with the command line and real processes. A node has its machine's number.
+// An operator rebuilds a sharded store under a client, with the command line and real processes. A node has its
+// machine's number.
 
 import { rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";

@@ -25,7 +25,10 @@ const PAUSE_MS = byDepth(200, 20);
 const STEP_MS = 60_000;
 const LIMIT_MS = 300_000;
 
-/** Appends consecutive numbers, watches them, and takes a lock again and again, all in one folder. It never retries a call. */
+/**
+ * Appends consecutive numbers, watches them, and takes a lock again and again, all in one folder. It never retries a
+ * call.
+ */
 class FolderLoad {
   appended = 0;
   readonly watched: string[] = [];

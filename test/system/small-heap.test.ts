@@ -102,8 +102,9 @@ test.each([
     await fill(node.clerk, logged, (i) => keyOf(-1 - i));
     await node.close();
 
-    // A heap in which the process would abort lies between those that refuse and those that suffice, so a walk to that boundary finds it
-    // from either side. A shallow run starts at the heap that is likely the first to suffice; a wrong guess costs only time.
+    // A heap in which the process would abort lies between those that refuse and those that suffice, so a walk to that
+    // boundary finds it from either side. A shallow run starts at the heap that is likely the first to suffice; a wrong
+    // guess costs only time.
     const outcomes = new Map<number, string>();
     for (let heapMiB = byDepth(likelyMiB, MIN_HEAP_MIB); !outcomes.has(heapMiB);) {
       outcomes.set(heapMiB, readInSmallHeap(dataDir, heapMiB));

@@ -1,4 +1,5 @@
-// Two programs, one for each port, that hold a lock, watch a key and count in it. Neither repeats a call that has failed.
+// Two programs, one for each port, that hold a lock, watch a key and count in it. Neither repeats a call that has
+// failed.
 
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";

@@ -8,7 +8,10 @@ import { ROOT } from "../harness/documents.js";
 import { cases } from "../harness/runner/depth.js";
 import { temporaryDirectory } from "./helpers.js";
 
-/** The search for a mistake ends at the first seed that shows it, so only the correct worker runs fewer seeds in a shallow run. */
+/**
+ * The search for a mistake ends at the first seed that shows it, so only the correct worker runs fewer seeds in a
+ * shallow run.
+ */
 const SEEDS = 100;
 
 function check(seeds: number, ...flags: string[]): Promise<{ status: number | null; stdout: string; stderr: string }> {

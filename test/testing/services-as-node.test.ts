@@ -1,6 +1,6 @@
 // @module-tag slow
-// Each program must print the same, and end the same way, on this Node and under `cluster.run`. CI runs this on the oldest and the
-// newest Node.
+// Each program must print the same, and end the same way, on this Node and under `cluster.run`. CI runs this on the
+// oldest and the newest Node.
 import { execFile, execFileSync } from "node:child_process";
 import { basename, dirname, join } from "node:path";
 

@@ -81,7 +81,8 @@ describe.each(lessonNames())("%s", (name) => {
   });
 });
 
-// In Figure 8, S3 must stay quiet for longer than the shortest timeout. That lesson has a wide range of timeouts instead.
+// In Figure 8, S3 must stay quiet for longer than the shortest timeout. That lesson has a wide range of timeouts
+// instead.
 const FULLY_SCRIPTED = lessonNames().filter((name) => name !== "figure-8");
 
 test.each(FULLY_SCRIPTED)("%s shows the same if every election timeout is the shortest", (name) => {

@@ -6,7 +6,10 @@ afterEach(() => {
   vi.resetModules();
 });
 
-/** Starts a timeout of 20 s on process 1, whose child is process 2. Each waits for a core for the given fraction of the time. */
+/**
+ * Starts a timeout of 20 s on process 1, whose child is process 2. Each waits for a core for the given fraction of the
+ * time.
+ */
 async function start(waiting: Readonly<Record<string, number>>) {
   vi.useFakeTimers();
   vi.resetModules();

@@ -61,7 +61,10 @@ const BULK_CALLS = 8;
 /** A link of 4 MB/s: the bulk takes half a second. */
 const BYTES_PER_SECOND = 4e6;
 
-/** Sends bulk data over a slow link, and a heartbeat once it flows. Resolves to the number of bulk calls that arrive before that. */
+/**
+ * Sends bulk data over a slow link, and a heartbeat once it flows. Resolves to the number of bulk calls that arrive
+ * before that.
+ */
 async function arrivedBeforeHeartbeat(bulkBytes: number): Promise<number> {
   await using world = new World();
   let arrived = 0;

@@ -2,7 +2,8 @@ import { createHash, generateKeyPairSync, sign } from "node:crypto";
 import type { KeyObject } from "node:crypto";
 import { isIP } from "node:net";
 
-// Just enough DER (X.690) and X.509 (RFC 5280) for certificates that live as long as a test: no key is kept in the tree.
+// Just enough DER (X.690) and X.509 (RFC 5280) for certificates that live as long as a test: no key is kept in the
+// tree.
 
 function der(tag: number, ...parts: (Buffer | number[])[]): Buffer {
   const content = Buffer.concat(parts.map((part) => Buffer.from(part)));

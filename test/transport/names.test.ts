@@ -197,7 +197,10 @@ describe("a new client of a name whose last address has gone to another cluster"
   const OURS = { clusterIdentity: () => "0123456789abcdef" };
   const THEIRS = { clusterIdentity: () => "fedcba9876543210" };
 
-  /** An earlier client has found our node on machine 0. The node then moves to machine 1, and a stranger takes its address. */
+  /**
+   * An earlier client has found our node on machine 0. The node then moves to machine 1, and a stranger takes its
+   * address.
+   */
   async function moveAway(
     world: TwoAddresses,
     stranger: Partial<ListenOptions>,

@@ -59,7 +59,9 @@ export class Endpoint {
     this.names = names;
   }
 
-  /** Returns a function that runs callbacks in the caller's asynchronous context, and hands their errors to its program. */
+  /**
+   * Returns a function that runs callbacks in the caller's asynchronous context, and hands their errors to its program.
+   */
   captureContext(): (act: () => void) => void {
     const context = new AsyncResource("VirtualSocket");
     return (act) => context.runInAsyncScope(() => this.#scopes.enter(this.#scope, act));

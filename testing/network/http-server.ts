@@ -1,5 +1,5 @@
-// Tracks the connections of an `http.Server` in virtual time. Node would do that with the real clock and a real timer. It decides
-// which connections are idle, and which have exceeded `headersTimeout` or `requestTimeout`.
+// Tracks the connections of an `http.Server` in virtual time. Node would do that with the real clock and a real timer.
+// It decides which connections are idle, and which have exceeded `headersTimeout` or `requestTimeout`.
 
 import http from "node:http";
 import type { Socket } from "node:net";
@@ -18,7 +18,10 @@ interface State {
 
 const REQUEST_EVENTS = new Set<unknown>(["request", "checkContinue", "checkExpectation"]);
 
-/** Calls `observe` before each event. A listener would not do, because Node behaves differently once some events have one. */
+/**
+ * Calls `observe` before each event. A listener would not do, because Node behaves differently once some events have
+ * one.
+ */
 export function observeEvents(emitter: NodeJS.EventEmitter, observe: (event: unknown, ...args: never[]) => void): void {
   const emit = emitter.emit.bind(emitter);
   emitter.emit = (event: string | symbol, ...args: never[]): boolean => {

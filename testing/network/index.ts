@@ -1,5 +1,6 @@
-// `node:net`, `node:http` and `fetch` on the simulated network. A run gets them with its first service. Unlike ../services, this
-// folder is loaded with the harness, because the test's body may open a socket in the same tick in which it calls `run`.
+// `node:net`, `node:http` and `fetch` on the simulated network. A run gets them with its first service. Unlike
+// ../services, this folder is loaded with the harness, because the test's body may open a socket in the same tick in
+// which it calls `run`.
 
 import { getOrMake } from "../../runtime/index.js";
 import { intercept, outsideScopes, type Scope, type Scopes } from "../../sim/internal.js";
@@ -31,7 +32,8 @@ export class ProgramNetwork {
   constructor(context: NetworkContext) {
     const { scopes, journal, fetch } = context;
     this.#context = context;
-    // Node loads the classes of fetch at their first use. That compiles WebAssembly, which must not become an event of one run.
+    // Node loads the classes of fetch at their first use. That compiles WebAssembly, which must not become an event of
+    // one run.
     outsideScopes(() => Response.name);
     this.realWork = new RealWork(scopes, journal);
     const current = (): Endpoint => this.current();

@@ -1,4 +1,5 @@
-// The error for something that a simulated machine cannot do. It names the module that has asked for it, and the way out.
+// The error for something that a simulated machine cannot do. It names the module that has asked for it, and the way
+// out.
 
 import { KvraftError } from "../../runtime/index.js";
 import { callingFiles } from "../../sim/internal.js";

@@ -1,4 +1,5 @@
-// Lets a `net.Server` listen on the simulated TCP. It accepts connections from all machines, whatever address it has asked for.
+// Lets a `net.Server` listen on the simulated TCP. It accepts connections from all machines, whatever address it has
+// asked for.
 
 import http from "node:http";
 import net from "node:net";

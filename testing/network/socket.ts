@@ -1,5 +1,6 @@
-// Puts a `net.Socket` on the simulated TCP. The socket stays Node's own object, so HTTP and all libraries accept it. Only the methods
-// that implement its stream, and the properties that Node would read from the operating system, are replaced on it.
+// Puts a `net.Socket` on the simulated TCP. The socket stays Node's own object, so HTTP and all libraries accept it.
+// Only the methods that implement its stream, and the properties that Node would read from the operating system, are
+// replaced on it.
 
 import { isIP, type Socket as NetSocket } from "node:net";
 
@@ -154,7 +155,10 @@ export class SocketDriver implements Connection {
     this.#tcp?.destroy();
   }
 
-  /** Node keeps an HTTP parser, and through it the whole program, until its socket closes. But closing would call the listeners. */
+  /**
+   * Node keeps an HTTP parser, and through it the whole program, until its socket closes. But closing would call the
+   * listeners.
+   */
   discard(): void {
     const socket: NetSocket & { parser?: { close(): void } | null } = this.#socket;
     socket.parser?.close();

@@ -1,5 +1,5 @@
-// The functions of Node that a run with services serves itself. They are methods of prototypes where possible, so that they also
-// reach the test's body and its libraries, which have loaded the real `node:net` and `node:http`.
+// The functions of Node that a run with services serves itself. They are methods of prototypes where possible, so that
+// they also reach the test's body and its libraries, which have loaded the real `node:net` and `node:http`.
 
 import http from "node:http";
 import net from "node:net";
@@ -80,7 +80,10 @@ function socketTable(current: () => Endpoint): Table<net.Socket> {
   };
 }
 
-/** Serves a method of a server that has listened in a simulation. If `act` returns nothing, the method returns the server. */
+/**
+ * Serves a method of a server that has listened in a simulation. If `act` returns nothing, the method returns the
+ * server.
+ */
 function ifDriven(act: (driver: ServerDriver, args: unknown[]) => unknown): StandIn<net.Server> {
   return ({ self, args, proceed }) => {
     const driver = serverDriverOf(self);

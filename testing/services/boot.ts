@@ -1,5 +1,5 @@
-// One boot of a service: it evaluates the entry file, and plays the part of Node around it. That is the end of the event loop,
-// the exit, signals, and uncaught errors.
+// One boot of a service: it evaluates the entry file, and plays the part of Node around it. That is the end of the
+// event loop, the exit, signals, and uncaught errors.
 
 import { inspect } from "node:util";
 

@@ -14,7 +14,10 @@ import { needsBuild, transpile } from "./typescript.js";
 /** Gets the arguments that Node gives to a CommonJS module, and the importer. */
 export type ScriptBody = (...args: unknown[]) => void;
 
-/** Its first step publishes the exports, so that a cycle finds the hoisted functions. Its second step evaluates the module. */
+/**
+ * Its first step publishes the exports, so that a cycle finds the hoisted functions. Its second step evaluates the
+ * module.
+ */
 export type ModuleBody = (
   importer: unknown,
   publish: (getters: [name: string, get: () => unknown][]) => void,

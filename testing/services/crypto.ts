@@ -1,5 +1,5 @@
-// A boot's `node:crypto`. The callback forms compute at once. What OpenSSL's own randomness decides is repeated from the first
-// run of the seed, so that its runs stay equal. `crypto.subtle` is served in ../network/stand-ins.ts.
+// A boot's `node:crypto`. The callback forms compute at once. What OpenSSL's own randomness decides is repeated from
+// the first run of the seed, so that its runs stay equal. `crypto.subtle` is served in ../network/stand-ins.ts.
 
 import crypto from "node:crypto";
 

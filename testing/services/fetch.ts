@@ -1,4 +1,5 @@
-// `fetch` over `node:http`, with Node's own Request and Response. Node's `fetch` has a pool and timers that outlive a run.
+// `fetch` over `node:http`, with Node's own Request and Response. Node's `fetch` has a pool and timers that outlive a
+// run.
 
 import http from "node:http";
 import { pipeline, Readable } from "node:stream";
@@ -89,7 +90,10 @@ function failed(cause: unknown): TypeError {
   return new TypeError("fetch failed", { cause });
 }
 
-/** `node:http` reports a connection that the other side has closed like one that was reset. Node's fetch tells them apart. */
+/**
+ * `node:http` reports a connection that the other side has closed like one that was reset. Node's fetch tells them
+ * apart.
+ */
 function asUndici(error: NodeJS.ErrnoException): Error {
   if (error.code !== "ECONNRESET" || error.syscall !== undefined) return error;
   return Object.assign(new Error("other side closed"), { name: "SocketError", code: "UND_ERR_SOCKET" });

@@ -1,5 +1,5 @@
-// Refuses the static imports that Node refuses, although the loader could serve them. Otherwise a program that cannot even start
-// would pass its test.
+// Refuses the static imports that Node refuses, although the loader could serve them. Otherwise a program that cannot
+// even start would pass its test.
 
 import { readFileSync } from "node:fs";
 
@@ -12,7 +12,10 @@ import type { Binding, ModuleSyntax } from "./module-syntax.js";
 import { isFile, realProcess, resolveId } from "./resolve.js";
 import { compilerOptionsOf, TYPESCRIPT } from "./tsconfig.js";
 
-/** The names that Node finds in a CommonJS file without running it, or null if it hands on those of another kind of module. */
+/**
+ * The names that Node finds in a CommonJS file without running it, or null if it hands on those of another kind of
+ * module.
+ */
 type Names = readonly string[] | null;
 
 const namesByCompiled = new WeakMap<object, Names>();

@@ -1,5 +1,5 @@
-// The module registry of one boot. It evaluates every file anew, also those in node_modules, so no state survives a restart or is
-// shared between machines. Node's own loaders cannot do that, because they never forget an ES module.
+// The module registry of one boot. It evaluates every file anew, also those in node_modules, so no state survives a
+// restart or is shared between machines. Node's own loaders cannot do that, because they never forget an ES module.
 
 import { dirname } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
@@ -17,7 +17,9 @@ export interface LoaderOptions {
   readonly entry: string;
   /** The names that shadow the real globals. */
   readonly globals: object;
-  /** The test's replacements, by package name, id or path. Each is the module's exports, or the path of another file. */
+  /**
+   * The test's replacements, by package name, id or path. Each is the module's exports, or the path of another file.
+   */
   readonly fakes: ReadonlyMap<string, object | string>;
   /** Returns a built-in, or a module of kvraft. */
   readonly provide: (id: string) => unknown;
@@ -123,7 +125,8 @@ export class Loader {
     return fake === parent ? resolveId(specifier, parent, by) : fake;
   }
 
-  // ---- CommonJS -----------------------------------------------------------------------------------------------------------
+  // ---- CommonJS
+  // -----------------------------------------------------------------------------------------------------------
 
   #require(id: string, parent?: string): unknown {
     const fake = this.#options.fakes.get(id);
@@ -169,7 +172,8 @@ export class Loader {
     return Object.create(null, { ...Object.getOwnPropertyDescriptors(namespace), __esModule: { value: true } });
   }
 
-  // ---- ES modules ---------------------------------------------------------------------------------------------------------
+  // ---- ES modules
+  // ---------------------------------------------------------------------------------------------------------
 
   /** Returns what stands in for `import()` and `import.meta` in a file. */
   #importerFor(file: string, suffix = ""): object {
@@ -339,7 +343,9 @@ export class Loader {
     return namespace;
   }
 
-  /** Evaluates a module after those that it imports. It returns a promise only if one of them has a top-level `await`. */
+  /**
+   * Evaluates a module after those that it imports. It returns a promise only if one of them has a top-level `await`.
+   */
   #evaluate(instance: Instance): Promise<unknown> | undefined {
     if (typeof instance.state === "object") throw instance.state.error;
     if (instance.state !== "linked") return instance.waiting;

@@ -148,7 +148,10 @@ function copyOfReflect(): object {
   return Object.defineProperties({}, { ...standard, [Symbol.toStringTag]: { value: "Reflect", configurable: true } });
 }
 
-/** Returns the names that shadow the real globals in a boot's files. What the program adds to `globalThis` lands there too. */
+/**
+ * Returns the names that shadow the real globals in a boot's files. What the program adds to `globalThis` lands there
+ * too.
+ */
 export function makeGlobals(context: ProcessContext, own: View): object {
   const globals = Object.assign(Object.create(null) as View, own, {
     Reflect: copyOfReflect(),

@@ -1,4 +1,5 @@
-// Helpers for the views that a boot gets of Node's modules. A view is a copy, so a program that patches it affects no other.
+// Helpers for the views that a boot gets of Node's modules. A view is a copy, so a program that patches it affects no
+// other.
 
 import { promisify } from "node:util";
 
@@ -67,7 +68,10 @@ export function promised(call: Callable): (...args: unknown[]) => Promise<unknow
 
 const readings = new Map<string, unknown>();
 
-/** Returns a function for a figure such as the memory in use. Its first reading stands for good, so that all runs are equal. */
+/**
+ * Returns a function for a figure such as the memory in use. Its first reading stands for good, so that all runs are
+ * equal.
+ */
 export function constant(name: string, read: () => unknown): Callable {
   return () => {
     if (!readings.has(name)) readings.set(name, read());

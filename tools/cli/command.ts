@@ -109,7 +109,8 @@ export function addCommand(
 }
 
 /**
- * Rejects a secret given as a flag, and names the alternatives. The hidden flag exists for users who expect it from other tools.
+ * Rejects a secret given as a flag, and names the alternatives. The hidden flag exists for users who expect it from
+ * other tools.
  */
 function refuseFlag({ path, flag, variable }: SettingSource, texts: Texts): void {
   if (texts[path] === undefined) return;

@@ -27,7 +27,10 @@ Add one of these lines to your shell's startup file:
   ~/.zshrc, after compinit    source <(kvraft completion zsh)
   ~/.config/fish/config.fish  kvraft completion fish | source`;
 
-/** Adds `kvraft completion`. The script that it prints lists all commands and flags, so that pressing Tab starts no process. */
+/**
+ * Adds `kvraft completion`. The script that it prints lists all commands and flags, so that pressing Tab starts no
+ * process.
+ */
 export function completionCommand(
   program: Command,
   outside: Outside,
@@ -77,7 +80,8 @@ function valuesOf(placeholder: string): Values {
 
 const SCRIPTS = { bash, zsh, fish };
 
-// ---- bash ---------------------------------------------------------------------------------------------------------------
+// ---- bash
+// ---------------------------------------------------------------------------------------------------------------
 
 /**
  * The script runs on bash 3.2, which macOS ships. That version cannot switch the completion of file names for one
@@ -118,7 +122,8 @@ complete -o default -F _kvraft kvraft
 `;
 }
 
-// ---- zsh ----------------------------------------------------------------------------------------------------------------
+// ---- zsh
+// ----------------------------------------------------------------------------------------------------------------
 
 /** Escapes text for single quotes in zsh, including the characters that are special to _arguments and _describe. */
 const zshText = (text: string): string => text.replace(/[[\]:\\]/g, "\\$&").replaceAll("'", "'\\''");
@@ -163,7 +168,8 @@ if [[ $funcstack[1] == _kvraft ]]; then _kvraft "$@"; else compdef _kvraft kvraf
 `;
 }
 
-// ---- fish ---------------------------------------------------------------------------------------------------------------
+// ---- fish
+// ---------------------------------------------------------------------------------------------------------------
 
 const fishText = (text: string): string => `'${text.replace(/['\\]/g, "\\$&")}'`;
 

@@ -56,7 +56,9 @@ export function gradeTable(grades: readonly Grade[]): string {
   return `${table([["HAND-IN", ...first.parts.map(({ part }) => part), "TOTAL", "NOTE"], ...rows])}\n`;
 }
 
-/** Returns the whole message and the hints of each part's first failure. The later failures often have the same cause. */
+/**
+ * Returns the whole message and the hints of each part's first failure. The later failures often have the same cause.
+ */
 export function gradeHints(grades: readonly Grade[]): string {
   const hints = grades.flatMap(({ name, parts }) =>
     parts.flatMap(({ tests }) => {
@@ -70,7 +72,10 @@ export function gradeHints(grades: readonly Grade[]): string {
   return visible(hints.join(""));
 }
 
-/** RFC 4180, with a row for each hand-in. Points that a missing verdict could change stay empty, so that nobody imports them. */
+/**
+ * RFC 4180, with a row for each hand-in. Points that a missing verdict could change stay empty, so that nobody imports
+ * them.
+ */
 export function gradeCsv(grades: readonly Grade[]): string {
   const [first] = grades as [Grade];
   const titles = [...first.parts.map(({ part }) => part), ...testsOf(first).map(({ title }) => title)];
@@ -89,7 +94,10 @@ export function gradeCsv(grades: readonly Grade[]): string {
   return [header, ...rows].map((row) => `${row.map(csvCell).join(",")}\r\n`).join("");
 }
 
-/** An apostrophe keeps a spreadsheet from running a formula. Some locales split at semicolons, so a cell may start there too. */
+/**
+ * An apostrophe keeps a spreadsheet from running a formula. Some locales split at semicolons, so a cell may start there
+ * too.
+ */
 function csvCell(text: string): string {
   const safe = oneLine(text).replaceAll(/(^|;)(?=[\s"]*[=+\-@])/g, "$1'");
   return /[",;]/.test(safe) ? `"${safe.replaceAll('"', '""')}"` : safe;
@@ -148,7 +156,10 @@ export function gradescopeResults(grade: Grade): string {
 
 const CLASSROOM_STATUS = { passed: "pass", failed: "fail", skipped: "fail", "not graded": "error" } as const;
 
-/** The deprecated input of GitHub Classroom's reporter: JSON in base64. It travels in an environment variable, so its messages are short. */
+/**
+ * The deprecated input of GitHub Classroom's reporter: JSON in base64. It travels in an environment variable, so its
+ * messages are short.
+ */
 export function classroomResult(grade: Grade): string {
   const tests = testsOf(grade).map(({ title, status, points, message }) => ({
     name: title,

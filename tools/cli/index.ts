@@ -37,7 +37,8 @@ const FILES: readonly (readonly [commands: string, load: () => Promise<Add>])[] 
 ];
 
 /**
- * Adds only the named command, or all commands if the name is unknown. Loading all of them takes longer than a typical request.
+ * Adds only the named command, or all commands if the name is unknown. Loading all of them takes longer than a typical
+ * request.
  */
 export async function addCommands(program: Command, outside: Outside, name = ""): Promise<void> {
   const own = FILES.filter(([commands]) => commands.split(" ").includes(name));

@@ -3,7 +3,10 @@ const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP", "SIGBREAK"] as const;
 /** Under npx one Ctrl-C arrives twice: from the terminal, and forwarded by npx. */
 const ECHO_MS = 500;
 
-/** Runs work that must remove its files if it is interrupted. A signal aborts it, and a later one ends the process at once. */
+/**
+ * Runs work that must remove its files if it is interrupted. A signal aborts it, and a later one ends the process at
+ * once.
+ */
 export async function interruptible<T>(work: (signal: AbortSignal) => Promise<T>): Promise<T> {
   const stop = new AbortController();
   let abortedAt: number | undefined;

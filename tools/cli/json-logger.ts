@@ -6,8 +6,8 @@ import { visible } from "./visible.js";
 const LEVELS = { debug: 20, info: 30, warn: 40, error: 50, silent: 100 } as const satisfies Record<LogLevel, number>;
 
 /**
- * Returns a logger that writes one JSON line per message at `minLevel` or above, and audit lines at any level. It uses pino's format,
- * for `pino-pretty`.
+ * Returns a logger that writes one JSON line per message at `minLevel` or above, and audit lines at any level. It uses
+ * pino's format, for `pino-pretty`.
  */
 export function jsonLogger(minLevel: LogLevel, bindings: object, write: (line: string) => void): Logger {
   const at = (level: Exclude<LogLevel, "silent">): Logger["info"] => {

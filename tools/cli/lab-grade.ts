@@ -58,7 +58,9 @@ export function pointsText(parts: readonly string[] | undefined): string {
   return `${JSON.stringify(Object.fromEntries(entries), null, 2)}\n`;
 }
 
-/** Runs `kvraft lab grade`, and returns its exit code. All mistakes in the command line show before the first test runs. */
+/**
+ * Runs `kvraft lab grade`, and returns its exit code. All mistakes in the command line show before the first test runs.
+ */
 export async function grade(
   folders: readonly string[],
   seeds: readonly number[],

@@ -13,7 +13,10 @@ import { Exit, nodeOutside, processOutside, type Outside } from "./outside.js";
 import { onHangUp } from "./signals.js";
 import { separateTrailingCommand } from "./trailing-command.js";
 
-/** Returns the package's version. Its package.json is next to `tools/` in the sources, and next to `dist/` when installed. */
+/**
+ * Returns the package's version. Its package.json is next to `tools/` in the sources, and next to `dist/` when
+ * installed.
+ */
 function version(): string {
   for (const candidate of ["../../package.json", "../../../package.json"]) {
     try {
@@ -26,7 +29,8 @@ function version(): string {
 }
 
 /**
- * Runs the command line; `given` excludes node and the script. Sets the exit code through `outside`, and never exits the process.
+ * Runs the command line; `given` excludes node and the script. Sets the exit code through `outside`, and never exits
+ * the process.
  */
 export async function main(given: readonly string[], outside: Outside = processOutside): Promise<void> {
   const argv = commandFirst(given);
@@ -71,7 +75,8 @@ async function runProgram(argv: readonly string[]): Promise<void> {
   const isNode = ["serve", "cluster"].includes(commandFirst(argv)[0] ?? "");
   // A node that has not read its credentials yet has nothing to reload.
   if (commandFirst(argv)[0] === "serve") onHangUp(() => {});
-  // Node 26.15 can abort in a fast call of Buffer.compare, which a sweep makes millions of times. Its threads share the flag.
+  // Node 26.15 can abort in a fast call of Buffer.compare, which a sweep makes millions of times. Its threads share the
+  // flag.
   if (commandFirst(argv)[0] === "sweep")
     process.getBuiltinModule("node:v8").setFlagsFromString("--no-turbo-fast-api-calls");
   let isOutputLost = false;

@@ -19,7 +19,10 @@ import { withFlags, type Invocation } from "./suggestions.js";
 import type { CommandName } from "./summaries.js";
 import { visible } from "./visible.js";
 
-/** Returns a check for a duration such as "10s", "5m" or a bare number of milliseconds. Bounds and result are in milliseconds. */
+/**
+ * Returns a check for a duration such as "10s", "5m" or a bare number of milliseconds. Bounds and result are in
+ * milliseconds.
+ */
 export const duration = (min = 0, max = Number.MAX_SAFE_INTEGER): Check<number> =>
   setting(integer(min, max, "milliseconds"), undefined, "<ms>");
 
@@ -73,7 +76,9 @@ export interface Completer {
 
 export interface ClientUse extends Omit<Invocation, "cluster"> {
   readonly unreachableAdvice?: string | undefined;
-  /** False for a command of which many may wait for long, because they would fill the operators' reserve of connections. */
+  /**
+   * False for a command of which many may wait for long, because they would fill the operators' reserve of connections.
+   */
   readonly useReserve?: boolean;
 }
 
@@ -140,7 +145,9 @@ export interface CommandResult {
   readonly isNo?: boolean;
   /** The exit code of a command that has output although it has failed in part. */
   readonly code?: number;
-  /** Marks the text as a stored value. Unless the output is a terminal, it is printed byte for byte, without a newline. */
+  /**
+   * Marks the text as a stored value. Unless the output is a terminal, it is printed byte for byte, without a newline.
+   */
   readonly isExact?: boolean;
   /** A stored value that is not text. Unless the output is a terminal, it is printed instead of `text`. */
   readonly bytes?: Uint8Array;
@@ -160,7 +167,10 @@ export type AddAction<C = ClientContext> = <A = readonly string[]>(
   ifUnreachable?: (texts: Texts) => string | undefined,
 ) => void;
 
-/** Returns a function that adds commands which call a cluster and print the result. `no` prints the text of a negative result. */
+/**
+ * Returns a function that adds commands which call a cluster and print the result. `no` prints the text of a negative
+ * result.
+ */
 export function addActions(program: Command, outside: Outside, no: (text: string) => void): AddAction {
   return addActionsOn(program, outside, no, {
     flags: clientFlags,

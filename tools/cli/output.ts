@@ -1,5 +1,5 @@
-// Standard output and standard error can fail at any time: the reader exits or stalls, or the disk fills up. An unhandled
-// stream error would end the process with code 1, which scripts take for "no such key".
+// Standard output and standard error can fail at any time: the reader exits or stalls, or the disk fills up. An
+// unhandled stream error would end the process with code 1, which scripts take for "no such key".
 
 import { closeSync, createWriteStream, fstatSync, writeFileSync } from "node:fs";
 import type { Writable } from "node:stream";
@@ -11,7 +11,9 @@ export type Stream = Pick<NodeJS.WriteStream, "write" | "writableLength" | "emit
 /** A node buffers at most this much for a stalled reader. */
 export const MAX_BACKLOG = 1 << 20;
 
-/** Writes everything, or emits "error" on the stream. Node's own stream for a file ignores a short write to a full disk. */
+/**
+ * Writes everything, or emits "error" on the stream. Node's own stream for a file ignores a short write to a full disk.
+ */
 export function writeFully(stream: Stream, data: string | Uint8Array): void {
   if (!isFile(stream.fd)) return void stream.write(data);
   try {
@@ -31,15 +33,17 @@ function isFile(fd: number): boolean {
   }
 }
 
-/** Returns a stream that does not block on a full pipe. On Windows, Node's own streams do, which would freeze a node. */
+/**
+ * Returns a stream that does not block on a full pipe. On Windows, Node's own streams do, which would freeze a node.
+ */
 export function nonBlocking(stream: Writable & { readonly fd: number; readonly isTTY?: boolean }): Writable {
   if (process.platform !== "win32" || stream.isTTY === true || isFile(stream.fd)) return stream;
   return createWriteStream("", { fd: stream.fd, autoClose: false }).on("error", () => {});
 }
 
 /**
- * Returns a function that writes lines, and drops them while the reader is `MAX_BACKLOG` behind. Once the reader has caught up,
- * the next line is preceded by `notice` with the number of dropped lines.
+ * Returns a function that writes lines, and drops them while the reader is `MAX_BACKLOG` behind. Once the reader has
+ * caught up, the next line is preceded by `notice` with the number of dropped lines.
  */
 export function lossy(
   stream: Pick<Stream, "write" | "writableLength">,
@@ -61,7 +65,9 @@ export function isClosedPipe({ code }: NodeJS.ErrnoException): boolean {
   return code === "EPIPE" || code === "EOF";
 }
 
-/** Keeps errors of both streams from ending the process. Calls `onLost` for the first error that loses wanted output. */
+/**
+ * Keeps errors of both streams from ending the process. Calls `onLost` for the first error that loses wanted output.
+ */
 export function handleStreamErrors(onLost: (error: NodeJS.ErrnoException) => void): void {
   let isLost = false;
   process.stderr.on("error", () => {});
@@ -72,7 +78,10 @@ export function handleStreamErrors(onLost: (error: NodeJS.ErrnoException) => voi
   });
 }
 
-/** At its exit, Node 20 restores the modes of its terminal, and aborts if that has hung up. It skips a descriptor that is closed. */
+/**
+ * At its exit, Node 20 restores the modes of its terminal, and aborts if that has hung up. It skips a descriptor that
+ * is closed.
+ */
 export function outliveTerminal(): void {
   const terminals = [0, 1, 2].filter((fd) => isatty(fd));
   process.once("exit", () => {

@@ -39,7 +39,10 @@ export const processOutside: Outside = {
   },
 };
 
-/** Returns the process as a node sees it. A node must outlive the reader of its log, so it drops lines that are not read. */
+/**
+ * Returns the process as a node sees it. A node must outlive the reader of its log, so it drops lines that are not
+ * read.
+ */
 export function nodeOutside(): Outside & { readonly hasBacklog: () => boolean } {
   const out = nonBlocking(process.stdout);
   const err = nonBlocking(process.stderr);
@@ -158,7 +161,8 @@ export const EXIT_OF: Readonly<Record<string, number>> = {
 };
 
 /**
- * Runs a command. A KvraftError is printed, as JSON with `json`, and sets the exit code. Other errors are bugs and are rethrown.
+ * Runs a command. A KvraftError is printed, as JSON with `json`, and sets the exit code. Other errors are bugs and are
+ * rethrown.
  */
 export async function run(outside: Outside, json: boolean, command: () => Promise<number>): Promise<void> {
   try {
@@ -176,5 +180,7 @@ export async function run(outside: Outside, json: boolean, command: () => Promis
   }
 }
 
-/** The variable that tells a supervised node to hold writes until it is part of a sharded store. It is not a setting. */
+/**
+ * The variable that tells a supervised node to hold writes until it is part of a sharded store. It is not a setting.
+ */
 export const AWAITS_SHARDS = "_KVRAFT_AWAITS_SHARDS";

@@ -21,7 +21,9 @@ export class ProgressBar {
     this.#options = options;
   }
 
-  /** Shows `text` behind a bar that is filled to `fraction`, from 0 to 1. If the total is unknown, pass null for no bar. */
+  /**
+   * Shows `text` behind a bar that is filled to `fraction`, from 0 to 1. If the total is unknown, pass null for no bar.
+   */
   update(fraction: number | null, text: string): void {
     const { write, isTerminal, columns, now = () => performance.now() } = this.#options;
     if (!isTerminal || now() - this.#drawnAtMs < REDRAW_MS) return;

@@ -1,14 +1,18 @@
 import { closeSync, openSync } from "node:fs";
 
-/** A second SIGINT within this time is a duplicate: the terminal signals both npx and this process, and npx forwards its copy. */
+/**
+ * A second SIGINT within this time is a duplicate: the terminal signals both npx and this process, and npx forwards its
+ * copy.
+ */
 const ECHO_MS = 500;
 /** Windows has no SIGTERM. Its service managers send SIGINT or SIGBREAK, which exists only there. */
 const SIGNALS = ["SIGINT", "SIGTERM", "SIGBREAK"] as const;
 const TERMINAL_POLL_MS = 200;
 
 /**
- * Calls `begin` on the first SIGINT or SIGTERM, and exits immediately on a second one. It also calls `begin` if the IPC channel
- * to a parent such as `kvraft cluster` closes, once `starting` has resolved. If that rejects, it leaves no listener behind.
+ * Calls `begin` on the first SIGINT or SIGTERM, and exits immediately on a second one. It also calls `begin` if the IPC
+ * channel to a parent such as `kvraft cluster` closes, once `starting` has resolved. If that rejects, it leaves no
+ * listener behind.
  */
 export function onStop(begin: (why: string) => void, starting: Promise<unknown> = Promise.resolve()): void {
   let begunAt: number | undefined;
@@ -43,8 +47,8 @@ export function onHangUp(reload: () => void): void {
 }
 
 /**
- * Calls `reload` on each SIGHUP, and `end` once a SIGHUP has arrived and the process has lost its controlling terminal. A shell
- * may forward the signal before its terminal is gone, so the terminal is polled from then on.
+ * Calls `reload` on each SIGHUP, and `end` once a SIGHUP has arrived and the process has lost its controlling terminal.
+ * A shell may forward the signal before its terminal is gone, so the terminal is polled from then on.
  */
 export function onHangUpInTerminal(reload: () => void, end: () => void): void {
   // On Windows, SIGHUP only ever means that the console has closed.
@@ -73,7 +77,8 @@ function hasTerminal(): boolean {
 }
 
 /**
- * Calls `end` when a streaming command should stop: on Ctrl-C, SIGTERM or a closed pipe. Returns a function that unsubscribes.
+ * Calls `end` when a streaming command should stop: on Ctrl-C, SIGTERM or a closed pipe. Returns a function that
+ * unsubscribes.
  */
 export function onLeave(end: () => void): () => void {
   const listeners = [

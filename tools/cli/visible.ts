@@ -1,6 +1,7 @@
 /**
- * Escapes control characters and bidirectional overrides, so that untrusted text can neither inject terminal escape sequences nor
- * reorder a line. It uses JSON's \u escapes, so JSON output keeps its meaning. Tabs and newlines are kept.
+ * Escapes control characters and bidirectional overrides, so that untrusted text can neither inject terminal escape
+ * sequences nor reorder a line. It uses JSON's \u escapes, so JSON output keeps its meaning. Tabs and newlines are
+ * kept.
  */
 export function visible(text: string): string {
   return text.replace(

@@ -1,8 +1,8 @@
 import type { NodeView } from "../../server/monitoring/rates.js";
 
 /**
- * Returns the ids of a group's learners. It trusts the node that has committed most, because a learner that is still copying data
- * has an old member list or none.
+ * Returns the ids of a group's learners. It trusts the node that has committed most, because a learner that is still
+ * copying data has an old member list or none.
  */
 export function learnersOf(nodes: readonly NodeView[]): number[] {
   const groups = nodes.flatMap(({ group }) => (group?.members ? [group] : []));

@@ -17,7 +17,9 @@ export interface Output {
 /** The real environment (terminal and clock), as far as the demo needs it. */
 export interface Outside {
   readonly output: Output;
-  /** Calls `onKey` for each key press, and returns a function that stops listening. It is null if there is no keyboard. */
+  /**
+   * Calls `onKey` for each key press, and returns a function that stops listening. It is null if there is no keyboard.
+   */
   readonly listen: ((onKey: (key: string) => void) => () => void) | null;
   /** Suspends the process, as Ctrl-Z does. Resolves when the shell resumes it. */
   suspend(): Promise<void>;
@@ -52,8 +54,8 @@ const CLEAR_TO_END_OF_LINE = "\x1b[K";
 const CLEAR_BELOW = "\x1b[J";
 
 /**
- * Shows a run at a speed that the user can follow. The live view redraws itself on the terminal's alternate screen, so it
- * leaves no trace when it closes. Without a terminal, or with `--fast`, events are printed as lines instead.
+ * Shows a run at a speed that the user can follow. The live view redraws itself on the terminal's alternate screen, so
+ * it leaves no trace when it closes. Without a terminal, or with `--fast`, events are printed as lines instead.
  */
 export class Display implements Pace {
   readonly everyMs: number;
@@ -93,7 +95,10 @@ export class Display implements Pace {
     if (!this.#options.fast) await this.#keepPace(nowMs);
   };
 
-  /** Prints the remaining events after the run. The live view's events vanish with it, unless they are those of a script. */
+  /**
+   * Prints the remaining events after the run. The live view's events vanish with it, unless they are those of a
+   * script.
+   */
   printRest(): void {
     if (!this.#isLive || this.#eventLog.isScripted) this.#printEvents();
   }

@@ -37,8 +37,8 @@ export interface ActiveFault {
   /** The time at which the fault ended, or null while it lasts. */
   untilMs: number | null;
   /**
-   * The time from which recovery is measured: the start of the fault or, if it cost the majority, the majority's return. It is
-   * Infinity while there is no majority.
+   * The time from which recovery is measured: the start of the fault or, if it cost the majority, the majority's
+   * return. It is Infinity while there is no majority.
    */
   recoverableMs: number;
   /** The time from `recoverableMs` until an operation that began after it succeeded, or null if none has yet. */
@@ -73,7 +73,9 @@ export class EventLog implements ClusterObserver {
   readonly #ownPartitions: ActiveFault[] = [];
   /** The faults that have not ended, by their number in the plan. */
   readonly #open = new Map<number, ActiveFault>();
-  /** For each open fault that targets one server, by its number: how often that server has stopped because of its disk. */
+  /**
+   * For each open fault that targets one server, by its number: how often that server has stopped because of its disk.
+   */
   readonly #stops = new Map<number, { readonly server: number; times: number }>();
   readonly #awake = new Set<number>();
   readonly #leads = new Map<number, number>();
@@ -115,7 +117,8 @@ export class EventLog implements ClusterObserver {
     }
   }
 
-  // ---- servers ------------------------------------------------------------------------------------------------------------
+  // ---- servers
+  // ------------------------------------------------------------------------------------------------------------
 
   started({ atMs, server, boot }: ClusterEventOf<"started">): void {
     if (boot > 1 && !this.#stopsOf(server)?.times) this.#add(atMs, "healed", `S${server} is back`);
@@ -166,7 +169,8 @@ export class EventLog implements ClusterObserver {
     this.#add(atMs, "note", `operator: ${describeChange(change)}`);
   }
 
-  // ---- faults -------------------------------------------------------------------------------------------------------------
+  // ---- faults
+  // -------------------------------------------------------------------------------------------------------------
 
   faultBegan({ atMs, number, fault, servers }: ClusterEventOf<"faultBegan">): void {
     const text = this.isScripted && fault.kind === "partition" ? describeSides(fault) : describeFault(fault, servers);
@@ -246,7 +250,8 @@ export class EventLog implements ClusterObserver {
     return awake.some((a) => awake.filter((b) => reaches(a, b) && reaches(b, a)).length * 2 > servers.length);
   }
 
-  // ---- clients ------------------------------------------------------------------------------------------------------------
+  // ---- clients
+  // ------------------------------------------------------------------------------------------------------------
 
   invoked({ atMs, id, operation }: ClusterEventOf<"invoked">): void {
     this.#begun.set(id, atMs);

@@ -1,5 +1,5 @@
-// Tells the calls of one Clerk. It only observes: attempts and answers come from the messages on the network, and duplicates
-// from the results that the servers compute.
+// Tells the calls of one Clerk. It only observes: attempts and answers come from the messages on the network, and
+// duplicates from the results that the servers compute.
 
 import { BatchAt, batchesIn, EntryKind, Method, OkReplyAt, RequestArgsAt, Status } from "../../service/internal.js";
 import type { Reply } from "../../service/internal.js";
@@ -91,7 +91,9 @@ export class FollowedClerk implements ClusterObserver {
     return `${text} ... attempt ${retriesOf(this.#call) + 1}, ${last.server}: ${last.answer}`;
   }
 
-  /** Tells the start of the call in flight, once. A call needs that line only if another event comes before its outcome. */
+  /**
+   * Tells the start of the call in flight, once. A call needs that line only if another event comes before its outcome.
+   */
   announce(): void {
     const call = this.#call;
     if (call === undefined || call.isAnnounced || call.outcome !== undefined) return;
@@ -168,8 +170,8 @@ export class FollowedClerk implements ClusterObserver {
   }
 
   /**
-   * Tells of a duplicate if a write gets its first result again, or null because that result is no longer cached. A copy shows
-   * as another log entry, or only as another reply if the leader recognizes it without the log.
+   * Tells of a duplicate if a write gets its first result again, or null because that result is no longer cached. A
+   * copy shows as another log entry, or only as another reply if the leader recognizes it without the log.
    */
   #onResult(atMs: number, server: string, write: Write, seenIn: keyof Write["copies"], revision: unknown): void {
     write.revision ??= revision;
@@ -182,7 +184,10 @@ export class FollowedClerk implements ClusterObserver {
   }
 }
 
-/** Returns a call's attempts without the one that opened a session, which is followed by a first attempt and not by a retry. */
+/**
+ * Returns a call's attempts without the one that opened a session, which is followed by a first attempt and not by a
+ * retry.
+ */
 function attemptsOf({ attempts }: Call): Attempt[] {
   return [...attempts.values()].filter(({ opensSession, answer }) => !opensSession || answer !== ANSWERS[Status.ok]);
 }

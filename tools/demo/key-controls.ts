@@ -23,8 +23,8 @@ export interface KeyPress {
 export const isKeyAction = (key: string): key is KeyAction => Object.hasOwn(KEY_ACTIONS, key);
 
 /**
- * Maps keys to actions on the running simulation. A key's effect depends only on the simulated state, so the same keys at the same
- * simulated moments make the same run.
+ * Maps keys to actions on the running simulation. A key's effect depends only on the simulated state, so the same keys
+ * at the same simulated moments make the same run.
  */
 export class KeyControls {
   /** The key presses that had an effect, in order. */

@@ -8,7 +8,10 @@ import { runDemo } from "./run.js";
 /** Node leaves `isTTY` undefined if the output is a file or a pipe. */
 const isTerminal: boolean = process.stdout.isTTY ?? false;
 
-/** A second signal within this time is a duplicate: the terminal signals both npm and the demo, and npm forwards its copy. */
+/**
+ * A second signal within this time is a duplicate: the terminal signals both npm and the demo, and npm forwards its
+ * copy.
+ */
 const ECHO_MS = 500;
 
 const CTRL_C = "\x03";
@@ -23,7 +26,9 @@ function interrupt(): void {
   if (performance.now() - interruptedAt > ECHO_MS) process.exit(130);
 }
 
-/** Reads keys in raw mode, which delivers each at once. The terminal then sends no SIGINT, so Ctrl-C is handled here. */
+/**
+ * Reads keys in raw mode, which delivers each at once. The terminal then sends no SIGINT, so Ctrl-C is handled here.
+ */
 function listen(onKey: (key: string) => void): () => void {
   const { stdin } = process;
   const onData = (text: string): void => {

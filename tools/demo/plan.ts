@@ -1,7 +1,9 @@
-// The plan of a run without a script: the sweep's random faults and steady load, plus one Clerk whose calls the demo shows.
+// The plan of a run without a script: the sweep's random faults and steady load, plus one Clerk whose calls the demo
+// shows.
 //
-// A random fault rarely hits the few milliseconds in which a call is in flight. So the first partition is aimed: it cuts off
-// the leader just after the Clerk's first Append has arrived there. What then becomes of the Append is up to the servers.
+// A random fault rarely hits the few milliseconds in which a call is in flight. So the first partition is aimed: it
+// cuts off the leader just after the Clerk's first Append has arrived there. What then becomes of the Append is up to
+// the servers.
 
 import { generateShow, NETWORK_FAULTS, runPlan } from "../sweep/index.js";
 import type { ClusterObserver, Fault, FaultKind, Operation, Plan } from "../sweep/index.js";
@@ -42,7 +44,8 @@ export function planOf({ seed, servers, clients, seconds, faults: kinds }: DemoO
 
   const partition = firstPartition(faults);
   if (partition !== undefined) {
-    // The Clerk is easier to follow if the network is otherwise sound during that partition, and for most of the time after it.
+    // The Clerk is easier to follow if the network is otherwise sound during that partition, and for most of the time
+    // after it.
     const later = faults.filter(
       ({ kind, atMs }) => NETWORK_FAULTS.includes(kind) && atMs > partition.atMs + partition.forMs,
     );
@@ -76,8 +79,8 @@ function clerkCalls(firstAppendAtMs: number, untilMs: number): Operation[] {
 }
 
 /**
- * Moves the first partition to the moment after the Clerk's Append has reached a server, and puts that server into the minority.
- * A plan always gives the same run, so a rehearsal of the first seconds finds both.
+ * Moves the first partition to the moment after the Clerk's Append has reached a server, and puts that server into the
+ * minority. A plan always gives the same run, so a rehearsal of the first seconds finds both.
  */
 export async function aimPartition(plan: Plan): Promise<Plan> {
   const partition = firstPartition(plan.faults);

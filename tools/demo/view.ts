@@ -154,8 +154,8 @@ function link(isOpen: boolean, isSelf: boolean, isUp: boolean): Piece {
 const BAR_STEP = 4;
 
 /**
- * Draws the end of a server's log as a bar of committed, uncommitted and missing entries. `last` is the end of the longest
- * log. Each column covers a fixed range of indexes, so that the bar scrolls instead of flickering.
+ * Draws the end of a server's log as a bar of committed, uncommitted and missing entries. `last` is the end of the
+ * longest log. Each column covers a fixed range of indexes, so that the bar scrolls instead of flickering.
  */
 function logBar(log: NonNullable<ServerView["log"]>, last: number, width: number): Piece[] {
   const firstColumn = Math.max(0, Math.ceil(last / BAR_STEP) - width);

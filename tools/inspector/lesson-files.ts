@@ -103,7 +103,9 @@ export interface LessonReport {
   readonly problem: Error | null;
 }
 
-/** The kinds of event that an author needs to choose times and stops. Messages are left out, because there are too many. */
+/**
+ * The kinds of event that an author needs to choose times and stops. Messages are left out, because there are too many.
+ */
 const TOLD: ReadonlySet<number> = new Set([
   EventKind.start,
   EventKind.crash,

@@ -36,7 +36,8 @@ export interface Step {
 export type ScriptEvent = readonly [atMs: number, what: string];
 
 /**
- * A small cluster, a script of events, and the stops at which to explain them. Authors write it as JSON; see docs/learn/lessons.md.
+ * A small cluster, a script of events, and the stops at which to explain them. Authors write it as JSON; see
+ * docs/learn/lessons.md.
  */
 export interface Lesson {
   readonly title: string;
@@ -143,7 +144,10 @@ export function planOfLesson(lesson: Lesson): StagePlan {
   return planOfScenario(lesson, "lesson", (index) => `happens[${index}]`);
 }
 
-/** Like `planOfLesson`. `placeOf` names an event of `happens` in errors. A skipped event is only checked for its grammar. */
+/**
+ * Like `planOfLesson`. `placeOf` names an event of `happens` in errors. A skipped event is only checked for its
+ * grammar.
+ */
 export function planOfScenario(
   scenario: Scenario,
   genre: Genre,
@@ -243,7 +247,9 @@ export interface Moments {
   readonly problem: Error | null;
 }
 
-/** Finds the event at which each step stops: the first one after the previous stop at which the step's condition holds. */
+/**
+ * Finds the event at which each step stops: the first one after the previous stop at which the step's condition holds.
+ */
 export function findMoments(lesson: Lesson, run: Run): Moments {
   const states = new States(run);
   const events: number[] = [];

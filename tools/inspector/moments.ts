@@ -27,7 +27,9 @@ const leads = (server: ServerState, term: string | undefined): boolean =>
 /** The pattern that names a log entry: by a client's write, or by its index and optionally its term. */
 const ENTRY = `((?:put|append) ${WORD.replace("(", "(?:")} ${WORD.replace("(", "(?:")}|entry \\d+(?: of term \\d+)?)`;
 
-/** Returns the indexes at which a server's log has the entry. Entries that were compacted into a snapshot do not count. */
+/**
+ * Returns the indexes at which a server's log has the entry. Entries that were compacted into a snapshot do not count.
+ */
 function placesOf(entry: string, server: ServerState, run: Run): number[] {
   const [, at, term] = /^entry (\d+)(?: of term (\d+))?$/.exec(entry) ?? [];
   return server.log.flatMap((number, i) => {

@@ -67,8 +67,8 @@ export class Script {
   }
 
   /**
-   * Returns an error text if a letter is written twice to a key with appends. The invariants would take that for an append
-   * that was applied twice.
+   * Returns an error text if a letter is written twice to a key with appends. The invariants would take that for an
+   * append that was applied twice.
    */
   #repetitionIn(key: string): string | undefined {
     const own = this.#operations.map(({ operation }) => operation).filter((operation) => operation.key === key);

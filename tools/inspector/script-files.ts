@@ -64,7 +64,10 @@ export function parseScript(bytes: Uint8Array, servers?: number): ScriptPlan {
   return { plan: allowRepeatedValues(plan), clients: plan.clients.length, ...(firstMention >= 0 && { source }) };
 }
 
-/** Returns the whole plan of a script for a seed. @throws InvalidArgumentError that names the line, if no server leads then */
+/**
+ * Returns the whole plan of a script for a seed. @throws InvalidArgumentError that names the line, if no server leads
+ * then
+ */
 export async function planOfScript({ plan, source }: ScriptPlan, seed: number): Promise<Plan> {
   if (source === undefined) return { ...plan, seed };
   const seeded = (happens: readonly ScriptEvent[], end: number): Plan => ({
@@ -125,9 +128,9 @@ function parseEvent(line: string, place: string, previousMs: number): ScriptEven
 }
 
 /**
- * The sweep takes a repeated letter in a value for an append that was applied twice, except in keys that an intervention has
- * used. So if a script repeats a character, one more client reads each key with appends in an intervention at the start. The
- * linearizability checker still covers those keys.
+ * The sweep takes a repeated letter in a value for an append that was applied twice, except in keys that an
+ * intervention has used. So if a script repeats a character, one more client reads each key with appends in an
+ * intervention at the start. The linearizability checker still covers those keys.
  */
 function allowRepeatedValues(plan: Plan): Plan {
   const operations = plan.clients.flatMap((client) => client.operations);

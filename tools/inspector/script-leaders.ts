@@ -1,5 +1,5 @@
-// Replaces "the leader" in a script with the name of a server. A plan always gives the same run, so a rehearsal of the earlier
-// events tells who leads at that moment.
+// Replaces "the leader" in a script with the name of a server. A plan always gives the same run, so a rehearsal of the
+// earlier events tells who leads at that moment.
 
 import { InvalidArgumentError } from "../../runtime/index.js";
 import { runPlan, type ClusterState, type Plan, type ServerView } from "../sweep/index.js";
@@ -24,8 +24,8 @@ export function leaderOf(servers: readonly ServerView[]): ServerView["log"] {
 }
 
 /**
- * "The old leader" is the server that "the leader" has meant last, and so is "the leader" that restarts. `planUpTo` plans the
- * events before an index.
+ * "The old leader" is the server that "the leader" has meant last, and so is "the leader" that restarts. `planUpTo`
+ * plans the events before an index.
  * @throws InvalidArgumentError if there is no such server
  */
 export async function nameLeaders(

@@ -1,6 +1,8 @@
 import { InvalidArgumentError, nearest } from "../../runtime/index.js";
 
-/** A kind of sentence that a lesson may contain. The servers, clients, numbers and words in its `form` are placeholders. */
+/**
+ * A kind of sentence that a lesson may contain. The servers, clients, numbers and words in its `form` are placeholders.
+ */
 export interface Sentence<T> {
   /** An example, for errors and the documentation. */
   readonly form: string;

@@ -7,7 +7,10 @@ export const SHARD = 0;
 /** The shard group that owns the shard when a run begins. */
 export const FIRST_OWNER = 1;
 
-/** Makes the servers of a plan a sharded store with one shard. Each server is a whole shard group, to keep the picture small. */
+/**
+ * Makes the servers of a plan a sharded store with one shard. Each server is a whole shard group, to keep the picture
+ * small.
+ */
 export interface Sharding {
   /** The number of the client that runs the mover. */
   readonly mover: number;

@@ -1,7 +1,7 @@
 // Runs the plan of a sharded lesson: the real shard servers, clerks and mover, on the sweep's simulated cluster.
 //
-// The sweep's faults, clients and interventions work unchanged. Its oracles do not apply, because they take all servers for
-// one group. A run passes if the product throws nothing, every call and move ends, and the history is linearizable.
+// The sweep's faults, clients and interventions work unchanged. Its oracles do not apply, because they take all servers
+// for one group. A run passes if the product throws nothing, every call and move ends, and the history is linearizable.
 import { makeClerk, type Clerk } from "../../kvraft/internal.js";
 import { makeRaft } from "../../raft/internal.js";
 import { forkRandom, InvalidArgumentError, type Runtime } from "../../runtime/index.js";

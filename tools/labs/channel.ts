@@ -1,6 +1,8 @@
 import { interruptible } from "../../runtime/index.js";
 
-/** An unbounded queue between two tasks, like a Go channel whose `send` never blocks. It supports only one iteration. */
+/**
+ * An unbounded queue between two tasks, like a Go channel whose `send` never blocks. It supports only one iteration.
+ */
 export class Channel<T> implements AsyncIterable<T> {
   readonly #values: T[] = [];
   #wake: () => void = () => {};

@@ -1,5 +1,6 @@
 // The interfaces of the 2025 labs: the versioned store (kvsrv), the lock, the replicated state machine (rsm), and the
-// versioned store on top of it (kv). Results carry the course's error names as strings, so that they can travel in RPCs.
+// versioned store on top of it (kv). Results carry the course's error names as strings, so that they can travel in
+// RPCs.
 
 import type { Service } from "../../labrpc/internal.js";
 import type { Runtime } from "../../runtime/index.js";
@@ -33,7 +34,9 @@ export interface VersionedClerk {
 export interface KVSrv {
   /** The RPC handlers that clerks call. */
   readonly service: Service;
-  /** Encodes everything that the server remembers. The tests measure the server's memory by the length of the result. */
+  /**
+   * Encodes everything that the server remembers. The tests measure the server's memory by the length of the result.
+   */
   snapshot(): Uint8Array;
 }
 

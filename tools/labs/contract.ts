@@ -5,8 +5,9 @@ import type { Runtime } from "../../runtime/index.js";
 /** One server of a replicated log, as `makeRaft` returns it. */
 export interface Raft {
   /**
-   * Appends `command` to the log and starts replicating it, if this server is the leader. Returns immediately. `index` is the
-   * command's log index if it is ever committed; the first index is 1. A server that is not the leader returns index -1.
+   * Appends `command` to the log and starts replicating it, if this server is the leader. Returns immediately. `index`
+   * is the command's log index if it is ever committed; the first index is 1. A server that is not the leader returns
+   * index -1.
    */
   start(command: unknown): { index: number; term: number; isLeader: boolean };
   /** Returns the current term, and whether this server believes that it is the leader. */
@@ -28,14 +29,17 @@ export interface RaftOptions {
   /** The number of this server. The server does not call `peers[me]`. */
   readonly me: number;
   readonly persister: Persister;
-  /** The clock and random source. Date.now, setTimeout and Math.random throw, because a run must be reproducible from its seed. */
+  /**
+   * The clock and random source. Date.now, setTimeout and Math.random throw, because a run must be reproducible from
+   * its seed.
+   */
   readonly runtime: Runtime;
 }
 
 /**
- * Your names for the RPCs and fields of Figures 2 and 13, by the paper's name. If they differ from the paper's, export them from
- * raft.ts as `paperNames`, so that the rule tests can send and read your messages. A plain field name applies to all messages.
- * A name such as "RequestVoteArgs.term", "AppendEntriesReply.term" or "LogEntry.term" applies to one.
+ * Your names for the RPCs and fields of Figures 2 and 13, by the paper's name. If they differ from the paper's, export
+ * them from raft.ts as `paperNames`, so that the rule tests can send and read your messages. A plain field name applies
+ * to all messages. A name such as "RequestVoteArgs.term", "AppendEntriesReply.term" or "LogEntry.term" applies to one.
  *
  * @example
  * export const paperNames: PaperNames = { RequestVote: "Vote", voteGranted: "yes", "LogEntry.term": "createdIn" };
@@ -44,7 +48,10 @@ export type PaperNames = Readonly<Record<string, string>>;
 
 /** Storage that survives a crash. */
 export interface Persister {
-  /** Replaces the stored state with a copy of `state`, which may be any plain value. Without `snapshot`, the old snapshot stays. */
+  /**
+   * Replaces the stored state with a copy of `state`, which may be any plain value. Without `snapshot`, the old
+   * snapshot stays.
+   */
   save(state: unknown, snapshot?: Uint8Array): void;
   /** Returns a copy of the last saved state, or null on the first start. */
   readState(): unknown;

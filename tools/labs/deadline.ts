@@ -1,7 +1,10 @@
 import { type Lab, LabError } from "./lab.js";
 import type { Promised } from "./promises.js";
 
-/** Awaits `task`. If that takes more than `ms` of the run's time, the test fails with the message that `complain` returns. */
+/**
+ * Awaits `task`. If that takes more than `ms` of the run's time, the test fails with the message that `complain`
+ * returns.
+ */
 export async function within<T>(
   lab: Lab,
   ms: number,

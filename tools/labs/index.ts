@@ -1,6 +1,6 @@
 /**
- * The interfaces that a student's solutions of the labs implement, helpers for writing them, and the shipped solutions on
- * which a later lab can stand.
+ * The interfaces that a student's solutions of the labs implement, helpers for writing them, and the shipped solutions
+ * on which a later lab can stand.
  * @module kvraft/labs
  */
 export { decode, encode } from "../../runtime/index.js";

@@ -94,8 +94,8 @@ export class Lab {
   }
 
   /**
-   * If the run keeps a journal, records what the cluster does and checks Raft's safety rules after each event. Returns the
-   * cluster's journal, or null. If a test has several clusters, `name` tells which one has violated a rule.
+   * If the run keeps a journal, records what the cluster does and checks Raft's safety rules after each event. Returns
+   * the cluster's journal, or null. If a test has several clusters, `name` tells which one has violated a rule.
    */
   watch(cluster: Watched & { readonly network: Network }, size: number, name?: string): Journal | null {
     if (!this.#keepsJournal) return null;

@@ -24,9 +24,9 @@ export interface RaftClusterOptions {
 const NOT_LEADING = { index: -1, term: 0, isLeader: false } as const;
 
 /**
- * The labs' cluster of bare Raft servers, or of another engine, each under a test service that checks every message applied. All servers run
- * and are connected at first; calls to servers that are down or cut off take up to 7 s, so that a server which waits
- * for its peers one after the other stalls.
+ * The labs' cluster of bare Raft servers, or of another engine, each under a test service that checks every message
+ * applied. All servers run and are connected at first; calls to servers that are down or cut off take up to 7 s, so
+ * that a server which waits for its peers one after the other stalls.
  */
 export class RaftCluster implements Meter {
   readonly servers: number;

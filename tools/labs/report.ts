@@ -34,7 +34,10 @@ export function messageOf(error: unknown): string {
   return isNamed ? error.message : `${error.name}: ${error.message}`;
 }
 
-/** Explains a failed run to the student: the violated guarantee, the code location, the servers, the messages, and hints. */
+/**
+ * Explains a failed run to the student: the violated guarantee, the code location, the servers, the messages, and
+ * hints.
+ */
 export function explain(error: unknown, places: readonly Place[], journal: Journal | null): string[] {
   const broken = error instanceof LabError ? error.broken : undefined;
   const lines = broken === undefined ? [] : ["", `  Promise broken: ${PROMISES[broken]}`];

@@ -10,13 +10,16 @@ export interface RunOptions {
   /** `virtual`: in a simulation, minutes in seconds. `real`: on the wall clock. */
   readonly time: "virtual" | "real";
   /**
-   * Real time that the run may take, not counting waits for a core. A student's run has no such limit, because its verdict must
-   * not depend on the machine.
+   * Real time that the run may take, not counting waits for a core. A student's run has no such limit, because its
+   * verdict must not depend on the machine.
    */
   readonly realLimitMs?: number;
   /** Called with the lab before the test begins; its journal will tell what happened. */
   readonly onLab?: (lab: Lab) => void;
-  /** Whether to pause often, so that an uncaught error ends the run at once. Pauses are costly in a thread without `keepGuard`. */
+  /**
+   * Whether to pause often, so that an uncaught error ends the run at once. Pauses are costly in a thread without
+   * `keepGuard`.
+   */
   readonly isPaced?: boolean;
 }
 
@@ -24,7 +27,9 @@ export interface Outcome {
   /** As the labs print a passed test, with what the test had to remark. */
   readonly lines: readonly string[];
   readonly figures: readonly Figures[];
-  /** Set if the test has neither passed nor failed. It says why, and what to do. Tests in a row often share one reason. */
+  /**
+   * Set if the test has neither passed nor failed. It says why, and what to do. Tests in a row often share one reason.
+   */
   readonly skipped?: string;
 }
 

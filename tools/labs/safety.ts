@@ -1,7 +1,7 @@
 // Checks Raft's safety rules on one group after each event of a run, as far as they can be observed from outside.
 //
-// A violation fails the student's test, so every check is conservative: it relies on getState(), on the messages that were
-// delivered and on what was applied, and it accuses only if no correct Raft could have behaved in that way.
+// A violation fails the student's test, so every check is conservative: it relies on getState(), on the messages that
+// were delivered and on what was applied, and it accuses only if no correct Raft could have behaved in that way.
 import { lostEntryHint, undecided } from "./reports/causes.js";
 import { ballotsOf, Elections } from "./journal/elections.js";
 import { pathOf, type Fact, type FactOf } from "./journal/facts.js";

@@ -33,7 +33,9 @@ process.on("exit", () => running.forEach((child) => child.signal("SIGKILL")));
 export class Child {
   readonly name: string;
   readonly process: ChildProcess;
-  /** Resolves to the exit code, the signal, or the reason why it could not start. All its output has been read by then. */
+  /**
+   * Resolves to the exit code, the signal, or the reason why it could not start. All its output has been read by then.
+   */
   readonly ended: Promise<number | string>;
   stdout = "";
   stderr = "";

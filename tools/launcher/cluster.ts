@@ -22,8 +22,9 @@ export interface LocalClusterOptions {
 }
 
 /**
- * `kvraft serve` processes on this machine, whose configurations, data and logs share one new directory. Call `configure` for a
- * node before you start it. The processes and the directory are removed by `close`, or else when this process exits.
+ * `kvraft serve` processes on this machine, whose configurations, data and logs share one new directory. Call
+ * `configure` for a node before you start it. The processes and the directory are removed by `close`, or else when this
+ * process exits.
  */
 export class LocalCluster {
   readonly directory: string;
@@ -129,14 +130,19 @@ export class LocalCluster {
     return program;
   }
 
-  /** Returns the process of a node that is about to be removed from the cluster. Its exit no longer counts as a failure. */
+  /**
+   * Returns the process of a node that is about to be removed from the cluster. Its exit no longer counts as a failure.
+   */
   retire(id: number): Program {
     const program = this.running(id);
     this.#retiring.add(program);
     return program;
   }
 
-  /** Sends SIGKILL to these nodes at the same moment, and resolves once they are gone. Throws if one had ended by itself. */
+  /**
+   * Sends SIGKILL to these nodes at the same moment, and resolves once they are gone. Throws if one had ended by
+   * itself.
+   */
   kill(...ids: readonly number[]): Promise<void> {
     return this.#end(ids, "SIGKILL", "SIGKILL");
   }

@@ -1,4 +1,5 @@
-// Starts real processes for the tests, the judges, the benchmarks and the checks of deploy/. The package does not ship it.
+// Starts real processes for the tests, the judges, the benchmarks and the checks of deploy/. The package does not ship
+// it.
 
 export { Child } from "./child.js";
 export { LocalCluster, type LocalClusterOptions } from "./cluster.js";

@@ -18,8 +18,8 @@ const OWN_PORTS = FIRST_PORT + (WORKER % PROCESSES) * PORTS_OF_A_PROCESS;
 let portsGiven = process.ppid * 97;
 
 /**
- * Returns distinct free ports that stay free while their server is down. They are outside the ephemeral range, so unlike
- * ports chosen for port 0, they are never assigned to an outgoing connection.
+ * Returns distinct free ports that stay free while their server is down. They are outside the ephemeral range, so
+ * unlike ports chosen for port 0, they are never assigned to an outgoing connection.
  */
 export async function freePorts(count: number): Promise<number[]> {
   const ports: number[] = [];

@@ -1,4 +1,5 @@
-// The releases of kvraft, and how to build them from the git history. The release tests and `bench --rival` run these builds.
+// The releases of kvraft, and how to build them from the git history. The release tests and `bench --rival` run these
+// builds.
 
 import { execFile } from "node:child_process";
 import { cpSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
@@ -93,7 +94,10 @@ export function releaseDirectory(root: string, { commit }: Release): string {
   return join(root, "build/releases", commit);
 }
 
-/** Builds a release in the clone at `root` unless it is cached, and returns its folder. A build may need the npm registry. */
+/**
+ * Builds a release in the clone at `root` unless it is cached, and returns its folder. A build may need the npm
+ * registry.
+ */
 export async function buildRelease(root: string, release: Release): Promise<string> {
   const { name, commit } = release;
   const directory = releaseDirectory(root, release);
@@ -123,7 +127,10 @@ function skipTypeCheck(directory: string): void {
   writeFileSync(file, readFileSync(file, "utf8").replace('"compilerOptions": {', '$& "noCheck": true,'));
 }
 
-/** Runs `build` with the packages that the release in `cwd` locks. They come from the clone if that has the same versions. */
+/**
+ * Runs `build` with the packages that the release in `cwd` locks. They come from the clone if that has the same
+ * versions.
+ */
 async function withPackages(root: string, cwd: string, build: () => Promise<unknown>): Promise<void> {
   const inClone = lockedPackages(root);
   const needed = [...lockedPackages(cwd)];

@@ -1,4 +1,7 @@
-/** The invariants that a run may violate. Code uses the keys. The texts are stable too: they are `rule` in a sweep's JSON output. */
+/**
+ * The invariants that a run may violate. Code uses the keys. The texts are stable too: they are `rule` in a sweep's
+ * JSON output.
+ */
 export const INVARIANTS = {
   // Black box: what clients see.
   /** Violated when no legal order explains the history. */
@@ -57,7 +60,9 @@ export const INVARIANTS = {
   // For the scale loads.
   /** Violated when a key that was written under right clocks has too little time left, or 700 ms too much. */
   ttlDeadline: "a key keeps its deadline through wrong clocks and suspends",
-  /** Violated when the first read after an outage shows too little time left, or with right wall clocks 700 ms too much. */
+  /**
+   * Violated when the first read after an outage shows too little time left, or with right wall clocks 700 ms too much.
+   */
   ttlDowntime: "a TTL counts the time for which the cluster was down, and no more",
   /** Violated when after healing, at cluster version 2, a key outlives twice its TTL plus a second of leader time. */
   ttlEnds: "a TTL runs out in time, although leaders change",
@@ -71,17 +76,32 @@ export const INVARIANTS = {
   // For the etcd load.
   /** Violated when a reply differs from the reference model's result for that command. */
   etcdWrites: "an etcd write returns its own result",
-  /** Violated when it differs from the model, misses an earlier write (if serializable, one through its server), or fails without cause. */
+  /**
+   * Violated when it differs from the model, misses an earlier write (if serializable, one through its server), or
+   * fails without cause.
+   */
   etcdReads: "an etcd read shows one revision, and no stale one",
-  /** Violated when an event or its `prev_kv` is wrong, missing or repeated, progress runs ahead, or a kept revision is called compacted. */
+  /**
+   * Violated when an event or its `prev_kv` is wrong, missing or repeated, progress runs ahead, or a kept revision is
+   * called compacted.
+   */
   etcdWatches: "an etcd watch misses and repeats nothing",
 
   // For sharded stores.
-  /** Violated when two groups serve it, no running one has its newest epoch, or a replica differs after an entry or a restore. */
+  /**
+   * Violated when two groups serve it, no running one has its newest epoch, or a replica differs after an entry or a
+   * restore.
+   */
   shardOwner: "a shard is served by at most one group, and is whole in at least one",
-  /** Violated when a target serves before its move is published, an owner resumes before it is cancelled, or the record changes its outcome. */
+  /**
+   * Violated when a target serves before its move is published, an owner resumes before it is cancelled, or the record
+   * changes its outcome.
+   */
   shardDecision: "a live move has one outcome, and no group acts on it before the map has it",
-  /** Violated when an installed shard differs from its model, or a write is applied twice, out of order or not as reported. */
+  /**
+   * Violated when an installed shard differs from its model, or a write is applied twice, out of order or not as
+   * reported.
+   */
   shardWrites: "a move loses, repeats and reorders no write",
   /** Violated when a new owner has other numbers than the model, or a token comes twice. */
   shardRevisions: "no revision, version or token of a shard goes back",
@@ -93,7 +113,10 @@ export const INVARIANTS = {
   shardLimits: "limits bound a whole group",
 
   // For fleets.
-  /** Violated when in a fleet, a store or its trial lacks a write that no restore or lost shard excuses, or has one twice. */
+  /**
+   * Violated when in a fleet, a store or its trial lacks a write that no restore or lost shard excuses, or has one
+   * twice.
+   */
   rightCluster: "every acknowledged write is in its client's cluster",
   /** Violated when in a fleet, one exits for another reason than those, or than a failed disk. */
   noExit: "no node exits unless it was removed or lost data",
@@ -105,13 +128,20 @@ export const INVARIANTS = {
   votesWithData: "a new node votes only once it has every group",
   /** Violated when an operator's command still runs 45 s after the last fault. */
   commandsFinish: "every accepted command finishes",
-  /** Violated when it fails although no fault was active and no node has stopped for 8 s, or with an unexpected code. */
+  /**
+   * Violated when it fails although no fault was active and no node has stopped for 8 s, or with an unexpected code.
+   */
   commandsWork: "a command fails only for a reason",
-  /** Violated when the advice names no way out, another directory, or a node that a cluster needs. It is also followed. */
+  /**
+   * Violated when the advice names no way out, another directory, or a node that a cluster needs. It is also followed.
+   */
   adviceIsSafe: "following an error's advice loses no data",
   /** Violated when one has other users, accepts a revoked secret, or grants other rights. */
   usersAgree: "every cluster of a store has the store's users",
-  /** Violated when the only voter with the right value is rebuilt, or a wrong value moves while a reachable voter has the right one. */
+  /**
+   * Violated when the only voter with the right value is rebuilt, or a wrong value moves while a reachable voter has
+   * the right one.
+   */
   lastCopyKept: "no rebuild or move destroys the last right copy",
   /** Violated when `follow` keeps a wrong value after its source was rebuilt. */
   wrongValueRecalled: "a watcher drops the value of a wrong replica",
@@ -119,7 +149,10 @@ export const INVARIANTS = {
   damageRepaired: "damage to a minority is repaired without an operator",
   /** Violated when after `sizedDisks`, writes stay refused, or a node stays short of space. */
   staysWritable: "repairs and moves leave the store able to write",
-  /** Violated when in a fleet, a call hangs, a refused write is applied, or writes do not resume while the disks keep their size. */
+  /**
+   * Violated when in a fleet, a call hangs, a refused write is applied, or writes do not resume while the disks keep
+   * their size.
+   */
   spaceReturns: "a full disk serves reads and deletes, and frees itself",
   /** Violated when a comparison or the checksum of a snapshot raises a false alarm. */
   replicasAgree: "replicas differ only if a step has made them",

@@ -12,9 +12,9 @@ import type { Mark } from "./marks.js";
 import type { Operation } from "./plan/load.js";
 
 /**
- * The observable events of a run. Their objects are live: an observer must not modify them, and must copy whatever it keeps
- * of a `RaftState` or a message. Servers are identified by number. The ends of links are "s0", "s1" ... for servers, and
- * "c0", "c1" ... for clients.
+ * The observable events of a run. Their objects are live: an observer must not modify them, and must copy whatever it
+ * keeps of a `RaftState` or a message. Servers are identified by number. The ends of links are "s0", "s1" ... for
+ * servers, and "c0", "c1" ... for clients.
  */
 export interface ClusterEvents {
   /** A message leaves its sender; `message.id` is the `seq` of this event. */

@@ -37,8 +37,8 @@ export interface RunOptions {
   /** Pauses the run periodically, so that a user can follow it. */
   readonly pace?: Pace;
   /**
-   * Called once with the function that applies a user's action right after the next event. `act` returns an intervention, and
-   * adding all of them to the plan reproduces the run.
+   * Called once with the function that applies a user's action right after the next event. `act` returns an
+   * intervention, and adding all of them to the plan reproduces the run.
    */
   readonly onSteering?: (act: (action: ClusterAction) => Intervention) => void;
   /** Ends the run at the next pause of its `pace`, without the final checks. */
@@ -63,8 +63,9 @@ export function runSeed(seed: number, options?: RunOptions): Promise<Outcome> {
 }
 
 /**
- * Runs a plan: the chaos phase, the liveness phase, and then the final checks. It never rejects because of what happens in
- * the run; a violation is part of the outcome. Equal plans give equal outcomes and hashes, even if they run concurrently.
+ * Runs a plan: the chaos phase, the liveness phase, and then the final checks. It never rejects because of what happens
+ * in the run; a violation is part of the outcome. Equal plans give equal outcomes and hashes, even if they run
+ * concurrently.
  */
 export async function runPlan(plan: Plan, options: RunOptions = {}): Promise<Outcome> {
   const run = plan.shards === undefined ? new Run(plan, options) : new ShardedRun(plan, plan.shards, options);
@@ -210,7 +211,8 @@ class Run {
     const { clock, cluster, plan } = sim;
     const machines = sim.core.servers.map((server) => cluster.machine(server));
     const hasWatches = (): boolean => machines.some(({ kv }) => kv?.status().watchers);
-    // The leader learns only by a timeout that a stream's client has crashed, or that a late copy of a request has opened one.
+    // The leader learns only by a timeout that a stream's client has crashed, or that a late copy of a request has
+    // opened one.
     let streamsEndAt = hasWatches() ? clock.now() + STREAM_TIMEOUT_MS : undefined;
     while (clock.now() < (streamsEndAt ?? 0) && hasWatches()) await clock.sleep(LOOK_MS);
     // The copies that a client has resent may still be queued on a thin link, and each of them is logged.

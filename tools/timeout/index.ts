@@ -1,7 +1,8 @@
 // A timeout that does not count scheduling delay, the time in which a thread is runnable but waits for a core.
 //
-// A run in virtual time has the same result on a busy machine, so its timeout must not depend on the load. A limit on CPU time
-// would miss a run that hangs while idle. Only Linux reports the delay; on other systems this is a wall-clock timeout.
+// A run in virtual time has the same result on a busy machine, so its timeout must not depend on the load. A limit on
+// CPU time would miss a run that hangs while idle. Only Linux reports the delay; on other systems this is a wall-clock
+// timeout.
 
 import { readdirSync, readFileSync } from "node:fs";
 import inspector from "node:inspector";
@@ -19,8 +20,8 @@ export function isDebugged(): boolean {
 }
 
 /**
- * Calls `onExpired` once the process `pid` and its descendants have been running or idle for a little more than `limitMs`.
- * Returns a function that cancels the timeout. Time under a debugger does not count.
+ * Calls `onExpired` once the process `pid` and its descendants have been running or idle for a little more than
+ * `limitMs`. Returns a function that cancels the timeout. Time under a debugger does not count.
  */
 export function setRunTimeout(onExpired: () => void, limitMs: number, pid: number = process.pid): () => void {
   let spentMs = 0;

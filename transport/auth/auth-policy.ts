@@ -28,16 +28,20 @@ export interface User {
 /** A node's current view of the cluster's users. */
 export interface Users {
   find(name: string): User | undefined;
-  /** Whether a user of this name has been removed, and not added again. Its certificates are refused. Default: false. */
+  /**
+   * Whether a user of this name has been removed, and not added again. Its certificates are refused. Default: false.
+   */
   isRemoved?(name: string): boolean;
   /** Returns false while `find` may be stale, in which case the server tells users to retry. Default: true. */
   isCurrent?(): boolean;
   /**
-   * @internal Whether `isCurrent` has been true since the start. The server then accepts callers by the stale users too, and the
-   * services must check `isCurrent` themselves. Default: false.
+   * @internal Whether `isCurrent` has been true since the start. The server then accepts callers by the stale users
+   * too, and the services must check `isCurrent` themselves. Default: false.
    */
   [Internal.wasCurrent]?(): boolean;
-  /** @internal The sealed signing keys of the nodes' earlier secrets; see signing-keys.ts. A change replaces the array. */
+  /**
+   * @internal The sealed signing keys of the nodes' earlier secrets; see signing-keys.ts. A change replaces the array.
+   */
   readonly [Internal.retiredKeys]?: readonly Uint8Array[];
 }
 
@@ -72,7 +76,9 @@ const ADD_USER = "kvraft user add NAME --read PREFIXES --write PREFIXES";
 /** The identity of a caller that holds the node secret or a node's certificate. It has every permission. */
 const OWNER = { role: "operator", name: "" } as const;
 
-/** Returns the authentication methods that match a caller's hello and certificate. @throws RefusedError if none does. */
+/**
+ * Returns the authentication methods that match a caller's hello and certificate. @throws RefusedError if none does.
+ */
 export function authMethodsFor(
   hello: Hello,
   authPolicy: AuthPolicy,
@@ -157,8 +163,8 @@ export function clientNamesOf(certificate: X509Certificate | undefined): string[
 }
 
 /**
- * Returns the user of a caller without a user secret, or the reason for refusing it. That user is the only one among the `names` of
- * its certificate, or the default user if none of them has ever been a user's.
+ * Returns the user of a caller without a user secret, or the reason for refusing it. That user is the only one among
+ * the `names` of its certificate, or the default user if none of them has ever been a user's.
  */
 export function clientOf<U extends User>(
   users: Pick<Users, "isRemoved"> & { find(name: string): U | undefined },

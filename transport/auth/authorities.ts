@@ -1,7 +1,8 @@
 // Bundles of certificates, and the chains that lead to an authority.
 //
-// OpenSSL verifies a chain during the handshake, and only then. This file answers the later question of whether an open connection
-// still has an authority behind it. It compares signatures, because a new authority often has the name of the old one.
+// OpenSSL verifies a chain during the handshake, and only then. This file answers the later question of whether an open
+// connection still has an authority behind it. It compares signatures, because a new authority often has the name of
+// the old one.
 
 import { X509Certificate } from "node:crypto";
 import type { TLSSocket } from "node:tls";
@@ -30,7 +31,10 @@ export function certificatesIn(pem: Pem): X509Certificate[] {
   return certificates;
 }
 
-/** Returns the certificates that the remote side has presented. Call it once for a socket, because Node 20 hands them over. */
+/**
+ * Returns the certificates that the remote side has presented. Call it once for a socket, because Node 20 hands them
+ * over.
+ */
 export function chainOf(socket: object): Chain {
   const chain: X509Certificate[] = [];
   let next = (socket as Partial<TLSSocket>).getPeerX509Certificate?.();
@@ -39,8 +43,8 @@ export function chainOf(socket: object): Chain {
 }
 
 /**
- * Returns a bundle in which OpenSSL takes each authority as a trust anchor for clients, also an intermediate one. Node's option
- * `allowPartialTrustChain` would do the same, but its servers do not pass that on.
+ * Returns a bundle in which OpenSSL takes each authority as a trust anchor for clients, also an intermediate one.
+ * Node's option `allowPartialTrustChain` would do the same, but its servers do not pass that on.
  */
 export function asTrustAnchors(pem: Pem): string[] {
   return certificatesIn(pem).map((certificate) => {
@@ -54,8 +58,8 @@ export function asTrustAnchors(pem: Pem): string[] {
 const isRoot = ({ subject, issuer }: X509Certificate): boolean => subject === issuer;
 
 /**
- * Whether signatures lead from the first certificate of `chain` to a root among `authorities`, or to any of them if `needsRoot` is
- * false. Dates are not checked.
+ * Whether signatures lead from the first certificate of `chain` to a root among `authorities`, or to any of them if
+ * `needsRoot` is false. Dates are not checked.
  */
 export function leadsTo(authorities: readonly X509Certificate[], chain: Chain, { needsRoot = true } = {}): boolean {
   const issuers = [...authorities, ...chain.slice(1).filter(({ ca }) => ca)];
@@ -76,5 +80,7 @@ export function isAmong(certificates: readonly X509Certificate[], { raw }: X509C
   return certificates.some((each) => each.raw.equals(raw));
 }
 
-/** Puts a distinguished name on one line. Node gives undefined for an empty one, which cert-manager issues by default. */
+/**
+ * Puts a distinguished name on one line. Node gives undefined for an empty one, which cert-manager issues by default.
+ */
 export const oneLine = (name: string | undefined): string => name?.replaceAll("\n", ", ") ?? "";

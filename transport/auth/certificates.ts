@@ -24,7 +24,10 @@ export function namesAnyNode(certificate: X509Certificate, nodeName: string | un
   });
 }
 
-/** Returns the names that may be a node's id. As with host names, the common name counts only if there is no alternative name. */
+/**
+ * Returns the names that may be a node's id. As with host names, the common name counts only if there is no alternative
+ * name.
+ */
 function namesIn(certificate: X509Certificate): string[] {
   // `alternativeNamesIn` leaves quoted names out, which must not make the common name count.
   if (certificate.subjectAltName?.includes('"') === true) return [];

@@ -21,8 +21,9 @@ export type Proving = (typeof PROVINGS)[number];
 export type Side = "caller" | "called";
 
 /**
- * Creates one side's proof in a challenge-response handshake, and verifies the other side's. A proof covers `text`, which
- * contains both nonces, both names and the role, so it cannot be replayed in another handshake or for another role.
+ * Creates one side's proof in a challenge-response handshake, and verifies the other side's. A proof covers `text`,
+ * which contains both nonces, both names and the role, so it cannot be replayed in another handshake or for another
+ * role.
  */
 export interface Credential {
   readonly proving: Proving;
@@ -67,10 +68,14 @@ function keyPair(own: () => KeyObject, theirs: KeyObject): Credential {
   };
 }
 
-// ---- users ------------------------------------------------------------------------------------------------------------------
+// ---- users
+// ------------------------------------------------------------------------------------------------------------------
 
 const SEED_BYTES = 32;
-/** The DER prefix that turns a raw 32-byte key into PKCS #8. Node reads a private JWK only together with its public half. */
+/**
+ * The DER prefix that turns a raw 32-byte key into PKCS #8. Node reads a private JWK only together with its public
+ * half.
+ */
 const PKCS8_PREFIX = Buffer.from("302e020100300506032b657004220420", "hex");
 
 const privateKey = (seed: Uint8Array): KeyObject =>
@@ -116,13 +121,16 @@ export function checkSecret(secret: Secret): void {
   }
 }
 
-/** Matches ASCII text that was saved as UTF-16 and read as UTF-8: a garbled byte order mark, and a zero beside each character. */
+/**
+ * Matches ASCII text that was saved as UTF-16 and read as UTF-8: a garbled byte order mark, and a zero beside each
+ * character.
+ */
 const MISREAD_UTF16 = /^\ufffd{0,2}\0?([\t-~]\0)+[\t-~]?$/;
 
 /**
- * Returns the spellings of a secret that a node accepts: as given, with or without a line end, and from a UTF-16 file. A variable
- * keeps the line end that a file loses, and secret files are read as UTF-8. Callers use their secret unchanged, because older nodes
- * accept only that and users' secrets derive from it.
+ * Returns the spellings of a secret that a node accepts: as given, with or without a line end, and from a UTF-16 file.
+ * A variable keeps the line end that a file loses, and secret files are read as UTF-8. Callers use their secret
+ * unchanged, because older nodes accept only that and users' secrets derive from it.
  */
 export function spellingsOf(secret: string | Uint8Array): (string | Uint8Array)[] {
   if (typeof secret !== "string") return [secret];
@@ -131,7 +139,10 @@ export function spellingsOf(secret: string | Uint8Array): (string | Uint8Array)[
   return [...new Set([secret, ...lines, `${line}\r`, ...(/^[\t-~]+$/.test(line) ? lines.flatMap(misreadings) : [])])];
 }
 
-/** Returns the spellings of the node secret. If the client secret is one of them, only the exact one grants a node's rights. */
+/**
+ * Returns the spellings of the node secret. If the client secret is one of them, only the exact one grants a node's
+ * rights.
+ */
 export function nodeSpellings(secret: Secret): (string | Uint8Array)[] {
   const own = secretOfNodes(secret);
   const ofClients = secretOfClients(secret);
@@ -145,15 +156,18 @@ export function lineOf(secret: string): string {
   return text.replace(/[\r\n]+$/, "");
 }
 
-/** Returns what a secret file yields if it holds `text` in UTF-16: in either byte order, with or without a byte order mark. */
+/**
+ * Returns what a secret file yields if it holds `text` in UTF-16: in either byte order, with or without a byte order
+ * mark.
+ */
 function misreadings(text: string): string[] {
   const files = [text, `\ufeff${text}`].map((each) => Buffer.from(each, "utf16le"));
   return files.flatMap((bytes) => [bytes.toString().trim(), bytes.swap16().toString().trim()]);
 }
 
 /**
- * A user's secret: the name, the seed of the user's private key, and the nodes' public key, with which the user verifies
- * that a server is a real node.
+ * A user's secret: the name, the seed of the user's private key, and the nodes' public key, with which the user
+ * verifies that a server is a real node.
  */
 export interface UserSecret {
   readonly name: string;
@@ -177,8 +191,8 @@ export const verifierOf = (seed: Uint8Array): Uint8Array => publicBytes(privateK
 export const publicKeyOfNodes = (secret: Secret): Uint8Array => publicBytes(signingKeyOf(signingSeedOf(secret)));
 
 /**
- * Generates a user's secret. The nodes need to store only `verifier`. Unless the nodes' public key is given, it comes from `by`, which
- * is the node secret or another user's.
+ * Generates a user's secret. The nodes need to store only `verifier`. Unless the nodes' public key is given, it comes
+ * from `by`, which is the node secret or another user's.
  */
 export function randomUserSecret(
   runtime: Runtime,
@@ -203,8 +217,8 @@ export const userCredential = ({ name, seed, nodes }: UserSecret): Credential =>
 });
 
 /**
- * Returns the credential with which a node verifies a user and authenticates to that user. `signingKey` is called only for a caller
- * that has proved its identity, so that others cannot make the node derive a key.
+ * Returns the credential with which a node verifies a user and authenticates to that user. `signingKey` is called only
+ * for a caller that has proved its identity, so that others cannot make the node derive a key.
  */
 export const credentialForUser = (signingKey: () => KeyObject, verifier: Uint8Array): Credential =>
   keyPair(signingKey, publicKey(verifier));

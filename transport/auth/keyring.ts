@@ -1,8 +1,9 @@
 // The credentials of a node or client, which can be replaced while it runs. Each handshake takes them from here.
 //
-// The nodes' secret changes in a rolling way. While a keyring has a previous secret, a server accepts both, and a caller falls back to
-// the previous one if a server refuses the new one. When a secret is withdrawn, the connections that may rest on it are closed. The
-// same holds for an authority, which changes through a bundle of the old and the new one.
+// The nodes' secret changes in a rolling way. While a keyring has a previous secret, a server accepts both, and a
+// caller falls back to the previous one if a server refuses the new one. When a secret is withdrawn, the connections
+// that may rest on it are closed. The same holds for an authority, which changes through a bundle of the old and the
+// new one.
 
 import type { X509Certificate } from "node:crypto";
 
@@ -13,17 +14,18 @@ import { sharedSecret, userCredential, type Credential, type Secret } from "./cr
 import { SigningKeys } from "./signing-keys.js";
 
 /**
- * Mutual TLS: each side presents a certificate and trusts only those signed by `ca`. A peer's certificate must name its node
- * id. A server's must name the node id that the caller expects, or else any node id or the host that it calls. The name is a DNS or IP
- * subject alternative name, or the common name if there is none.
+ * Mutual TLS: each side presents a certificate and trusts only those signed by `ca`. A peer's certificate must name its
+ * node id. A server's must name the node id that the caller expects, or else any node id or the host that it calls. The
+ * name is a DNS or IP subject alternative name, or the common name if there is none.
  */
 export interface TransportTls {
   readonly ca: Pem;
   readonly cert: Pem;
   readonly key: Pem;
   /**
-   * The DNS name or common name that makes a certificate a node's, with `{id}` for the node's id: "kvraft-{id}.example.com". Without
-   * `{id}`, all nodes share the name. If it is set, a caller accepts no other certificate from a server. By default the name is the id.
+   * The DNS name or common name that makes a certificate a node's, with `{id}` for the node's id:
+   * "kvraft-{id}.example.com". Without `{id}`, all nodes share the name. If it is set, a caller accepts no other
+   * certificate from a server. By default the name is the id.
    */
   readonly nodeName?: string | undefined;
   /** @internal Whether a server trusts an intermediate authority in `ca` without its root, as etcd does. */
@@ -36,7 +38,10 @@ export interface Keys {
   readonly tls?: TransportTls | undefined;
 }
 
-/** `isWithdrawn` is true if a secret that was accepted before the change no longer is. For authorities, ask `stillTrusts`. */
+/**
+ * `isWithdrawn` is true if a secret that was accepted before the change no longer is. For authorities, ask
+ * `stillTrusts`.
+ */
 export type KeyringListener = (isWithdrawn: boolean) => void;
 
 /** Looks for renewed keys, and passes them to `Keyring.renew`. */
@@ -55,7 +60,9 @@ export class Keyring {
   #keys: Keys;
   #secrets: readonly Secret[];
   #signingKeys: SigningKeys | undefined;
-  /** The current authorities, once one has been withdrawn. Until then, every chain that OpenSSL has verified is good. */
+  /**
+   * The current authorities, once one has been withdrawn. Until then, every chain that OpenSSL has verified is good.
+   */
   #remaining: readonly X509Certificate[] | undefined;
   #source: KeySource | undefined;
   #timer: TimerHandle | undefined;
@@ -95,7 +102,10 @@ export class Keyring {
     return this.#secrets.length === 0 ? [noCredential] : this.#secrets.map(credentialOf);
   }
 
-  /** Returns the keys with which a node authenticates to users. `sealed` are the cluster's retired keys. It needs a secret. */
+  /**
+   * Returns the keys with which a node authenticates to users. `sealed` are the cluster's retired keys. It needs a
+   * secret.
+   */
   signingKeys(sealed = NO_SEALED_KEYS): SigningKeys {
     if (this.#signingKeys?.secrets !== this.#secrets || this.#signingKeys.sealed !== sealed) {
       this.#signingKeys = new SigningKeys(this.#secrets, sealed);
@@ -145,7 +155,9 @@ export class Keyring {
     for (const listener of [...this.#listeners]) listener(isWithdrawn);
   }
 
-  /** Keeps the timer set exactly while it is needed, so that a closed node or client does not keep its process alive. */
+  /**
+   * Keeps the timer set exactly while it is needed, so that a closed node or client does not keep its process alive.
+   */
   #schedule(): void {
     if (this.#source === undefined) return;
     const { clock, poll } = this.#source;

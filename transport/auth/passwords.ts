@@ -13,7 +13,10 @@ function isAmong(digests: readonly Buffer[], bytes: Bytes): boolean {
   return digests.filter((each) => timingSafeEqual(each, digest)).length > 0;
 }
 
-/** Verifies a shared secret that arrives as a password, for protocols without a challenge. It accepts the same ones as the handshake. */
+/**
+ * Verifies a shared secret that arrives as a password, for protocols without a challenge. It accepts the same ones as
+ * the handshake.
+ */
 export class Passwords {
   readonly #ofNodes: readonly Buffer[];
   readonly #ofClients: readonly Buffer[];
@@ -42,7 +45,10 @@ export class UserPasswords {
     return verifiers.find((verifier) => isAmong([this.#verified.get(verifier) ?? []].flat(), seed));
   }
 
-  /** Returns the verifier that a secret matches, if any. It takes up to a millisecond, also without one, to hide which users exist. */
+  /**
+   * Returns the verifier that a secret matches, if any. It takes up to a millisecond, also without one, to hide which
+   * users exist.
+   */
   verify({ seed }: UserSecret, verifiers: readonly Uint8Array[]): Uint8Array | undefined {
     const derived = verifierOf(seed);
     const verifier = verifiers.find((each) => timingSafeEqual(derived, each));
@@ -52,8 +58,8 @@ export class UserPasswords {
 }
 
 /**
- * Derives a key that only nodes know, and that is the same however each node spells its secrets. With `withClientSecret`, the key
- * also changes when the client secret does.
+ * Derives a key that only nodes know, and that is the same however each node spells its secrets. With
+ * `withClientSecret`, the key also changes when the client secret does.
  */
 export function deriveKey(secret: Secret, purpose: string, withClientSecret = false): Buffer {
   const plain = (bytes: Bytes): Bytes => (typeof bytes === "string" ? lineOf(bytes) : bytes);

@@ -1,8 +1,9 @@
 // The keys with which a node proves to a user that it is a node.
 //
-// A user's secret holds one public key of the nodes, which derives from the nodes' secret at the time when the user got it. So that
-// users outlive a change of that secret, the cluster stores the retired private keys, sealed (AES-256-GCM) under the new secret.
-// Each sealed record also holds the sealing key of the retired secret, which opens the records of earlier changes.
+// A user's secret holds one public key of the nodes, which derives from the nodes' secret at the time when the user got
+// it. So that users outlive a change of that secret, the cluster stores the retired private keys, sealed (AES-256-GCM)
+// under the new secret. Each sealed record also holds the sealing key of the retired secret, which opens the records of
+// earlier changes.
 
 import { createCipheriv, createDecipheriv, createHmac, type KeyObject } from "node:crypto";
 
@@ -63,7 +64,10 @@ export class SigningKeys {
     );
   }
 
-  /** Returns the private key for a user that expects this public key. Users of release 0.1.0 name none, and get the current one. */
+  /**
+   * Returns the private key for a user that expects this public key. Users of release 0.1.0 name none, and get the
+   * current one.
+   */
   privateKeyFor(expected: Uint8Array | undefined): KeyObject {
     return signingKeyOf((expected && this.#seedOf(expected)) ?? signingSeedOf(this.#secret));
   }
@@ -132,7 +136,9 @@ function open(key: Uint8Array, record: Uint8Array): RetiredKeys | null {
   }
 }
 
-/** Opens the records that these keys lead to. The newest record comes first, so one pass usually opens the whole chain. */
+/**
+ * Opens the records that these keys lead to. The newest record comes first, so one pass usually opens the whole chain.
+ */
 function openAll(sealed: readonly Uint8Array[], first: readonly Uint8Array[]): RetiredKeys[] {
   const keys = [...first];
   const opened: RetiredKeys[] = [];

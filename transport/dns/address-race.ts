@@ -7,9 +7,9 @@ import { DisconnectedError, RefusedError } from "../errors.js";
 const STAGGER_MS = 250;
 
 /**
- * One attempt to connect to any of a name's addresses: Happy Eyeballs (RFC 8305), but the race ends with the handshake. A TCP
- * connection proves nothing, because the kernel of a frozen node still accepts it, and an outdated address may be another server's.
- * The owner sees the events of a single `Dial`.
+ * One attempt to connect to any of a name's addresses: Happy Eyeballs (RFC 8305), but the race ends with the handshake.
+ * A TCP connection proves nothing, because the kernel of a frozen node still accepts it, and an outdated address may be
+ * another server's. The owner sees the events of a single `Dial`.
  */
 export class AddressRace {
   readonly #target: DialTarget;
@@ -89,7 +89,10 @@ export class AddressRace {
   }
 }
 
-/** Ranks the failures of one name's addresses. A refused credential comes first, because the owner may have another one to try. */
+/**
+ * Ranks the failures of one name's addresses. A refused credential comes first, because the owner may have another one
+ * to try.
+ */
 function weightOf(error: Error): number {
   if (error instanceof RefusedError) return error.reason === "auth" ? 3 : 2;
   // An address at which nothing listens says the least. It is often the IPv6 address of a server that has only IPv4.

@@ -1,15 +1,19 @@
 // Schedules the DNS lookups of one process, and remembers each name's last good addresses.
 //
-// Node runs lookups on two threads and cannot cancel one, so a name that fails slowly could starve all others. Hence a name has at
-// most one lookup in flight, and the names whose last lookup has failed take turns on one thread, with exponential backoff. The queue
-// is kept here and not in Node, so that a lookup which no caller needs any more never starts. The cache sets no timer: callers retry.
+// Node runs lookups on two threads and cannot cancel one, so a name that fails slowly could starve all others. Hence a
+// name has at most one lookup in flight, and the names whose last lookup has failed take turns on one thread, with
+// exponential backoff. The queue is kept here and not in Node, so that a lookup which no caller needs any more never
+// starts. The cache sets no timer: callers retry.
 
 import { getOrMake, type Resolver } from "../../runtime/index.js";
 
 const MIN_BACKOFF_MS = 100;
 const MAX_BACKOFF_MS = 2000;
 const SLOW_MS = 1000;
-/** A name without watchers is remembered for this long, so that a series of short-lived clients gets past a slow resolver. */
+/**
+ * A name without watchers is remembered for this long, so that a series of short-lived clients gets past a slow
+ * resolver.
+ */
 const UNUSED_MS = 60_000;
 const MAX_UNUSED_NAMES = 1000;
 
@@ -17,7 +21,9 @@ type LookupError = Error & { readonly code?: string | undefined };
 
 /** A caller's view of one name. */
 export interface WatchedName {
-  /** The identity of the cluster that last completed a handshake under this name, by port. Callers keep it up to date. */
+  /**
+   * The identity of the cluster that last completed a handshake under this name, by port. Callers keep it up to date.
+   */
   readonly clusters: Map<number, string | null>;
   /** The result of the last lookup that has succeeded, or an empty array. */
   addresses(): readonly string[];
@@ -25,7 +31,10 @@ export interface WatchedName {
   error(): LookupError | null;
   /** Says that the name's lookups fail or are slow, or returns null. */
   trouble(): string | null;
-  /** The time since a slow first lookup succeeded. It is 0 until the first answer, and Infinity if that was quick or a failure. */
+  /**
+   * The time since a slow first lookup succeeded. It is 0 until the first answer, and Infinity if that was quick or a
+   * failure.
+   */
   usableForMs(): number;
   /** Requests a lookup, unless one is pending or the name is backing off. */
   refresh(): void;
@@ -67,7 +76,10 @@ export class NameCache {
     return this.#inFlight.size > 0;
   }
 
-  /** Keeps `name` in the cache until the result is closed, and calls `onAnswer` after each of its lookups, failed or not. */
+  /**
+   * Keeps `name` in the cache until the result is closed, and calls `onAnswer` after each of its lookups, failed or
+   * not.
+   */
   watch(name: string, onAnswer?: () => void): WatchedName {
     this.#evict();
     const entry = getOrMake(this.#entries, name, () => new Entry(name));

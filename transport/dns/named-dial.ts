@@ -23,8 +23,9 @@ const isWrongServer = (error: Error): boolean =>
   error instanceof RefusedError && (error.reason === "node" || error.reason === "cluster");
 
 /**
- * One attempt to connect to a host name, with stale-while-revalidate: it requests a lookup, and dials the last good addresses if the
- * answer is late. If the answer then brings other addresses before the handshake has ended, it dials those instead.
+ * One attempt to connect to a host name, with stale-while-revalidate: it requests a lookup, and dials the last good
+ * addresses if the answer is late. If the answer then brings other addresses before the handshake has ended, it dials
+ * those instead.
  */
 export class NamedDial implements DialOwner {
   readonly #target: DialTarget;
@@ -84,15 +85,16 @@ export class NamedDial implements DialOwner {
     if (this.#dial === null) return;
     this.#dial = null;
     if (this.#isReady) return this.#owner.onLost(error);
-    // An old address may have gone to another machine. A refusal can end a client's calls, so the lookup must confirm the address.
+    // An old address may have gone to another machine. A refusal can end a client's calls, so the lookup must confirm
+    // the address.
     const isRefusal = error instanceof RefusedError && error.reason !== "busy";
     if (isRefusal && !this.#hasAnswer && this.#name.error() === null) return;
     this.close(this.#explain(error));
   }
 
   /**
-   * Whether another cluster than last time answers at an address that no lookup has confirmed. A caller that knows its cluster
-   * checks that in the handshake, but a new client accepts the first one that it meets.
+   * Whether another cluster than last time answers at an address that no lookup has confirmed. A caller that knows its
+   * cluster checks that in the handshake, but a new client accepts the first one that it meets.
    */
   #isStranger(called: CalledNode): boolean {
     const isConfirmed = this.#hasAnswer && this.#name.error() === null;

@@ -35,7 +35,10 @@ export function isLookingUp(): boolean {
 
 const simulatedNames = new WeakMap<Resolver, NameCache>();
 
-/** Returns the cache that resolves `host`. Returns undefined for an IP address, and for a user's sockets, which get the name. */
+/**
+ * Returns the cache that resolves `host`. Returns undefined for an IP address, and for a user's sockets, which get the
+ * name.
+ */
 export function nameCacheFor({ sockets, keyring }: Endpoint, host: string): NameCache | undefined {
   if (isIP(host) !== 0) return undefined;
   if (sockets === nodeSockets || keyring.tls !== undefined) return systemNames();

@@ -16,8 +16,9 @@ const inMicrotask = (fn: () => void): void => void SETTLED.then(fn);
 /** The frame id of a ping and of its pong. An unsolicited pong has id 0. */
 const PING = 1;
 /**
- * A client's idle connection asks to become dormant with this ping id, and the server agrees with the next one. Both sides then stop
- * their keep-alive timers until either sends something. An older server echoes the id, so the pings go on.
+ * A client's idle connection asks to become dormant with this ping id, and the server agrees with the next one. Both
+ * sides then stop their keep-alive timers until either sends something. An older server echoes the id, so the pings go
+ * on.
  */
 const ASK_DORMANT = 2;
 const GRANT_DORMANT = 3;
@@ -56,7 +57,9 @@ export class Channel {
   #isPaused = false;
   /** Bytes read since this channel last yielded to the event loop. */
   #bytesSinceYield = 0;
-  /** Backpressure: reading pauses when this many outgoing bytes are queued. Infinity on the side that sends no replies. */
+  /**
+   * Backpressure: reading pauses when this many outgoing bytes are queued. Infinity on the side that sends no replies.
+   */
   #pauseAtBytes = Infinity;
   /** Whether data arrived, and whether the socket drained, since the last idle check. */
   #received = false;
@@ -70,7 +73,9 @@ export class Channel {
   #pingMs: number | null = null;
   #isDormant = false;
   #pingedAtMs = 0;
-  /** The estimated round-trip time of a ping. It falls at once but rises slowly, because a busy process replies late. */
+  /**
+   * The estimated round-trip time of a ping. It falls at once but rises slowly, because a busy process replies late.
+   */
   roundTripMs = 0;
   /** The time that the last ping has taken. */
   lastPingMs = 0;
@@ -137,7 +142,10 @@ export class Channel {
     this.#pauseAtBytes = pauseAtBytes;
   }
 
-  /** Closes the channel if it receives nothing, or cannot send, for `idleMs`. Sends a ping every `pingMs` unless that is null. */
+  /**
+   * Closes the channel if it receives nothing, or cannot send, for `idleMs`. Sends a ping every `pingMs` unless that is
+   * null.
+   */
   watch(idleMs: number, pingMs: number | null): void {
     this.#idleMs = idleMs;
     this.#pingMs = pingMs;
@@ -167,8 +175,8 @@ export class Channel {
   }
 
   /**
-   * Keeps a stall of this process from counting towards the idle timeout. A stalled process neither reads nor pings, and its timers
-   * fire before it reads again, so the remote side would wrongly seem silent.
+   * Keeps a stall of this process from counting towards the idle timeout. A stalled process neither reads nor pings,
+   * and its timers fire before it reads again, so the remote side would wrongly seem silent.
    */
   #discountStall(ms: number): void {
     this.#receivedAtMs = Math.min(this.#receivedAtMs + ms, this.#clock.now());
@@ -222,7 +230,10 @@ export class Channel {
     return this.#slowFrames.isTooSlow(this.#isPaused ? 0 : this.#decoder.unfinished, this.#decoder.pendingBytes, nowMs);
   }
 
-  /** Closes gracefully: first flushes as much as the socket takes at once, so that a final frame such as a refusal arrives. */
+  /**
+   * Closes gracefully: first flushes as much as the socket takes at once, so that a final frame such as a refusal
+   * arrives.
+   */
   finish(error: Error): void {
     if (this.#isClosed) return;
     this.#outbox.flush();
@@ -286,7 +297,9 @@ export class Channel {
     this.#queue.set(bytes, isMoving ? this.#clock.now() : undefined);
   }
 
-  /** Yields to the event loop. Otherwise large values from many clients would delay a leader's heartbeats and depose it. */
+  /**
+   * Yields to the event loop. Otherwise large values from many clients would delay a leader's heartbeats and depose it.
+   */
   #yield(): void {
     this.#bytesSinceYield = 0;
     this.#socket.pause();

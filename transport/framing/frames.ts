@@ -5,8 +5,8 @@ const HTTP_PREFIX = 0x48_54_54_50;
 const HTTP_PORT = `this is an HTTP port, such as a node's httpPort; give the node's own port, the one in its "nodes" setting`;
 
 /**
- * A frame is a 4-byte big-endian length, a 1-byte kind, a 4-byte request id and the body. The length counts the bytes after
- * it. Bodies, apart from a request's method name, are MessagePack values written by `encode` of runtime/.
+ * A frame is a 4-byte big-endian length, a 1-byte kind, a 4-byte request id and the body. The length counts the bytes
+ * after it. Bodies, apart from a request's method name, are MessagePack values written by `encode` of runtime/.
  */
 export const FrameKind = {
   /** The handshake frames, in order. `refused` can replace any of them. */
@@ -43,8 +43,8 @@ const KEPT_PARTIAL_BYTES = 64 << 10;
 export type OnFrame = (kind: number, id: number, body: Buffer) => boolean;
 
 /**
- * Splits a byte stream into frames. A frame that lies within one chunk, as nearly all do, is not copied. A fragmented frame
- * is reassembled in a buffer that grows with the bytes received, never with the length that the sender claims.
+ * Splits a byte stream into frames. A frame that lies within one chunk, as nearly all do, is not copied. A fragmented
+ * frame is reassembled in a buffer that grows with the bytes received, never with the length that the sender claims.
  */
 export class FrameDecoder {
   /** The largest frame length accepted. It may change between frames. */

@@ -1,16 +1,21 @@
 import type { Socket } from "../../runtime/index.js";
 import { HEAD_BYTES, PREFIX_BYTES } from "./frames.js";
 
-/** Frames are copied into slabs, which double up to the second size. A payload above a quarter of that is not copied. */
+/**
+ * Frames are copied into slabs, which double up to the second size. A payload above a quarter of that is not copied.
+ */
 const FIRST_SLAB_BYTES = 512;
 const SLAB_BYTES = 32 << 10;
 const LARGE_BYTES = SLAB_BYTES / 4;
-/** The bytes written to the socket per flush, after which it must drain. Large payloads are split into chunks of this size. */
+/**
+ * The bytes written to the socket per flush, after which it must drain. Large payloads are split into chunks of this
+ * size.
+ */
 const FLUSH_BYTES = 256 << 10;
 
 /**
- * The send queue of one connection. It coalesces all frames of one event-loop tick into one write, because a system call
- * costs as much as about ten small frames. Under backpressure, frames wait here, where their bytes are counted.
+ * The send queue of one connection. It coalesces all frames of one event-loop tick into one write, because a system
+ * call costs as much as about ten small frames. Under backpressure, frames wait here, where their bytes are counted.
  */
 export class Outbox {
   readonly #socket: Socket;

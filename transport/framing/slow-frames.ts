@@ -2,17 +2,25 @@
 const GRACE_MS = 5000;
 /** The minimum rate at which a frame must arrive, in bytes per millisecond. */
 const MIN_BYTES_PER_MS = 16;
-/** The minimum rate also applies in each span of this length, or a sender could send most of a frame at once and stall. */
+/**
+ * The minimum rate also applies in each span of this length, or a sender could send most of a frame at once and stall.
+ */
 const SPAN_MS = 10_000;
 
-/** Enforces a minimum read rate on an incomplete frame (a Slowloris defence). It has no timer: poll it about once a second. */
+/**
+ * Enforces a minimum read rate on an incomplete frame (a Slowloris defence). It has no timer: poll it about once a
+ * second.
+ */
 export class SlowFrameDetector {
   #frame = 0;
   #begunMs = 0;
   #spanMs = 0;
   #spanBytes = 0;
 
-  /** `frame` is the sequence number of the incomplete frame, or 0 if there is none. `bytes` is how much of it has arrived. */
+  /**
+   * `frame` is the sequence number of the incomplete frame, or 0 if there is none. `bytes` is how much of it has
+   * arrived.
+   */
   isTooSlow(frame: number, bytes: number, nowMs: number): boolean {
     if (frame !== this.#frame) {
       this.#frame = frame;

@@ -1,15 +1,19 @@
-// The one limit on the client connections of a node, whichever port they use, and the choice of the connection that gives way.
+// The one limit on the client connections of a node, whichever port they use, and the choice of the connection that
+// gives way.
 //
-// At the limit, a new client replaces the connection that has been idle for longest, on a port whose clients reconnect on demand.
-// Otherwise max-min fairness applies: it replaces the newest connection of the user that has the most on one port. Operators have
-// a reserve on top of the limit. Connections between nodes do not count.
+// At the limit, a new client replaces the connection that has been idle for longest, on a port whose clients reconnect
+// on demand. Otherwise max-min fairness applies: it replaces the newest connection of the user that has the most on one
+// port. Operators have a reserve on top of the limit. Connections between nodes do not count.
 
 import { getOrMake } from "../../runtime/index.js";
 
 export interface CountedConnection {
   /** Closes the connection, because another one needs its place. */
   evict(): void;
-  /** Returns the time since which closing it would lose nothing, or Infinity. Only clients that reconnect on demand have this. */
+  /**
+   * Returns the time since which closing it would lose nothing, or Infinity. Only clients that reconnect on demand have
+   * this.
+   */
   unusedSinceMs?(): number;
 }
 

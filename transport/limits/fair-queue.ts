@@ -4,7 +4,10 @@ import { getOrMake, type Clock, type TimerHandle } from "../../runtime/index.js"
 const REQUEST_COST = 2 << 10;
 /** The cost of each decoded value in a request, since one request may carry a hundred commands. */
 const VALUE_COST = 256;
-/** The lower bound of the admission window, which caps the total cost of requests in progress: about thirty small requests. */
+/**
+ * The lower bound of the admission window, which caps the total cost of requests in progress: about thirty small
+ * requests.
+ */
 const MIN_WINDOW = 128 << 10;
 /** The upper bound of the admission window: about 16,000 small requests, so that a flood cannot starve other work. */
 const MAX_WINDOW = 64 << 20;
@@ -14,8 +17,8 @@ const SAMPLE_INTERVAL_MS = 250;
 const MAX_IDLE_SAMPLES = 8;
 const LIGHT_DEMAND = MIN_WINDOW / 4;
 /**
- * A request stops counting as load after between this many and twice this many sample intervals in progress. By then it is waiting
- * for a lock, a change or a majority, not for this node.
+ * A request stops counting as load after between this many and twice this many sample intervals in progress. By then it
+ * is waiting for a lock, a change or a majority, not for this node.
  */
 const STALE_SAMPLES = 4;
 /** The longest time spent dispatching queued requests before yielding to the event loop. */
@@ -23,7 +26,10 @@ const DISPATCH_SLICE_MS = 5;
 /** The smoothing factor of the moving average that estimates a request's reply size and decoding cost. */
 const SMOOTHING_FACTOR = 1 / 4;
 
-/** The total cost of the requests in progress. It is kept in two generations, so that long-running requests age out of it. */
+/**
+ * The total cost of the requests in progress. It is kept in two generations, so that long-running requests age out of
+ * it.
+ */
 class Load {
   #young = 0;
   #old = 0;
@@ -52,8 +58,8 @@ class Load {
 export interface QueuedRequest {
   readonly bytes: number;
   /**
-   * Set by `FairQueue`: the request's cost, and the generation in which it was admitted (`age`), so that a long-running request
-   * stops counting as load.
+   * Set by `FairQueue`: the request's cost, and the generation in which it was admitted (`age`), so that a long-running
+   * request stops counting as load.
    */
   cost: number;
   age: number;
@@ -87,8 +93,8 @@ export class Flow {
   queuedCost = 0;
   virtualTime = 0;
   /**
-   * The peak cost of this connection's outstanding requests: in its last busy sample interval (`demand`) and in the current one
-   * (`peak`).
+   * The peak cost of this connection's outstanding requests: in its last busy sample interval (`demand`) and in the
+   * current one (`peak`).
    */
   demand = 0;
   peak = 0;
@@ -104,12 +110,13 @@ export class Flow {
 /**
  * Admission control with start-time fair queuing across users, then across each user's connections (flows).
  *
- * A node executes admitted requests in log order, so a heavy client can only be held back before admission. While a light
- * client is active, the work in progress is capped by a window, of which every flow may always use an equal share. Requests
- * beyond the window are queued, and the user and then the flow with the lowest virtual time goes next. If all clients have
- * about the same demand, or there is only one, requests are queued only in a flood.
+ * A node executes admitted requests in log order, so a heavy client can only be held back before admission. While a
+ * light client is active, the work in progress is capped by a window, of which every flow may always use an equal
+ * share. Requests beyond the window are queued, and the user and then the flow with the lowest virtual time goes next.
+ * If all clients have about the same demand, or there is only one, requests are queued only in a flood.
  *
- * Costs are in bytes. Work in transit between nodes keeps no node busy, so the window grows by the bandwidth-delay product.
+ * Costs are in bytes. Work in transit between nodes keeps no node busy, so the window grows by the bandwidth-delay
+ * product.
  */
 export class FairQueue {
   readonly #clock: Clock;
@@ -220,7 +227,8 @@ export class FairQueue {
     flow.peak = Math.max(flow.peak, flow.load.cost + flow.queuedCost);
   }
 
-  // ---- queued requests ----------------------------------------------------------------------------------------------------
+  // ---- queued requests
+  // ----------------------------------------------------------------------------------------------------
 
   /** Marks a flow as backlogged. An idle flow earns no credit: its virtual time advances to the current one. */
   #beginWait(flow: Flow): void {
@@ -285,7 +293,8 @@ export class FairQueue {
     request.begin?.();
   }
 
-  // ---- the window ---------------------------------------------------------------------------------------------------------
+  // ---- the window
+  // ---------------------------------------------------------------------------------------------------------
 
   readonly #onTimer = (): void => {
     this.#timer = undefined;
@@ -310,7 +319,10 @@ export class FairQueue {
     this.#dispatch(null);
   };
 
-  /** Resizes the admission window to the total load that would result if every active user sent as little as the lightest one. */
+  /**
+   * Resizes the admission window to the total load that would result if every active user sent as little as the
+   * lightest one.
+   */
   #resizeWindow(): void {
     let active = 0;
     let total = 0;

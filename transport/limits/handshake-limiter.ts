@@ -16,11 +16,11 @@ export function addressOf({
 }
 
 /**
- * Limits the connections that have not authenticated yet, so that they cannot lock others out. At the limit it closes the
- * oldest connection from the host that has the most, and never the newest.
+ * Limits the connections that have not authenticated yet, so that they cannot lock others out. At the limit it closes
+ * the oldest connection from the host that has the most, and never the newest.
  *
- * While the `overflow` budget has free room, that connection moves there instead. Otherwise thousands of clients that reconnect after
- * a restart would close each other's connections before any had finished its handshake.
+ * While the `overflow` budget has free room, that connection moves there instead. Otherwise thousands of clients that
+ * reconnect after a restart would close each other's connections before any had finished its handshake.
  */
 export class HandshakeLimiter {
   readonly #maxSockets: number;

@@ -17,7 +17,9 @@ const size = (bytes: number): Setting<number, number> => setting(positive(2 ** 3
 export const transportLimits = {
   /** The largest message between nodes, and the largest reply. An incomplete frame can take this much memory. */
   maxFrameBytes: size(17 << 20),
-  /** The largest client request. It is below `maxFrameBytes` so that a client's write fits in a message between nodes. */
+  /**
+   * The largest client request. It is below `maxFrameBytes` so that a client's write fits in a message between nodes.
+   */
   maxClientFrameBytes: size(16 << 20),
   /**
    * Maximum bytes queued for sending on one connection. Beyond it, calls resolve with null, and a server applies
@@ -25,34 +27,50 @@ export const transportLimits = {
    */
   maxQueuedBytes: size(32 << 20),
   /**
-   * Maximum bytes buffered by all connections of a node: incomplete frames, requests and outgoing data. Beyond it, the node
-   * disconnects a client of the user that has held the most for longest, and the requests of busy users resolve with null.
-   * The default is lowered to half of a small heap.
+   * Maximum bytes buffered by all connections of a node: incomplete frames, requests and outgoing data. Beyond it, the
+   * node disconnects a client of the user that has held the most for longest, and the requests of busy users resolve
+   * with null. The default is lowered to half of a small heap.
    */
   maxBufferedBytes: size(256 << 20),
-  /** Maximum connections to a server, from nodes and clients together. By default, a node follows its setting of this name. */
+  /**
+   * Maximum connections to a server, from nodes and clients together. By default, a node follows its setting of this
+   * name.
+   */
   maxConnections: limit(1024),
   /**
-   * Maximum connections that have not finished their handshake. At this limit, or at `maxConnections`, the server closes the
-   * oldest such connection from the host that has the most. By default, a node first uses the room that no client needs.
+   * Maximum connections that have not finished their handshake. At this limit, or at `maxConnections`, the server
+   * closes the oldest such connection from the host that has the most. By default, a node first uses the room that no
+   * client needs.
    */
   maxHandshakes: limit(128),
   /**
-   * Maximum client connections. The remainder is reserved for nodes, so that clients cannot lock them out. At this limit, a new
-   * connection replaces one of the user that has the most, unless it belongs to that user.
+   * Maximum client connections. The remainder is reserved for nodes, so that clients cannot lock them out. At this
+   * limit, a new connection replaces one of the user that has the most, unless it belongs to that user.
    */
   maxClientConnections: limit(896),
-  /** Maximum requests in flight on a connection. Further calls resolve with null. A server does not count parked long polls. */
+  /**
+   * Maximum requests in flight on a connection. Further calls resolve with null. A server does not count parked long
+   * polls.
+   */
   maxInFlight: limit(4096),
-  /** Maximum long polls of a client at one server, cancelled ones included. The client queues more; a server refuses them. */
+  /**
+   * Maximum long polls of a client at one server, cancelled ones included. The client queues more; a server refuses
+   * them.
+   */
   maxLongPolls: limit(8192),
   /** The timeout for TCP connect, TLS and handshake together, without the DNS lookup. */
   handshakeMs: duration(3000),
   /** How long a call waits for a connection attempt in progress before it resolves with null. */
   connectWaitMs: duration(100),
-  /** A call resolves to null if no reply arrives within this time. It exceeds the Clerk's longest attempt timeout (16 s). */
+  /**
+   * A call resolves to null if no reply arrives within this time. It exceeds the Clerk's longest attempt timeout (16
+   * s).
+   */
   rpcTimeoutMs: setting(positive(2 ** 31 - 1), 20_000, "<ms>", "", "patienceMs"),
-  /** The interval between keep-alive pings. A client's connection that has had no call for `idleMs` pings 20 times less often. */
+  /**
+   * The interval between keep-alive pings. A client's connection that has had no call for `idleMs` pings 20 times less
+   * often.
+   */
   pingMs: duration(1000),
   /** The idle timeout: a connection that receives nothing, or cannot send, for this long is closed and reopened. */
   idleMs: duration(5000),
@@ -70,7 +88,9 @@ export type TransportLimits = Resolved<typeof transportLimits> & {
   patienceMs: number;
 };
 
-/** The largest handshake frame accepted from a caller, and so all that an unauthenticated peer can make a server buffer. */
+/**
+ * The largest handshake frame accepted from a caller, and so all that an unauthenticated peer can make a server buffer.
+ */
 export const HANDSHAKE_FRAME_BYTES = 8192;
 
 /** Applies the defaults and validates the limits. @throws InvalidArgumentError naming the invalid limit. */
@@ -101,7 +121,10 @@ export interface PortLimits extends Pick<TransportLimits, "maxConnections" | "ma
   readonly handshakeOverflow?: ConnectionBudget | undefined;
 }
 
-/** Returns the connection limits of a server. It has a budget of its own if none is `shared`, or if `given` sets such a limit. */
+/**
+ * Returns the connection limits of a server. It has a budget of its own if none is `shared`, or if `given` sets such a
+ * limit.
+ */
 export function portLimitsOf(given: Partial<TransportLimits> | undefined, shared?: ConnectionBudget): PortLimits {
   const { maxConnections, maxClientConnections, maxHandshakes } = resolveLimits(given);
   const forNodes = maxConnections - maxClientConnections;

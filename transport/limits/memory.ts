@@ -1,8 +1,9 @@
 // The memory that callers take from a node, on either port.
 //
-// Buffers lie outside the heap and grow as bytes arrive, so they are counted afterwards, and an excess is evicted from the user
-// that holds the most. The objects of a call lie in the heap and cannot be evicted, so they are reserved before they are made, from
-// limits that follow the heap's size and have a share for each user (runtime/scheduling/shares.ts).
+// Buffers lie outside the heap and grow as bytes arrive, so they are counted afterwards, and an excess is evicted from
+// the user that holds the most. The objects of a call lie in the heap and cannot be evicted, so they are reserved
+// before they are made, from limits that follow the heap's size and have a share for each user
+// (runtime/scheduling/shares.ts).
 
 import { Shares } from "../../runtime/index.js";
 
@@ -12,14 +13,20 @@ const REQUESTS_FRACTION = 1 / 16;
 const RESPONSES_FRACTION = 1 / 16;
 /** A caller whose requests take less than this fraction of `maxBytes` is served even while the buffers are full. */
 const LIGHT_FRACTION = 1 / 256;
-/** A user may park a call while it holds at most this fraction of the memory for calls, which leaves room for its other calls. */
+/**
+ * A user may park a call while it holds at most this fraction of the memory for calls, which leaves room for its other
+ * calls.
+ */
 const MAX_PARKED_FRACTION = 7 / 8;
-/** The fixed charge for a call covers a request or response of this size, so that a keep-alive never waits for memory. */
+/**
+ * The fixed charge for a call covers a request or response of this size, so that a keep-alive never waits for memory.
+ */
 export const COVERED_BYTES = 1024;
 
 /**
- * Returns the name under which a caller's use of the shared limits is counted: its user, or its host if it has none. `user` is
- * undefined before a login, and "" in a cluster without users and for the nodes' secret. `address` may have a port.
+ * Returns the name under which a caller's use of the shared limits is counted: its user, or its host if it has none.
+ * `user` is undefined before a login, and "" in a cluster without users and for the nodes' secret. `address` may have a
+ * port.
  */
 export function holderOf(user: string | undefined, address = ""): string {
   if (user !== undefined && user !== "") return user;
@@ -35,7 +42,10 @@ export class Memory {
   readonly maxBytes: number;
   /** Called when `bytes` grows beyond `maxBytes`. It may free memory by closing connections. */
   onFull: () => void = () => {};
-  /** The fixed heap bytes of open calls, streams and long polls, and all bytes of parked calls: those that may wait without an end. */
+  /**
+   * The fixed heap bytes of open calls, streams and long polls, and all bytes of parked calls: those that may wait
+   * without an end.
+   */
   readonly calls: Shares;
   /** The heap bytes of decoded requests. */
   readonly requests: Shares;
@@ -54,7 +64,9 @@ export class Memory {
     if (by > 0 && this.bytes > this.maxBytes) this.onFull();
   }
 
-  /** Whether a caller may add `bytes`. One that holds little always may, and the excess is then evicted from another. */
+  /**
+   * Whether a caller may add `bytes`. One that holds little always may, and the excess is then evicted from another.
+   */
   hasRoom(holder: string, bytes: number): boolean {
     if (this.bytes + bytes <= this.maxBytes) return true;
     return this.requests.heldBy(holder) + bytes <= this.maxBytes * LIGHT_FRACTION;
@@ -97,8 +109,8 @@ export class Reservation {
   }
 
   /**
-   * Moves the bytes to the memory for calls, until the next resize. Callers wait for requests and responses in FIFO order, so a
-   * call that keeps them without an end would block all later ones. Check `Memory.canPark` first.
+   * Moves the bytes to the memory for calls, until the next resize. Callers wait for requests and responses in FIFO
+   * order, so a call that keeps them without an end would block all later ones. Check `Memory.canPark` first.
    */
   park({ calls }: Memory): void {
     const { bytes } = this;
@@ -128,7 +140,9 @@ export class Reservation {
     if (by !== 0) this.#shares.change(this.#holder, by);
   }
 
-  /** Waits for `bytes` after `tryResize` has failed. It holds nothing meanwhile, so that waiting calls cannot deadlock. */
+  /**
+   * Waits for `bytes` after `tryResize` has failed. It holds nothing meanwhile, so that waiting calls cannot deadlock.
+   */
   wait(bytes: number, onReserved: () => void): void {
     this.#unpark?.();
     const charge = this.#chargeOf(bytes);
@@ -156,13 +170,18 @@ export class Reservation {
     this.resize(0);
   }
 
-  /** A size above three quarters of the limit counts as that much: it must fit some time, but not beside another such one. */
+  /**
+   * A size above three quarters of the limit counts as that much: it must fit some time, but not beside another such
+   * one.
+   */
   #chargeOf(bytes: number): number {
     return bytes <= COVERED_BYTES ? 0 : Math.ceil(Math.min(bytes, 0.75 * this.#shares.limit));
   }
 }
 
-/** One buffer's charge against the memory budget, with its age: an incomplete frame, or a queue that is not draining. */
+/**
+ * One buffer's charge against the memory budget, with its age: an incomplete frame, or a queue that is not draining.
+ */
 export class Held {
   bytes = 0;
   #memory: Memory;

@@ -17,7 +17,10 @@ async function count(url: string, key: string, end = ""): Promise<number> {
   return Number(((await response.json()) as { count?: string }).count ?? 0);
 }
 
-/** The Go program in `source` makes the puts. It gets etcd's URL and `argumentsOf`, and prints the duration of the slowest. */
+/**
+ * The Go program in `source` makes the puts. It gets etcd's URL and `argumentsOf`, and prints the duration of the
+ * slowest.
+ */
 export async function etcd<Puts>(
   folder: string,
   source: string,

@@ -21,7 +21,9 @@ function contentsOf({ store }: GroupStatus): Contents {
   return { keys: store.keys, fullness: fullness(store) };
 }
 
-/** Rejects with the node's log if it ends, as it does when it runs out of memory. The work would wait for it forever. */
+/**
+ * Rejects with the node's log if it ends, as it does when it runs out of memory. The work would wait for it forever.
+ */
 async function whileRunning<T>(nodes: Nodes, work: Promise<T>): Promise<T> {
   const program = nodes.running(1);
   const ended = nodes.broken.catch((error: Error) => Promise.reject(new Error(`${error.message}\n${program.tail}`)));

@@ -11,7 +11,9 @@ const POLL_MS = 20;
 export const REST_MS = 3000;
 export const SLOW_CALL = { timeoutMs: 1_800_000 };
 
-/** Prepares nodes that run the probe, and have Node's default heap. `nodeFlags` are further flags for Node.js itself. */
+/**
+ * Prepares nodes that run the probe, and have Node's default heap. `nodeFlags` are further flags for Node.js itself.
+ */
 export function prepareNodes(
   folder: string,
   count: number,

@@ -22,7 +22,10 @@ export const callersOf = ({ valueBytes }: Data): number =>
 
 const keyAt = (i: number, keys: number): string => keyOf((i * STRIDE) % keys);
 
-/** Writes `puts` values, by default one for each key, in a closed loop. Resolves to the duration of the slowest put in milliseconds. */
+/**
+ * Writes `puts` values, by default one for each key, in a closed loop. Resolves to the duration of the slowest put in
+ * milliseconds.
+ */
 export async function putEach(clerk: Clerk, data: Data, puts = data.keys): Promise<number> {
   const { keys, kind, valueBytes } = data;
   const value = kind === "text" ? "v".repeat(valueBytes) : randomBytes(valueBytes);

@@ -10,7 +10,9 @@ const TRANSACTIONS_IN_FLIGHT = 8;
 const VALUE_BYTES = 100;
 const DAY_MS = 86_400_000;
 
-/** The puts with the numbers from `from` up to `to`. Put n writes key n modulo `keys`, so it overwrites from `keys` on. */
+/**
+ * The puts with the numbers from `from` up to `to`. Put n writes key n modulo `keys`, so it overwrites from `keys` on.
+ */
 export interface Puts {
   readonly from: number;
   readonly to: number;

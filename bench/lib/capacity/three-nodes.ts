@@ -1,4 +1,5 @@
-// Three large nodes under a steady load: a follower is killed and restarts, a fourth node joins, and the leader restarts.
+// Three large nodes under a steady load: a follower is killed and restarts, a fourth node joins, and the leader
+// restarts.
 
 import { poll, realRuntime } from "../../../runtime/index.js";
 import type { GroupStatus, NodeAddress } from "../../../server/index.js";
@@ -35,7 +36,10 @@ export async function measureCluster(folder: string, data: Data): Promise<Findin
     return status ? storeOf(status) : undefined;
   };
 
-  /** Runs `step` under the load, until node `id` has caught up. `planned` is the number of elections that the step asks for. */
+  /**
+   * Runs `step` under the load, until node `id` has caught up. `planned` is the number of elections that the step asks
+   * for.
+   */
   const measure = async (what: string, id: number, planned: number, step: () => Promise<unknown>) => {
     let isOver = false;
     const plan = { ...data, putsPerSecond: BYTES_PER_SECOND / data.valueBytes, seconds: SLOW_CALL.timeoutMs / 1000 };

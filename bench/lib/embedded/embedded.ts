@@ -1,5 +1,5 @@
-// The stores of the benchmark "embedded", behind one interface. Each loads its code only when it is opened, so that a start is timed
-// without the code of the others.
+// The stores of the benchmark "embedded", behind one interface. Each loads its code only when it is opened, so that a
+// start is timed without the code of the others.
 
 import { execFileSync } from "node:child_process";
 import { existsSync } from "node:fs";

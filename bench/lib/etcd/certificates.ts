@@ -12,7 +12,10 @@ export interface TlsFiles {
 
 const NEW_KEY = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"];
 
-/** Creates an authority in `directory` with openssl. Returns a function that issues a certificate for a name and for loopback. */
+/**
+ * Creates an authority in `directory` with openssl. Returns a function that issues a certificate for a name and for
+ * loopback.
+ */
 export function authorityIn(directory: string): (name: string) => TlsFiles {
   const openssl = (...args: string[]): void => void execFileSync("openssl", args, { cwd: directory, stdio: "pipe" });
   openssl("req", "-x509", ...NEW_KEY, "-subj", "/CN=benchmark", "-keyout", "ca.key", "-out", "ca.pem");

@@ -31,8 +31,8 @@ async function debianGopath(): Promise<string> {
 }
 
 /**
- * Compiles a Go program that imports parts of etcd, and returns the path of its binary in `folder`. `more` are its other
- * source files.
+ * Compiles a Go program that imports parts of etcd, and returns the path of its binary in `folder`. `more` are its
+ * other source files.
  */
 export async function compileGo(source: string, folder: string, more: readonly string[] = []): Promise<string> {
   const program = resolve(folder, `etcd-${basename(source, ".go")}`);

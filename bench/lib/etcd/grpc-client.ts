@@ -4,7 +4,10 @@ import { connect, type ClientHttp2Session, type IncomingHttpHeaders } from "node
 /** The protobuf encoding of a PutRequest with the key "k" and the value "v", behind gRPC's length prefix. */
 const PUT = Buffer.from("\0\0\0\0\x06\x0a\x01k\x12\x01v", "latin1");
 
-/** One gRPC connection to etcd's API. Like etcd's Go client by default, it sends no keep-alive pings. It never reconnects. */
+/**
+ * One gRPC connection to etcd's API. Like etcd's Go client by default, it sends no keep-alive pings. It never
+ * reconnects.
+ */
 export class GrpcClient {
   readonly #session: ClientHttp2Session;
 

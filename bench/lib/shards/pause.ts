@@ -1,4 +1,5 @@
-// The pause of a move: the longest wait of clients that write to a shard without a break while it moves between two clusters.
+// The pause of a move: the longest wait of clients that write to a shard without a break while it moves between two
+// clusters.
 
 import type { Clerk } from "../../../kvraft/index.js";
 import { shardOf } from "../../../shards/index.js";

@@ -12,7 +12,9 @@ const FAR = { delayMs: 25, bytesPerSecond: 12.5e6 };
 const LATE = 3;
 const POLL_MS = 200;
 
-/** Measures how long an empty node takes to catch up with a cluster that has 100 MB of state and is under a write load. */
+/**
+ * Measures how long an empty node takes to catch up with a cluster that has 100 MB of state and is under a write load.
+ */
 export async function measureCatchUp(nodes: Nodes, random: Random, limitSeconds: number): Promise<Finding[]> {
   const links = await nodes.link(random);
   const early = nodes.ids.filter((id) => id !== LATE);

@@ -13,8 +13,8 @@ const WARM_UP_MS = 3000;
 const MOST = 5;
 
 /**
- * The heavy loads, as arguments of `kvraft bench`. It runs in its own process, so that it cannot delay the light clients'
- * event loop.
+ * The heavy loads, as arguments of `kvraft bench`. It runs in its own process, so that it cannot delay the light
+ * clients' event loop.
  */
 const HEAVY: Readonly<Record<string, readonly string[]>> = {
   "1,000 writes in flight": ["--mix", "put", "--clients", "1000"],

@@ -47,8 +47,8 @@ async function compare(nodes: Nodes, client: KvClient, idle: Memory, id: number,
 const words = ({ used, resident }: Memory): string => `${megabytes(used)}, ${megabytes(resident)}`;
 
 /**
- * Writes each lasting value in a batch with many that are overwritten. A value that retained its whole batch would show in the
- * memory.
+ * Writes each lasting value in a batch with many that are overwritten. A value that retained its whole batch would show
+ * in the memory.
  */
 async function writeSmallValues(clerks: readonly Clerk[]): Promise<void> {
   let next = 0;

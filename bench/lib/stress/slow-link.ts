@@ -18,7 +18,10 @@ interface Scene {
 export const SMALL_VALUES: Scene = { megabits: 20, clients: 256, valueBytes: 16 << 10, leastPart: 0.8 };
 export const LARGE_VALUES: Scene = { megabits: 100, clients: 4, valueBytes: 4 << 20, leastPart: null };
 
-/** Measures how well writes use a slow link between two nodes. The third node is down, so every write must cross that link. */
+/**
+ * Measures how well writes use a slow link between two nodes. The third node is down, so every write must cross that
+ * link.
+ */
 export async function measureSlowLink(nodes: Nodes, random: Random, scene: Scene, seconds: number): Promise<Finding[]> {
   const { megabits, clients, valueBytes, leastPart } = scene;
   const links = await nodes.link(random);
@@ -39,8 +42,8 @@ export async function measureSlowLink(nodes: Nodes, random: Random, scene: Scene
 }
 
 /**
- * Lets each clerk put values sequentially. Returns the number that succeed within `seconds`, after a warm-up of a quarter of
- * that.
+ * Lets each clerk put values sequentially. Returns the number that succeed within `seconds`, after a warm-up of a
+ * quarter of that.
  */
 async function countPuts(clerks: readonly Clerk[], valueBytes: number, seconds: number): Promise<number> {
   const value = "v".repeat(valueBytes);

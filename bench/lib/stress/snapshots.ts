@@ -9,7 +9,10 @@ const CLERKS = 64;
 const VALUE_BYTES = 1000;
 const PUTS_PER_SECOND = 4000;
 const WARM_UP_SECONDS = 3;
-/** All nodes are told to take a snapshot at these fractions of the measured time. Otherwise they would take only one in 50 s. */
+/**
+ * All nodes are told to take a snapshot at these fractions of the measured time. Otherwise they would take only one in
+ * 50 s.
+ */
 const SNAPSHOTS_AT = [0.1, 0.4, 0.7];
 const FEW_KEYS = 1000;
 const MANY_KEYS = 200_000;

@@ -40,7 +40,9 @@ export async function fillState(
   await Promise.all(clerks.map(client));
 }
 
-/** Overwrites keys in a pseudo-random order until the time is up or `isOver` returns true. Then waits for all replies. */
+/**
+ * Overwrites keys in a pseudo-random order until the time is up or `isOver` returns true. Then waits for all replies.
+ */
 export async function runSteadyLoad(
   clerks: readonly Clerk[],
   plan: SteadyPlan,

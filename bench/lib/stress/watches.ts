@@ -18,8 +18,8 @@ const TICK_MS = 2;
 const prefixOf = (i: number): string => `watched/${String(i % PREFIXES).padStart(3, "0")}/`;
 
 /**
- * Measures the latency from a change to its watchers, on an idle cluster and with many watchers and changes. The two alternate
- * and the median difference counts, because a shared machine changes its speed.
+ * Measures the latency from a change to its watchers, on an idle cluster and with many watchers and changes. The two
+ * alternate and the median difference counts, because a shared machine changes its speed.
  */
 export async function measureWatches(nodes: Nodes, seconds: number, rounds: number): Promise<Finding[]> {
   await using writer = nodes.connect();

@@ -106,7 +106,9 @@ export class LoggedGets {
     return after <= (this.#latest?.call.sequence ?? 0);
   }
 
-  /** The value counts as the get's size. That bounds the results of one request, which are all that a session caches. */
+  /**
+   * The value counts as the get's size. That bounds the results of one request, which are all that a session caches.
+   */
   #submit(read: Call, bytes: number): LoggedGet {
     const get = [OpKind.transaction, [], [[OpKind.get, this.#key]], []];
     const call = this.#host.control.submitAt(read, get, bytes, (outcome) => {

@@ -1,8 +1,8 @@
 // Read forwarding (a CPU's store-to-load forwarding), which keeps a popular key fast.
 //
 // A read waits for its Clerk's earlier writes of the key, and later writes wait for the read
-// (service/client/key-order.ts). So each pair of a write and a read would cost a sync. Instead, once a write waits behind
-// a waiting read:
+// (service/client/key-order.ts). So each pair of a write and a read would cost a sync. Instead, once a write waits
+// behind a waiting read:
 //
 // 1. One query, the *probe*, reads the key for all such reads. It waits for no sync, and cannot see their later writes.
 //    When it has its result, the later writes are sent. If it fails, each read is sent in its turn (prober.ts).
@@ -13,8 +13,8 @@
 //
 // For example, the calls are put "a", get, put "b", and the probe finds "x" at revision 7. If the first put makes
 // revision 8, the get returns "a". If that put fails, or made revision 6, it returns "x". The key had either value at a
-// moment after the probe was sent, so the get is linearizable. The probe also checks the right to read, and waits for an
-// overdue key.
+// moment after the probe was sent, so the get is linearizable. The probe also checks the right to read, and waits for
+// an overdue key.
 //
 // This file finds the keys on which a read waits, and passes each call and each call's end on to them (busy-key.ts).
 //

@@ -82,7 +82,9 @@ export const isCancelled = ({ error }: Ending): boolean => error instanceof Time
 /** This error never reaches a caller. */
 const NOT_NEEDED = new Error("no read needs this call any more");
 
-/** Cancels a probe, logged get or lookup. These have no timeout, and would keep a closing Clerk waiting in an outage. */
+/**
+ * Cancels a probe, logged get or lookup. These have no timeout, and would keep a closing Clerk waiting in an outage.
+ */
 export function abandon(call: Call | undefined): void {
   if (call?.isOver === false) endEarly(call, () => NOT_NEEDED);
 }

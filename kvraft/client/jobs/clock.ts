@@ -20,27 +20,38 @@ export class ClockSkewError extends errorOf("CLOCK_SKEW") {
 
 /** Clocks that differ by no more than this agree. */
 export const TOLERANCE_MS = 5000;
-/** If the wall clock moves more than this against the monotonic clock between two checks, that is a jump and not drift. */
+/**
+ * If the wall clock moves more than this against the monotonic clock between two checks, that is a jump and not drift.
+ */
 const MAX_DRIFT_MS = 2000;
-/** An unconfirmed jump of the wall clock is accepted after a wait equal to its size (an hour for an hour), capped at this time. */
+/**
+ * An unconfirmed jump of the wall clock is accepted after a wait equal to its size (an hour for an hour), capped at
+ * this time.
+ */
 const MAX_PROBATION_MS = 24 * 3_600_000;
 export const POLL_INTERVAL_MS = 600_000;
 
-/** One process's wall clock, with its jumps filtered out (`steady`) and raw (`wall`), as offsets from the monotonic clock. */
+/**
+ * One process's wall clock, with its jumps filtered out (`steady`) and raw (`wall`), as offsets from the monotonic
+ * clock.
+ */
 export interface Reading {
   readonly steady: number;
   readonly wall: number;
 }
 
-/** The time that a poll of the processes' clocks chose. `isConfirmed`: a majority of at least two processes has this time. */
+/**
+ * The time that a poll of the processes' clocks chose. `isConfirmed`: a majority of at least two processes has this
+ * time.
+ */
 export interface Verdict {
   readonly offset: number;
   readonly isConfirmed: boolean;
 }
 
 /**
- * The moment at which a job was first scheduled: `at` on this process's monotonic clock, and `timeMs` as the time of day that the
- * scheduling process believed it to be.
+ * The moment at which a job was first scheduled: `at` on this process's monotonic clock, and `timeMs` as the time of
+ * day that the scheduling process believed it to be.
  */
 export interface Origin {
   readonly at: number;
@@ -53,15 +64,20 @@ const majorityOf = (votes: readonly number[]): number | undefined =>
   votes.find((vote) => 2 * votes.filter((other) => agree(vote, other)).length > votes.length);
 
 export class JobClock {
-  /** Counts the jumps of the wall clock and of the filtered clock. After each one the other processes' clocks are polled again. */
+  /**
+   * Counts the jumps of the wall clock and of the filtered clock. After each one the other processes' clocks are polled
+   * again.
+   */
   jumps = 0;
   /** Whether a majority has confirmed the time that `now` returns. */
   isConfirmed = false;
-  /** Whether the job has already relied on this clock, so that a single process that disagrees must not change its time. */
+  /**
+   * Whether the job has already relied on this clock, so that a single process that disagrees must not change its time.
+   */
   isEstablished = false;
   /**
-   * When the job was first scheduled. The processes exchange this in clock polls, because the stored progress cannot show whether
-   * the job is old or was created by a clock that was behind.
+   * When the job was first scheduled. The processes exchange this in clock polls, because the stored progress cannot
+   * show whether the job is old or was created by a clock that was behind.
    */
   origin: Origin | undefined;
   #hasPolled = false;
@@ -135,8 +151,8 @@ export class JobClock {
     if (others.length === 0) return;
     const votes = [this.#steady, ...others.map(({ steady }) => steady)];
     const agreed = majorityOf(votes) ?? majorityOf([this.#wall, ...others.map(({ wall }) => wall)]);
-    // If no majority of clocks agrees, keep the job's time, or take the earliest clock that is not behind the last run. Running
-    // late is safer than running early.
+    // If no majority of clocks agrees, keep the job's time, or take the earliest clock that is not behind the last run.
+    // Running late is safer than running early.
     const least = (lastMs ?? -Infinity) - TOLERANCE_MS - this.#runtime.clock.now();
     const current = this.verdict.offset;
     const fitting = this.isEstablished && current >= least ? [current] : votes.filter((vote) => vote >= least);
@@ -144,7 +160,10 @@ export class JobClock {
     this.adopt({ offset, isConfirmed: agreed !== undefined || (this.isConfirmed && offset === current) }, votes);
   }
 
-  /** Adopts the time that a clock poll chose. Reports skew if this process's clock, or else one of `votes`, disagrees with it. */
+  /**
+   * Adopts the time that a clock poll chose. Reports skew if this process's clock, or else one of `votes`, disagrees
+   * with it.
+   */
   adopt({ offset, isConfirmed }: Verdict, votes: readonly number[] = []): void {
     if (isConfirmed || !agree(offset, this.verdict.offset)) this.#shiftMs = 0;
     if (agree(offset, this.#wall)) this.#followWall();
@@ -162,7 +181,10 @@ export class JobClock {
     this.#report(`the clock of ${isOwn ? "another process" : "this machine"} is ${skew} ${reference}`);
   }
 
-  /** Advances the job's clock to at least `timeMs`: adopts the wall clock if it has reached that time, or else adds whole periods. */
+  /**
+   * Advances the job's clock to at least `timeMs`: adopts the wall clock if it has reached that time, or else adds
+   * whole periods.
+   */
   advanceTo(timeMs: number, periodMs: number): void {
     if (this.#runtime.clock.now() + this.#wall >= timeMs) {
       this.#followWall();
@@ -176,15 +198,18 @@ export class JobClock {
     this.origin = { at: this.#runtime.clock.now(), timeMs: Math.round(this.now()) };
   }
 
-  /** Merges another process's record of when the job began. The later one wins: a job starts again if its progress is deleted. */
+  /**
+   * Merges another process's record of when the job began. The later one wins: a job starts again if its progress is
+   * deleted.
+   */
   learnOrigin(origin: Origin): void {
     if (origin.timeMs !== this.origin?.timeMs && origin.at > (this.origin?.at ?? -Infinity)) this.origin = origin;
   }
 
   /**
-   * Returns the job's true creation time if its creator's clock was behind, so that earlier periods are not run. `storedMs` is an
-   * earlier lock holder's estimate of that time. A resume from suspend looks the same as a corrected clock, so a process without
-   * peers returns undefined, and runs the missed periods.
+   * Returns the job's true creation time if its creator's clock was behind, so that earlier periods are not run.
+   * `storedMs` is an earlier lock holder's estimate of that time. A resume from suspend looks the same as a corrected
+   * clock, so a process without peers returns undefined, and runs the missed periods.
    */
   correctedCreation(storedMs: number | undefined): number | undefined {
     if (this.origin === undefined) {
@@ -195,8 +220,8 @@ export class JobClock {
   }
 
   /**
-   * The job's creation time, recalculated from a wall clock that has jumped forward. Undefined unless such a jump is still in
-   * doubt.
+   * The job's creation time, recalculated from a wall clock that has jumped forward. Undefined unless such a jump is
+   * still in doubt.
    */
   get createdByJump(): number | undefined {
     if (this.origin === undefined || this.#wall - this.#steady <= TOLERANCE_MS) return undefined;

@@ -16,13 +16,13 @@ import { countJob, type JobStore } from "./store.js";
 /** The argument of a job's function, which describes one run. */
 export interface JobRun {
   /**
-   * The start of the run's period, in milliseconds since the Unix epoch. It is unique per period and stays the same when a run
-   * is repeated, so it can serve as an idempotency key.
+   * The start of the run's period, in milliseconds since the Unix epoch. It is unique per period and stays the same
+   * when a run is repeated, so it can serve as an idempotency key.
    */
   readonly dueMs: number;
   /**
-   * The fencing token. It increases whenever a process takes over the job. Resources that the job changes should reject lower
-   * tokens.
+   * The fencing token. It increases whenever a process takes over the job. Resources that the job changes should reject
+   * lower tokens.
    */
   readonly token: number;
   /** Aborts when another process may soon take over the job. The run should then stop. */
@@ -32,8 +32,8 @@ export interface JobRun {
 /** Options of `Clerk.every`. */
 export interface EveryOptions {
   /**
-   * Shifts the schedule by this many milliseconds. Periods start at multiples of `periodMs` since the Unix epoch, plus this
-   * offset, so a daily job starts this long after midnight UTC. Default: 0.
+   * Shifts the schedule by this many milliseconds. Periods start at multiples of `periodMs` since the Unix epoch, plus
+   * this offset, so a daily job starts this long after midnight UTC. Default: 0.
    */
   readonly offsetMs?: number;
   /** If the process that runs the job dies, another one takes over after this many milliseconds. Default: 10,000. */
@@ -42,7 +42,8 @@ export interface EveryOptions {
   readonly skipMissed?: boolean;
   /**
    * Called with any error that the job throws. The run is retried after a backoff, possibly in another process. Without
-   * `onError`, this process stops running the job, and the error becomes an unhandled rejection, which ends a Node process.
+   * `onError`, this process stops running the job, and the error becomes an unhandled rejection, which ends a Node
+   * process.
    *
    * It is also called with the store's errors, and with a `ClockSkewError` (`CLOCK_SKEW`) for a wrong wall clock. The
    * job continues, unless no retry can help, as after a failed disk. Without `onError`, these are process warnings,
@@ -54,9 +55,9 @@ export interface EveryOptions {
 /** This process's handle on a periodic job, returned by `Clerk.every`. */
 export interface Job extends AsyncDisposable {
   /**
-   * Waits until a run in progress has ended, and leaves the job to the other processes. If the lock is lost or a minute passes
-   * first, the run's signal is aborted, the call returns, and another process repeats the period. `timeoutMs` replaces that
-   * minute and may be Infinity. After a timeout or an abort the call rejects, and the run continues.
+   * Waits until a run in progress has ended, and leaves the job to the other processes. If the lock is lost or a minute
+   * passes first, the run's signal is aborted, the call returns, and another process repeats the period. `timeoutMs`
+   * replaces that minute and may be Infinity. After a timeout or an abort the call rejects, and the run continues.
    */
   close(options?: CallOptions): Promise<void>;
 }
@@ -78,17 +79,17 @@ interface Tenure {
 }
 
 /**
- * The next period to run, the version of the job's progress key (`.last`), and the job's creation time if a jump of the wall clock
- * has put it in doubt.
+ * The next period to run, the version of the job's progress key (`.last`), and the job's creation time if a jump of the
+ * wall clock has put it in doubt.
  */
 interface Plan extends Pick<Progress, "version" | "createdMs"> {
   readonly nextMs: number;
 }
 
 /**
- * Runs a job once per period, in one of the participating processes. The holder of the job's lock runs it and records each
- * completed period. If the holder dies, the next one continues after that period. clock.ts decides when a period begins,
- * and schedule.ts which one is next.
+ * Runs a job once per period, in one of the participating processes. The holder of the job's lock runs it and records
+ * each completed period. If the holder dies, the next one continues after that period. clock.ts decides when a period
+ * begins, and schedule.ts which one is next.
  */
 export class JobRunner implements Job {
   readonly #store: JobStore;
@@ -101,13 +102,13 @@ export class JobRunner implements Job {
   readonly #closing = new AbortController();
   readonly #graceOver = new AbortController();
   /**
-   * The job clock's offset from the monotonic clock when this process chose the job's first period, if no majority had confirmed
-   * that time. A later majority may show that the choice was wrong.
+   * The job clock's offset from the monotonic clock when this process chose the job's first period, if no majority had
+   * confirmed that time. A later majority may show that the choice was wrong.
    */
   #guessedAt: number | undefined;
   /**
-   * The version of the progress key (`.last`) for which a last run in the future was reported, so that the warning is not
-   * repeated.
+   * The version of the progress key (`.last`) for which a last run in the future was reported, so that the warning is
+   * not repeated.
    */
   #reportedVersion = 0;
   /** The period that was pending when a run of this process last lost the lock. */
@@ -260,7 +261,8 @@ export class JobRunner implements Job {
       } finally {
         this.#reporter.onRunEnd();
       }
-      // A job that has blocked the event loop beyond the TTL without reading its signal is complete, and must not run again.
+      // A job that has blocked the event loop beyond the TTL without reading its signal is complete, and must not run
+      // again.
       if (wasAborted(signal)) return this.#onAbortedRun(nextMs);
       const done = { ...this.#schedule, createdMs, lastMs: dueMs, nextMs: dueMs + periodMs };
       await writeProgress(this.#store, version, done, abandoned);
@@ -287,15 +289,16 @@ export class JobRunner implements Job {
     const wasWrongGuess =
       clock.isConfirmed && (this.#guessedAt ?? clock.offset) - clock.offset > periodMs + TOLERANCE_MS;
     if (clock.isConfirmed) this.#guessedAt = undefined;
-    // A forward jump of the wall clock suggests that the job was created later than it seemed. Store that later time until a
-    // majority confirms the clock, because this process may exit before another one joins.
+    // A forward jump of the wall clock suggests that the job was created later than it seemed. Store that later time
+    // until a majority confirms the clock, because this process may exit before another one joins.
     const inheritedMs = this.#guessedAt === undefined ? progress.createdMs : undefined;
     const createdMs = clock.isConfirmed ? undefined : (clock.createdByJump ?? inheritedMs);
     const pendingMs = progress.nextMs ?? (lastMs ?? Infinity) + periodMs;
     const beganMs = clock.correctedCreation(progress.createdMs) ?? -Infinity;
     const predatesJob = pendingMs < beganMs - TOLERANCE_MS;
     if (lastMs === undefined || wasWrongGuess || predatesJob) {
-      // The job first runs in the next period: the one in which it was created began before it existed, so it counts as done.
+      // The job first runs in the next period: the one in which it was created began before it existed, so it counts as
+      // done.
       clock.dropShift();
       if (lastMs === undefined) clock.markOrigin();
       if (!clock.isConfirmed) this.#guessedAt = clock.offset;
@@ -304,7 +307,8 @@ export class JobRunner implements Job {
       lastMs = periodStart(schedule, Math.min(startMs, predatesJob ? beganMs : Infinity));
       nextMs = lastMs + periodMs;
     } else if (lastMs > clock.now() + periodMs + TOLERANCE_MS && this.#rewinds(lastMs, progress)) {
-      // Reschedule from the present, but store that only after the next run: another process may yet prove this clock wrong.
+      // Reschedule from the present, but store that only after the next run: another process may yet prove this clock
+      // wrong.
       return { nextMs: periodStart(schedule, clock.now()) + periodMs, version };
     } else {
       nextMs = nextPeriod(schedule, lastMs, progress, clock.now());
@@ -326,13 +330,14 @@ export class JobRunner implements Job {
   }
 
   /**
-   * Handles a last run that is recorded for a future time. Returns true if that record is taken to be wrong, so that the job
-   * rewinds to the present, and false if this process's clock is taken to be wrong.
+   * Handles a last run that is recorded for a future time. Returns true if that record is taken to be wrong, so that
+   * the job rewinds to the present, and false if this process's clock is taken to be wrong.
    */
   #rewinds(lastMs: number, { nextMs, version }: Progress): boolean {
     const clock = this.#clock;
     const found = `its last run is recorded for a time ${describeMs(lastMs - clock.now())} ahead of this machine's clock`;
-    // A client of an earlier release did not check its clock, so a future run that it recorded is less credible than this clock.
+    // A client of an earlier release did not check its clock, so a future run that it recorded is less credible than
+    // this clock.
     const rewinds = clock.isConfirmed || (nextMs === undefined && this.#poll.isAlone);
     if (rewinds && !clock.isConfirmed) {
       this.#guessedAt = clock.offset;
@@ -347,7 +352,10 @@ export class JobRunner implements Job {
     return rewinds;
   }
 
-  /** Sleeps until the job's clock reaches `timeMs`. Returns false if a clock changes first, so the next run must be rescheduled. */
+  /**
+   * Sleeps until the job's clock reaches `timeMs`. Returns false if a clock changes first, so the next run must be
+   * rescheduled.
+   */
   async #until(timeMs: number, { lastMs }: Progress, signal: AbortSignal): Promise<boolean> {
     const clock = this.#clock;
     const { offset, isConfirmed, jumps } = clock;

@@ -2,7 +2,8 @@
 //
 // Overdue periods can mean an outage, a clock that is ahead, or a job that was created by a clock that was behind. Only
 // other processes can tell these apart, so the holder of the job's lock polls their clocks for a while. It counts its
-// polls in an expiring key, from which the next holder continues. Otherwise short-lived workers would never run the job.
+// polls in an expiring key, from which the next holder continues. Otherwise short-lived workers would never run the
+// job.
 //
 // For example, a lone process starts a job that runs every minute. If the next period is ten minutes overdue, the
 // process first polls 3 times, which takes about 6 s. If it is two hours overdue, the process polls 10 times. If it

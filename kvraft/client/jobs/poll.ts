@@ -1,8 +1,9 @@
 // How the processes of a job compare their clocks.
 //
-// The process that runs the job writes a new poll id to `.poll`. The others watch that key, and reply in `.clock.ID`. The poll's
-// result goes to `.poll` again, so that the next process to run the job knows the time too. Replies and results also carry the
-// job's age, if their sender knows it. All these keys expire. Clients of earlier releases do not reply, and have no vote.
+// The process that runs the job writes a new poll id to `.poll`. The others watch that key, and reply in `.clock.ID`.
+// The poll's result goes to `.poll` again, so that the next process to run the job knows the time too. Replies and
+// results also carry the job's age, if their sender knows it. All these keys expire. Clients of earlier releases do not
+// reply, and have no vote.
 //
 // If slow disks make a poll last over three seconds, the job goes on without its result.
 
@@ -12,11 +13,17 @@ import { POLL_INTERVAL_MS, type JobClock, type Reading } from "./clock.js";
 import { codeOf } from "./reporter.js";
 import { fieldsOf, ignoreStoreFull, isTime, type JobStore } from "./store.js";
 
-/** The interval at which a process checks its wall clock, and the lock holder looks for processes that have joined the job. */
+/**
+ * The interval at which a process checks its wall clock, and the lock holder looks for processes that have joined the
+ * job.
+ */
 export const CHECK_INTERVAL_MS = 10_000;
 const MAX_VOTERS = 64;
 const REPLY_WAIT_MS = 1500;
-/** Asking the other processes for their time is retried if it takes longer than this: the delay makes their answers inexact. */
+/**
+ * Asking the other processes for their time is retried if it takes longer than this: the delay makes their answers
+ * inexact.
+ */
 const MAX_POLL_MS = 3000;
 const MAX_ATTEMPTS = 3;
 const KEY_TTL_MS = 10_000;
@@ -49,7 +56,10 @@ export class ClockPoll {
     this.#listedAt = this.#polledAt = -Infinity;
   }
 
-  /** Polls if a clock has jumped, a process has joined, or the last poll is old. Only the holder of the job's lock calls this. */
+  /**
+   * Polls if a clock has jumped, a process has joined, or the last poll is old. Only the holder of the job's lock calls
+   * this.
+   */
   async update(lastMs: number | undefined, signal: AbortSignal): Promise<void> {
     const { clerk, prefix, runtime } = this.#store;
     this.#clock.check();
@@ -57,7 +67,8 @@ export class ClockPoll {
     if (jumps !== this.#seenJumps) this.reset();
     const now = runtime.clock.now();
     if (now - this.#listedAt < CHECK_INTERVAL_MS) return;
-    // List the job's processes, which are the keys in its lock's wait queue. `after` skips the metadata keys: "." sorts before "/".
+    // List the job's processes, which are the keys in its lock's wait queue. `after` skips the metadata keys: "." sorts
+    // before "/".
     const { entries, more } = await clerk.list(prefix, { after: `${prefix}/`, limit: MAX_VOTERS, signal });
     const members = entries.map(({ key }) => key).filter((key) => isInQueue(prefix, key));
     if (now - this.#polledAt >= POLL_INTERVAL_MS || members.some((key) => !this.#members.has(key))) {
@@ -129,8 +140,8 @@ export class ClockPoll {
           for (const change of changes) if (change.type === "put") await this.#onPoll(change.entry, signal);
         }
       } catch (error) {
-        // Retry the watch for clock polls without reporting the error. If it persists, the calls that run the job fail and report
-        // it.
+        // Retry the watch for clock polls without reporting the error. If it persists, the calls that run the job fail
+        // and report it.
         await runtime.clock.sleep(codeOf(error) === "COMPACTED" ? 100 : CHECK_INTERVAL_MS, signal).catch(() => {});
       }
     }
@@ -142,7 +153,8 @@ export class ClockPoll {
     if (typeof poll !== "string" || poll.startsWith(`${id}.`)) return;
     this.#clock.check();
     if (isTime(timeMs)) {
-      // Only a process whose reply was counted can adopt a poll's result, because only it knows when the poll took place.
+      // Only a process whose reply was counted can adopt a poll's result, because only it knows when the poll took
+      // place.
       if (this.#replied?.poll !== poll || !Array.isArray(voters) || !voters.includes(id)) return;
       this.#learnOrigin(entry, this.#replied.at);
       return this.#clock.adopt({ offset: timeMs - this.#replied.at, isConfirmed: isConfirmed === true });
@@ -160,8 +172,8 @@ export class ClockPoll {
   }
 
   /**
-   * Returns the job's age at the monotonic time `at`, and its recorded start. An age means the same on every machine, whatever
-   * its wall clock says.
+   * Returns the job's age at the monotonic time `at`, and its recorded start. An age means the same on every machine,
+   * whatever its wall clock says.
    */
   #originFields(at: number): { ageMs?: number; originMs?: number } {
     const { origin } = this.#clock;

@@ -1,8 +1,8 @@
 // The stored progress of a job.
 //
-// `.last` holds the start of the last period that is done, as a decimal number. Clients of earlier releases read and write only
-// that key. `.schedule` adds the period and the offset, and repeats that number, which shows whether such a client has written
-// since.
+// `.last` holds the start of the last period that is done, as a decimal number. Clients of earlier releases read and
+// write only that key. `.schedule` adds the period and the offset, and repeats that number, which shows whether such a
+// client has written since.
 //
 // After a change of `offsetMs`, the next run is the one nearest to its old time. A shorter period starts at its next
 // boundary, after one catch-up run if any was missed.
@@ -22,10 +22,14 @@ export interface Progress {
   readonly lastMs: number | undefined;
   /** The schedule under which `lastMs` was written, if that is known. */
   readonly schedule: Schedule | undefined;
-  /** The start of the next period under the stored schedule. It is undefined if a client of an earlier release wrote `lastMs`. */
+  /**
+   * The start of the next period under the stored schedule. It is undefined if a client of an earlier release wrote
+   * `lastMs`.
+   */
   readonly nextMs: number | undefined;
   /**
-   * The job's creation time, recalculated after the wall clock jumped forward. It is stored until a majority can verify the clock.
+   * The job's creation time, recalculated after the wall clock jumped forward. It is stored until a majority can verify
+   * the clock.
    */
   readonly createdMs?: number | undefined;
 }
@@ -45,14 +49,16 @@ export function nextPeriod(schedule: Schedule, lastMs: number, stored: Progress,
   const old = stored.schedule;
   const after = (timeMs: number): number => periodStart(schedule, timeMs) + periodMs;
   if (isSameSchedule(schedule, old)) return stored.nextMs ?? after(lastMs);
-  // If the schedule's offset has changed, a start within half a period of the last run is that same period, and is skipped.
+  // If the schedule's offset has changed, a start within half a period of the last run is that same period, and is
+  // skipped.
   const first = after(lastMs + Math.min(periodMs, old?.periodMs ?? periodMs) / 2);
   if (old === undefined) {
     const isChanged = periodStart(schedule, lastMs) !== lastMs;
     return isChanged ? Math.max(first, periodStart(schedule, nowMs)) : first;
   }
   if (periodMs >= old.periodMs) return first;
-  // The job's period was shortened. The shorter periods are not run retroactively: one run covers all that the old schedule missed.
+  // The job's period was shortened. The shorter periods are not run retroactively: one run covers all that the old
+  // schedule missed.
   const hasMissed = (stored.nextMs ?? lastMs + old.periodMs) <= nowMs;
   return Math.max(first, hasMissed ? periodStart(schedule, nowMs) : after(nowMs));
 }

@@ -47,8 +47,8 @@ export function fieldsOf(entry: Entry | null): Readonly<Record<string, unknown>>
 }
 
 /**
- * Ignores STORE_FULL and VALUE_TOO_LARGE, and rethrows other errors. A job must write its progress key, but can do without its
- * other keys.
+ * Ignores STORE_FULL and VALUE_TOO_LARGE, and rethrows other errors. A job must write its progress key, but can do
+ * without its other keys.
  */
 export function ignoreStoreFull(error: unknown): void {
   if (!(error instanceof KvraftError && (error.code === "STORE_FULL" || error.code === "VALUE_TOO_LARGE"))) throw error;
@@ -56,7 +56,10 @@ export function ignoreStoreFull(error: unknown): void {
 
 export const isTime = (value: unknown): value is number => Number.isSafeInteger(value);
 
-/** Counts a job as running in this process until `closing` aborts. A second one of the same name is legal, but usually a mistake. */
+/**
+ * Counts a job as running in this process until `closing` aborts. A second one of the same name is legal, but usually a
+ * mistake.
+ */
 export function countJob({ runtime, name }: JobStore, closing: AbortSignal): void {
   const jobs = runtime[Internal.runningJobs];
   if (jobs === undefined) return;

@@ -1,7 +1,10 @@
-// Abort signals that are up to date whenever they are read. A timer alone cannot do that: it does not fire while the event loop is
-// blocked. They remain real `AbortSignal`s, because `fetch` and `AbortSignal.any` accept no imitation.
+// Abort signals that are up to date whenever they are read. A timer alone cannot do that: it does not fire while the
+// event loop is blocked. They remain real `AbortSignal`s, because `fetch` and `AbortSignal.any` accept no imitation.
 
-/** Makes `aborted`, `reason` and `throwIfAborted()` call `check` first, which may abort the signal. Returns the same signal. */
+/**
+ * Makes `aborted`, `reason` and `throwIfAborted()` call `check` first, which may abort the signal. Returns the same
+ * signal.
+ */
 export function checkOnRead(signal: AbortSignal, check: () => unknown): AbortSignal {
   const read = (name: keyof AbortSignal): unknown => {
     if (!wasAborted(signal)) check();

@@ -15,20 +15,23 @@ import { bindMethods } from "./bind-methods.js";
 import { checkOnRead } from "./checked-signal.js";
 import type { RenewedLeases } from "./renewed-leases.js";
 
-/** A lease that the clerk renews automatically. All keys attached to it are deleted together when it expires or is released. */
+/**
+ * A lease that the clerk renews automatically. All keys attached to it are deleted together when it expires or is
+ * released.
+ */
 export interface Lease {
   /** The lease's id. Other clients can attach keys to the lease with `{ lease: { id } }`. */
   readonly id: number;
   /**
    * Aborts when the lease may soon expire, as measured by this process's clock. The reason is a `LeaseEndedError`
    * (`LEASE_ENDED`). To restore the keys, create a new lease and put them again, unless the reason's `cause` is a
-   * `ClosedError` (`CLOSED`), which means that the clerk was closed. `aborted` and `throwIfAborted()` read the clock, so they
-   * are right even after the event loop was blocked.
+   * `ClosedError` (`CLOSED`), which means that the clerk was closed. `aborted` and `throwIfAborted()` read the clock,
+   * so they are right even after the event loop was blocked.
    */
   readonly signal: AbortSignal;
   /**
-   * Revokes the lease and deletes its keys in one revision. Never rejects: if the cluster is unreachable, the keys expire
-   * after `ttlMs`.
+   * Revokes the lease and deletes its keys in one revision. Never rejects: if the cluster is unreachable, the keys
+   * expire after `ttlMs`.
    */
   release(): Promise<void>;
   /** Calls `release()`, for `await using`. */
@@ -37,7 +40,10 @@ export interface Lease {
 
 /** Options for creating a lease. `timeoutMs` and `signal` limit that call, not the lease's lifetime. */
 export interface LeaseOptions extends CallOptions {
-  /** The TTL in milliseconds, at least 100. If this process dies, the lease's keys expire after this time. Default: 10,000. */
+  /**
+   * The TTL in milliseconds, at least 100. If this process dies, the lease's keys expire after this time. Default:
+   * 10,000.
+   */
   readonly ttlMs?: number;
   /** The folder whose keys the lease may hold, such as "acme" for "acme/workers/7". A sharded store requires it. */
   readonly folder?: string;
@@ -51,7 +57,10 @@ export interface KeepAliveStore {
   newLease(): number;
   /** Says why the servers that hold `key` do not answer, or nothing if they do. */
   describeStall(key: string | undefined, timeoutMs: number): readonly LastReply[];
-  /** Resets a lease to its full TTL. Returns that TTL, or 0 if the lease has ended. `route` is a key in the lease's folder. */
+  /**
+   * Resets a lease to its full TTL. Returns that TTL, or 0 if the lease has ended. `route` is a key in the lease's
+   * folder.
+   */
   renew(lease: number, options: CallOptions, route: string | undefined): Promise<number>;
 }
 
@@ -68,7 +77,10 @@ const RENEWALS_PER_TTL = 3;
  * leader could otherwise use up the TTL together.
  */
 const FIRST_RENEWAL_FRACTION = 0.1;
-/** A lease is reported as lost this fraction of its TTL early, to give its owner time to stop and to allow for clock drift. */
+/**
+ * A lease is reported as lost this fraction of its TTL early, to give its owner time to stop and to allow for clock
+ * drift.
+ */
 const SAFETY_MARGIN_FRACTION = 0.1;
 
 /** A shorter lease would often expire before the reply to its keep-alive arrives. */
@@ -117,7 +129,9 @@ export interface KeepAliveOptions {
   readonly lostError: () => KvraftError;
 }
 
-/** Sends keep-alives until a lease is released or lost, and aborts `signal` before the lease can expire on the servers. */
+/**
+ * Sends keep-alives until a lease is released or lost, and aborts `signal` before the lease can expire on the servers.
+ */
 export class LeaseKeepAlive implements Lease {
   readonly id: number;
   /** Whether the clerk was closed, in which case the caller must not retry with a new lease. */
@@ -173,7 +187,10 @@ export class LeaseKeepAlive implements Lease {
     }
   }
 
-  /** Hands the lease to its owner and arms the expiry timer. Returns false if a late reply means that it may have expired. */
+  /**
+   * Hands the lease to its owner and arms the expiry timer. Returns false if a late reply means that it may have
+   * expired.
+   */
   async confirm({ signal }: CallOptions): Promise<boolean> {
     if (this.#mayHaveExpired) await this.#renew(signal);
     if (this.#mayHaveExpired || this.#isLost) return false;
@@ -192,7 +209,9 @@ export class LeaseKeepAlive implements Lease {
     return this.#store.leases.now() >= this.#expiresAt;
   }
 
-  /** Counts the TTL from when the request was sent. That is safe, because the leader starts counting later, on receipt. */
+  /**
+   * Counts the TTL from when the request was sent. That is safe, because the leader starts counting later, on receipt.
+   */
   #onRenewed(sentAt: number): void {
     const { ttlMs } = this.#options;
     this.#expiresAt = sentAt + ttlMs * (1 - SAFETY_MARGIN_FRACTION);
@@ -222,7 +241,8 @@ export class LeaseKeepAlive implements Lease {
       .renew(this.id, { timeoutMs: ttlMs, ...(signal && { signal }) }, this.#options.route)
       .catch(() => null);
     if (this.#isReleased || this.#isLost) return;
-    // After a process pause the reply can be handled before the overdue expiry timer. The owner must still learn of the loss.
+    // After a process pause the reply can be handled before the overdue expiry timer. The owner must still learn of the
+    // loss.
     if (renewedMs === 0 || (this.#isConfirmed && this.#mayHaveExpired)) this.#lose();
     else if (renewedMs === null) this.#scheduleRenewal(leases.now() + ttlMs / RENEWALS_PER_TTL);
     else this.#onRenewed(sentAt);

@@ -21,8 +21,8 @@ export interface RenewedLease {
 }
 
 /**
- * The leases that one clerk renews, and the time by which they expire. On Linux the monotonic clock and its timers stand still while
- * the system is suspended, but the leader's clock does not, so this time includes suspends.
+ * The leases that one clerk renews, and the time by which they expire. On Linux the monotonic clock and its timers
+ * stand still while the system is suspended, but the leader's clock does not, so this time includes suspends.
  */
 export class RenewedLeases {
   /** Keep-alives ignore fake timers, so that advancing those loses no lock. */

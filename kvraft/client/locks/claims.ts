@@ -1,5 +1,6 @@
-// The name of a key in a wait queue says which process has put it there: "ID@HOST:PID:TIME", and for a semaphore ":PERMITS".
-// The value cannot say that, because it belongs to the observers of an election. No release orders a queue by these names.
+// The name of a key in a wait queue says which process has put it there: "ID@HOST:PID:TIME", and for a semaphore
+// ":PERMITS". The value cannot say that, because it belongs to the observers of an election. No release orders a queue
+// by these names.
 
 import { timeOfDay, type Runtime } from "../../../runtime/index.js";
 

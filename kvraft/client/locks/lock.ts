@@ -16,20 +16,20 @@ import type { WatchOptions } from "../watches/watch.js";
 /** A distributed lock, semaphore permit or leadership. It is backed by a lease, so it is freed if its holder dies. */
 export interface Lock {
   /**
-   * The fencing token. It increases with each holder of this lock and never repeats, so a resource that remembers the highest
-   * token can reject stale holders.
+   * The fencing token. It increases with each holder of this lock and never repeats, so a resource that remembers the
+   * highest token can reject stale holders.
    */
   readonly token: number;
   /**
-   * Aborts when the lock may soon pass to another holder, as measured by this process's clock. The reason is a `LockLostError`
-   * (`LOCK_LOST`). A paused process finds out only after it resumes, so also use `token`. `aborted` and `throwIfAborted()` read
-   * the clock, so they are right even after the event loop was blocked. If the clerk was closed, the reason's `cause` is a
-   * `ClosedError` (`CLOSED`).
+   * Aborts when the lock may soon pass to another holder, as measured by this process's clock. The reason is a
+   * `LockLostError` (`LOCK_LOST`). A paused process finds out only after it resumes, so also use `token`. `aborted` and
+   * `throwIfAborted()` read the clock, so they are right even after the event loop was blocked. If the clerk was
+   * closed, the reason's `cause` is a `ClosedError` (`CLOSED`).
    */
   readonly signal: AbortSignal;
   /**
-   * Releases the lock to the next waiter. Does nothing if it was already released or lost. Never rejects: if the cluster is
-   * unreachable, the lock's lease expires instead.
+   * Releases the lock to the next waiter. Does nothing if it was already released or lost. Never rejects: if the
+   * cluster is unreachable, the lock's lease expires instead.
    */
   release(): Promise<void>;
   /** Calls `release()`, for `await using`. */
@@ -42,8 +42,8 @@ export type HeldLock = Pick<Lock, "token" | "signal">;
 /** Options for acquiring a lock. `timeoutMs` and `signal` limit the wait, not how long the lock is held. */
 export interface LockOptions extends CallOptions {
   /**
-   * The TTL of the lock's lease in milliseconds, at least 100. If the holder dies, the lock is freed after this time. Default:
-   * 10,000.
+   * The TTL of the lock's lease in milliseconds, at least 100. If the holder dies, the lock is freed after this time.
+   * Default: 10,000.
    */
   readonly ttlMs?: number;
 }
@@ -74,8 +74,8 @@ export interface LockStore extends KeepAliveStore {
     options: CallOptions & { readonly keysOnly: true; readonly limit: number; readonly after: string },
   ): Promise<{ readonly entries: readonly Entry[]; readonly more: boolean }>;
   /**
-   * Waits until `key` is among the first `permits` keys of its queue. Resolves to false if the key was deleted, and to null if
-   * the cluster version has no streams.
+   * Waits until `key` is among the first `permits` keys of its queue. Resolves to false if the key was deleted, and to
+   * null if the cluster version has no streams.
    */
   awaitPermit(key: string, created: number, permits: number, signal: AbortSignal): Promise<boolean | null>;
   watch(prefix: string, options: WatchOptions): AsyncIterable<Changes>;
@@ -90,9 +90,9 @@ function ignoreDenial(error: unknown): false {
 }
 
 /**
- * The FIFO wait queue of a lock or semaphore, like etcd's `concurrency.Mutex`. Each client puts a leased key under the prefix.
- * The keys are ordered by creation revision, and the first `permits` of them hold the lock. A key is deleted when its owner
- * releases it or stops renewing its lease, so a dead process blocks the queue for at most one TTL.
+ * The FIFO wait queue of a lock or semaphore, like etcd's `concurrency.Mutex`. Each client puts a leased key under the
+ * prefix. The keys are ordered by creation revision, and the first `permits` of them hold the lock. A key is deleted
+ * when its owner releases it or stops renewing its lease, so a dead process blocks the queue for at most one TTL.
  */
 export class LockQueue {
   readonly #store: LockStore;
@@ -137,7 +137,8 @@ export class LockQueue {
           if (waiter.isClosed) throw new ClosedError();
           if (callOptions.signal?.aborted || !waiter.signal.aborted) throw error;
         }
-        // The lease expired or may have expired during the wait, because this process was paused or partitioned. Join again.
+        // The lease expired or may have expired during the wait, because this process was paused or partitioned. Join
+        // again.
         void waiter.release();
         if (!shouldRejoin) return null;
       }

@@ -13,9 +13,9 @@ export interface Holder {
 }
 
 /**
- * Yields the head of a wait queue, first the current one and then each new one, or null if the queue is empty. No holder is
- * skipped unless the watch falls behind compaction, in which case it continues with the current head. It ends when the clerk
- * closes, and throws if the clerk `wasClosed` before the call.
+ * Yields the head of a wait queue, first the current one and then each new one, or null if the queue is empty. No
+ * holder is skipped unless the watch falls behind compaction, in which case it continues with the current head. It ends
+ * when the clerk closes, and throws if the clerk `wasClosed` before the call.
  */
 export function observe(
   store: Pick<LockStore, "entries" | "watch">,

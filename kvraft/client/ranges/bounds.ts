@@ -1,8 +1,8 @@
 // The one meaning of a range's bounds, for every call that reads or deletes one.
 //
 // Bounds are whole keys, and follow the direction of the call: it begins at `from` or behind `after`, and ends ahead of
-// `before`. Among the keys 1 to 5, `{ from: "2", before: "4" }` selects 2 and 3. With `reverse`, `{ from: "4", before: "2" }`
-// selects 4 and 3.
+// `before`. Among the keys 1 to 5, `{ from: "2", before: "4" }` selects 2 and 3. With `reverse`, `{ from: "4", before:
+// "2" }` selects 4 and 3.
 
 import { checkOptions, InvalidArgumentError, mustBe, type Runtime } from "../../../runtime/index.js";
 import type { Span } from "../../commands.js";
@@ -20,8 +20,8 @@ export interface ReadBounds {
 }
 
 /**
- * Lets each option of a list or scan be `undefined` under `exactOptionalPropertyTypes`. It changes only the type of `options`.
- * Never use it for a delete, which removes more keys if a bound is missing.
+ * Lets each option of a list or scan be `undefined` under `exactOptionalPropertyTypes`. It changes only the type of
+ * `options`. Never use it for a delete, which removes more keys if a bound is missing.
  *
  * @example
  * ```ts
@@ -48,7 +48,10 @@ export function boundsOfRead({ from, after, before }: RangeOptions): ReadBounds 
   return { from: typeof from === "string" ? from : undefined, after, before };
 }
 
-/** A bound that is null is none, as a missing cursor often is. Of `from` and `after`, the narrower counts. @throws InvalidArgumentError */
+/**
+ * A bound that is null is none, as a missing cursor often is. Of `from` and `after`, the narrower counts. @throws
+ * InvalidArgumentError
+ */
 export function spanOfBounds(prefix: string, bounds: ReadBounds, isReverse = false): Span {
   const from = bounds.from ?? "";
   const after = bounds.after ?? undefined;

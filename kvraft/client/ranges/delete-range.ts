@@ -1,5 +1,5 @@
-// `Clerk.deleteRange`. Locks and jobs are ordinary keys, so a short prefix such as "" deletes them too, which its caller rarely
-// means. Such a range is deleted in parts, by one transaction, so that their counts show whether to warn.
+// `Clerk.deleteRange`. Locks and jobs are ordinary keys, so a short prefix such as "" deletes them too, which its
+// caller rarely means. Such a range is deleted in parts, by one transaction, so that their counts show whether to warn.
 
 import type { Runtime } from "../../../runtime/index.js";
 import { JOBS, LOCKS, OpKind } from "../../commands.js";

@@ -1,10 +1,10 @@
 // Reads a range of any size at one revision, page by page, for `list` and `scan`.
 //
-// The first page fixes the revision. If that is compacted before the last page, the reader continues at the latest revision: a key
-// that was not modified since is still the same, and a key that was created since is skipped. The first page's count of the whole
-// range reveals a key that was deleted, so a list with a limit then counts on to the end of the range. A scan must know
-// before it yields a page, so it asks `RemainingKeys`. Only a change to a key that has not been read yet fails the
-// read.
+// The first page fixes the revision. If that is compacted before the last page, the reader continues at the latest
+// revision: a key that was not modified since is still the same, and a key that was created since is skipped. The first
+// page's count of the whole range reveals a key that was deleted, so a list with a limit then counts on to the end of
+// the range. A scan must know before it yields a page, so it asks `RemainingKeys`. Only a change to a key that has not
+// been read yet fails the read.
 
 import { InvalidArgumentError, type CallOptions, type Clock } from "../../../runtime/index.js";
 import type { ServiceCallOptions } from "../../../service/internal.js";
@@ -43,8 +43,8 @@ export function restOf([prefix, from, to]: Span, flags: number, last: string): S
 }
 
 /**
- * Whether the cluster has changed from UTF-16 order to byte order between two pages, so that the second one could skip or repeat keys.
- * `from` and `to` are the second page's bounds.
+ * Whether the cluster has changed from UTF-16 order to byte order between two pages, so that the second one could skip
+ * or repeat keys. `from` and `to` are the second page's bounds.
  */
 export function hasOrderChanged(previous: ListResult | undefined, page: ListResult, from: string, to: string): boolean {
   return (
@@ -192,8 +192,8 @@ export class PageReader {
   }
 
   /**
-   * Counts the keys that are still to come, up to the limit, so that the read can outlast a compaction. Call it after the first page.
-   * It does nothing unless that was read at an earlier revision, for which the server gives no count.
+   * Counts the keys that are still to come, up to the limit, so that the read can outlast a compaction. Call it after
+   * the first page. It does nothing unless that was read at an earlier revision, for which the server gives no count.
    */
   async countAhead(call: ServiceCallOptions): Promise<void> {
     if (this.#at === undefined || this.#total !== undefined || this.isDone) return;
@@ -219,7 +219,10 @@ export class PageReader {
     if (index > known && this.revision <= revision) throw new RecalledError(this.#consumer.name, revision + 1);
   }
 
-  /** Returns the `wanted` first rows of a later revision that existed at the read's own, and throws if one has changed or is missing. */
+  /**
+   * Returns the `wanted` first rows of a later revision that existed at the read's own, and throws if one has changed
+   * or is missing.
+   */
   #unchanged(page: readonly TimedKeyValue[], wanted: number, error: CompactedError): readonly TimedKeyValue[] {
     const found = page.filter(([, , , created]) => created <= this.revision);
     const rows = found.slice(0, wanted);

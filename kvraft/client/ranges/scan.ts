@@ -1,4 +1,5 @@
-// `Clerk.scan`. In a sharded store, a scan of several folders is a k-way merge of one scan per shard, each at its own revision.
+// `Clerk.scan`. In a sharded store, a scan of several folders is a k-way merge of one scan per shard, each at its own
+// revision.
 
 import { abortingOnReturn, Internal, refusal, type CallOptions } from "../../../runtime/index.js";
 import type { ServiceCallOptions } from "../../../service/internal.js";

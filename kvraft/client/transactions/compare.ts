@@ -15,16 +15,16 @@ import { newLeaseId } from "../ids.js";
 import { ownOf, putOf, type Lifetime } from "../values.js";
 
 /**
- * A condition of `Clerk.compare`, such as `["stock", "version", "=", 3]`. For a key that does not exist, `version`, `created`
- * and `modified` are 0, and `value` is `null`. Values can only be compared with `=` and `!=`.
+ * A condition of `Clerk.compare`, such as `["stock", "version", "=", 3]`. For a key that does not exist, `version`,
+ * `created` and `modified` are 0, and `value` is `null`. Values can only be compared with `=` and `!=`.
  */
 export type Comparison =
   | readonly [key: string, field: "version" | "created" | "modified", relation: Relation, operand: number]
   | readonly [key: string, field: "value", relation: "=" | "!=", operand: Value | null];
 
 /**
- * An operation of `Clerk.compare`. The result of `put` and `append` is the key's new version, of `delete` the deleted version
- * (0 if the key did not exist), of `deleteRange` the number of deleted keys, and of `get` the entry or `null`.
+ * An operation of `Clerk.compare`. The result of `put` and `append` is the key's new version, of `delete` the deleted
+ * version (0 if the key did not exist), of `deleteRange` the number of deleted keys, and of `get` the entry or `null`.
  */
 export type TxnOp =
   | readonly [kind: "put", key: string, value: Value, options?: Lifetime]

@@ -1,9 +1,9 @@
 // Fairness for transactions that contend for a key.
 //
-// Optimistic retries favour the client that is nearest to the leader, however they are timed. So a transaction that keeps losing
-// joins a FIFO wait queue, which is an ordinary lock, and transactions that find the queue in use join it too. The lock is
-// advisory: the comparisons of the commit alone decide the outcome. If the lock is lost or refused, the transaction just
-// retries.
+// Optimistic retries favour the client that is nearest to the leader, however they are timed. So a transaction that
+// keeps losing joins a FIFO wait queue, which is an ordinary lock, and transactions that find the queue in use join it
+// too. The lock is advisory: the comparisons of the commit alone decide the outcome. If the lock is lost or refused,
+// the transaction just retries.
 
 import {
   KeyMap,
@@ -21,7 +21,10 @@ import type { Lock, LockOptions } from "../locks/lock.js";
 import type { TransactionOrder } from "./transaction-order.js";
 
 const MAX_OPTIMISTIC_ATTEMPTS = 3;
-/** A transaction joins the wait queue one attempt earlier if a key has advanced by this many revisions between two attempts. */
+/**
+ * A transaction joins the wait queue one attempt earlier if a key has advanced by this many revisions between two
+ * attempts.
+ */
 const FAR_BEHIND = 8;
 /** A clerk whose transactions never conflict checks for a wait queue on every fourth commit to a key. */
 const CHECK_INTERVAL = 4;
@@ -82,8 +85,8 @@ export class Contention {
   }
 
   /**
-   * Counts a commit to `key`, and periodically checks in the background whether other transactions are queuing for that key.
-   * `ownLocks` is 1 if the caller is in that wait queue itself.
+   * Counts a commit to `key`, and periodically checks in the background whether other transactions are queuing for that
+   * key. `ownLocks` is 1 if the caller is in that wait queue itself.
    */
   onCommit(key: string, isRetry: boolean, ownLocks: number): void {
     const recent = this.#recentOf(key);
@@ -108,7 +111,9 @@ export class Contention {
     );
   }
 
-  /** Waits for the lock of a key. Returns null if the lock is refused or lost, or if the wait times out or is aborted. */
+  /**
+   * Waits for the lock of a key. Returns null if the lock is refused or lost, or if the wait times out or is aborted.
+   */
   async lock(key: string, options: CallOptions): Promise<Lock | null> {
     if (this.#recent.get(key)?.isDenied === true) return null;
     try {
@@ -149,7 +154,10 @@ export class Contention {
   }
 }
 
-/** One transaction's state under contention: the keys that it conflicts on, and the advisory locks that it wants or holds. */
+/**
+ * One transaction's state under contention: the keys that it conflicts on, and the advisory locks that it wants or
+ * holds.
+ */
 export class Contender {
   readonly #shared: Contention;
   readonly #order: TransactionOrder;
@@ -183,10 +191,14 @@ export class Contender {
     this.#beganAt = shared.store.runtime.clock.now();
   }
 
-  /** Returns false if the attempt must not commit, because it is stale, follows an earlier write, or has to join a wait queue. */
+  /**
+   * Returns false if the attempt must not commit, because it is stale, follows an earlier write, or has to join a wait
+   * queue.
+   */
   mayCommit(conditions: readonly (Condition | RangeCondition)[], ops: readonly SimpleOp[], isStale: boolean): boolean {
     this.#written = ops.slice(0, MAX_QUEUES).map(([, key]) => key);
-    // An earlier write of this clerk to a key that was read is pending, so the commit would fail. The retry's read waits for it.
+    // An earlier write of this clerk to a key that was read is pending, so the commit would fail. The retry's read
+    // waits for it.
     this.#conflict = conditions.find(([key, field]) => this.#order.claim.followsWrite(key, field === RANGE));
     if (isStale || this.#conflict !== undefined) return false;
     if (this.#conditions.length > 0) {
@@ -206,8 +218,8 @@ export class Contender {
   }
 
   /**
-   * Releases the locks without waiting for the commit's reply, which saves the next waiter a round trip. If the commit fails, the
-   * transaction has lost its place in the wait queue, so it releases early only once.
+   * Releases the locks without waiting for the commit's reply, which saves the next waiter a round trip. If the commit
+   * fails, the transaction has lost its place in the wait queue, so it releases early only once.
    */
   onCommitSent(): void {
     if (this.#hasReleasedEarly || this.#locked.length === 0 || this.#order.isBlocking || this.#queued().length === 0)
@@ -221,7 +233,8 @@ export class Contender {
     const { clock, random } = this.#shared.store.runtime;
     this.#hasRetriedWithLocks = true;
     if (this.#locked.length > 0) this.#lossesWithLocks++;
-    // After too many failed attempts, the clerk's later transactions stop waiting for this one, and they may need its locks.
+    // After too many failed attempts, the clerk's later transactions stop waiting for this one, and they may need its
+    // locks.
     if (this.#order.onFailedAttempt()) this.#unlock();
     this.#want(this.#queued());
     if (++this.#retries >= MAX_OPTIMISTIC_ATTEMPTS || this.#isFarBehind)
@@ -241,7 +254,8 @@ export class Contender {
   end(): void {
     const [key] = this.#locked;
     if (key !== undefined && this.#locked.length === 1 && this.#order.isBlocking) {
-      // A clerk's transactions on a key run in order, and only the oldest queues for the lock, so it hands the lock to the next.
+      // A clerk's transactions on a key run in order, and only the oldest queues for the lock, so it hands the lock to
+      // the next.
       const attemptMs = this.#shared.store.runtime.clock.now() - this.#attemptBeganAt;
       this.#shared.handOver(
         key,

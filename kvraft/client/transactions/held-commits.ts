@@ -6,8 +6,8 @@ import type { Condition, RangeCondition, SimpleOp } from "../../commands.js";
 const OUTDATED = new Error("an earlier transaction has written a key that this one has read");
 
 /**
- * The commits that wait behind earlier calls of their clerk. If an earlier transaction writes a key that one of them has
- * read, that commit would take a log entry and a sync only to fail. So it is cancelled before it is sent.
+ * The commits that wait behind earlier calls of their clerk. If an earlier transaction writes a key that one of them
+ * has read, that commit would take a log entry and a sync only to fail. So it is cancelled before it is sent.
  */
 export class HeldCommits {
   readonly #byReadKey = new KeyMap<Set<Call>>();

@@ -1,12 +1,14 @@
 import { KeyMap } from "../../../runtime/index.js";
 
 /**
- * Detects that an attempt of a transaction has fixed its revision before an earlier write of its own clerk ended, and has
- * read that write's key. Its commit would take a log entry and a sync only to fail.
+ * Detects that an attempt of a transaction has fixed its revision before an earlier write of its own clerk ended, and
+ * has read that write's key. Its commit would take a log entry and a sync only to fail.
  */
 export class StaleReads {
   isStale = false;
-  /** The revisions that first reads have seen after waiting for a write. A concurrent first read may fix an older one. */
+  /**
+   * The revisions that first reads have seen after waiting for a write. A concurrent first read may fix an older one.
+   */
   #seen: KeyMap<number> | undefined;
 
   /** Notes the read of a key at revision `at` (0: the latest). `followsWrite` says whether it waits for a write. */

@@ -1,18 +1,21 @@
 import type { Clock, TimerHandle } from "../../../runtime/index.js";
 import type { Claim } from "../../../service/internal.js";
 
-/** A clerk's later calls wait at most this long for a transaction whose function awaits something other than its own reads. */
+/**
+ * A clerk's later calls wait at most this long for a transaction whose function awaits something other than its own
+ * reads.
+ */
 const MAX_IDLE_MS = 100;
 /**
- * A clerk's later calls stop waiting for a transaction after this many failed attempts, because other clients' plain writes can
- * make it fail forever.
+ * A clerk's later calls stop waiting for a transaction after this many failed attempts, because other clients' plain
+ * writes can make it fail forever.
  */
 const MAX_FAILED_ATTEMPTS = 8;
 
 /**
- * Keeps a transaction's position among the calls of its clerk, across its attempts. From the moment at which its function uses a
- * key, later writes to that key wait for the transaction. The function may itself be waiting for such a write, so the transaction
- * gives up its position if the function stays idle. It also does so if it keeps failing.
+ * Keeps a transaction's position among the calls of its clerk, across its attempts. From the moment at which its
+ * function uses a key, later writes to that key wait for the transaction. The function may itself be waiting for such a
+ * write, so the transaction gives up its position if the function stays idle. It also does so if it keeps failing.
  */
 export class TransactionOrder {
   readonly claim: Claim;

@@ -43,14 +43,14 @@ export interface Transaction {
   /** Returns the key's value parsed as JSON, or `null` if the key does not exist, like `Clerk.getJSON`. */
   getJSON<T = unknown>(key: string): Promise<T | null>;
   /**
-   * Returns the key's entry, or `null` if the key does not exist. After a `put` in this transaction the entry has the new
-   * value, but its version and revisions are still the stored ones (0 for a new key).
+   * Returns the key's entry, or `null` if the key does not exist. After a `put` in this transaction the entry has the
+   * new value, but its version and revisions are still the stored ones (0 for a new key).
    */
   entry(key: string): Promise<Entry | null>;
   /**
-   * Returns the keys that start with `prefix`, like `Clerk.list`. The transaction runs again if a key in the range that it read is
-   * inserted, changed or deleted before the commit. A transaction that also writes needs cluster version 2, and may list 128 ranges
-   * of any size.
+   * Returns the keys that start with `prefix`, like `Clerk.list`. The transaction runs again if a key in the range that
+   * it read is inserted, changed or deleted before the commit. A transaction that also writes needs cluster version 2,
+   * and may list 128 ranges of any size.
    */
   list(prefix: string, options?: RangeOptions): Promise<{ entries: Entry[]; more: boolean }>;
   /** Buffers a put. `ttlMs` needs cluster version 2, and `keepTtl` version 3. */
@@ -70,13 +70,17 @@ export interface TransactionHost {
   readonly newLease: () => number;
   readonly runtime: Runtime;
   readonly endsAtReturn: boolean;
-  /** Called if the function has returned while reads were pending, and they lead to no write, keep going or are aborted. */
+  /**
+   * Called if the function has returned while reads were pending, and they lead to no write, keep going or are aborted.
+   */
   readonly onLateReads: () => void;
   /** Called after a commit that includes a write which was made after the function had returned. */
   readonly onLateWrite: (key: string) => void;
   /** Tries to commit. Resolves to false if a key that the attempt read has changed. */
   readonly commit: (conditions: readonly (Condition | RangeCondition)[], ops: readonly SimpleOp[]) => Promise<boolean>;
-  /** Called instead of `commit` for a read-only transaction, with the revision that it read, or 0 if it read nothing. */
+  /**
+   * Called instead of `commit` for a read-only transaction, with the revision that it read, or 0 if it read nothing.
+   */
   readonly onReadOnly: (revision: number) => void;
   /** Waits until the next attempt may start. */
   readonly beforeRetry: () => Promise<void>;
@@ -148,8 +152,8 @@ class Attempt implements Transaction {
   #lateKey: string | undefined;
   #isOver = false;
   /**
-   * Whether a read could not see this attempt's revision. The body must then run again, even if it caught or wrapped the
-   * error.
+   * Whether a read could not see this attempt's revision. The body must then run again, even if it caught or wrapped
+   * the error.
    */
   hasConflict = false;
 
@@ -252,7 +256,8 @@ class Attempt implements Transaction {
     const { span, limit, keysOnly } = range;
     const flags = range.flags & ListFlag.reverse;
     warnOfBounds(this.#host.runtime, "tx.list", prefix, options);
-    // A transaction that lists and writes commits only from cluster version 2 on, so its writes are merged in byte order.
+    // A transaction that lists and writes commits only from cluster version 2 on, so its writes are merged in byte
+    // order.
     const [start, from, to] = span.map(toByteString) as [string, string, string];
     const isInSpan = (key: string): boolean => key.startsWith(start) && key >= from && (to === "" || key < to);
     const written = [...this.#writes.values()].filter(([, key]) => isInSpan(toByteString(key)));
@@ -296,7 +301,8 @@ class Attempt implements Transaction {
     const [, restFrom, restTo] = rest;
     if (more && flags === ListFlag.reverse) from = restTo;
     else if (more) end = restFrom;
-    // The commit checks the bounds in byte order. If they were read in another, an impossible count makes the transaction run again.
+    // The commit checks the bounds in byte order. If they were read in another, an impossible count makes the
+    // transaction run again.
     const count = isByteOrder ? rows.length : Number.MAX_SAFE_INTEGER;
     this.#ranges.set(JSON.stringify([prefix, from, end]), [prefix, RANGE, count, this.#revision as number, from, end]);
     return rows;
@@ -312,7 +318,8 @@ class Attempt implements Transaction {
     this.#pendingReads++;
     try {
       let found = this.#unlessCompacted<T>(await send());
-      // Among concurrent first reads, the first result fixes the revision. A read that saw another revision is repeated.
+      // Among concurrent first reads, the first result fixes the revision. A read that saw another revision is
+      // repeated.
       if (found[0] !== (this.#revision ??= found[0])) found = this.#unlessCompacted<T>(await send());
       if (found[0] !== this.#revision)
         throw this.#conflict("the first read saw the empty store, whose revision cannot be read again");
@@ -403,8 +410,8 @@ function afterPut(key: string, value: Value, stored: Entry | null | undefined): 
 }
 
 /**
- * Returns the condition that a key is unchanged since it was read. In cluster version 1 a key written by release 0.1 has
- * `modified` 0, like an absent key, so its version is compared instead.
+ * Returns the condition that a key is unchanged since it was read. In cluster version 1 a key written by release 0.1
+ * has `modified` 0, like an absent key, so its version is compared instead.
  */
 function unchanged(key: string, row: TimedKeyValue | null): Condition {
   return row?.[KeyValueAt.modified] === 0

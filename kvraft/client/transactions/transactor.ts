@@ -1,4 +1,5 @@
-// Connects the attempts of a transaction (transaction.ts) to the clerk's requests, its call order and its contention locks.
+// Connects the attempts of a transaction (transaction.ts) to the clerk's requests, its call order and its contention
+// locks.
 //
 // An attempt reads at one revision, and commits with one command that checks those reads. The rest only avoids wasted
 // attempts and keeps the order of calls: `TransactionOrder` holds the transaction's place among its own clerk's calls,
@@ -92,8 +93,8 @@ export function runTransaction<T>(
         if (!contender.mayCommit(conditions, ops, reads.isStale)) return false;
         let call: Call | undefined;
         const onBegin = (begun: Call): void => void (call = begun);
-        // The commit is ordered among the clerk's calls by its written keys only, so that transactions which read a common key
-        // do not wait for each other.
+        // The commit is ordered among the clerk's calls by its written keys only, so that transactions which read a
+        // common key do not wait for each other.
         const sent = submit(client, op, trackedCall(undefined, spanOf([], ops), onBegin));
         contender.onCommitSent();
         const result = await (call?.isHeld === true ? contention.heldCommits.track(call, conditions, sent) : sent);

@@ -1,7 +1,8 @@
 // The client's side of a watch stream; see stream-protocol.ts. All clerks that share sessions share one stream.
 //
 // The stream exists on the leader only while there are subscriptions. When the leader changes or has dropped it, every
-// subscription is sent again from its current position, a limited number at a time, so that other calls are not held up.
+// subscription is sent again from its current position, a limited number at a time, so that other calls are not held
+// up.
 
 import { Queue, type Clock, type Runtime } from "../../../runtime/index.js";
 import {
@@ -43,7 +44,10 @@ export interface StreamListener {
   onEvent(event: StreamEvent, next: number): void;
   /** Called after an error has removed the subscription from the stream. */
   onError(error: Error): void;
-  /** Called when the stream is lost, before its position (`ClientStream.next`) is reset, so that a watch can resume from there. */
+  /**
+   * Called when the stream is lost, before its position (`ClientStream.next`) is reset, so that a watch can resume from
+   * there.
+   */
   onReset?(): void;
   /** Called every few seconds if `wantsProgress` is set. */
   onProgress?(): void;
@@ -68,7 +72,10 @@ const MAX_SUBSCRIBING = 1000;
 const PROGRESS_INTERVAL_MS = 2000;
 /** Closing a client waits at most this long for the leader to drop its stream. Otherwise the stream times out there. */
 const CLOSE_TIMEOUT_MS = 250;
-/** A client that found cluster version 1, which has no watch streams, asks again after this time whether they are available. */
+/**
+ * A client that found cluster version 1, which has no watch streams, asks again after this time whether they are
+ * available.
+ */
 const PROBE_INTERVAL_MS = 5000;
 
 export class ClientStream {
@@ -101,7 +108,8 @@ export class ClientStream {
   }
 
   /**
-   * Returns whether a long-polling watch should ask the leader if it supports watch streams yet. True for one caller per interval.
+   * Returns whether a long-polling watch should ask the leader if it supports watch streams yet. True for one caller
+   * per interval.
    */
   claimProbe(): boolean {
     if (!this.needsProbe) return false;
@@ -138,7 +146,8 @@ export class ClientStream {
     this.#listeners.delete(id);
     this.#withProgress.delete(listener);
     if (this.#listeners.size === 0) this.#endSession(session);
-    // An unconfirmed subscription is cancelled only after its reply arrives. Otherwise the cancellation could overtake it.
+    // An unconfirmed subscription is cancelled only after its reply arrives. Otherwise the cancellation could overtake
+    // it.
     else if (session.confirmed.delete(id) && !isOver) this.#cancel(session, id);
   }
 
@@ -268,7 +277,8 @@ export class ClientStream {
 
   #deliver(session: Session, event: StreamEvent, next: number): void {
     const listener = this.#listeners.get(event[StreamEventAt.id]);
-    // The leader has a subscription that this client has cancelled: a delayed duplicate of the request may have recreated it.
+    // The leader has a subscription that this client has cancelled: a delayed duplicate of the request may have
+    // recreated it.
     if (listener === undefined) this.#cancel(session, event[StreamEventAt.id]);
     else if (event[EVENT_KIND_AT] === EventKind.denied)
       this.#fail(event[StreamEventAt.id], new NotPermittedError(event[DeniedEventAt.why]));
@@ -286,7 +296,10 @@ function enqueue({ unsent }: Session, id: number, { isWaiter }: StreamListener):
   (isWaiter === true ? unsent.waiters : unsent.watches).push(id);
 }
 
-/** Gives a repeated event the changes that it refers to. Bytes are copied, because the reader of a watch may modify them. */
+/**
+ * Gives a repeated event the changes that it refers to. Bytes are copied, because the reader of a watch may modify
+ * them.
+ */
 function inFull(event: StreamEvent, events: readonly StreamEvent[]): StreamEvent {
   if (event[EVENT_KIND_AT] !== EventKind.repeated) return event;
   const original = events[event[RepeatedEventAt.position]] as StreamEvent;

@@ -1,4 +1,5 @@
-// `Clerk.follow`: a list, and then a watch from the next revision. If the watch falls behind compaction, it lists again.
+// `Clerk.follow`: a list, and then a watch from the next revision. If the watch falls behind compaction, it lists
+// again.
 
 import {
   abortingOnReturn,
@@ -17,7 +18,10 @@ import { ownOf } from "../values.js";
 import { warnOnce } from "../warn-once.js";
 import type { WatchIterator, WatchOptions } from "./watch.js";
 
-/** The keys with a prefix at one revision, and how they differ from the previous item. The first item has a put for each key. */
+/**
+ * The keys with a prefix at one revision, and how they differ from the previous item. The first item has a put for each
+ * key.
+ */
 export interface Followed extends Changes {
   /** The values by key. Each item has the same map, which changes only when the loop asks for the next item. */
   readonly values: ReadonlyMap<string, Value>;
@@ -48,13 +52,14 @@ interface KeyReader extends Pick<Source, "watch"> {
 /** Options of `Clerk.follow`. */
 export interface FollowOptions {
   /**
-   * Merges the revisions that arrive while the loop is busy into one item, with the last change of each key. A slow loop then always
-   * gets the present values. Default: one item for each revision.
+   * Merges the revisions that arrive while the loop is busy into one item, with the last change of each key. A slow
+   * loop then always gets the present values. Default: one item for each revision.
    */
   readonly coalesce?: boolean | undefined;
   /**
-   * If `true`, follows only the key that equals the prefix: "users/1", but not "users/10". As in a watch, the traffic of
-   * changes and the required rights are those of the whole prefix. A program's own options may use the name for another type.
+   * If `true`, follows only the key that equals the prefix: "users/1", but not "users/10". As in a watch, the traffic
+   * of changes and the required rights are those of the whole prefix. A program's own options may use the name for
+   * another type.
    */
   // oxlint-disable-next-line typescript/no-explicit-any -- types that extend this one had the name first
   readonly exact?: any;
@@ -79,7 +84,9 @@ export function follow(
   });
 }
 
-/** Reads the option `exact`. The options may be a program's own object, whose member of that name means something else. */
+/**
+ * Reads the option `exact`. The options may be a program's own object, whose member of that name means something else.
+ */
 export function isExact(runtime: Runtime, exact: unknown): boolean {
   const type = typeof (exact ?? false);
   if (type !== "boolean" && type !== "function")
@@ -116,8 +123,8 @@ async function* oneByOne(items: AsyncIterable<Changes>): AsyncGenerator<Followed
 }
 
 /**
- * Reads `items` in the background until the signal aborts, and yields the net effect of those that it has read. While the loop
- * stalls, it holds at most one change for each key that exists, or that the loop has seen.
+ * Reads `items` in the background until the signal aborts, and yields the net effect of those that it has read. While
+ * the loop stalls, it holds at most one change for each key that exists, or that the loop has seen.
  */
 async function* coalesced(items: AsyncIterable<Received>, signal: AbortSignal): AsyncGenerator<Followed> {
   const values = new Map<string, Value>();
@@ -155,8 +162,9 @@ async function* coalesced(items: AsyncIterable<Received>, signal: AbortSignal): 
 }
 
 /**
- * Yields the keys with a prefix as puts, and then their changes, until the clerk closes. Revisions that have been compacted become
- * one item with their net effect. The puts of such an item are in the order in which their keys were created.
+ * Yields the keys with a prefix as puts, and then their changes, until the clerk closes. Revisions that have been
+ * compacted become one item with their net effect. The puts of such an item are in the order in which their keys were
+ * created.
  */
 export async function* listAndWatch(
   store: Source,

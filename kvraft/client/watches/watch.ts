@@ -1,7 +1,7 @@
 // The client's watches. From cluster version 2 on they share a stream; before that each is a separate long poll.
 //
-// A watch always knows the next revision that it wants, so it can continue at any leader, by either means. A watch whose reader
-// falls behind leaves the stream, and subscribes again when its buffer is empty.
+// A watch always knows the next revision that it wants, so it can continue at any leader, by either means. A watch
+// whose reader falls behind leaves the stream, and subscribes again when its buffer is empty.
 
 import {
   AbortError,
@@ -35,18 +35,18 @@ import {
 /** Options of `Clerk.watch`. */
 export interface WatchOptions {
   /**
-   * The first revision to report. Default: the next one, so the watch sees every later write of the same clerk. A revision beyond
-   * the next one is allowed, but causes a process warning.
+   * The first revision to report. Default: the next one, so the watch sees every later write of the same clerk. A
+   * revision beyond the next one is allowed, but causes a process warning.
    */
   readonly from?: number;
   /**
-   * Reports only the key that equals the prefix: "users/1", but not "users/10". The client drops the changes to longer keys, so
-   * the traffic and the required rights are those of the whole prefix.
+   * Reports only the key that equals the prefix: "users/1", but not "users/10". The client drops the changes to longer
+   * keys, so the traffic and the required rights are those of the whole prefix.
    */
   readonly exact?: boolean | undefined;
   /**
-   * Enables progress notifications: every few seconds an idle watch yields an item without changes, whose `revision` says how
-   * far the watch has got.
+   * Enables progress notifications: every few seconds an idle watch yields an item without changes, whose `revision`
+   * says how far the watch has got.
    */
   readonly progress?: boolean;
   /** Ends the watch with an AbortError. */
@@ -87,8 +87,8 @@ export class Watches {
   }
 
   /**
-   * Waits until `key` is among the first `permits` keys of its wait queue. Resolves to false if the key is gone, and at once
-   * to null if the cluster has no streams.
+   * Waits until `key` is among the first `permits` keys of its wait queue. Resolves to false if the key is gone, and at
+   * once to null if the cluster has no streams.
    */
   async awaitPermit(key: string, created: number, permits: number, signal: AbortSignal): Promise<boolean | null> {
     if (this.streams.of(key).needsProbe) await this.probe(key, { name: "lock", signal });
@@ -160,7 +160,9 @@ class Watch implements StreamListener {
   #isRead = false;
   /** Whether the revision that the caller has asked for may be one that the store has not reached. */
   #mayBeAhead: boolean;
-  /** Whether the clerk was closed before the watch began. That is an error, unlike a close that ends a running watch. */
+  /**
+   * Whether the clerk was closed before the watch began. That is an error, unlike a close that ends a running watch.
+   */
   readonly #isTooLate: boolean;
   /** Whether the consumer has left its `for await` loop, in which case ending the watch throws no error. */
   #hasReturned = false;
@@ -215,7 +217,8 @@ class Watch implements StreamListener {
     if (!this.#hasReturned) await rejectAtCaller(this.#error);
   }
 
-  // ---- the buffer ---------------------------------------------------------------------------------------------------------
+  // ---- the buffer
+  // ---------------------------------------------------------------------------------------------------------
 
   /** Buffers the changes of a revision that the watch reports, if there are any. */
   #receive(row: RevisionRow): void {
@@ -259,7 +262,8 @@ class Watch implements StreamListener {
     else this.#longPoll();
   }
 
-  // ---- probes and long polls ----------------------------------------------------------------------------------------------
+  // ---- probes and long polls
+  // ----------------------------------------------------------------------------------------------
 
   #probe(): void {
     const options = { name: this.name, isExact: this.isExact, goesFirst: this.#next === 0, onBegin: this.#onBegin() };
@@ -273,8 +277,8 @@ class Watch implements StreamListener {
   }
 
   /**
-   * Checks the start of the watch against the position in its first reply. That may be out of date, for example at a new leader, so
-   * only a probe, which is a linearizable read, can tell that the watch is ahead.
+   * Checks the start of the watch against the position in its first reply. That may be out of date, for example at a
+   * new leader, so only a probe, which is a linearizable read, can tell that the watch is ahead.
    */
   #checkStart(next: number): void {
     this.#mayBeAhead &&= next < this.#next;
@@ -320,9 +324,13 @@ class Watch implements StreamListener {
     );
   }
 
-  // ---- the stream ---------------------------------------------------------------------------------------------------------
+  // ---- the stream
+  // ---------------------------------------------------------------------------------------------------------
 
-  /** The next revision that the watch needs. The stream advances all synced watches at once while their keys do not change. */
+  /**
+   * The next revision that the watch needs. The stream advances all synced watches at once while their keys do not
+   * change.
+   */
   get #position(): number {
     return this.#isSynced ? Math.max(this.#next, this.#stream.next) : this.#next;
   }
@@ -379,7 +387,8 @@ class Watch implements StreamListener {
     this.#id = 0;
   }
 
-  // ---- the end ------------------------------------------------------------------------------------------------------------
+  // ---- the end
+  // ------------------------------------------------------------------------------------------------------------
 
   /** Ends the watch with an error, which the iterator throws after it has yielded the buffered changes. */
   onError(error: Error): void {

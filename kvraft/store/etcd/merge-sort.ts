@@ -1,5 +1,5 @@
-// Bottom-up merge sort, which can pause unlike `Array.sort`. It sorts indexes outside V8's heap, and yields its work as ranges.ts
-// does. Replicas refuse transactions by that work, so its amounts must not change.
+// Bottom-up merge sort, which can pause unlike `Array.sort`. It sorts indexes outside V8's heap, and yields its work as
+// ranges.ts does. Replicas refuse transactions by that work, so its amounts must not change.
 
 import type { ItemRefs } from "../item-refs.js";
 import type { NumberList } from "../number-list.js";
@@ -30,8 +30,8 @@ export function* sortRefs(
 }
 
 /**
- * Returns the indexes below `length` in sorted order. The sort is stable. Each merge keeps only the first `limit` indexes, so a
- * small limit takes linear time, and the result has no meaning beyond it.
+ * Returns the indexes below `length` in sorted order. The sort is stable. Each merge keeps only the first `limit`
+ * indexes, so a small limit takes linear time, and the result has no meaning beyond it.
  */
 export function* sortIndexes(
   length: number,

@@ -1,8 +1,9 @@
 // Ranges and comparisons with etcd's semantics.
 //
-// Each function is a generator that yields the work it has done, counted in keys. A read on a replica uses that to pause between
-// slices (reads.ts), and `apply` to refuse a transaction that would hold up the log (writes.ts). The work must therefore
-// depend only on the visible keys, and not on how a replica's blocks are laid out or on which garbage it has collected.
+// Each function is a generator that yields the work it has done, counted in keys. A read on a replica uses that to
+// pause between slices (reads.ts), and `apply` to refuse a transaction that would hold up the log (writes.ts). The work
+// must therefore depend only on the visible keys, and not on how a replica's blocks are laid out or on which garbage it
+// has collected.
 
 import { mustPause } from "../../../runtime/index.js";
 import {
@@ -66,15 +67,22 @@ const bytesOf = (value: StoredValue): Uint8Array =>
   typeof value === "string" ? Buffer.from(value) : (undecoded(value) as Uint8Array);
 const compareOrdered = <T>(a: T, b: T): number => (a < b ? -1 : a > b ? 1 : 0);
 
-/** Compares in byte order. Most strings are in that order already, and encoding them would cost more than the comparison. */
+/**
+ * Compares in byte order. Most strings are in that order already, and encoding them would cost more than the
+ * comparison.
+ */
 function compareValues(a: StoredValue, b: StoredValue): number {
   const isSameOrder = typeof a === "string" && typeof b === "string" && !(dependsOnOrder(a) && dependsOnOrder(b));
   return isSameOrder ? compareOrdered(a, b) : Buffer.compare(bytesOf(a), bytesOf(b));
 }
 
-// ---- comparisons ------------------------------------------------------------------------------------------------------------------
+// ---- comparisons
+// ------------------------------------------------------------------------------------------------------------------
 
-/** Evaluates the comparisons of a transaction and of those nested in its chosen branch. Appends the outcomes in pre-order. */
+/**
+ * Evaluates the comparisons of a transaction and of those nested in its chosen branch. Appends the outcomes in
+ * pre-order.
+ */
 export function* choosePath(
   keys: Keys,
   [compares, success, failure]: Branches,
@@ -121,11 +129,14 @@ function satisfies(order: number, result: number): boolean {
   return (order === 0) === (result === CompareResult.equal);
 }
 
-// ---- ranges -----------------------------------------------------------------------------------------------------------------------
+// ---- ranges
+// -----------------------------------------------------------------------------------------------------------------------
 
 export const isKeysOnly = (step: RangeStep): boolean => (step[RangeStepAt.flags] & RangeFlag.keysOnly) !== 0;
 
-/** Filters, sorts and then limits the keys of a range. `count` is the size of the range, whatever the limit and filters. */
+/**
+ * Filters, sorts and then limits the keys of a range. `count` is the size of the range, whatever the limit and filters.
+ */
 export function* findRange(keys: Keys, step: RangeStep): Work<[items: ItemRefs, more: boolean, count: number]> {
   const [, key, rangeEnd, limit, , order, target, flags] = step;
   const count = rangeEnd === "" ? Number(keys.get(key) !== undefined) : keys.countIn(...boundsOfRange(key, rangeEnd));
@@ -160,7 +171,10 @@ export function* findRange(keys: Keys, step: RangeStep): Work<[items: ItemRefs, 
   return limit > 0 && length > limit ? [yield* firstOf(items, limit), true, count] : [items, false, count];
 }
 
-/** Copies the start of a list, so that the rest can be freed. Its work is counted already, but a reader must be able to pause. */
+/**
+ * Copies the start of a list, so that the rest can be freed. Its work is counted already, but a reader must be able to
+ * pause.
+ */
 function* firstOf(items: ItemRefs, count: number): Work<ItemRefs> {
   const first = new ItemRefs();
   while (first.push(items.at(first.length)) < count) yield 0;

@@ -1,8 +1,8 @@
 // Read-only etcd transactions on one replica, outside of the log.
 //
-// A small read runs at once on the live store. A large one starts over on a copy-on-write snapshot and pauses between slices, so it
-// sees one revision however long it takes. An earlier revision is that state with an overlay of the keys that have changed since.
-// A result of many keys is not copied: it refers to the items of such a snapshot.
+// A small read runs at once on the live store. A large one starts over on a copy-on-write snapshot and pauses between
+// slices, so it sees one revision however long it takes. An earlier revision is that state with an overlay of the keys
+// that have changed since. A result of many keys is not copied: it refers to the items of such a snapshot.
 
 import type { WorkBudget } from "../../../runtime/index.js";
 import { BranchesAt, branchesOf, Failure, RangeFlag, RangeStepAt, StepKind, TxnStepAt } from "../../etcd-commands.js";
@@ -56,8 +56,9 @@ interface Source {
 }
 
 /**
- * Runs a transaction that has only ranges and nested transactions. The generator yields between slices, and the caller may apply
- * commands in between. The read sees the store as it is at the first call of `next`. That call is charged to `budget`.
+ * Runs a transaction that has only ranges and nested transactions. The generator yields between slices, and the caller
+ * may apply commands in between. The read sees the store as it is at the first call of `next`. That call is charged to
+ * `budget`.
  */
 export function* readTxn(
   view: StoreView,
@@ -88,7 +89,10 @@ export function* readTxn(
   }
 }
 
-/** Whether a transaction is one range that visits more keys than a slice does, so that a try on the live store would be wasted. */
+/**
+ * Whether a transaction is one range that visits more keys than a slice does, so that a try on the live store would be
+ * wasted.
+ */
 function isSurelyLarge(items: VisibleItems, [compares, [step, ...others]]: Branches): boolean {
   if (compares.length + others.length > 0 || step?.[0] !== StepKind.range) return false;
   const [, key, rangeEnd, limit, , , , flags] = step;
@@ -176,8 +180,8 @@ interface Changed {
 /** Returns the keys in [from, to) as they were at `revision`. The result knows no other range. */
 function* keysAt({ keys, changes }: Source, revision: number, from: ByteString, to: ByteString): Work<Keys> {
   const firstChanges = new PackedMap();
-  // An append records only the old length. If a key's first change is one, this has the index of its next change that holds the
-  // whole text, or `inStore`.
+  // An append records only the old length. If a key's first change is one, this has the index of its next change that
+  // holds the whole text, or `inStore`.
   const wholeTexts = new PackedMap();
   const inStore = changes.length;
   let count = keys.countIn(from, to);

@@ -1,8 +1,8 @@
 // Applies the commands of etcd-commands.ts.
 //
-// A transaction first evaluates all comparisons, including nested ones, on the state before its first step. It then checks the
-// chosen steps, puts before ranges as etcd does, and runs them. A failure undoes everything. Its reads have a budget of keys and
-// bytes, so that no command holds up the log for long or fills the sessions.
+// A transaction first evaluates all comparisons, including nested ones, on the state before its first step. It then
+// checks the chosen steps, puts before ranges as etcd does, and runs them. A failure undoes everything. Its reads have
+// a budget of keys and bytes, so that no command holds up the log for long or fills the sessions.
 
 import { charge, KeyMap, mustPause, someInSteps, type Steps } from "../../../runtime/index.js";
 import { Refused, type Refusal } from "../../commands.js";
@@ -158,8 +158,9 @@ class Txn {
   }
 
   /**
-   * Undoing deletes costs a step per key, so no step should fail after many keys are deleted. This dry run refuses such a step
-   * beforehand. It charges each read for the keys that earlier steps leave untouched, and for all that they put into its range.
+   * Undoing deletes costs a step per key, so no step should fail after many keys are deleted. This dry run refuses such
+   * a step beforehand. It charges each read for the keys that earlier steps leave untouched, and for all that they put
+   * into its range.
    */
   *#checkAfterLargeDelete(steps: readonly SimpleStep[]): Steps {
     const { items } = this.#keys;

@@ -1,4 +1,5 @@
-// The changes of the history by position. They lie in segments, each of which can become a byte page once all its changes are there.
+// The changes of the history by position. They lie in segments, each of which can become a byte page once all its
+// changes are there.
 
 import { ChunkedArray } from "../../../runtime/index.js";
 import { utf16LengthOf } from "../../keys.js";
@@ -15,8 +16,8 @@ export interface Past {
   /** The previous item, or null if the key was absent. */
   readonly before: Item | null;
   /**
-   * If the change was an append, the old text's length, and otherwise -1. A snapshot keeps nothing else of that text. So `before` has
-   * neither its value nor its size on any replica, and a reader gets both from `itemBeforeAppend`.
+   * If the change was an append, the old text's length, and otherwise -1. A snapshot keeps nothing else of that text.
+   * So `before` has neither its value nor its size on any replica, and a reader gets both from `itemBeforeAppend`.
    */
   readonly appendedAt: number;
   /** The estimated memory of this record. */

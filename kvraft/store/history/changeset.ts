@@ -3,7 +3,10 @@ import { pastOf, type Past } from "./change-log.js";
 import type { RemovedItems } from "../item-map.js";
 import type { Item } from "../items/items.js";
 
-/** The keys that one bulk delete has removed. They are not copied, so that the delete costs little for any number of them. */
+/**
+ * The keys that one bulk delete has removed. They are not copied, so that the delete costs little for any number of
+ * them.
+ */
 export interface Removal {
   readonly size: number;
   /** The number of items that a scan visits: `size`, plus the tombstoned items between them. */
@@ -84,7 +87,10 @@ export class Changeset {
     return count;
   }
 
-  /** Returns a key's state before the whole revision. A key that seems new may have existed until a bulk delete earlier in it. */
+  /**
+   * Returns a key's state before the whole revision. A key that seems new may have existed until a bulk delete earlier
+   * in it.
+   */
   #firstPast(past: Past): Past {
     for (const removal of past.before === null ? this.removals : []) {
       const [item] = removal.from(past.key);

@@ -1,8 +1,8 @@
 // The recent changes of a store, so that watches can resume and reads can see an earlier revision.
 //
-// It is an undo log: it holds each key's state before a change. The state after is in the key's next change or in the store. It
-// is in the order of revisions, and a second index lists the changes of each key. That index is built only when a read needs it,
-// so plain writes do not pay for it; reads of the last few changes scan the log instead.
+// It is an undo log: it holds each key's state before a change. The state after is in the key's next change or in the
+// store. It is in the order of revisions, and a second index lists the changes of each key. That index is built only
+// when a read needs it, so plain writes do not pay for it; reads of the last few changes scan the log instead.
 
 import { bisect, charge, KeyMap, KeySet, mustPause, type Steps } from "../../../runtime/index.js";
 import { isVersion1Key, prefixEnd, upgradedKey } from "../../keys.js";
@@ -45,7 +45,10 @@ const KEY_CHANGES_RECORD: RecordFormat<KeyChanges> = {
   },
 };
 
-/** A key's full text after a run of appends, and the position of the change that ends the run. Earlier values are its prefixes. */
+/**
+ * A key's full text after a run of appends, and the position of the change that ends the run. Earlier values are its
+ * prefixes.
+ */
 interface WholeText {
   readonly position: number;
   readonly value: Item["value"];
@@ -68,9 +71,15 @@ const isBulkDelete = ({ revision }: Reserved): boolean => revision !== undefined
 
 /** A read of up to this many recent changes scans the undo log, which is faster than building the index by key. */
 const MAX_SCAN = 128;
-/** A read scans the undo log, instead of using the index by key, if that visits at most this many changes per matching key. */
+/**
+ * A read scans the undo log, instead of using the index by key, if that visits at most this many changes per matching
+ * key.
+ */
 const SCAN_PER_KEY = 8;
-/** A read by prefix scans the undo log until this many changes in a row do not match, and then considers the index by key. */
+/**
+ * A read by prefix scans the undo log until this many changes in a row do not match, and then considers the index by
+ * key.
+ */
 const MAX_GAP = 8;
 /** Scanning this many records takes about as long as visiting one key. */
 const RECORDS_PER_WORK = 8;
@@ -79,7 +88,10 @@ const MIN_WINDOW = 32_768;
 const MAX_UNINDEXED = 4096;
 /** One write compacts at most this many changes. If the limit was lowered a lot, the following writes do the rest. */
 const MAX_COMPACTED = 65_536;
-/** A history with at most this limit, which is the default, keeps objects. They are too few to cause a pause, and make puts faster. */
+/**
+ * A history with at most this limit, which is the default, keeps objects. They are too few to cause a pause, and make
+ * puts faster.
+ */
 export const MAX_UNPACKED_BYTES = 16 << 20;
 
 export class History {
@@ -116,8 +128,8 @@ export class History {
   }
 
   /**
-   * Adds the deletes of exactly `count` items in O(1). Their records are built, and count as bytes, when `fill` or a read gets
-   * to them.
+   * Adds the deletes of exactly `count` items in O(1). Their records are built, and count as bytes, when `fill` or a
+   * read gets to them.
    */
   reserve(revision: number, items: Iterator<Item>, count: number, maxBytes: number): void {
     const takeNext = (): Past => {
@@ -149,7 +161,10 @@ export class History {
     this.#compact();
   }
 
-  /** Compacts up to `count` changes from before `revision`, while there are over `minBytes`. Returns whether more may be left. */
+  /**
+   * Compacts up to `count` changes from before `revision`, while there are over `minBytes`. Returns whether more may be
+   * left.
+   */
   release(revision: number, minBytes: number, count: number): boolean {
     for (let left = count; left > 0; left--) {
       if (this.#bytes <= minBytes || this.#summaryAt(this.#changes.base + 1).revision >= revision) return false;
@@ -272,7 +287,8 @@ export class History {
     return position;
   }
 
-  // ---- the index by key ---------------------------------------------------------------------------------------------------
+  // ---- the index by key
+  // ---------------------------------------------------------------------------------------------------
 
   #dropIndex(): void {
     if (this.#index.size > 0) this.#index = new SortedList(KEY_CHANGES_RECORD);
@@ -342,7 +358,8 @@ export class History {
     return itemBeforeAppend(before, appendedAt, text.value);
   }
 
-  // ---- reads: no revision may be compacted --------------------------------------------------------------------------------
+  // ---- reads: no revision may be compacted
+  // --------------------------------------------------------------------------------
 
   /** Returns a key as it was at `revision`. */
   itemAt(key: string, revision: number, now: Lookup): Item | null {
@@ -350,8 +367,8 @@ export class History {
   }
 
   /**
-   * Yields, in order, at least those keys from `bound` on that have changed after `revision`. With `isReverse` it yields those below
-   * `bound`, in descending order.
+   * Yields, in order, at least those keys from `bound` on that have changed after `revision`. With `isReverse` it
+   * yields those below `bound`, in descending order.
    */
   *keysChangedAfter(revision: number, bound: string, isReverse = false): Generator<string> {
     const position = this.#positionOf(revision + 1);
@@ -369,7 +386,9 @@ export class History {
     }
   }
 
-  /** Yields the changes from `revision` on to keys with this prefix, oldest first, each with the key's state after it. */
+  /**
+   * Yields the changes from `revision` on to keys with this prefix, oldest first, each with the key's state after it.
+   */
   *changesFrom(revision: number, prefix: string, now: Lookup): Generator<readonly [Past, after: Item | null]> {
     // Each run of appends is walked once, and not once for each of its changes.
     const texts = new KeyMap<WholeText>();
@@ -384,8 +403,8 @@ export class History {
   }
 
   /**
-   * Yields the undo log positions, from `first` on, of the changes to keys with this prefix. It scans the log until matches become
-   * rare, and then switches to the per-key index if that is cheaper than scanning the rest.
+   * Yields the undo log positions, from `first` on, of the changes to keys with this prefix. It scans the log until
+   * matches become rare, and then switches to the per-key index if that is cheaper than scanning the rest.
    */
   *#positionsUnder(prefix: string, first: number): Generator<number> {
     const { last } = this.#changes;
@@ -398,7 +417,8 @@ export class History {
     if (!this.#isRecent(at)) {
       this.index();
       const keys = this.#index.countIn(prefix, prefixEnd(prefix));
-      // The caller may want only one page of changes, so the index is queried for ranges of the undo log that double in size.
+      // The caller may want only one page of changes, so the index is queried for ranges of the undo log that double in
+      // size.
       for (let size = Math.max(keys, MIN_WINDOW); last - at > SCAN_PER_KEY * keys; at += size, size *= 2) {
         yield* this.#indexedUnder(prefix, at, at + size);
       }

@@ -1,7 +1,8 @@
 // Decides how much history one replica keeps beyond the replicated `limits.historyBytes`.
 //
-// No write depends on the history, so this is a local choice. The history borrows the memory that the keys may take but do not
-// use yet, and returns it as they grow. It therefore never makes a write fail, and never raises the node's peak memory.
+// No write depends on the history, so this is a local choice. The history borrows the memory that the keys may take but
+// do not use yet, and returns it as they grow. It therefore never makes a write fail, and never raises the node's peak
+// memory.
 //
 // For example, if `Retention.bytes` is 1,000 MB and the keys take 300 MB, the history may borrow 700 MB. Once the keys
 // take 900 MB, it may borrow only 100 MB. The same sum is done for V8's heap, and the lower result applies.
@@ -16,9 +17,14 @@ export interface Retention {
   readonly heapBytes: number;
   /** This node's own limit for the history. It applies during a restore, when the leader's limit is not known yet. */
   readonly historyBytes: number;
-  /** Whether the history lasts until etcd's Compact. If not, the memory only bounds what is restored from a snapshot. */
+  /**
+   * Whether the history lasts until etcd's Compact. If not, the memory only bounds what is restored from a snapshot.
+   */
   readonly lastsUntilCompacted: boolean;
-  /** Called inside `apply` when a lasting history has lost revisions that were not compacted. `oldest` is the first that is left. */
+  /**
+   * Called inside `apply` when a lasting history has lost revisions that were not compacted. `oldest` is the first that
+   * is left.
+   */
   readonly onEvicted: (oldest: number) => void;
 }
 

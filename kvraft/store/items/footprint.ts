@@ -1,8 +1,9 @@
 // The estimated memory of a store's items, by which writes are refused.
 //
-// Replicas must agree on it, so it depends only on the items and the cluster version, never on the layout of pages. Up to version 3
-// it counts every item as objects on V8's heap, because a peer may hold it so. From version 4 on, a short item counts as a record:
-// its `ITEM_BYTES` stand for its metadata and the slack of its page, and little of it is on the heap.
+// Replicas must agree on it, so it depends only on the items and the cluster version, never on the layout of pages. Up
+// to version 3 it counts every item as objects on V8's heap, because a peer may hold it so. From version 4 on, a short
+// item counts as a record: its `ITEM_BYTES` stand for its metadata and the slack of its page, and little of it is on
+// the heap.
 
 import { supports } from "../../../service/internal.js";
 import { isQueueKey } from "../../commands.js";
@@ -52,7 +53,9 @@ function uncountedBytesOf({ value, bytes }: Sized): number {
   return isLongText ? UNCOUNTED_TEXT_BYTES : 0;
 }
 
-/** Whether two versions of a key are sure to count the same, as they do after most overwrites of a counter or a session. */
+/**
+ * Whether two versions of a key are sure to count the same, as they do after most overwrites of a counter or a session.
+ */
 export function countsTheSame(item: Sized, next: Sized): boolean {
   const hasSameSize = item.bytes === next.bytes && item.value.length === next.value.length;
   return (
@@ -74,7 +77,10 @@ export function heapBytesOf(item: Sized | undefined, clusterVersion: number): nu
   return bytesOf(item, clusterVersion) - offHeapBytesOf(item.value, item.bytes);
 }
 
-/** Returns an upper bound of the growth by a put or a grant, and by an append to a value of `oldBytes`. It reads no text. */
+/**
+ * Returns an upper bound of the growth by a put or a grant, and by an append to a value of `oldBytes`. It reads no
+ * text.
+ */
 export function maxGrowthOf(key = "", value: StoredValue = "", oldBytes = 0): number {
   const overhead = ITEM_BYTES + Surcharge.bytesValue + Surcharge.leasedKey + Surcharge.lease;
   return overhead + key.length + (typeof value === "string" ? 3 * value.length : value.byteLength) + oldBytes;

@@ -1,5 +1,6 @@
-// An item as a record in a page (tree/records.ts). After the key come the varints `version`, `modified`, `created`, `base` and the
-// flags, then the lease's id if there is one, and last the value. Snapshots of cluster version 4 hold these records.
+// An item as a record in a page (tree/records.ts). After the key come the varints `version`, `modified`, `created`,
+// `base` and the flags, then the lease's id if there is one, and last the value. Snapshots of cluster version 4 hold
+// these records.
 
 import { isWellFormed } from "../../../runtime/index.js";
 import type { Int64 } from "../../etcd-commands.js";

@@ -13,16 +13,24 @@ export interface Item {
   readonly bytes: number;
   /** Increases by one with every write. A key's version is never reused, even after the key is deleted. */
   readonly version: number;
-  /** The version before the key's creation, or 0 if cluster version 1 created it. etcd's version is `version - base`. */
+  /**
+   * The version before the key's creation, or 0 if cluster version 1 created it. etcd's version is `version - base`.
+   */
   readonly base: number;
-  /** The revisions that created and last modified the key. They are 0 for a write of release 0.1, which stored no revisions. */
+  /**
+   * The revisions that created and last modified the key. They are 0 for a write of release 0.1, which stored no
+   * revisions.
+   */
   readonly created: number;
   readonly modified: number;
   /** The id of the lease that the key is attached to, or 0 for none. */
   readonly lease: Int64;
 }
 
-/** An item as `KvStore.entries` shows it: its key is text, and a lease id beyond 2^53, which only etcd's clients choose, is rounded. */
+/**
+ * An item as `KvStore.entries` shows it: its key is text, and a lease id beyond 2^53, which only etcd's clients choose,
+ * is rounded.
+ */
 export interface PublicItem extends Item {
   readonly value: Value;
   readonly lease: number;
@@ -52,7 +60,9 @@ export function costOf({ key, bytes }: Item): number {
   return ITEM_BYTES + key.length + bytes;
 }
 
-/** Returns the memory that a value takes beyond `bytes`. V8 needs two bytes for every character if one is not Latin-1. */
+/**
+ * Returns the memory that a value takes beyond `bytes`. V8 needs two bytes for every character if one is not Latin-1.
+ */
 export function surchargeOf(value: StoredValue, bytes: number): number {
   if (!isStoredText(value)) return Surcharge.bytesValue;
   return bytes === value.length ? 0 : Math.max(0, 2 * value.length - bytes);
@@ -70,8 +80,8 @@ export function offHeapBytesOf(value: StoredValue, bytes: number): number {
 }
 
 /**
- * The revision that readers and comparisons see for a key from format 1, which stored none. It is 1 from cluster version 2 on.
- * Before that it is 0, which also stands for an absent key.
+ * The revision that readers and comparisons see for a key from format 1, which stored none. It is 1 from cluster
+ * version 2 on. Before that it is 0, which also stands for an absent key.
  */
 export type UnknownRevision = 0 | 1;
 
@@ -125,7 +135,10 @@ export function holds(
   }
 }
 
-/** Returns the fatal error for an unknown operation. Skipping what a newer release wrote would make this replica diverge. */
+/**
+ * Returns the fatal error for an unknown operation. Skipping what a newer release wrote would make this replica
+ * diverge.
+ */
 export function unknownKind(what: string, kind: unknown): InvariantError {
   return new InvariantError(`unknown kind of ${what}: ${String(kind)}; run the release that the other nodes run`);
 }

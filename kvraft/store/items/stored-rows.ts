@@ -1,5 +1,5 @@
-// Changes on their way to the Clerk's watches. Their long text is decoded only when it is sent, because each watch would otherwise
-// queue a copy of its own on the heap.
+// Changes on their way to the Clerk's watches. Their long text is decoded only when it is sent, because each watch
+// would otherwise queue a copy of its own on the heap.
 
 import { KeyValueAt, type ChangeRow, type RevisionRow } from "../../commands.js";
 import { fromByteString } from "../../keys.js";

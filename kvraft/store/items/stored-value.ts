@@ -1,5 +1,6 @@
-// The form in which the store holds a value. V8 limits its heap to about 4 GB on any machine, and a string lives there. So long
-// text is held as UTF-8 in a buffer, as bytes are, and decoded when it is read. The form shows in no result or snapshot.
+// The form in which the store holds a value. V8 limits its heap to about 4 GB on any machine, and a string lives there.
+// So long text is held as UTF-8 in a buffer, as bytes are, and decoded when it is read. The form shows in no result or
+// snapshot.
 
 import { BytePool, chargeBytes, isWellFormed, utf8Length } from "../../../runtime/index.js";
 import type { Value } from "../../values.js";
@@ -7,7 +8,10 @@ import { asPageBytes } from "../tree/records.js";
 
 export type StoredValue = Value | LongText;
 
-/** Text of at least this many bytes is held outside the heap. Replicas count their heap with it, so it must never change. */
+/**
+ * Text of at least this many bytes is held outside the heap. Replicas count their heap with it, so it must never
+ * change.
+ */
 export const LONG_TEXT_BYTES = 1024;
 /** An append that needs a new buffer leaves room for more, so that a series of them takes linear time. */
 const GROWTH_FACTOR = 9 / 8;
@@ -21,8 +25,8 @@ function writeUtf8(text: string, target: Uint8Array): void {
 }
 
 /**
- * Immutable text in UTF-8. Its bytes are contiguous, so that no reader has to copy them. As with a slice in Go, an append and a prefix
- * share the buffer, and an append copies it only if there is no room behind the text.
+ * Immutable text in UTF-8. Its bytes are contiguous, so that no reader has to copy them. As with a slice in Go, an
+ * append and a prefix share the buffer, and an append copies it only if there is no room behind the text.
  */
 export class LongText {
   /** The length in UTF-16 code units, as that of a string. */
@@ -77,7 +81,10 @@ export class LongText {
   }
 }
 
-/** Returns the form in which to store a value of this size. Bytes are copied, because they may be a view of a larger buffer. */
+/**
+ * Returns the form in which to store a value of this size. Bytes are copied, because they may be a view of a larger
+ * buffer.
+ */
 export function toStored(value: StoredValue, bytes: number): StoredValue {
   if (typeof value !== "string") return value instanceof LongText ? value : BytePool.copy(value);
   if (bytes < LONG_TEXT_BYTES || !isWellFormed(value)) return value;

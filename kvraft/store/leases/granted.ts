@@ -5,7 +5,9 @@ import { KeyPointer } from "../key-pointers.js";
 import type { RecordFormat } from "../tree/records.js";
 import { SortedList } from "../tree/sorted-list.js";
 
-/** A group of leases whose TTLs count from the same time, so that one checkpoint entry starts them all; see leases.ts. */
+/**
+ * A group of leases whose TTLs count from the same time, so that one checkpoint entry starts them all; see leases.ts.
+ */
 export interface Epoch {
   /** When the group's TTLs began to run, on the lease clock, or a `Pending` placeholder if they have not begun. */
   startMs: number;
@@ -43,7 +45,9 @@ export class Granted {
   /** The user that opened it, if the leader recorded one. */
   readonly owner: string | undefined;
   readonly epoch: Epoch;
-  /** The lease's indexes in the lease table and in the leader's deadline heap, or -1. One of `TtlLeases` is in neither. */
+  /**
+   * The lease's indexes in the lease table and in the leader's deadline heap, or -1. One of `TtlLeases` is in neither.
+   */
   slot = -1;
   heapIndex = -1;
   readonly #lookup: Lookup;

@@ -1,19 +1,20 @@
 // The replicated table of leases, and the clock that lets their TTLs survive a change of leader.
 //
-// The lease clock is the time for which the cluster has had a leader. Leaders advance it with checkpoint entries, and a new leader
-// gives each lease what remains of its TTL by that clock. Leases share their start time through an epoch, so a checkpoint costs the
-// same for any number of them. An epoch starts at the second checkpoint after it was opened: that one was proposed after all of its
-// leases were applied, so no lease is ever credited with time before its grant.
+// The lease clock is the time for which the cluster has had a leader. Leaders advance it with checkpoint entries, and a
+// new leader gives each lease what remains of its TTL by that clock. Leases share their start time through an epoch, so
+// a checkpoint costs the same for any number of them. An epoch starts at the second checkpoint after it was opened:
+// that one was proposed after all of its leases were applied, so no lease is ever credited with time before its grant.
 //
-// Keep-alives are not logged. A lease that its owner renews is therefore in an epoch that stays open until the next leader's first
-// checkpoint. Only the first keep-alive under each leader goes through the log, to move the lease into that leader's open epoch.
+// Keep-alives are not logged. A lease that its owner renews is therefore in an epoch that stays open until the next
+// leader's first checkpoint. Only the first keep-alive under each leader goes through the log, to move the lease into
+// that leader's open epoch.
 //
 // For example, a lock has a TTL of 10 s, and its holder dies with the leader. The next leader's first checkpoint closes
 // the lock's epoch, and its second starts that epoch at 61 s. If this leader's last checkpoint says 65 s, a third
 // leader gives the lock 6 s.
 //
-// From cluster version 3 on, the lease of a key with a TTL counts by another clock, which includes downtime (ttl-clock.ts). Those
-// leases are packed into pages (ttl-leases.ts), and all others are objects.
+// From cluster version 3 on, the lease of a key with a TTL counts by another clock, which includes downtime
+// (ttl-clock.ts). Those leases are packed into pages (ttl-leases.ts), and all others are objects.
 
 import { charge, mustPause, runToEnd, type Steps } from "../../../runtime/index.js";
 import { bareItemOf, Granted, type Epoch } from "./granted.js";
@@ -30,10 +31,15 @@ import { isTtlLease, TtlLeases } from "./ttl-leases.js";
 
 export { Granted };
 
-/** The placeholder `startMs` of a group of leases (epoch) whose TTLs have not started to run. Part of the snapshot format. */
+/**
+ * The placeholder `startMs` of a group of leases (epoch) whose TTLs have not started to run. Part of the snapshot
+ * format.
+ */
 export const Pending = { fresh: -1, closing: -2, renewing: -3 } as const;
 
-/** A lease with more keys than this is large: its keys are deleted lazily. Deleting this many takes a few milliseconds. */
+/**
+ * A lease with more keys than this is large: its keys are deleted lazily. Deleting this many takes a few milliseconds.
+ */
 export const LARGE_LEASE_KEYS = 2048;
 
 /** The work of adding or removing a lease, including its deadline on the leader. */
@@ -73,8 +79,8 @@ export class Leases {
   /** The same leases in a dense array, which a snapshot can copy quickly. */
   readonly #table: Granted[] = [];
   /**
-   * The leases that have or once had over `LARGE_LEASE_KEYS` keys. Deleted keys are detached from them at once, not lazily, so
-   * their key counts and highest key versions are exact.
+   * The leases that have or once had over `LARGE_LEASE_KEYS` keys. Deleted keys are detached from them at once, not
+   * lazily, so their key counts and highest key versions are exact.
    */
   readonly #large = new Set<Granted>();
   #shared = 0;
@@ -84,7 +90,10 @@ export class Leases {
   #closing: Epoch[] = [{ startMs: Pending.closing }];
   #renewing: Epoch = { startMs: Pending.renewing };
   #renewingCount = 0;
-  /** The epoch (shared TTL start time) of the last lease read from a snapshot. The next lease can usually reuse the object. */
+  /**
+   * The epoch (shared TTL start time) of the last lease read from a snapshot. The next lease can usually reuse the
+   * object.
+   */
   #restored: Epoch = this.#fresh;
   /** Leases that have ended within the open transaction. Null outside of one. */
   #held: Map<Int64, Granted> | null = null;
@@ -211,7 +220,10 @@ export class Leases {
     return lease && this.#afterDetach(lease);
   }
 
-  /** Detaches a deleted key range from the large leases at once. Smaller leases lose those keys during garbage collection. */
+  /**
+   * Detaches a deleted key range from the large leases at once. Smaller leases lose those keys during garbage
+   * collection.
+   */
   detachRange(from: string, to: string): void {
     for (const lease of this.#large) {
       lease.detachRange(from, to);
@@ -282,9 +294,12 @@ export class Leases {
     if (ttlStartOf(epoch) !== undefined) this.ttlClock.leases += change;
   }
 
-  // ---- transactions -------------------------------------------------------------------------------------------------------
+  // ---- transactions
+  // -------------------------------------------------------------------------------------------------------
 
-  /** Starts keeping the leases that end during a transaction, so that a rollback can revive them with their deadlines. */
+  /**
+   * Starts keeping the leases that end during a transaction, so that a rollback can revive them with their deadlines.
+   */
   beginTransaction(): void {
     this.#held = new Map();
   }
@@ -319,9 +334,12 @@ export class Leases {
     this.#held = null;
   }
 
-  // ---- the lease clock ----------------------------------------------------------------------------------------------------
+  // ---- the lease clock
+  // ----------------------------------------------------------------------------------------------------
 
-  /** Returns how much of its TTL a lease had left when the lease clock showed `clockMs`, and the TTL clock `ttlClockMs`. */
+  /**
+   * Returns how much of its TTL a lease had left when the lease clock showed `clockMs`, and the TTL clock `ttlClockMs`.
+   */
   remainingMs(
     { epoch, ttlMs }: Granted,
     clockMs: number,
@@ -374,7 +392,8 @@ export class Leases {
     }
   }
 
-  // ---- snapshots ----------------------------------------------------------------------------------------------------------
+  // ---- snapshots
+  // ----------------------------------------------------------------------------------------------------------
 
   /** Returns a snapshot of the current leases. The rows are built lazily. */
   snapshot(): Iterable<TimedLeaseRow> {

@@ -1,14 +1,16 @@
-// The replicated clock of keys with a TTL. Unlike the lease clock (leases.ts), it also counts the time without a leader.
+// The replicated clock of keys with a TTL. Unlike the lease clock (leases.ts), it also counts the time without a
+// leader.
 //
-// A leader advances it by its monotonic clock, through the stamps on its checkpoints and on the writes that set a TTL. Each stamp
-// also holds the wall-clock time, so the next leader can add what has passed since the last one. A TTL starts at the stamp of its
-// own write, and so runs even if the cluster stops right after that write.
+// A leader advances it by its monotonic clock, through the stamps on its checkpoints and on the writes that set a TTL.
+// Each stamp also holds the wall-clock time, so the next leader can add what has passed since the last one. A TTL
+// starts at the stamp of its own write, and so runs even if the cluster stops right after that write.
 //
 // For example, a put with a TTL of 60 s has the stamp (100 s, 12:00:00), so its key ends at 160 s. The cluster stops at
 // once. The next leader begins at 12:00:45 and sets the clock to 145 s, which leaves the key 15 s.
 //
-// The last stamp may come from a wall clock that was behind, whose correction then looks like downtime. So from cluster version 4
-// on, each TTL goes by the stamp of its own write (wall-deadlines.ts), and this clock adds only the downtime that counts for all.
+// The last stamp may come from a wall clock that was behind, whose correction then looks like downtime. So from cluster
+// version 4 on, each TTL goes by the stamp of its own write (wall-deadlines.ts), and this clock adds only the downtime
+// that counts for all.
 
 import { MAX_TTL_MS } from "../../commands.js";
 import type { ConfirmedTime, Stamp } from "../../stamps.js";
@@ -49,8 +51,8 @@ export class TtlClock {
   #deadlines: WallDeadlines | undefined;
 
   /**
-   * Takes the stamp of the current command. `term` is that of the last checkpoint. A stamp of another term is ignored: Paxos can
-   * choose an earlier leader's entry after those of a later one, whose readings do not continue it.
+   * Takes the stamp of the current command. `term` is that of the last checkpoint. A stamp of another term is ignored:
+   * Paxos can choose an earlier leader's entry after those of a later one, whose readings do not continue it.
    */
   advance(stamp: Stamp | undefined, term: number, hasDeadlines: boolean): void {
     this.epoch = undefined;

@@ -138,7 +138,10 @@ export class TtlLeases {
     this.#records.deleteKey(keyOfId(id as number));
   }
 
-  /** Iterates over the leases as they are now, whatever changes later. With `startedAfterMs` it skips the earlier ones cheaply. */
+  /**
+   * Iterates over the leases as they are now, whatever changes later. With `startedAfterMs` it skips the earlier ones
+   * cheaply.
+   */
   all(startedAfterMs?: number): Generator<Granted> {
     const records = this.#records.freeze();
     return this.#leasesOf(
@@ -150,7 +153,8 @@ export class TtlLeases {
     for (const record of records) yield this.leaseOf(record);
   }
 
-  // ---- the queue: all times are on the TTL clock --------------------------------------------------------------------------
+  // ---- the queue: all times are on the TTL clock
+  // --------------------------------------------------------------------------
 
   /** No lease in the queue ends before this. */
   get nextEndMs(): number {
@@ -165,18 +169,23 @@ export class TtlLeases {
     return startMs + ttlMs - this.#clock.extraMs(startMs, this.confirmed);
   }
 
-  /** Offers to `take` the leases that have ended by `clockMs`, in the page that has the earliest; see `takeHeaviest`. */
+  /**
+   * Offers to `take` the leases that have ended by `clockMs`, in the page that has the earliest; see `takeHeaviest`.
+   */
   takeEnded(clockMs: number, take: (lease: Granted) => boolean): void {
     this.#records.takeHeaviest(-clockMs, (record) => take(this.leaseOf(record)));
   }
 
-  /** Orders the queue again after downtime was counted. It yields after each page, and the leases may change meanwhile. */
+  /**
+   * Orders the queue again after downtime was counted. It yields after each page, and the leases may change meanwhile.
+   */
   *reorder(): Generator<void> {
     if (!this.#clock.hasExtra(this.confirmed)) return;
     for (let key = this.#records.reweigh(""); key !== undefined; key = this.#records.reweigh(key)) yield;
   }
 
-  // ---- snapshots ----------------------------------------------------------------------------------------------------------
+  // ---- snapshots
+  // ----------------------------------------------------------------------------------------------------------
 
   /** Returns the leaves as they are now, or null if a lease has several keys, which its record cannot name. */
   leaves(): Iterable<Leaf<TtlRecord>> | null {

@@ -1,7 +1,8 @@
 // A store's state as bytes that are the same on all replicas, so that their checksums can be compared.
 //
-// A snapshot will not do. Replicas keep different amounts of history, and collect deleted items at different times. That changes
-// where a snapshot's chunks end, the order of its leases, and whether it still has the lease of a deleted key.
+// A snapshot will not do. Replicas keep different amounts of history, and collect deleted items at different times.
+// That changes where a snapshot's chunks end, the order of its leases, and whether it still has the lease of a deleted
+// key.
 
 import { encodeBriefly } from "../../../runtime/index.js";
 import { extendChecksum } from "../../../service/internal.js";
@@ -32,7 +33,9 @@ export function canonicalChunks(keys: Keyspace, revision: number, clusterVersion
   })();
 }
 
-/** Encodes the items, and notes their leases in `used`. A null is a tombstone, which must not move the end of a chunk. */
+/**
+ * Encodes the items, and notes their leases in `used`. A null is a tombstone, which must not move the end of a chunk.
+ */
 function* itemChunks(items: Iterable<Item | null>, used: PackedMap | null): Generator<Uint8Array> {
   let cells: unknown[] = [];
   let bytes = 0;

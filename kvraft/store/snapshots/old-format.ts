@@ -7,7 +7,10 @@ import { FORMAT, ChunkKind, type SnapshotHeader } from "./store-snapshot.js";
 type OldEntry =
   | readonly [register: 0, maxSessions: number]
   | readonly [end: 1, session: number]
-  /** A batch of one session's operations. In release 0.1 it could include reads, which had no sequence number and no effect. */
+  /**
+   * A batch of one session's operations. In release 0.1 it could include reads, which had no sequence number and no
+   * effect.
+   */
   | readonly [request: 2, session: number, firstSeq: number, slots: readonly (WriteOp | readonly [read: 0] | null)[]]
   | readonly [read: 3];
 
@@ -15,7 +18,9 @@ const OldRegisterAt = { maxSessions: 1 } as const;
 const OldEndAt = { session: 1 } as const;
 const OldRequestAt = { session: 1, firstSeq: 2, slots: 3 } as const;
 
-/** Release 0.1 had no session tokens. No request can carry this token, so the converted sessions accept no new writes. */
+/**
+ * Release 0.1 had no session tokens. No request can carry this token, so the converted sessions accept no new writes.
+ */
 const NO_TOKEN = "";
 
 /** Converts the log entries and snapshots that release 0.1 wrote. */

@@ -1,5 +1,5 @@
-// Rebases a store that comes from a backup. The cluster that the backup was taken from went on, and gave out revisions, versions
-// and fencing tokens that the backup does not know. So the new cluster begins at a floor above all of them.
+// Rebases a store that comes from a backup. The cluster that the backup was taken from went on, and gave out revisions,
+// versions and fencing tokens that the backup does not know. So the new cluster begins at a floor above all of them.
 //
 // For example, a backup has a key at version 7, and the old cluster later wrote version 8, which a client has read.
 // Without a floor, the new cluster's next write would also be version 8, and that client's compare-and-swap would
@@ -16,7 +16,9 @@ function headerOf(store: KvStore): SnapshotHeader {
   return decode(first as Uint8Array) as SnapshotHeader;
 }
 
-/** Returns the highest revision or version that the store has given out. One transaction can raise a version many times. */
+/**
+ * Returns the highest revision or version that the store has given out. One transaction can raise a version many times.
+ */
 export function highestNumberOf(store: KvStore): number {
   const [, revision, deletedVersion] = headerOf(store);
   let highest = Math.max(revision, deletedVersion);
@@ -24,7 +26,10 @@ export function highestNumberOf(store: KvStore): number {
   return highest;
 }
 
-/** Returns a snapshot in which `floor` is the revision and every version. It has no history, and lacks the keys in `dropped`. */
+/**
+ * Returns a snapshot in which `floor` is the revision and every version. It has no history, and lacks the keys in
+ * `dropped`.
+ */
 export function rebasedSnapshot(store: KvStore, floor: number, dropped: ReadonlySet<string>): Iterable<Uint8Array> {
   const [, , , , leaseClockMs] = headerOf(store);
   const common = [FORMAT, floor, floor, 0] as const;

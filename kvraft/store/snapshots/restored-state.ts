@@ -18,7 +18,9 @@ import { CHUNK_BYTES, TIMED_LEASE_CELLS, type Cell, type SnapshotHeader } from "
 import { toStored } from "../items/stored-value.js";
 import { damagedPage } from "../tree/records.js";
 
-/** A restore drops the single-key leases whose key is gone. It scans this many leases per step, in a few milliseconds. */
+/**
+ * A restore drops the single-key leases whose key is gone. It scans this many leases per step, in a few milliseconds.
+ */
 const SLICE_LEASES = 4096;
 /** The position of the records in the chunk of a page. */
 const PAGE_AT = 1;
@@ -28,7 +30,10 @@ function keyOfCell(cell: Value, clusterVersion: number): string {
   return supports(clusterVersion, "byteKeys") ? utf8Of(cell) : toVersion1Key(cell);
 }
 
-/** Reads the cells of an item from `at` on. Only a "based" row has a base. It slices no row, because a snapshot may have millions. */
+/**
+ * Reads the cells of an item from `at` on. Only a "based" row has a base. It slices no row, because a snapshot may have
+ * millions.
+ */
 function itemAt(cells: readonly Cell[], at: number, isBased: boolean, clusterVersion: number): Item {
   const cell = cells[at + ItemAt.value];
   // In place of the text from before an append, a history row has its length.
@@ -96,8 +101,8 @@ export class RestoredState {
   /** Bounds the history, because the snapshot may come from a node with more memory. */
   retention: Retention | undefined;
   /**
-   * The keys seen so far in the history revision that is being restored. Release 0.1.0 stored a row for every write of a
-   * transaction; only a key's first row holds its state before the revision.
+   * The keys seen so far in the history revision that is being restored. Release 0.1.0 stored a row for every write of
+   * a transaction; only a key's first row holds its state before the revision.
    */
   #seen = { revision: 0, keys: new KeySet() };
   #unchecked: Iterator<Granted, void> | undefined;
@@ -201,8 +206,8 @@ export class RestoredState {
   }
 
   /**
-   * Drops the dedicated leases whose key was deleted but not yet garbage-collected when the snapshot was taken, a slice at a
-   * time. Returns whether more are left.
+   * Drops the dedicated leases whose key was deleted but not yet garbage-collected when the snapshot was taken, a slice
+   * at a time. Returns whether more are left.
    */
   finish(): boolean {
     const { leases } = this.keyspace;

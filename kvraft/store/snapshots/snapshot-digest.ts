@@ -9,8 +9,9 @@ const CELLS_PER_ROW = new Map<unknown, number>([
 ]);
 
 /**
- * The digest of an encoded snapshot, from cluster version 2 on. It is the same on all replicas that have collected their garbage:
- * it leaves out the history, and adds up the rows' checksums, so that neither their order nor the ends of chunks matter.
+ * The digest of an encoded snapshot, from cluster version 2 on. It is the same on all replicas that have collected
+ * their garbage: it leaves out the history, and adds up the rows' checksums, so that neither their order nor the ends
+ * of chunks matter.
  */
 export class SnapshotDigest {
   #sum = 0;

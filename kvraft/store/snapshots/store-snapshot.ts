@@ -1,7 +1,8 @@
-// The store's snapshot format: a header chunk, followed by chunks of leases, items and history. Each of those is a flat array
-// that starts with its `ChunkKind` and continues with rows of a fixed number of cells. A key is stored as text if it is valid
-// UTF-8, and otherwise as bytes. From cluster version 4 on, a chunk may instead hold a page of records (tree/saved-pages.ts), which
-// is much faster to write and to load. A shard always moves as rows, because its target may run an earlier release.
+// The store's snapshot format: a header chunk, followed by chunks of leases, items and history. Each of those is a flat
+// array that starts with its `ChunkKind` and continues with rows of a fixed number of cells. A key is stored as text if
+// it is valid UTF-8, and otherwise as bytes. From cluster version 4 on, a chunk may instead hold a page of records
+// (tree/saved-pages.ts), which is much faster to write and to load. A shard always moves as rows, because its target
+// may run an earlier release.
 
 import { encodeBriefly } from "../../../runtime/index.js";
 import { supports } from "../../../service/internal.js";
@@ -17,9 +18,9 @@ import { savedPages } from "../tree/saved-pages.js";
 import type { CohortRow } from "../leases/wall-deadlines.js";
 
 /**
- * The first chunk of a snapshot. `historyRevisions` counts the revisions in the history. Cluster version 2 adds the lease
- * clock, the revision at which a restored cluster began, and the mark of etcd's compaction. Version 3 adds the TTL clock, and
- * version 4 the wall-clock deadlines.
+ * The first chunk of a snapshot. `historyRevisions` counts the revisions in the history. Cluster version 2 adds the
+ * lease clock, the revision at which a restored cluster began, and the mark of etcd's compaction. Version 3 adds the
+ * TTL clock, and version 4 the wall-clock deadlines.
  */
 export type SnapshotHeader = readonly [
   format: number,
@@ -70,8 +71,8 @@ const PAST_VALUE_AT = 1 + ItemAt.value;
 export type Cell = Value | number | bigint | boolean | null;
 export const ITEM_CELLS = 6;
 /**
- * A history row is a revision followed by an item. An absent key has version 0. For an append, the value is the old string's
- * length.
+ * A history row is a revision followed by an item. An absent key has version 0. For an append, the value is the old
+ * string's length.
  */
 export const PAST_CELLS = 1 + ITEM_CELLS;
 export const LEASE_CELLS = 3;
@@ -91,7 +92,9 @@ const cellsOf = ({ key, value, version, created, modified, lease }: Item): Cell[
   lease,
 ];
 
-/** Encodes the chunks lazily. A null in `items` is a tombstone. Skipping it takes time too, so a chunk may have no rows. */
+/**
+ * Encodes the chunks lazily. A null in `items` is a tombstone. Skipping it takes time too, so a chunk may have no rows.
+ */
 export function* encodeChunks(
   header: SnapshotHeader,
   leases: Iterable<TimedLeaseRow>,
@@ -127,8 +130,8 @@ export function encodePages(header: SnapshotHeader, keys: Keyspace, history: Ite
   })();
 }
 
-// Each row has a fixed cost on top of its size, so that all chunks take about equally long to encode. `isNew` chooses the rows of
-// cluster version 2.
+// Each row has a fixed cost on top of its size, so that all chunks take about equally long to encode. `isNew` chooses
+// the rows of cluster version 2.
 
 function leaseRows(leases: Iterable<TimedLeaseRow>, isNew = true): Generator<Uint8Array> {
   if (isNew) return pack(ChunkKind.timedLeases, leases, (lease) => [lease, ITEM_BYTES]);

@@ -13,7 +13,10 @@ export class Branch<T extends MapItem> {
   /** The token of the only list that may change this node. Any other list copies it first. */
   readonly owner: object | null;
   readonly children: TreeNode<T>[];
-  /** The separator of each child: none of its keys is smaller, and all keys of the previous child are. No search reads the first. */
+  /**
+   * The separator of each child: none of its keys is smaller, and all keys of the previous child are. No search reads
+   * the first.
+   */
   readonly bounds: string[];
   /** The number of items below this node, and their maxima as in `Leaf`. */
   size = 0;
@@ -104,7 +107,10 @@ interface WalkOptions {
   readonly after?: number;
 }
 
-/** Iterates over the leaves that may have keys in [from, to). It holds only the nodes ahead, so those behind it can be freed. */
+/**
+ * Iterates over the leaves that may have keys in [from, to). It holds only the nodes ahead, so those behind it can be
+ * freed.
+ */
 export function leavesOf<T extends MapItem>(root: TreeNode<T>, options: WalkOptions = {}): Generator<Leaf<T>, void> {
   return walk([root], options);
 }

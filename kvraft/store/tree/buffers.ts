@@ -7,19 +7,28 @@ export const PAGE_BYTES = 16 << 10;
 /** A new leaf takes items until it has this load, which leaves room for its last record. */
 export const FILL = PAGE_BYTES - MAX_RECORD_BYTES;
 const MIN_PAGE_BYTES = 256;
-/** The store counts a fixed overhead for each item, so a page of long records must not have more free space than one of short ones. */
+/**
+ * The store counts a fixed overhead for each item, so a page of long records must not have more free space than one of
+ * short ones.
+ */
 const FREE_BYTES_PER_ITEM = 64;
 const SIZE_STEP = 512;
 const MAX_FREE_BUFFERS = 64;
 
-/** Returns the size of a new buffer for the records of `count` items. There are few sizes, so that buffers can be reused. */
+/**
+ * Returns the size of a new buffer for the records of `count` items. There are few sizes, so that buffers can be
+ * reused.
+ */
 function bufferSizeFor(recordBytes: number, count: number): number {
   let size = MIN_PAGE_BYTES;
   while (size < PAGE_BYTES && size * FILL < recordBytes * PAGE_BYTES) size *= 2;
   return Math.min(size, Math.ceil((recordBytes + count * FREE_BYTES_PER_ITEM) / SIZE_STEP) * SIZE_STEP);
 }
 
-/** Whether a buffer should be replaced by a smaller one. The margin keeps a single put and delete from moving a leaf twice. */
+/**
+ * Whether a buffer should be replaced by a smaller one. The margin keeps a single put and delete from moving a leaf
+ * twice.
+ */
 export function isOversized(bytes: PageBytes, recordBytes: number, count: number): boolean {
   return bytes.length > bufferSizeFor(recordBytes, count) + 2 * SIZE_STEP;
 }

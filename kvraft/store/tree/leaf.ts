@@ -1,7 +1,8 @@
 // A leaf of the B+tree: a sorted page that can change.
 //
-// A copy of a leaf shares its buffer with the original. It only appends to that buffer, beyond all that the original reads, so a
-// write under a held view copies the slots but no records. When the buffer is full, the tree replaces the leaf.
+// A copy of a leaf shares its buffer with the original. It only appends to that buffer, beyond all that the original
+// reads, so a write under a held view copies the slots but no records. When the buffer is full, the tree replaces the
+// leaf.
 
 import { FILL, isOversized, PAGE_BYTES, takeBuffer } from "./buffers.js";
 import { fingerprintOf, fingerprintsOf } from "./fingerprints.js";
@@ -17,13 +18,18 @@ export interface MapItem {
 
 /** How a tree stores and weighs its items. */
 export interface Schema<T extends MapItem> {
-  /** A record's first two fields must be the item's `version` and `modified`. Without a format, all items stay objects. */
+  /**
+   * A record's first two fields must be the item's `version` and `modified`. Without a format, all items stay objects.
+   */
   readonly format: RecordFormat<T> | null;
   /** Returns an item's weight. Each node knows the highest weight below it. */
   weigh(version: number, modified: number): number;
   /** Whether an upper bound of that weight will do. A delete then need not weigh the rest of its leaf. */
   readonly keepsBounds?: boolean;
-  /** Called before leaves are replaced. The function that it returns gets the new leaves, which have the same items in order. */
+  /**
+   * Called before leaves are replaced. The function that it returns gets the new leaves, which have the same items in
+   * order.
+   */
   onRebuild?(oldLeaves: readonly Leaf<T>[]): ((leaves: readonly Leaf<T>[]) => void) | undefined;
 }
 
@@ -32,7 +38,9 @@ const OBJECT_LOAD = 128;
 /** If more keys of a leaf than this share a fingerprint, a binary search is faster than trying them all. */
 const MAX_TRIES = 3;
 
-/** An item's load is the size of its record. Short records and objects count for more, which bounds the number of slots. */
+/**
+ * An item's load is the size of its record. Short records and objects count for more, which bounds the number of slots.
+ */
 export function loadOf(size: number): number {
   return size === 0 ? OBJECT_LOAD : Math.max(size, MIN_RECORD_LOAD);
 }
@@ -48,7 +56,9 @@ export class Leaf<T extends MapItem> extends Page<T> {
   isShared = false;
   /** Whether the newest key is the last one, as it is when keys are inserted in ascending order. */
   isAscending = false;
-  /** The fingerprint of each key, in the order of the slots. A string is the smallest object that V8 can search quickly. */
+  /**
+   * The fingerprint of each key, in the order of the slots. A string is the smallest object that V8 can search quickly.
+   */
   #fingerprints = "";
   /** The offset of the free space. */
   #end: number;
@@ -80,7 +90,10 @@ export class Leaf<T extends MapItem> extends Page<T> {
     return this.#needsNewBuffer || this.load > PAGE_BYTES || this.isThin;
   }
 
-  /** Returns the same as `search`. Each step of a binary search misses the CPU's cache, so this tries the fingerprints first. */
+  /**
+   * Returns the same as `search`. Each step of a binary search misses the CPU's cache, so this tries the fingerprints
+   * first.
+   */
   find(key: string): number {
     const fingerprint = fingerprintOf(key);
     let index = -1;
@@ -103,7 +116,10 @@ export class Leaf<T extends MapItem> extends Page<T> {
     return copy;
   }
 
-  /** Inserts an item, or replaces the one with its key, whose weight must not be higher. `index` is the result of `search`. */
+  /**
+   * Inserts an item, or replaces the one with its key, whose weight must not be higher. `index` is the result of
+   * `search`.
+   */
   put(index: number, item: T, schema: Schema<T>): void {
     const { slots } = this;
     const record = writer.encode(item, schema.format);
@@ -120,7 +136,10 @@ export class Leaf<T extends MapItem> extends Page<T> {
     this.#include(item.version ?? 0, item.modified, schema);
   }
 
-  /** Writes a record over the one at `index` or into the free space, and returns its offset, or null if there is no room. */
+  /**
+   * Writes a record over the one at `index` or into the free space, and returns its offset, or null if there is no
+   * room.
+   */
   #store(record: Uint8Array, index: number): number | null {
     let offset = this.#end;
     if (index >= 0 && !this.isShared && record.length <= this.sizeAt(index)) offset = this.slots[index] as number;

@@ -1,7 +1,7 @@
 // A slotted page: a list of items, most of which are records in one buffer.
 //
-// The slots are in the order of the list, and the records in any order, with gaps where deleted ones were. Only `Packer` copies records
-// out of a page, and it leaves the gaps behind, so no deleted value reaches a file or a peer.
+// The slots are in the order of the list, and the records in any order, with gaps where deleted ones were. Only
+// `Packer` copies records out of a page, and it leaves the gaps behind, so no deleted value reaches a file or a peer.
 
 import { HEADER_BYTES, keyAt, keyLengthAt, NO_BYTES, reader, sizeAt, writer, asPageBytes } from "./records.js";
 import type { Keyed, PageBytes, RecordFormat } from "./records.js";
@@ -46,7 +46,10 @@ export class Page<T extends Keyed> {
     return at < 0;
   }
 
-  /** Binary search in a sorted page. Returns the key's index, or else the complement (`~`) of the index at which it belongs. */
+  /**
+   * Binary search in a sorted page. Returns the key's index, or else the complement (`~`) of the index at which it
+   * belongs.
+   */
   search(key: string): number {
     const { bytes, slots } = this;
     let low = 0;
@@ -87,7 +90,10 @@ export class Page<T extends Keyed> {
 
 let scratch = NO_BYTES;
 
-/** Joins pages into one whose records are in order and have no gaps. All packers share a buffer, so only the newest is valid. */
+/**
+ * Joins pages into one whose records are in order and have no gaps. All packers share a buffer, so only the newest is
+ * valid.
+ */
 export class Packer<T extends Keyed> {
   readonly #format: RecordFormat<T> | null;
   readonly #slots: Slot<T>[] = [];

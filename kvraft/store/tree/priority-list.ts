@@ -1,5 +1,6 @@
-// A sorted list that is also a priority queue, as in a tournament tree: each node knows the highest weight below it, so the queue
-// takes no memory for an item. These methods change only the weights of nodes, which no view reads, so they copy nothing.
+// A sorted list that is also a priority queue, as in a tournament tree: each node knows the highest weight below it, so
+// the queue takes no memory for an item. These methods change only the weights of nodes, which no view reads, so they
+// copy nothing.
 
 import { Branch, type TreeNode } from "./branch.js";
 import type { Leaf, MapItem, Schema } from "./leaf.js";
@@ -7,19 +8,25 @@ import type { RecordFormat } from "./records.js";
 import { SortedList } from "./sorted-list.js";
 
 export class PriorityList<T extends MapItem> extends SortedList<T> {
-  /** Deleting the heaviest item costs no more than deleting any other, because only `takeHeaviest` and `reweigh` lower a leaf's weight. */
+  /**
+   * Deleting the heaviest item costs no more than deleting any other, because only `takeHeaviest` and `reweigh` lower a
+   * leaf's weight.
+   */
   constructor(format: RecordFormat<T>, weigh: Schema<T>["weigh"]) {
     super(format, { weigh, keepsBounds: true });
   }
 
-  /** An upper bound of the weights in the queue. An item's weight may fall at any time, but must not rise without `reweigh`. */
+  /**
+   * An upper bound of the weights in the queue. An item's weight may fall at any time, but must not rise without
+   * `reweigh`.
+   */
   get maxWeight(): number {
     return this.root.maxWeight;
   }
 
   /**
-   * Offers to `take` each item of the heaviest leaf that has at least `minWeight`. If that returns true, the item leaves the queue,
-   * but not the list. `add` puts it back, and it may also be offered again without that.
+   * Offers to `take` each item of the heaviest leaf that has at least `minWeight`. If that returns true, the item
+   * leaves the queue, but not the list. `add` puts it back, and it may also be offered again without that.
    */
   takeHeaviest(minWeight: number, take: (item: T) => boolean): void {
     const heaviest = ({ children }: Branch<T>): TreeNode<T> =>

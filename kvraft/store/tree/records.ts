@@ -1,8 +1,8 @@
 // The encoding of one item as a record in a page.
 //
-// A record begins with its own size and the length of its key, as two little-endian bytes each. The key follows, one byte for each
-// character, and then the fields that a `RecordFormat` writes. Snapshots of cluster version 4 hold records, so this encoding must
-// not change.
+// A record begins with its own size and the length of its key, as two little-endian bytes each. The key follows, one
+// byte for each character, and then the fields that a `RecordFormat` writes. Snapshots of cluster version 4 hold
+// records, so this encoding must not change.
 
 import { BytePool, InvariantError } from "../../../runtime/index.js";
 

@@ -1,4 +1,5 @@
-// Pages on their way to and from a snapshot. A saved page is a sequence of records in the order of their keys, without gaps.
+// Pages on their way to and from a snapshot. A saved page is a sequence of records in the order of their keys, without
+// gaps.
 
 import { isBytes } from "../../../runtime/index.js";
 import type { Leaf, MapItem } from "./leaf.js";
@@ -37,8 +38,8 @@ function savedPageOf<T extends MapItem>({ bytes, slots }: Page<T>): SavedPage<T>
 }
 
 /**
- * Validates the sizes and the order of a saved page's records, and returns a view of them for `SortedList.append`. `onRecord` must
- * validate their fields. @throws InvariantError
+ * Validates the sizes and the order of a saved page's records, and returns a view of them for `SortedList.append`.
+ * `onRecord` must validate their fields. @throws InvariantError
  */
 export function readPage<T extends MapItem>(
   records: unknown,

@@ -1,4 +1,5 @@
-// The reads of a B+tree. Ranges are half-open, and an empty upper bound means unbounded. Every method charges the work meter.
+// The reads of a B+tree. Ranges are half-open, and an empty upper bound means unbounded. Every method charges the work
+// meter.
 
 import { charge } from "../../../runtime/index.js";
 import { Branch, leavesOf, type TreeNode } from "./branch.js";
@@ -16,14 +17,19 @@ export function chargeSearch(key: string): void {
 /** @internal Reads an item of a leaf in place of the tree's format. It gets the key if that is known. */
 export type ItemReader<T extends MapItem> = (leaf: Leaf<T>, index: number, key?: string) => T;
 
-/** Items in the order of their keys, compared as JavaScript compares strings. Each read of a packed item returns a new object. */
+/**
+ * Items in the order of their keys, compared as JavaScript compares strings. Each read of a packed item returns a new
+ * object.
+ */
 export class SortedItems<T extends MapItem> {
   /** @internal */
   protected root: TreeNode<T>;
   /** @internal */
   protected readonly schema: Schema<T>;
 
-  /** The key of the last search and its leaf, until the tree changes. A command usually reads a key before it writes it. */
+  /**
+   * The key of the last search and its leaf, until the tree changes. A command usually reads a key before it writes it.
+   */
   #pathKey: string | undefined;
   #leaf: Leaf<T> | undefined;
   /** @internal The index in each branch on the way to that key, and then the result of `Page.search`. */
@@ -61,7 +67,10 @@ export class SortedItems<T extends MapItem> {
     return index < 0 ? undefined : (read?.(leaf, index, key) ?? leaf.itemAt(index, this.schema.format, key));
   }
 
-  /** Yields the items with keys >= `key`, in order. The list must not change during the iteration; a frozen one never does. */
+  /**
+   * Yields the items with keys >= `key`, in order. The list must not change during the iteration; a frozen one never
+   * does.
+   */
   from(key = ""): Generator<T, void, undefined> {
     return this.fromWith(key);
   }
@@ -88,12 +97,16 @@ export class SortedItems<T extends MapItem> {
     return Math.max(0, (to === "" ? this.size : this.#rankOf(to)) - this.#rankOf(from));
   }
 
-  /** Yields the items in [from, to) that were modified after `time`. It skips the leaves that are known to have none. */
+  /**
+   * Yields the items in [from, to) that were modified after `time`. It skips the leaves that are known to have none.
+   */
   *modifiedAfter(time: number, from: string, to: string): Generator<T, void, undefined> {
     for (const items of this.blocksModifiedAfter(time, from, to)) yield* items;
   }
 
-  /** Like `modifiedAfter`, with one list for each leaf that it has to read, so that the caller can pause between leaves. */
+  /**
+   * Like `modifiedAfter`, with one list for each leaf that it has to read, so that the caller can pause between leaves.
+   */
   *blocksModifiedAfter(time: number, from: string, to: string): Generator<T[], void, undefined> {
     chargeSearch(from);
     chargeSearch(to);

@@ -1,8 +1,8 @@
 // A copy-on-write B+tree whose leaves are byte pages, so that the garbage collector finds no object for a key.
 //
-// `freeze` returns a view in O(1), after which a write copies the nodes on its path. A node that is too full or too thin is rebuilt
-// together with its two neighbours, as in SQLite. That one operation splits and merges, and keeps pages about four fifths full.
-// Replicas may divide the same items differently, so no result may depend on the layout.
+// `freeze` returns a view in O(1), after which a write copies the nodes on its path. A node that is too full or too
+// thin is rebuilt together with its two neighbours, as in SQLite. That one operation splits and merges, and keeps pages
+// about four fifths full. Replicas may divide the same items differently, so no result may depend on the layout.
 
 import { charge } from "../../../runtime/index.js";
 import { Branch, leavesOf, type TreeNode } from "./branch.js";
@@ -19,7 +19,10 @@ const byVersion = (version: number): number => version;
 
 /** Sorted items that can change. */
 export class SortedList<T extends MapItem> extends SortedItems<T> {
-  /** @internal The bytes that were copied because a view may share them. A view keeps alive at most what this gains meanwhile. */
+  /**
+   * @internal The bytes that were copied because a view may share them. A view keeps alive at most what this gains
+   * meanwhile.
+   */
   copiedBytes = 0;
   /** The ownership token. Each view replaces it, which marks all existing nodes as shared. */
   #owner: object;
@@ -73,7 +76,10 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
     return new SortedItems(this.root, this.schema);
   }
 
-  /** @internal Copies the items of a sorted page without gaps. @throws InvariantError unless they follow all keys of the list. */
+  /**
+   * @internal Copies the items of a sorted page without gaps. @throws InvariantError unless they follow all keys of the
+   * list.
+   */
   append(page: Page<T>): void {
     if (page.slots.length === 0) return;
     if (this.countIn(page.keyAt(0), "") > 0) throw damagedPage("its keys are not above those of the page before");

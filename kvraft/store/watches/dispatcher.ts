@@ -1,9 +1,10 @@
 // Hands the changes of each revision to the watches of their keys, for the Clerk's watches and for etcd's.
 //
-// Watches of the same range form a group, and an interval tree finds the groups of a key, so a write costs nothing for watches of
-// other keys. Revisions wait in a backlog, and are dispatched in order and in slices: one deleteRange, or one put with 100,000
-// watches, must not block the event loop. A dispatch first collects the revision's changes per group, and then delivers each
-// group's changes to its subscribers. A subclass defines what a change is, how many a group may collect, and how they are delivered.
+// Watches of the same range form a group, and an interval tree finds the groups of a key, so a write costs nothing for
+// watches of other keys. Revisions wait in a backlog, and are dispatched in order and in slices: one deleteRange, or
+// one put with 100,000 watches, must not block the event loop. A dispatch first collects the revision's changes per
+// group, and then delivers each group's changes to its subscribers. A subclass defines what a change is, how many a
+// group may collect, and how they are delivered.
 
 import { Queue, type WorkBudget } from "../../../runtime/index.js";
 import type { ByteString } from "../../etcd-commands.js";
@@ -21,8 +22,8 @@ export interface WatchGroup<S, C> extends Range {
 }
 
 /**
- * `S` is a subscriber, whose `next` is the first revision that it needs. `C` is a change of one key, and `P` a revision in the
- * backlog. Looking up one key costs one unit of the budget.
+ * `S` is a subscriber, whose `next` is the first revision that it needs. `C` is a change of one key, and `P` a revision
+ * in the backlog. Looking up one key costs one unit of the budget.
  */
 export abstract class Dispatcher<S extends { readonly next: number }, C, P extends { readonly revision: number }> {
   protected readonly budget: WorkBudget;
@@ -44,10 +45,15 @@ export abstract class Dispatcher<S extends { readonly next: number }, C, P exten
   /** Returns the bytes that a change counts for in each of the `sharers` groups that watch its key. */
   protected abstract bytesOf(change: C, sharers: number): number;
 
-  /** Accounts for the change that has just been added to a group. Returns false if the group must drop its changes instead. */
+  /**
+   * Accounts for the change that has just been added to a group. Returns false if the group must drop its changes
+   * instead.
+   */
   protected abstract account(pending: P, group: WatchGroup<S, C>, bytes: number): boolean;
 
-  /** Delivers the collected changes of the groups that have not dropped them, and yields whenever the budget is spent. */
+  /**
+   * Delivers the collected changes of the groups that have not dropped them, and yields whenever the budget is spent.
+   */
   protected abstract deliver(pending: P, groups: readonly WatchGroup<S, C>[]): Generator<void>;
 
   /** Tells a subscriber that it will not get the changes of `revision`. */

@@ -1,7 +1,8 @@
 // The dispatcher of the Clerk's watches, each of which watches a prefix.
 //
-// Revisions are dispatched at once until a budget of steps is used up. After that they wait in order, and `work` continues in slices.
-// Prefixes and rows are the Clerk's text. The dispatcher matches their bytes, which do not depend on the cluster version.
+// Revisions are dispatched at once until a budget of steps is used up. After that they wait in order, and `work`
+// continues in slices. Prefixes and rows are the Clerk's text. The dispatcher matches their bytes, which do not depend
+// on the cluster version.
 
 import { getOrMake, WorkBudget } from "../../../runtime/index.js";
 import type { RevisionRow } from "../../commands.js";
@@ -75,7 +76,9 @@ export class Fanout extends Dispatcher<Subscriber, StoredRow, Published> {
     return this.overlaps(prefix.replace(/[\u00ee-\u01ff].*/s, ""));
   }
 
-  /** Dispatches or queues a revision. `rows` may be iterated later, so it must not depend on the store's current state. */
+  /**
+   * Dispatches or queues a revision. `rows` may be iterated later, so it must not depend on the store's current state.
+   */
   publish(revision: number, rows: Iterable<StoredRow>): void {
     this.backlog.push({ revision, rows });
     if (this.backlog.length > 1 || !this.drain()) return;

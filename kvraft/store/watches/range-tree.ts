@@ -1,5 +1,6 @@
-// An interval tree: an AVL tree of half-open key ranges, ordered by their start, in which each node knows the highest end below it.
-// Finding the ranges that contain a key takes logarithmic time per match, however many other ranges there are.
+// An interval tree: an AVL tree of half-open key ranges, ordered by their start, in which each node knows the highest
+// end below it. Finding the ranges that contain a key takes logarithmic time per match, however many other ranges there
+// are.
 
 import type { ByteString } from "../../etcd-commands.js";
 

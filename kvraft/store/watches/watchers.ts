@@ -38,7 +38,10 @@ class LongPoll implements Subscriber {
   }
 }
 
-/** The long polls of watches that have no stream: those of older clients, and all in cluster version 1. They are not replicated. */
+/**
+ * The long polls of watches that have no stream: those of older clients, and all in cluster version 1. They are not
+ * replicated.
+ */
 export class Watchers {
   readonly #fanout: Fanout;
   readonly #polls = new Set<LongPoll>();
@@ -53,7 +56,9 @@ export class Watchers {
     return this.#polls.size;
   }
 
-  /** Waits for the first change under `prefix` at revision `from` or later. `from` must be above the store's revision. */
+  /**
+   * Waits for the first change under `prefix` at revision `from` or later. `from` must be above the store's revision.
+   */
   wait(prefix: string, from: number): Promise<QueryResult> {
     return new Promise((resolve) => {
       const poll = new LongPoll(this, prefix, from, resolve);
@@ -64,8 +69,8 @@ export class Watchers {
   }
 
   /**
-   * Answers the polls of the keys that one command has changed. `backwards` has the newest change first, `next` is the revision
-   * after the command, and `now` returns a key's current item.
+   * Answers the polls of the keys that one command has changed. `backwards` has the newest change first, `next` is the
+   * revision after the command, and `now` returns a key's current item.
    * @deprecated The store does this itself in `apply`.
    */
   tell(backwards: readonly ToldChange[], next: number, now: (key: string) => ToldItem | undefined): void {
@@ -85,8 +90,8 @@ export class Watchers {
   }
 
   /**
-   * Times out idle long polls; call it periodically. A poll that was already waiting at the previous call gets an empty reply,
-   * which tells its client to continue from revision `next`.
+   * Times out idle long polls; call it periodically. A poll that was already waiting at the previous call gets an empty
+   * reply, which tells its client to continue from revision `next`.
    */
   turn(next: number): void {
     for (const poll of this.#polls) {

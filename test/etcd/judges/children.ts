@@ -1,5 +1,5 @@
-// The child processes and scratch directories of one judge file. Importing this module registers the hooks that remove them
-// after the file's last test, and that print the end of each running server's output if a test fails.
+// The child processes and scratch directories of one judge file. Importing this module registers the hooks that remove
+// them after the file's last test, and that print the end of each running server's output if a test fails.
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
@@ -37,7 +37,9 @@ export function adopt(child: LaunchedChild): void {
   children.push(child);
 }
 
-/** A program of another project, in its own process group. On Linux the kernel also kills it if the test's process dies. */
+/**
+ * A program of another project, in its own process group. On Linux the kernel also kills it if the test's process dies.
+ */
 export class Child extends LaunchedChild {
   constructor(file: string, args: readonly string[], options: ChildOptions = {}) {
     const { name = basename(file), cwd, env, input, user, orphanSignal = "KILL" } = options;

@@ -1,7 +1,8 @@
 // Seeded random calls in the form of the JSON gateway, for the comparison with a real etcd.
 //
 // The calls avoid four faults that are known from etcd 3.4, and that kvraft does not copy:
-// - It crashes on an unknown sort target, and on a put that keeps the value or lease of a key that its transaction has deleted.
+// - It crashes on an unknown sort target, and on a put that keeps the value or lease of a key that its transaction has
+//   deleted.
 // - Its sort is stable only for up to twelve keys.
 // - With a sort target and a limit but no sort order, it applies the limit before it sorts.
 // - A nested delete with the range end "\0" hides other nested deletes from its check for duplicate keys.

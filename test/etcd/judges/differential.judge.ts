@@ -1,5 +1,5 @@
-// Differential testing: a real etcd and three kvraft nodes get the same calls over the JSON gateway, and must give the same answers.
-// `TEST_SEED` chooses other calls.
+// Differential testing: a real etcd and three kvraft nodes get the same calls over the JSON gateway, and must give the
+// same answers. `TEST_SEED` chooses other calls.
 import { deepStrictEqual, doesNotMatch } from "node:assert";
 import { Agent, request, type IncomingMessage } from "node:http";
 import { createInterface } from "node:readline";
@@ -41,9 +41,12 @@ interface Answer {
 const parse = (text: string): Answer =>
   JSON.parse(text, (name, value: unknown) => (IGNORED.has(name) ? undefined : value)) as Answer;
 
-/** Removes what may differ between two etcd clusters too: the order of unordered lists, and the time that has passed. */
+/**
+ * Removes what may differ between two etcd clusters too: the order of unordered lists, and the time that has passed.
+ */
 function normalized(path: string, answer: Answer): Answer {
-  // Debian builds etcd with a newer JSON gateway, which does not repeat an error's message in `error`. Clients still read that.
+  // Debian builds etcd with a newer JSON gateway, which does not repeat an error's message in `error`. Clients still
+  // read that.
   if (answer.error === answer.message) delete answer.error;
   // That gateway also answers a failed precondition with 400. kvraft keeps 412, on which programs may rely.
   if (answer.code === FAILED_PRECONDITION && answer.status === 400) answer.status = 412;
@@ -55,8 +58,8 @@ function normalized(path: string, answer: Answer): Answer {
 }
 
 /**
- * A transaction can put and delete the same key through the gaps in etcd's check for duplicates. etcd then reports both changes, and
- * kvraft only their net effect.
+ * A transaction can put and delete the same key through the gaps in etcd's check for duplicates. etcd then reports both
+ * changes, and kvraft only their net effect.
  */
 function netEffect(events: readonly WatchEvent[]): WatchEvent[] {
   const net = new Map<string, WatchEvent>();

@@ -34,7 +34,8 @@ afterAll(async () => {
 });
 
 describe.concurrent("etcdctl", () => {
-  // Its verdict depends on the speed of the machine, so only errors count. It writes 150 keys a second for a minute, or until SIGINT.
+  // Its verdict depends on the speed of the machine, so only errors count. It writes 150 keys a second for a minute, or
+  // until SIGINT.
   test("check perf has no failed request", async ({ expect }) => {
     const check = spawnEtcdctl("check", "perf");
     const enough = byDepth(600, Infinity);

@@ -1,9 +1,10 @@
-// Starting a node costs more than most tests of etcd's Go client, so in a shallow run many of them take turns on the same nodes.
+// Starting a node costs more than most tests of etcd's Go client, so in a shallow run many of them take turns on the
+// same nodes.
 import { Cluster } from "./harness.js";
 
 /**
- * The tests that need no more than a store without keys and leases. They stop no node, compact nothing, expect no particular
- * revision, and leave no write in flight.
+ * The tests that need no more than a store without keys and leases. They stop no node, compact nothing, expect no
+ * particular revision, and leave no write in flight.
  */
 export const CAN_SHARE: ReadonlySet<string> = new Set([
   "TestKVDeleteRange",

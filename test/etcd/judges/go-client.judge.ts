@@ -29,7 +29,9 @@ const LEFT_OUT: Readonly<Record<string, string>> = {
 /** The number of tests that etcd 3.5.16 has beside those. */
 const EXPECTED_TESTS = 123;
 
-/** These tests race against the wall clock, often with a lease of a few seconds, so their nodes elect a leader quickly. */
+/**
+ * These tests race against the wall clock, often with a lease of a few seconds, so their nodes elect a leader quickly.
+ */
 const RACING = new Set([
   "TestKVPutStoppedServerAndClose",
   "TestLeaseDeleteRangeContendDel",
@@ -54,7 +56,9 @@ const RACING = new Set([
 /** These tests skip themselves if they lose a race of their own. */
 const MAY_SKIP = new Set(["TestLeaseRenewLostQuorum", "TestWatchResumeInitRev"]);
 
-/** This test starts seven clusters, one after another. It runs first, so that it does not finish long after the others. */
+/**
+ * This test starts seven clusters, one after another. It runs first, so that it does not finish long after the others.
+ */
 const SLOWEST = "TestLeasingSessionExpireCancel";
 
 const SHIM = "judge/integration";
@@ -72,11 +76,12 @@ const names = found.filter((name) => !(name in LEFT_OUT));
 
 /**
  * Adapts a test file. All files join one package, the shim replaces the imports that would compile etcd's whole
- * server, and each timeout whose only effect is to fail the test is extended. Two tests end with a check of etcd's count of requests
- * by client version. kvraft has no such metric, so they return before it. The two tests that contend with a delete cancel their last put,
- * and assume that it cannot take effect afterwards. No server promises that, so here they wait for it.
- * TestLeaseRenewLostQuorum leaves two seconds for two restarts and an election, so it gets a longer lease, and an outage that still
- * spans a keep-alive. A shallow run has fewer clients in TestLeasingPutGetDeleteConcurrent.
+ * server, and each timeout whose only effect is to fail the test is extended. Two tests end with a check of etcd's
+ * count of requests by client version. kvraft has no such metric, so they return before it. The two tests that contend
+ * with a delete cancel their last put, and assume that it cannot take effect afterwards. No server promises that, so
+ * here they wait for it. TestLeaseRenewLostQuorum leaves two seconds for two restarts and an election, so it gets a
+ * longer lease, and an outage that still spans a keep-alive. A shallow run has fewer clients in
+ * TestLeasingPutGetDeleteConcurrent.
  *
  * TestLeasingReconnectOwnerRevokeCompact leaves five seconds for a node's catch-up and five writes in a row, which a
  * busy disk exceeds. Its timeout stays below the session's TTL of 60 s, because an expiry would also free the key.

@@ -1,5 +1,6 @@
-// Runs the commands and programs of docs/use/etcd.md as printed, and compares their output with the page. Only the ports differ,
-// because the documented ones may belong to a real etcd on this machine. The tests run in order, and share one cluster.
+// Runs the commands and programs of docs/use/etcd.md as printed, and compares their output with the page. Only the
+// ports differ, because the documented ones may belong to a real etcd on this machine. The tests run in order, and
+// share one cluster.
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 

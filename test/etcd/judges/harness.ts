@@ -94,7 +94,10 @@ export class Cluster extends LocalCluster {
     return gateway<T>(url, path, request, await this.rootOn(url));
   }
 
-  /** Linux shares the CPU equally between sessions. Without one of its own, a node starves beside the clients, which each have one. */
+  /**
+   * Linux shares the CPU equally between sessions. Without one of its own, a node starves beside the clients, which
+   * each have one.
+   */
   protected override optionsOf() {
     return { hasGroup: true };
   }

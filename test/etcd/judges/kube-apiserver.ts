@@ -37,7 +37,8 @@ export class ApiServer {
       "--endpoint-reconciler-type=none",
       `--cert-dir=${this.#path("certs")}`,
       `--token-auth-file=${this.#path("tokens.csv")}`,
-      // With RBAC the server exits unless it can create its default roles within 30 seconds, which a busy machine may miss.
+      // With RBAC the server exits unless it can create its default roles within 30 seconds, which a busy machine may
+      // miss.
       "--authorization-mode=AlwaysAllow",
       "--anonymous-auth=false",
       `--service-account-issuer=${url}`,
@@ -74,7 +75,9 @@ export class ApiServer {
     return new Child(program("kube-scheduler"), flags);
   }
 
-  /** Sends one request to a path of the API, and returns the parsed response. An error names its reason as kubectl does. */
+  /**
+   * Sends one request to a path of the API, and returns the parsed response. An error names its reason as kubectl does.
+   */
   async raw<T>(verb: keyof typeof METHODS, path: string, body?: object): Promise<T> {
     return JSON.parse(await this.#send(METHODS[verb], path, body)) as T;
   }

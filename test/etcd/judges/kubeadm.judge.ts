@@ -1,5 +1,5 @@
-// Runs kubeadm's preflight checks of an external etcd. Its other checks are about the machine, which is no Kubernetes node. So all
-// failures are turned into warnings, and the tests read those about etcd.
+// Runs kubeadm's preflight checks of an external etcd. Its other checks are about the machine, which is no Kubernetes
+// node. So all failures are turned into warnings, and the tests read those about etcd.
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 
@@ -12,7 +12,10 @@ const KUBEADM = program("kubeadm");
 const API_VERSION = "kubeadm.k8s.io/v1beta4";
 /** Without a fixed version, kubeadm asks the internet for the latest. */
 const KUBERNETES_VERSION = "v1.34.0";
-/** kubeadm refuses a loopback address for the API server. This one is reserved for documentation, and no check connects to it. */
+/**
+ * kubeadm refuses a loopback address for the API server. This one is reserved for documentation, and no check connects
+ * to it.
+ */
 const API_ADDRESS = "192.0.2.1";
 
 /** Returns kubeadm's complaints about the etcd that `external` describes. */

@@ -1,5 +1,5 @@
-// The story of a kube-apiserver that stores its objects in kvraft, over mutual TLS and as a restricted user. Its tests run in order,
-// and share the server.
+// The story of a kube-apiserver that stores its objects in kvraft, over mutual TLS and as a restricted user. Its tests
+// run in order, and share the server.
 import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 

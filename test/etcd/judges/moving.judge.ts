@@ -1,5 +1,6 @@
-// Moves a kube-apiserver from a real etcd to three kvraft nodes and back, with the commands of docs/operate/moving-from-etcd.md as printed.
-// Only the ports differ, because the documented ones may belong to a real etcd on this machine. The tests run in order.
+// Moves a kube-apiserver from a real etcd to three kvraft nodes and back, with the commands of
+// docs/operate/moving-from-etcd.md as printed. Only the ports differ, because the documented ones may belong to a real
+// etcd on this machine. The tests run in order.
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
@@ -90,7 +91,10 @@ async function moveToEtcd(): Promise<void> {
 const configMap = (name: string, value = "first") => ({ metadata: { name }, data: { value } });
 const lineOf = (type: string, { metadata }) => `${type} ${metadata.name} ${metadata.resourceVersion}`;
 
-/** Creates, changes and deletes an object. Returns the events that a watch must show, without the delete's resource version. */
+/**
+ * Creates, changes and deletes an object. Returns the events that a watch must show, without the delete's resource
+ * version.
+ */
 async function churn(name: string): Promise<unknown[]> {
   const added = await api.raw("create", MAPS, configMap(name));
   const modified = await api.raw("replace", `${MAPS}/${name}`, configMap(name, "second"));

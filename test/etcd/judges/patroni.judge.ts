@@ -1,5 +1,5 @@
-// Two Patronis with PostgreSQL keep their leader lock in kvraft, through the JSON gateway and as a restricted user with a password.
-// The tests run in order.
+// Two Patronis with PostgreSQL keep their leader lock in kvraft, through the JSON gateway and as a restricted user with
+// a password. The tests run in order.
 import { execFileSync } from "node:child_process";
 import { chownSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";

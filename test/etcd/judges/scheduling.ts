@@ -1,5 +1,5 @@
-// Gives the pods of deploy/kubernetes/ to the real kube-scheduler. The machines are only objects, and the test makes the pods, because
-// there is no kubelet and no controller.
+// Gives the pods of deploy/kubernetes/ to the real kube-scheduler. The machines are only objects, and the test makes
+// the pods, because there is no kubelet and no controller.
 import { fileURLToPath } from "node:url";
 
 import { expect } from "vitest";
@@ -34,7 +34,9 @@ async function addMachine(api: ApiServer, name: string, taints: readonly object[
   await api.raw("replace", `/api/v1/nodes/${name}`, { ...created, spec: { taints } });
 }
 
-/** Makes the set's pods in a namespace of their own, so that no other pods count. `spread` extends their constraints. */
+/**
+ * Makes the set's pods in a namespace of their own, so that no other pods count. `spread` extends their constraints.
+ */
 async function addPods(api: ApiServer, namespace: string, set: StatefulSet, spread: object = {}): Promise<void> {
   const { replicas, template } = set.spec;
   const spec = {

@@ -17,8 +17,8 @@ export abstract class SecuredCluster extends Cluster {
   abstract addUser(name: string, prefixes: readonly string[]): Promise<Identity>;
 
   /**
-   * Kills the leader `kills` times, and then restarts each node in turn. After each stop, `check` must see the judged program go on.
-   * An ordinary user must get no more errors than root meanwhile.
+   * Kills the leader `kills` times, and then restarts each node in turn. After each stop, `check` must see the judged
+   * program go on. An ordinary user must get no more errors than root meanwhile.
    */
   async disturb(kills: number, check: () => Promise<void>): Promise<void> {
     const twins = new Twins(this, await this.rootOn(this.urlOf(1)), await this.addUser("twin", ["twins/"]));

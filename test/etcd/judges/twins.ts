@@ -1,4 +1,5 @@
-// Compares an ordinary user with root. Both make the same calls at the same moments, and keep a watch open, on each node that stays up.
+// Compares an ordinary user with root. Both make the same calls at the same moments, and keep a watch open, on each
+// node that stays up.
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 

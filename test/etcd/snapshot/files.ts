@@ -1,4 +1,5 @@
-// Builds small files in etcd's format. It shares no code with the reader or the writer, and can vary what they take as given.
+// Builds small files in etcd's format. It shares no code with the reader or the writer, and can vary what they take as
+// given.
 import { createHash } from "node:crypto";
 
 import protobuf from "protobufjs/light.js";

@@ -75,7 +75,10 @@ export class Client {
     return this.responses.splice(0);
   }
 
-  /** Removes the responses so far, and returns them as lines like "0 @3 put a@3", which name the watch and the header's revision. */
+  /**
+   * Removes the responses so far, and returns them as lines like "0 @3 put a@3", which name the watch and the header's
+   * revision.
+   */
   lines(): string[] {
     return this.take().map((response) => {
       const { cancelReason, compactRevision, events = [], header, watchId } = response;
@@ -96,7 +99,10 @@ export interface NodeOptions {
   readonly maxWatches?: number;
 }
 
-/** The Watch service on a store without a log, to which a test applies commands directly. The store begins at revision 1. */
+/**
+ * The Watch service on a store without a log, to which a test applies commands directly. The store begins at revision
+ * 1.
+ */
 export class Node {
   readonly store = new KvStore();
   /** The end of the restore in progress. */

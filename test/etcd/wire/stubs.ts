@@ -23,8 +23,8 @@ export interface Served {
 }
 
 /**
- * Listens with stub services until the test ends. `watch` records its streams, and `put` succeeds. The clock's time moves only by
- * `advance`, so a stalled machine triggers no timeout, and its timers are fast.
+ * Listens with stub services until the test ends. `watch` records its streams, and `put` succeeds. The clock's time
+ * moves only by `advance`, so a stalled machine triggers no timeout, and its timers are fast.
  */
 export async function serve(stubs: Partial<Services> = {}, options: Partial<ListenOptions> = {}) {
   const real = realRuntime().clock;

@@ -28,9 +28,9 @@ const MOST_DELIVERIES = 100_000;
 const NOBODY = -1;
 
 /**
- * A cluster of consensus cores without drivers, stepped by the test. Messages wait until the test delivers, drops, duplicates
- * or reorders them. Writes complete immediately unless the test holds them, and only the test advances time. After every
- * step, an oracle checks the engine's safety and durability invariants.
+ * A cluster of consensus cores without drivers, stepped by the test. Messages wait until the test delivers, drops,
+ * duplicates or reorders them. Writes complete immediately unless the test holds them, and only the test advances time.
+ * After every step, an oracle checks the engine's safety and durability invariants.
  */
 export class EngineCluster<Q extends RequestMessage, A extends Message, C extends ReplicaCore<Q, A, SteppedState>> {
   readonly config: ReplicaConfig;

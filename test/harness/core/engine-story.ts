@@ -7,8 +7,8 @@ import { EngineCluster } from "./engine-cluster.js";
 import type { SteppedState } from "./stepped-engine.js";
 
 /**
- * The steps and assertions for stories of any engine. The test advances a cluster of cores one message, crash or disk write
- * at a time, and the cluster's oracle checks every step.
+ * The steps and assertions for stories of any engine. The test advances a cluster of cores one message, crash or disk
+ * write at a time, and the cluster's oracle checks every step.
  */
 export class EngineStory<
   Q extends RequestMessage,

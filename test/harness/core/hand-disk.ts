@@ -11,8 +11,8 @@ export interface UnsyncedBlock {
 const BLOCK_BYTES = 8;
 
 /**
- * A fake disk under the test's control. The test decides when a sync completes, at which operation power is lost, and which
- * unsynced blocks and directory entries survive. All paths are in one directory.
+ * A fake disk under the test's control. The test decides when a sync completes, at which operation power is lost, and
+ * which unsynced blocks and directory entries survive. All paths are in one directory.
  */
 export class HandDisk {
   isFull = false;
@@ -44,7 +44,10 @@ export class HandDisk {
     this.#powerEndsAt = this.operations + count;
   }
 
-  /** Cuts the power now. `survives` selects the unsynced blocks that persist, and `namesSurvive` covers directory entries. */
+  /**
+   * Cuts the power now. `survives` selects the unsynced blocks that persist, and `namesSurvive` covers directory
+   * entries.
+   */
   losePower(survives: (block: UnsyncedBlock) => boolean, namesSurvive: boolean): void {
     this.#life++;
     this.operations = 0;

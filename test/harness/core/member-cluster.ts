@@ -13,7 +13,10 @@ import { SEED } from "../runner/depth.js";
 import type { EngineClusterOptions } from "./engine-cluster.js";
 import { EngineStory } from "./engine-story.js";
 
-/** Builds a list from a notation such as "0 1 (2) 3:new": a learner stands in parentheses, and an incarnation after a colon. */
+/**
+ * Builds a list from a notation such as "0 1 (2) 3:new": a learner stands in parentheses, and an incarnation after a
+ * colon.
+ */
 export function listOf(notation: string, generation = 1): MemberList {
   const members = notation.split(" ").map((word) => {
     const [id, incarnation = ""] = word.replace(/[()]/g, "").split(":");

@@ -6,7 +6,9 @@ import { PaxosCluster, type PaxosClusterOptions } from "./paxos-cluster.js";
 export class ChangingCluster extends PaxosCluster {
   #generation = 0;
 
-  /** Returns `size` servers, of which the first `founders` are members and the others wait to be added. Server 0 leads. */
+  /**
+   * Returns `size` servers, of which the first `founders` are members and the others wait to be added. Server 0 leads.
+   */
   static founded(founders: number, size: number, options: PaxosClusterOptions = {}): ChangingCluster {
     return new ChangingCluster(size, { ...options, founders }).begin();
   }

@@ -53,8 +53,8 @@ function randomConfig(random: SeededRandom): Partial<ReplicaConfig> {
 }
 
 /**
- * Generates the action weights of one schedule, and disables half of the faults (swarm testing). A cluster that suffers all
- * faults at once makes no progress, and so exposes no bugs.
+ * Generates the action weights of one schedule, and disables half of the faults (swarm testing). A cluster that suffers
+ * all faults at once makes no progress, and so exposes no bugs.
  */
 function randomWeights(random: SeededRandom): [Action, number][] {
   const maybe = (most: number): number => (random.int(0, 1) === 0 ? 0 : random.int(1, most));
@@ -103,8 +103,9 @@ type Action =
   | "heal";
 
 /**
- * One random schedule of actions on a cluster, whose oracle checks every step. Two more checks look ahead: after each action, no
- * possible election may lose a committed entry, and after a random one, the cluster must commit with one server down.
+ * One random schedule of actions on a cluster, whose oracle checks every step. Two more checks look ahead: after each
+ * action, no possible election may lose a committed entry, and after a random one, the cluster must commit with one
+ * server down.
  */
 export class Schedule {
   readonly cluster: AnyCluster;
@@ -137,7 +138,9 @@ export class Schedule {
     }
   }
 
-  /** Ends all faults, except that one server is down. The others must then commit a new entry if they are a majority. */
+  /**
+   * Ends all faults, except that one server is down. The others must then commit a new entry if they are a majority.
+   */
   #commitWithout(down: number): void {
     const { cluster } = this;
     const others = cluster.all.filter((n) => n !== down);
@@ -158,7 +161,10 @@ export class Schedule {
     cluster.restart(down);
   }
 
-  /** Proposes an entry if there is a leader, runs without faults for a moment, and returns whether the entry is committed. */
+  /**
+   * Proposes an entry if there is a leader, runs without faults for a moment, and returns whether the entry is
+   * committed.
+   */
   #commits(): boolean {
     const { cluster } = this;
     const leader = cluster.leader();

@@ -1,5 +1,6 @@
-// The starting states of random schedules: states that take many rare steps to reach, and in which a mistake does harm soon.
-// Each is reached by running the cores, so that it exists for every engine and the oracle knows what is committed in it.
+// The starting states of random schedules: states that take many rare steps to reach, and in which a mistake does harm
+// soon. Each is reached by running the cores, so that it exists for every engine and the oracle knows what is committed
+// in it.
 
 import type { Message, ReplicaCore, RequestMessage } from "../../../consensus/core/index.js";
 import type { SeededRandom } from "../../../runtime/index.js";
@@ -62,7 +63,9 @@ export const BEHIND_SNAPSHOT: Start = {
   },
 };
 
-/** The leader has begun to promote a learner or to remove a voter, and at most one other server has stored the change. */
+/**
+ * The leader has begun to promote a learner or to remove a voter, and at most one other server has stored the change.
+ */
 export const HALF_CHANGED: Start = {
   name: "a half-done change of members",
   servers: 5,

@@ -36,9 +36,10 @@ export interface CrashOptions extends Pick<ProcessClusterOptions, "startsLater" 
 }
 
 /**
- * A test for each of `engines`. It starts a cluster of processes and clients that record what they do, lets `faults` happen, and
- * checks in the end: the history is linearizable, and all replicas are the same, in status and byte by byte. When `faults`
- * ends, all nodes run and reach one another. A failure leaves data, logs and history behind, and says where.
+ * A test for each of `engines`. It starts a cluster of processes and clients that record what they do, lets `faults`
+ * happen, and checks in the end: the history is linearizable, and all replicas are the same, in status and byte by
+ * byte. When `faults` ends, all nodes run and reach one another. A failure leaves data, logs and history behind, and
+ * says where.
  */
 export function crashTest(title: string, options: CrashOptions, faults: (scene: Scene) => Promise<void>): void {
   const { engines = ENGINE_NAMES, limitMs = 100_000, settings, ...rest } = options;

@@ -1,5 +1,5 @@
-// A small client of etcd's API for tests, over gRPC or the JSON gateway. Messages have the shapes of etcd/messages.ts. A request may
-// leave out fields, and a response has them all, with null for an absent message.
+// A small client of etcd's API for tests, over gRPC or the JSON gateway. Messages have the shapes of etcd/messages.ts.
+// A request may leave out fields, and a response has them all, with null for an absent message.
 
 import { Agent, request as http1Request, type IncomingHttpHeaders, type OutgoingHttpHeaders } from "node:http";
 import { connect, constants, type ClientHttp2Session } from "node:http2";

@@ -56,7 +56,9 @@ export class EtcdNodes {
     return this.node(id).status().etcd!.url;
   }
 
-  /** Calls the JSON gateway of a node without TLS, as in `post(1, "kv/put", {...})`. Returns the body, also of an error. */
+  /**
+   * Calls the JSON gateway of a node without TLS, as in `post(1, "kv/put", {...})`. Returns the body, also of an error.
+   */
   async post<T = Record<string, unknown>>(id: number, path: string, request: object = {}, token?: string): Promise<T> {
     const headers = { connection: "close", ...(token !== undefined && { authorization: token }) };
     const url = `http://127.0.0.1:${this.port(id)}/v3/${path}`;

@@ -1,6 +1,6 @@
 /**
- * A child process with many lock contenders and one runner of a periodic job. At each step it calls its parent process, which
- * acts as the shared resource.
+ * A child process with many lock contenders and one runner of a periodic job. At each step it calls its parent process,
+ * which acts as the shared resource.
  */
 import { once } from "node:events";
 

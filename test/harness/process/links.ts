@@ -3,8 +3,8 @@ import type { NodeAddress } from "../../../server/index.js";
 import { TcpProxy, type Conditions } from "./tcp-proxy.js";
 
 /**
- * A controllable network between node processes, with one TCP proxy for each ordered pair of nodes. Clients bypass it, and
- * connect to the nodes' own addresses.
+ * A controllable network between node processes, with one TCP proxy for each ordered pair of nodes. Clients bypass it,
+ * and connect to the nodes' own addresses.
  */
 export class Links {
   readonly nodes: readonly NodeAddress[];
@@ -30,7 +30,9 @@ export class Links {
     await Promise.all([...this.#proxies.values()].map((proxy) => proxy.close()));
   }
 
-  /** Returns the node list to configure node `id` with, in which the other nodes' addresses are those of its proxies. */
+  /**
+   * Returns the node list to configure node `id` with, in which the other nodes' addresses are those of its proxies.
+   */
   addressesFor(id: number): NodeAddress[] {
     return this.nodes.map((node) => (node.id === id ? node : { ...node, port: this.#proxy(id, node.id).port }));
   }

@@ -16,8 +16,8 @@ const directories: string[] = [];
 
 /** Returns a temporary directory that is removed when the test ends. */
 export function scratch(): string {
-  // Hooks run in reverse order. Only the first directory adds one, so that no directory is removed before a cluster that was
-  // created earlier has stopped writing to it.
+  // Hooks run in reverse order. Only the first directory adds one, so that no directory is removed before a cluster
+  // that was created earlier has stopped writing to it.
   if (directories.length === 0) {
     onTestFinished(() => {
       for (const path of directories.splice(0)) rmSync(path, { recursive: true, force: true });

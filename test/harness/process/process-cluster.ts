@@ -40,7 +40,8 @@ interface Claim {
 }
 
 /**
- * The cluster of one test. It parses the nodes' logs to track the leader, and rejects `broken` if two nodes lead the same term.
+ * The cluster of one test. It parses the nodes' logs to track the leader, and rejects `broken` if two nodes lead the
+ * same term.
  */
 export class ProcessCluster extends LocalCluster {
   readonly #options: ProcessClusterOptions;
@@ -84,7 +85,8 @@ export class ProcessCluster extends LocalCluster {
     return connect({ nodes: this.nodes.filter(({ id }) => ids.includes(id)), ...(secret !== undefined && { secret }) });
   }
 
-  // ---- processes ----------------------------------------------------------------------------------------------------------
+  // ---- processes
+  // ----------------------------------------------------------------------------------------------------------
 
   protected override optionsOf(id: number): Partial<ProgramOptions> {
     return { starter: this.#options.starterFor?.(this.dataOf(id)), onErrorLine: (line) => this.#heard(id, line) };
@@ -100,7 +102,8 @@ export class ProcessCluster extends LocalCluster {
     await this.terminate(...this.runningIds);
   }
 
-  // ---- members ------------------------------------------------------------------------------------------------------------
+  // ---- members
+  // ------------------------------------------------------------------------------------------------------------
 
   /** The generation of the last change of members that a leader has logged as accepted. */
   get generation(): number {
@@ -112,7 +115,8 @@ export class ProcessCluster extends LocalCluster {
     rmSync(this.dataOf(id), { recursive: true });
   }
 
-  // ---- leaders ------------------------------------------------------------------------------------------------------------
+  // ---- leaders
+  // ------------------------------------------------------------------------------------------------------------
 
   /** The leader of a term above `above`, as soon as there is one. */
   leader(above = 0): Promise<Claim> {
@@ -144,7 +148,8 @@ export class ProcessCluster extends LocalCluster {
     this.#leader = { id, term };
   }
 
-  // ---- state --------------------------------------------------------------------------------------------------------------
+  // ---- state
+  // --------------------------------------------------------------------------------------------------------------
 
   async #groups(client = this.#client): Promise<(GroupStatus | undefined)[]> {
     const answers = await client.status({ timeoutMs: STATUS_MS });
@@ -198,7 +203,8 @@ export class ProcessCluster extends LocalCluster {
     });
   }
 
-  // ---- failures -----------------------------------------------------------------------------------------------------------
+  // ---- failures
+  // -----------------------------------------------------------------------------------------------------------
 
   /** Stops all nodes and keeps their files for debugging. Returns the directory and the nodes' last log lines. */
   keep(): string {

@@ -18,7 +18,9 @@ const TIMEOUT_MS = 30_000;
 const HASTY_PART = 0.2;
 const HASTY_MS = 150;
 const MAX_PAUSE_MS = 20;
-/** The clients slow down while the test waits for something other than them, such as an election or the start of a node. */
+/**
+ * The clients slow down while the test waits for something other than them, such as an election or the start of a node.
+ */
 const MAX_BACKGROUND_PAUSE_MS = byDepth(200, MAX_PAUSE_MS);
 const KEYS = ["x", "y"];
 
@@ -27,8 +29,8 @@ const SHARED_LOG = "log of all";
 
 /**
  * Clients of a multi-process cluster that run all kinds of operations on a few keys, at a moderate pace, and record a
- * history. Each also appends unique strings to its own key and to a shared one, so that no later write can hide a lost or
- * duplicated one.
+ * history. Each also appends unique strings to its own key and to a shared one, so that no later write can hide a lost
+ * or duplicated one.
  */
 export class RecordedLoad {
   readonly history = new HistoryRecorder({ now: () => performance.now() });
@@ -83,7 +85,8 @@ export class RecordedLoad {
     await Promise.all(this.#clients);
   }
 
-  // ---- operations, which tests may also call directly ---------------------------------------------------------------------
+  // ---- operations, which tests may also call directly
+  // ---------------------------------------------------------------------
 
   /** Returns a new process number, with which an additional client can call `get` and `put`. */
   newProcess(): number {
@@ -113,7 +116,9 @@ export class RecordedLoad {
     });
   }
 
-  /** A compare-and-swap by value, built from a read and a putIf. It either swaps in the putIf, or reads another value. */
+  /**
+   * A compare-and-swap by value, built from a read and a putIf. It either swaps in the putIf, or reads another value.
+   */
   #cas(
     client: KvClient,
     process: number,
@@ -157,7 +162,8 @@ export class RecordedLoad {
     }
   }
 
-  // ---- clients ------------------------------------------------------------------------------------------------------------
+  // ---- clients
+  // ------------------------------------------------------------------------------------------------------------
 
   async #run(who: number, random: Random): Promise<void> {
     await using client = this.#connect();
@@ -185,7 +191,8 @@ export class RecordedLoad {
     }
   }
 
-  // ---- final checks -------------------------------------------------------------------------------------------------------
+  // ---- final checks
+  // -------------------------------------------------------------------------------------------------------
 
   /** Reads everything, once all clients have ended, and checks it all. @throws Error that says what is wrong */
   async check(): Promise<void> {

@@ -17,8 +17,8 @@ const DISK_BYTES = 8 << 20;
 const FILLER = "filler";
 
 /**
- * Mounts a private tmpfs in the process's own mount namespace, which disappears with the process. An unprivileged user first
- * becomes root in a user namespace, if the system allows that.
+ * Mounts a private tmpfs in the process's own mount namespace, which disappears with the process. An unprivileged user
+ * first becomes root in a user namespace, if the system allows that.
  */
 const MOUNT = `mount -t tmpfs -o size=${DISK_BYTES} tmpfs "$0" && exec "$@"`;
 const NAMESPACE = ["unshare", "--map-root-user", "--mount", "sh", "-c", MOUNT];

@@ -1,5 +1,5 @@
-// Tests on real sockets use short timeouts so that they end soon. On the wall clock, a stall of the test's process would
-// expire all of them at once: leaders would be deposed, and calls would time out before their replies were read.
+// Tests on real sockets use short timeouts so that they end soon. On the wall clock, a stall of the test's process
+// would expire all of them at once: leaders would be deposed, and calls would time out before their replies were read.
 // The clock here follows the wall clock while the event loop turns, and stands still while it does not.
 import { realRuntime, sleepOn, type Clock, type Runtime } from "../../../runtime/index.js";
 
@@ -16,7 +16,10 @@ let tickMs = tickWallMs;
 
 /** The timers that have neither fired nor been cleared. */
 const pending = new Set<Timer>();
-/** The ticks left until the ticker stops. Each use of the clock renews them, and they do not count down while a timer is pending. */
+/**
+ * The ticks left until the ticker stops. Each use of the clock renews them, and they do not count down while a timer is
+ * pending.
+ */
 let ticksLeft = 0;
 const ticker = setTimeout(tick, TICK_MS).unref();
 

@@ -27,7 +27,10 @@ function valueAfter(number: number): string {
   return Array.from({ length: count }, (_, at) => `${number - count + 1 + at};`).join("");
 }
 
-/** One client that is given one address. It holds a lock, appends consecutive numbers and watches them, and never retries. */
+/**
+ * One client that is given one address. It holds a lock, appends consecutive numbers and watches them, and never
+ * retries.
+ */
 export class SteadyClient {
   /** Rejects at the first error, at a gap or a repeat in the watch, or if the lock is lost. */
   readonly failed: Promise<never>;

@@ -5,8 +5,8 @@ import type { Random } from "../../../runtime/index.js";
 /** The link conditions of one direction. */
 export interface Conditions {
   /**
-   * If true, nothing arrives and no error is reported. The data are delivered once the block ends, as TCP would retransmit
-   * them.
+   * If true, nothing arrives and no error is reported. The data are delivered once the block ends, as TCP would
+   * retransmit them.
    */
   isBlocked: boolean;
   /** Each chunk is delayed by this, plus up to `jitterMs`. The order is preserved. */
@@ -34,7 +34,10 @@ const CLEAR: Readonly<Conditions> = {
 
 /** A slow link sends this many chunks per second, so that no connection waits long for another one. */
 const PIECES_A_SECOND = 100;
-/** Timers fire a few milliseconds late. The link may make up for this much lost time, so that it still reaches its bandwidth. */
+/**
+ * Timers fire a few milliseconds late. The link may make up for this much lost time, so that it still reaches its
+ * bandwidth.
+ */
 const LATE_MS = 20;
 
 interface Piece {

@@ -17,7 +17,10 @@ export const settings = parseLabSettings(process.env);
 /** `kvraft lab` writes its pages there too. */
 const PAGE_FOLDER = resolve("kvraft-lab");
 
-/** The real time for one run, not counting waits for a core. A simulated run takes a few seconds, unless it is a runaway. */
+/**
+ * The real time for one run, not counting waits for a core. A simulated run takes a few seconds, unless it is a
+ * runaway.
+ */
 const REAL_LIMIT_MS = settings.time === "virtual" ? 60_000 : LIMIT_MS + 30_000;
 /** The extra time after which the watchdog thread kills a process whose own timers cannot fire. */
 const WATCHDOG_GRACE_MS = 10_000;

@@ -9,7 +9,10 @@ import { isDebugged } from "../../../tools/timeout/index.js";
 import { adaptedFor } from "../labs/paper-messages.js";
 import { print, runSeeds, settings } from "./lab-seeds.js";
 
-/** Files run in parallel, so each prints its passed tests in one block at its end. A long run shows its progress instead. */
+/**
+ * Files run in parallel, so each prints its passed tests in one block at its end. A long run shows its progress
+ * instead.
+ */
 const showsProgress = settings.time === "real" || settings.seeds.length > 1 || isDebugged();
 const heldLines: string[] = [];
 
@@ -19,8 +22,8 @@ function printHeldLines(): void {
 
 /**
  * Declares the tests of a suite engine by engine; Raft's have the labs' own names. A test runs in a simulation, once
- * for each seed (LAB_SEED, LAB_SEEDS); with LAB_TIME=real on the wall clock. It fails after 120 s of the run's time, and
- * after 60 s of real time where time is virtual.
+ * for each seed (LAB_SEED, LAB_SEEDS); with LAB_TIME=real on the wall clock. It fails after 120 s of the run's time,
+ * and after 60 s of real time where time is virtual.
  */
 export function runSuite(
   suite: Pick<Suite, "tests">,

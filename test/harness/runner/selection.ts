@@ -47,7 +47,9 @@ function hasModuleTag(file: string, tag: string): boolean {
   return readFileSync(ROOT + file, "utf8").startsWith(`// @module-tag ${tag}\n`);
 }
 
-/** Lets the commands in the manuals of earlier releases, such as `vitest run registers-sweep.soak`, find their tests. */
+/**
+ * Lets the commands in the manuals of earlier releases, such as `vitest run registers-sweep.soak`, find their tests.
+ */
 export function oldFileNames(): Plugin {
   return {
     name: "old-file-names",

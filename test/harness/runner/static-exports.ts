@@ -1,8 +1,8 @@
 import type { Plugin } from "vitest/config";
 
 /**
- * Runs at the end of a module. V8 optimizes lookups on an object that serves as a prototype, so the loop makes the exports
- * object one. An export that is still undefined keeps its getter.
+ * Runs at the end of a module. V8 optimizes lookups on an object that serves as a prototype, so the loop makes the
+ * exports object one. An export that is still undefined keeps its getter.
  */
 const FOOTER = `
 ;{

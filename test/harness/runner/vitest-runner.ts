@@ -24,13 +24,19 @@ export default class Runner extends TestRunner {
   declare onCollected: (files: RunnerTestFile[]) => unknown;
   #isWrapped = false;
 
-  /** With `testTimeout: 0`, limits each test that has no timeout of its own, not counting the time in which it waits for a core. */
+  /**
+   * With `testTimeout: 0`, limits each test that has no timeout of its own, not counting the time in which it waits for
+   * a core.
+   */
   async runTask(test: RunnerTestCase): Promise<void> {
     const run = TestRunner.getTestFn(test);
     await (test.timeout === 0 ? withinRunLimit(inject("limitMs") ?? LIMIT_MS, run) : run());
   }
 
-  /** vitest reports the tests that a tag deselects as skipped. This removes them, so that CI can fail on every skipped test. */
+  /**
+   * vitest reports the tests that a tag deselects as skipped. This removes them, so that CI can fail on every skipped
+   * test.
+   */
   onBeforeCollect(): void {
     if (this.#isWrapped || !this.config.tagsFilter?.includes("!slow")) return;
     this.#isWrapped = true;

@@ -28,8 +28,8 @@ const WATCH = `
 let worker: Worker | undefined;
 
 /**
- * Ends the whole process with `complaint` on stderr unless `unwatch`, or another `watch`, is called before `limitMs` of both
- * real time and CPU time have passed.
+ * Ends the whole process with `complaint` on stderr unless `unwatch`, or another `watch`, is called before `limitMs` of
+ * both real time and CPU time have passed.
  */
 export function watch(limitMs: number, complaint: string): void {
   if (isDebugged()) return;

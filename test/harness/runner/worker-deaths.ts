@@ -4,7 +4,10 @@ import { subscribe } from "node:diagnostics_channel";
 import type { Plugin } from "vitest/config";
 import type { Reporter } from "vitest/node";
 
-/** If a worker dies, vitest says neither how nor where. This prints its signal or exit code, and its first unfinished test. */
+/**
+ * If a worker dies, vitest says neither how nor where. This prints its signal or exit code, and its first unfinished
+ * test.
+ */
 export function workerDeaths(): Plugin {
   return {
     name: "worker-deaths",

@@ -4,7 +4,10 @@ import type { listen } from "../../../etcd/wire/index.js";
 
 type PortOptions = Parameters<typeof listen>[0];
 
-/** Returns the settings that give a simulated node an etcd port without sockets. `onOpen` gets the port's services and options. */
+/**
+ * Returns the settings that give a simulated node an etcd port without sockets. `onOpen` gets the port's services and
+ * options.
+ */
 export function socketlessEtcd(onOpen: (services: Services, options: PortOptions) => void) {
   const openEtcdFront = (options: FrontOptions) =>
     openFront(options, async (portOptions) => {

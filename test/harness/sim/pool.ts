@@ -57,7 +57,10 @@ export class Pool {
     await this.net.start(id, { join: true, nodes: this.nodes(id, seed) });
   }
 
-  /** Stops these nodes, and moves the data of each to the machine of the next. Returns their new addresses, and starts none. */
+  /**
+   * Stops these nodes, and moves the data of each to the machine of the next. Returns their new addresses, and starts
+   * none.
+   */
   async rotate(...ids: number[]): Promise<{ machine: number; node: NodeAddress }[]> {
     for (const id of ids) this.net.crash(id);
     const moves = ids.map((id, i) => {
@@ -111,7 +114,9 @@ export class Pool {
     await this.net.start(machine, { ...settings, myid: node.id });
   }
 
-  /** Restores a backup to these machines, which must be off, and starts them with the `nodes` that `nodesOf` returns. */
+  /**
+   * Restores a backup to these machines, which must be off, and starts them with the `nodes` that `nodesOf` returns.
+   */
   async restore(
     backup: readonly Uint8Array[],
     ids: number[],

@@ -78,7 +78,9 @@ export interface Restored extends RestoreReport {
   readonly settings: NodeSettings;
 }
 
-/** Stops all nodes, restores a backup on another machine, copies the directories to the nodes `ids`, and starts those. */
+/**
+ * Stops all nodes, restores a backup on another machine, copies the directories to the nodes `ids`, and starts those.
+ */
 export async function restoreInto(
   cluster: NodeCluster,
   backup: readonly Uint8Array[],

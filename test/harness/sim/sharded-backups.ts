@@ -26,7 +26,9 @@ export class RestorableNodes extends ShardedNodes {
     return makeMapClerk(connection.ends(), { runtime });
   }
 
-  /** Restores a backup on another machine, and copies the directories to the machines of `layout`. It starts no node. */
+  /**
+   * Restores a backup on another machine, and copies the directories to the machines of `layout`. It starts no node.
+   */
   async restore(backup: Uint8Array, layout: Layout, options: Partial<RestoreOptions> = {}) {
     const runtime = restoreRuntime(this.machines.runtime);
     const disk = new SimDisk(runtime).mount();

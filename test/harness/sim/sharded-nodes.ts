@@ -43,7 +43,10 @@ export class ShardedNodes {
     return this.machines.connect({ nodes: this.addresses(ids) as never, ...options });
   }
 
-  /** Starts a store with its map on node 1, and the groups "east" on node 2 and "west" on node 3. Returns an operator's client. */
+  /**
+   * Starts a store with its map on node 1, and the groups "east" on node 2 and "west" on node 3. Returns an operator's
+   * client.
+   */
   async startStore(settings: NodeSettings = {}): Promise<KvClient> {
     const [, east, west] = await Promise.all([1, 2, 3].map((id) => this.start([id], settings)));
     const client = this.connect([1]);

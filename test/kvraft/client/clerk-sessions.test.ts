@@ -135,8 +135,8 @@ describe("clerk: sessions", () => {
         tap.onCall = () => undefined;
         return twice(call.end, call.args);
       };
-      // The first copy is applied. Other clients evict the session before the second copy arrives, and only that one's reply is
-      // delivered.
+      // The first copy is applied. Other clients evict the session before the second copy arrives, and only that one's
+      // reply is delivered.
       const twice = async (server: number, args: unknown): Promise<unknown> => {
         const [end] = cluster.clientEnds([server]) as [ClientEnd];
         await end.call("KVServer.Request", args);

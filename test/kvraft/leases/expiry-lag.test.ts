@@ -1,5 +1,5 @@
-// Expiry keeps up with any number of writers. The clusters here have small log entries and distant peers, so that a few thousand
-// writes are enough to outrun it.
+// Expiry keeps up with any number of writers. The clusters here have small log entries and distant peers, so that a few
+// thousand writes are enough to outrun it.
 import { describe, expect, test } from "vitest";
 
 import { NotLeaderError } from "../../../consensus/index.js";

@@ -1,6 +1,7 @@
 // @module-tag slow
 
-// A large lease or range is deleted in one revision without visiting its keys, and no result depends on the clean-up that follows.
+// A large lease or range is deleted in one revision without visiting its keys, and no result depends on the clean-up
+// that follows.
 
 import { expect, test } from "vitest";
 

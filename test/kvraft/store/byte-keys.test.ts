@@ -103,7 +103,10 @@ test("text and bytes convert one to one, and ordinary text is its UTF-8", () => 
   expect(() => keyFromBytes("a" as never)).toThrow("Uint8Array");
 });
 
-/** Returns a string that compares as the key does. It shares no code with the store, and knows only the escapes of `randomKey`. */
+/**
+ * Returns a string that compares as the key does. It shares no code with the store, and knows only the escapes of
+ * `randomKey`.
+ */
 function sortKeyOf(key: string, rules: number): string {
   if (rules < 2) return key;
   const hex = Buffer.from(key).toString("hex");

@@ -1,5 +1,6 @@
-// Fills a store with each class of keys on the command line, deletes some at random, and fills it again. It prints the live bytes
-// as a fraction of the count after the last two steps. memory.test.ts runs this in a process of its own, and says why.
+// Fills a store with each class of keys on the command line, deletes some at random, and fills it again. It prints the
+// live bytes as a fraction of the count after the last two steps. memory.test.ts runs this in a process of its own, and
+// says why.
 import { KvStore, OpKind } from "../../../dist/kvraft/index.js";
 import { withStamp } from "../../../dist/kvraft/stamps.js";
 import { Internal } from "../../../dist/runtime/index.js";

@@ -1,5 +1,5 @@
-// Fills a store with each list of writes on standard input, and prints what it counts and what freeing it gives back to the heap.
-// memory.test.ts runs this in a process of its own, and says why.
+// Fills a store with each list of writes on standard input, and prints what it counts and what freeing it gives back to
+// the heap. memory.test.ts runs this in a process of its own, and says why.
 import { buffer } from "node:stream/consumers";
 
 import { KvStore } from "../../../dist/kvraft/index.js";

@@ -1,4 +1,5 @@
-// A TTL has a pointer in place of a long key. Whatever moves the key's record, the TTL must still end that key and no other.
+// A TTL has a pointer in place of a long key. Whatever moves the key's record, the TTL must still end that key and no
+// other.
 import { expect, test } from "vitest";
 
 import { KEEP_LEASE, OpKind, type KvStore, type WriteOp } from "../../../kvraft/internal.js";

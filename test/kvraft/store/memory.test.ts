@@ -1,7 +1,7 @@
 // @module-tag slow
 
-// STORE_FULL comes before the heap ends only if the store counts what V8 takes, and if the default limits fit into the heap
-// together.
+// STORE_FULL comes before the heap ends only if the store counts what V8 takes, and if the default limits fit into the
+// heap together.
 import { execFileSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
 
@@ -22,11 +22,14 @@ const COUNT = 5000;
 
 const METER = fileURLToPath(new URL("heap-meter.mjs", import.meta.url));
 /**
- * V8 compiles and discards code whenever it likes, partly on other threads, and that moves the used heap by hundreds of kilobytes
- * between two readings. These flags turn all of it off, which needs a new process. They do not change the layout of objects.
+ * V8 compiles and discards code whenever it likes, partly on other threads, and that moves the used heap by hundreds of
+ * kilobytes between two readings. These flags turn all of it off, which needs a new process. They do not change the
+ * layout of objects.
  */
 const EXACT_HEAP = ["--expose-gc", "--single-threaded", "--no-opt", "--no-sparkplug", "--no-flush-bytecode"];
-/** The stores of the size classes lie mostly in buffers, and filling them without optimized code would take too long. */
+/**
+ * The stores of the size classes lie mostly in buffers, and filling them without optimized code would take too long.
+ */
 const EXACT_BUFFERS = ["--expose-gc", "--single-threaded", "--no-flush-bytecode"];
 
 const CLASS_METER = fileURLToPath(new URL("class-meter.mjs", import.meta.url));

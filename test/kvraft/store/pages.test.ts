@@ -1,4 +1,5 @@
-// What packed pages promise beyond the results of commands: memory, privacy of deleted values, and snapshots that are validated.
+// What packed pages promise beyond the results of commands: memory, privacy of deleted values, and snapshots that are
+// validated.
 import { describe, expect, test, vi } from "vitest";
 
 import { Refused } from "../../../kvraft/commands.js";

@@ -1,6 +1,9 @@
 import type { Mutant } from "../mutant.js";
 
-/** Each of these reverts the fix of a stored plan, and names a scripted test, because a plan can drift away from its bug. */
+/**
+ * Each of these reverts the fix of a stored plan, and names a scripted test, because a plan can drift away from its
+ * bug.
+ */
 export const regressionMutants: readonly Mutant[] = [
   {
     name: "reverted-learner-snapshot",

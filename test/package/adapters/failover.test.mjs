@@ -1,4 +1,5 @@
-// Three processes share sessions, a rate limit and two caches, as an ordinary user, while the cluster's leader is killed.
+// Three processes share sessions, a rate limit and two caches, as an ordinary user, while the cluster's leader is
+// killed.
 import { fork } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -22,7 +23,9 @@ function start(file, args, env) {
 /** These lie below the ephemeral range, so no other program is given one of them while the nodes start. */
 const PORTS = [7261, 7262, 7263];
 
-/** Returns the nodes' processes, an operator's client, and the environment of a user that may use the keys under shop/. */
+/**
+ * Returns the nodes' processes, an operator's client, and the environment of a user that may use the keys under shop/.
+ */
 async function startCluster() {
   const dataDir = mkdtempSync(join(tmpdir(), "kvraft-adapters-"));
   onTestFinished(() => rmSync(dataDir, { recursive: true, maxRetries: 5 }));

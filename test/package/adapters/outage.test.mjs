@@ -1,5 +1,5 @@
-// Each adapter under its library, while the store is down at the start, and when it goes down in the middle of a request.
-// An unhandled rejection, which would end a server, fails this test.
+// Each adapter under its library, while the store is down at the start, and when it goes down in the middle of a
+// request. An unhandled rejection, which would end a server, fails this test.
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

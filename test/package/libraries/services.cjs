@@ -1,5 +1,5 @@
-// Services that are built on packages from npm, under `cluster.run`. `simulateStore` runs the first seed twice, and fails if the
-// traces differ. Each runner's file registers these tests.
+// Services that are built on packages from npm, under `cluster.run`. `simulateStore` runs the first seed twice, and
+// fails if the traces differ. Each runner's file registers these tests.
 const assert = require("node:assert/strict");
 const { once } = require("node:events");
 const { readFileSync } = require("node:fs");

@@ -1,5 +1,5 @@
-// Checks examples/next in the current folder, which has installed it. With the argument "dev" it runs `next dev` and edits the
-// sources. With "start" it runs `next build` and `next start`.
+// Checks examples/next in the current folder, which has installed it. With the argument "dev" it runs `next dev` and
+// edits the sources. With "start" it runs `next build` and `next start`.
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -44,7 +44,9 @@ async function textOf(url, options) {
   return text;
 }
 
-/** Checks the page, its styles, the route and the stream. `between` runs between two votes, while the stream is open. */
+/**
+ * Checks the page, its styles, the route and the stream. `between` runs between two votes, while the stream is open.
+ */
 async function checkPoll(url, votesBefore, between = async () => {}) {
   const page = await textOf(url);
   assert.match(page, new RegExp(`<output id="Raft"[^>]*>${votesBefore}<`));

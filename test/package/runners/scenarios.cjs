@@ -1,4 +1,5 @@
-// What an application's tests do with fake timers. Each runner's file registers these scenarios with its own `test` and `timers`.
+// What an application's tests do with fake timers. Each runner's file registers these scenarios with its own `test` and
+// `timers`.
 const assert = require("node:assert/strict");
 
 /** Node's own function, which Jest is going to replace. */
@@ -9,8 +10,8 @@ const HOUR = 60 * MINUTE;
 const DAY = 24 * HOUR;
 
 /**
- * `timers` has on, off, advance, setTime, runAll and spy, and if the runner offers them, advanceAsync and runAllAsync. `server` is the
- * module "kvraft/server".
+ * `timers` has on, off, advance, setTime, runAll and spy, and if the runner offers them, advanceAsync and runAllAsync.
+ * `server` is the module "kvraft/server".
  */
 module.exports = function register(test, timers, server) {
   const { connect, openStore, startNode } = server;

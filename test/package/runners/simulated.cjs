@@ -1,4 +1,5 @@
-// A passing and a failing test with a simulated cluster. Each runner's file registers them with its own `test` and assertion.
+// A passing and a failing test with a simulated cluster. Each runner's file registers them with its own `test` and
+// assertion.
 const assert = require("node:assert/strict");
 const { readFileSync } = require("node:fs");
 

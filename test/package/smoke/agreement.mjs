@@ -1,4 +1,5 @@
-// Three Raft servers agree, and three KV servers serve a Clerk, in virtual time, with nothing but the installed package.
+// Three Raft servers agree, and three KV servers serve a Clerk, in virtual time, with nothing but the installed
+// package.
 import assert from "node:assert/strict";
 
 import { makeClerk, makeRaft, Network, Persister, Server, simulate, startKVServer } from "kvraft";

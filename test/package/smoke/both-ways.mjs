@@ -1,5 +1,6 @@
-// Compiles and runs examples, given as files, both ways: as ES modules and as CommonJS, in strict mode and with the package's
-// own declarations checked too. First argument: the folder node_modules with TypeScript and the types of Node.
+// Compiles and runs examples, given as files, both ways: as ES modules and as CommonJS, in strict mode and with the
+// package's own declarations checked too. First argument: the folder node_modules with TypeScript and the types of
+// Node.
 import { spawnSync } from "node:child_process";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

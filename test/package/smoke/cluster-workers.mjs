@@ -1,5 +1,5 @@
-// Starts a durable node in each of two workers of node:cluster, which is how PM2 runs programs. Workers share their listening
-// sockets by default, but each node needs its own ports and its own lock on its directory.
+// Starts a durable node in each of two workers of node:cluster, which is how PM2 runs programs. Workers share their
+// listening sockets by default, but each node needs its own ports and its own lock on its directory.
 import assert from "node:assert/strict";
 import cluster from "node:cluster";
 import { once } from "node:events";

@@ -1,5 +1,5 @@
-// External harnesses depend on these signatures. This program restates each one as its users see it, and CI compiles it against the
-// packed package. test/repo/contract.test.ts checks their behaviour.
+// External harnesses depend on these signatures. This program restates each one as its users see it, and CI compiles it
+// against the packed package. test/repo/contract.test.ts checks their behaviour.
 import type { Clerk, KVServer, makeClerk, startKVServer } from "kvraft/kvraft";
 import type { ClientEnd, Handler, makeService, Network, Server, Service } from "kvraft/labrpc";
 import type {

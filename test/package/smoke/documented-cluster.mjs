@@ -1,5 +1,5 @@
-// Starts the cluster of docs/use/cluster.md with the installed package, runs the commands that are printed there against it, and
-// stops it as Ctrl-C does. Arguments: the command that starts it, and a file with the commands.
+// Starts the cluster of docs/use/cluster.md with the installed package, runs the commands that are printed there
+// against it, and stops it as Ctrl-C does. Arguments: the command that starts it, and a file with the commands.
 import { spawn, spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 

@@ -1,5 +1,6 @@
-// Uses each part of "kvraft/server" that depends on how the program is loaded: a store in memory and on disk, a node, a client,
-// the status page, the metrics and etcd's API. It has no top-level await, so that it can also be bundled as CommonJS.
+// Uses each part of "kvraft/server" that depends on how the program is loaded: a store in memory and on disk, a node, a
+// client, the status page, the metrics and etcd's API. It has no top-level await, so that it can also be bundled as
+// CommonJS.
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -23,9 +23,9 @@ const KEYS = ["a", "b"];
 const VERSIONS = 3;
 
 /**
- * Runs one scenario generated from a seed: acceptors on disks that lose power, concurrent callers on a few registers (some
- * sharing an id), and a network that loses, duplicates, delays and partitions. At the end all faults are healed, and each
- * register must be readable. Rejects with a Violation if an invariant is broken.
+ * Runs one scenario generated from a seed: acceptors on disks that lose power, concurrent callers on a few registers
+ * (some sharing an id), and a network that loses, duplicates, delays and partitions. At the end all faults are healed,
+ * and each register must be readable. Rejects with a Violation if an invariant is broken.
  */
 export function runRegisters(seed: number, counts = noCounts()): Promise<void> {
   return simulate({ seed, limitMs: 600_000 }, (runtime) => new RegisterWorld(runtime, counts).run());
@@ -95,7 +95,8 @@ class RegisterWorld {
     if (this.#failure !== null) throw this.#failure;
   }
 
-  // ---- acceptors ------------------------------------------------------------------------------------------------------------
+  // ---- acceptors
+  // ------------------------------------------------------------------------------------------------------------
 
   async #serve({ disk, me, ...process }: Process): Promise<void> {
     const limits = { segmentBytes: 1024, recordBytes: 200 };
@@ -165,7 +166,8 @@ class RegisterWorld {
     }
   }
 
-  // ---- callers --------------------------------------------------------------------------------------------------------------
+  // ---- callers
+  // --------------------------------------------------------------------------------------------------------------
 
   async #caller(caller: number): Promise<void> {
     const random = forkRandom(this.#runtime.random, `caller ${caller}`);

@@ -82,8 +82,8 @@ export function roleText({ state }: RaftCore, name: NameOf): string {
 }
 
 /**
- * The logs one below the other, as in figure 7: each entry's term, "#" where a snapshot holds it; "|" behind what is known
- * to be committed; "?" behind an entry that is not durable yet.
+ * The logs one below the other, as in figure 7: each entry's term, "#" where a snapshot holds it; "|" behind what is
+ * known to be committed; "?" behind an entry that is not durable yet.
  */
 export function logsPicture(servers: readonly { name: string; core: RaftCore | null; disk: Persister }[]): string[] {
   const rows = servers.map(({ name, core, disk }) => {

@@ -86,7 +86,9 @@ export class Interpreter {
 
   // ---- the situation
 
-  /** `cluster 3 preVote=off`, or a row for each server: "S1: log 1x3 2, term 4". With `members=2`, the rest may join. */
+  /**
+   * `cluster 3 preVote=off`, or a row for each server: "S1: log 1x3 2, term 4". With `members=2`, the rest may join.
+   */
   #start(words: readonly string[], rows: readonly string[]): void {
     const settings = words.filter((word) => word.includes("=")).map(setting);
     const size = rows.length > 0 ? rows.length : number(words[0]);

@@ -1,7 +1,7 @@
 /**
- * A transcript is a text that is also a test. Lines that begin with "#" are for the reader. A block is one or more commands
- * (lines that begin with a space belong to the command above them), "----", and exactly what came of them, up to an empty
- * line or the end of the file:
+ * A transcript is a text that is also a test. Lines that begin with "#" are for the reader. A block is one or more
+ * commands (lines that begin with a space belong to the command above them), "----", and exactly what came of them, up
+ * to an empty line or the end of the file:
  *
  *     # S1 receives nothing from a leader.
  *     timeout S1

@@ -28,8 +28,8 @@ export interface Arguments {
 
 interface Method {
   /**
-   * Timing decides the place of two kinds among overlapping calls: a "range" read does not wait for earlier writes, and a
-   * "compound" method both writes and reads.
+   * Timing decides the place of two kinds among overlapping calls: a "range" read does not wait for earlier writes, and
+   * a "compound" method both writes and reads.
    */
   readonly kind: "read" | "write" | "range" | "compound";
   readonly call: (targets: Targets, args: Arguments) => Promise<unknown>;

@@ -41,7 +41,10 @@ const ANNOUNCED: readonly Announcement[] = [
   { version: "0.9.0", covers: (fact) => fact.topic === "result" && uses(fact, "limiter.get") },
 ];
 
-/** Times, and revisions, which count the writes of all keys, differ between correct runs. Only their presence is compared. */
+/**
+ * Times, and revisions, which count the writes of all keys, differ between correct runs. Only their presence is
+ * compared.
+ */
 const VARYING_FIELDS = new Set(["created", "modified", "revision", "remainingMs", "resetTime"]);
 
 export function factsOf({ calls }: Program, { outcomes, missingFields, hasClosed }: Run): Facts {
@@ -106,7 +109,10 @@ function mayHaveWritten({ method }: Call, outcome: Outcome | undefined): boolean
   return kind === "compound" || outcome?.error?.maybeApplied !== false;
 }
 
-/** Calls that share a request resolve in one tick, so only a read and a write, or two writes by one method, have an order. */
+/**
+ * Calls that share a request resolve in one tick, so only a read and a write, or two writes by one method, have an
+ * order.
+ */
 function areOrdered(a: Call, b: Call): boolean {
   const kinds = [METHODS[a.method].kind, METHODS[b.method].kind];
   if (keyOf(a) !== keyOf(b) || !kinds.includes("write")) return false;

@@ -4,8 +4,8 @@ import { INLINED } from "../../../scripts/package-layout.mjs";
 import type { SourceFile, Tree } from "./tree.js";
 
 /**
- * The modules, each with the modules of lower layers that it may import. `raft/core` is a separate module inside `raft`, so
- * that the pure core cannot reach the network. Add every new module here.
+ * The modules, each with the modules of lower layers that it may import. `raft/core` is a separate module inside
+ * `raft`, so that the pure core cannot reach the network. Add every new module here.
  */
 const LAYERS: Readonly<Record<string, readonly string[]>> = {
   runtime: [],
@@ -136,7 +136,10 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   },
 };
 
-/** The published modules that other modules import. Their index.ts is for users, and their internal.ts for this repository. */
+/**
+ * The published modules that other modules import. Their index.ts is for users, and their internal.ts for this
+ * repository.
+ */
 const HAS_INTERNAL_ENTRY = new Set(["labrpc", "raft", "paxos", "service", "kvraft", "shards", "sim", "server"]);
 
 /** These programs import single files, so that their bundles stay small. */
@@ -279,7 +282,9 @@ interface Manifest {
   readonly devDependencies?: Readonly<Record<string, string>>;
 }
 
-/** Lists the entry points: exports, bin, scripts, tests, configuration files, pages, and sources that ship uncompiled. */
+/**
+ * Lists the entry points: exports, bin, scripts, tests, configuration files, pages, and sources that ship uncompiled.
+ */
 export function entriesOf(manifest: Manifest, paths: readonly string[]): string[] {
   const built = [
     ...Object.values(manifest.exports).map((entry) => (typeof entry === "string" ? entry : entry.types.default)),

@@ -16,8 +16,8 @@ function problemsIn(files: Iterable<SourceFile>, problemOf: (node: ts.Node) => s
 }
 
 /**
- * Reports bare tuple positions, such as `step[4]` and `step.with(4, x)`. Position 0 is allowed, because it is a tuple's kind or
- * a list's first element. So is `list.at(1)`, which is for lists: on a tuple it loses the element's type.
+ * Reports bare tuple positions, such as `step[4]` and `step.with(4, x)`. Position 0 is allowed, because it is a tuple's
+ * kind or a list's first element. So is `list.at(1)`, which is for lists: on a tuple it loses the element's type.
  */
 export function positionProblems(tree: Tree): string[] {
   const product = [...tree.values()].filter(({ path }) => !NOT_PRODUCT.test(path));

@@ -2,7 +2,10 @@ import ts from "@typescript/typescript6";
 
 import { lineOf, walk, type Tree } from "./tree.js";
 
-/** Modules whose runs must be functions of a seed. `REAL_RUNTIME` is the only access to the real clock, randomness and heap. */
+/**
+ * Modules whose runs must be functions of a seed. `REAL_RUNTIME` is the only access to the real clock, randomness and
+ * heap.
+ */
 const DETERMINISTIC = /^(runtime|labrpc|consensus|raft|paxos|service|kvraft)\//;
 const REAL_RUNTIME = [
   "runtime/real.ts",

@@ -72,7 +72,10 @@ function findImports(path: string, ast: ts.SourceFile, files: Files): Import[] {
   return imports;
 }
 
-/** Finds references in `import`, `export from`, `import()`, `import("x").Type`, `require()` and `new URL("x", import.meta.url)`. */
+/**
+ * Finds references in `import`, `export from`, `import()`, `import("x").Type`, `require()` and `new URL("x",
+ * import.meta.url)`.
+ */
 function specifierOf(node: ts.Node): string | undefined {
   if (ts.isImportDeclaration(node) || ts.isExportDeclaration(node)) return textOf(node.moduleSpecifier);
   if (ts.isImportTypeNode(node) && ts.isLiteralTypeNode(node.argument)) return textOf(node.argument.literal);

@@ -34,7 +34,8 @@ describe("a restored sharded store", () => {
       const client = await nodes.startStore();
       await fill(client.clerk);
       const backup = await collect(client.backup());
-      // The client follows the group to node 4 without reading the map, so its map has the same addresses as the restored one.
+      // The client follows the group to node 4 without reading the map, so its map has the same addresses as the
+      // restored one.
       await nodes.machines.join(4, {}, [2]);
       await nodes.connect([2]).members.replace(2, nodes.machines.addressOf(4));
       await nodes.sleep(1000);

@@ -4,7 +4,10 @@ import { ClusterUsers } from "../../../server/client/cluster-users.js";
 import { simulate } from "../../../sim/index.js";
 import { SEED } from "../../harness/runner/depth.js";
 
-/** Adds a user to a cluster whose replica of "kv" shows its shard map from `caughtUpAtMs` on. Returns the groups that were asked for theirs. */
+/**
+ * Adds a user to a cluster whose replica of "kv" shows its shard map from `caughtUpAtMs` on. Returns the groups that
+ * were asked for theirs.
+ */
 function groupsAskedAfter(caughtUpAtMs: number): Promise<string[]> {
   return simulate({ seed: SEED }, async (runtime) => {
     const asked: string[] = [];

@@ -87,7 +87,8 @@ test("a peer counts as known only after that is persisted", async () => {
   expect(await again.meet(2, "other", false)).toEqual({ incarnation: "abc", metFresh: true });
 });
 
-// ---- which peers are queried, and for how long, in virtual time ---------------------------------------------------------
+// ---- which peers are queried, and for how long, in virtual time
+// ---------------------------------------------------------
 
 const IDS = [1, 2, 3];
 
@@ -124,7 +125,10 @@ async function survivor(state: Neighbour["state"]): Promise<Neighbour> {
 
 const ASK_MS = 1000;
 
-/** Runs node 1's admission concurrently with `during`, which gets a virtual-time sleep. Resolves to the error and duration. */
+/**
+ * Runs node 1's admission concurrently with `during`, which gets a virtual-time sleep. Resolves to the error and
+ * duration.
+ */
 async function seek(
   identity: Identity,
   neighbours: readonly [Neighbour, Neighbour],

@@ -1,6 +1,7 @@
 // @module-tag slow
 
-// With TLS, a caller notices another node at a known address by its certificate, before either side has shown an identity.
+// With TLS, a caller notices another node at a known address by its certificate, before either side has shown an
+// identity.
 
 import { expect, test } from "vitest";
 

@@ -58,7 +58,9 @@ export interface VirtualOptions {
   readonly maxSessions?: number;
 }
 
-/** One group on three nodes of the labs' network, in virtual time. Here nodes do not forward: clients find the leader. */
+/**
+ * One group on three nodes of the labs' network, in virtual time. Here nodes do not forward: clients find the leader.
+ */
 export class VirtualGroup extends ServiceCluster<GroupNode> {
   constructor(runtime: Runtime, engine: MakeLog, options: VirtualOptions = {}) {
     const { servers: size = 3, user = (journal) => (bytes) => journal.apply(bytes), maxRaftState = -1 } = options;

@@ -1,4 +1,5 @@
-// The clerk of `openStore` reads its node's store directly, and a remote one sends requests. A program must not notice the difference.
+// The clerk of `openStore` reads its node's store directly, and a remote one sends requests. A program must not notice
+// the difference.
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { describe, expect, test, vi } from "vitest";

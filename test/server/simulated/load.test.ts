@@ -122,7 +122,8 @@ describe.each(ENGINE_NAMES)("load (%s)", (engine) => {
         const start = (id: number): Promise<unknown> => cluster.start(id, { stateMachines: { large: large() } });
         await Promise.all([start(1), start(2)]);
         const leader = await cluster.leader("large", [1, 2]);
-        // For a node that has been away for ten minutes, the leader keeps 8 MB of its log. This one needs more, and so the snapshot.
+        // For a node that has been away for ten minutes, the leader keeps 8 MB of its log. This one needs more, and so
+        // the snapshot.
         await cluster.runtime.clock.sleep(600_000);
         for (let i = 0; i < 12; i++) await leader.rsm<Uint8Array, null>("large").submit(part);
         await leader.snapshot("large");

@@ -21,7 +21,10 @@ function chromiumPath(): string {
   return path;
 }
 
-/** Waits until the page has drawn. It draws in animation frames, so right after an input it still shows its previous state. */
+/**
+ * Waits until the page has drawn. It draws in animation frames, so right after an input it still shows its previous
+ * state.
+ */
 export async function drawn(page: Page): Promise<void> {
   await page.evaluate("new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve)))");
 }
@@ -57,7 +60,9 @@ export class Chromium {
     return pathToFileURL(file).href;
   }
 
-  /** Opens a page from a file. What it writes to the console as an error, and whatever it asks the network for, is kept. */
+  /**
+   * Opens a page from a file. What it writes to the console as an error, and whatever it asks the network for, is kept.
+   */
   async open(
     html: string,
     hash = "",

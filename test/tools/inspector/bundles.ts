@@ -9,7 +9,9 @@ import { input, output } from "../../../scripts/rolldown.config.js";
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));
 
-/** Text of a source file that is put in place of another, to break a rule: file, what to find there, and what to put. */
+/**
+ * Text of a source file that is put in place of another, to break a rule: file, what to find there, and what to put.
+ */
 export type Edit = readonly [file: string, find: string, replace: string];
 
 function edit(edits: readonly Edit[]): Plugin {

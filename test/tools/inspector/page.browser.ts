@@ -17,7 +17,9 @@ let template: string;
 let brokenTemplate: string;
 let bad: RecordedRun;
 
-/** The first seed whose run breaks a rule when reads do not wait for the barrier, and has an operation to show for it. */
+/**
+ * The first seed whose run breaks a rule when reads do not wait for the barrier, and has an operation to show for it.
+ */
 async function findBadRun(): Promise<RecordedRun> {
   const broken = await buildRecording(STALE_READS);
   for (let seed = 1; seed <= 100; seed++) {
@@ -52,7 +54,9 @@ async function sees(page: Page, selector: string, text: RegExp): Promise<void> {
   await page.locator(selector).filter({ hasText: text }).first().waitFor();
 }
 
-/** Crashes the leader at a commit. Where a fault of the plan does that very thing, it makes no difference: try the next. */
+/**
+ * Crashes the leader at a commit. Where a fault of the plan does that very thing, it makes no difference: try the next.
+ */
 async function forkByCrash(page: Page): Promise<void> {
   for (let tries = 0; tries < 5; tries++) {
     await press(page, "c");

@@ -17,7 +17,10 @@ beforeAll(async () => {
 afterEach(() => chromium.closePages());
 afterAll(() => chromium?.stop());
 
-/** Whether the element is on the screen from its top to its bottom, with nothing over it. Playwright's own checks scroll first. */
+/**
+ * Whether the element is on the screen from its top to its bottom, with nothing over it. Playwright's own checks scroll
+ * first.
+ */
 function isOnScreen(locator: Locator): Promise<boolean> {
   return locator.evaluate((element) => {
     const { x, width, top, bottom } = element.getBoundingClientRect();

@@ -32,7 +32,10 @@ async function stepTo(page: Page, words: RegExp): Promise<void> {
   throw new Error(`the story never says ${words}; at last it was "${await narration(page)}"`);
 }
 
-/** Pauses the page once it plays, and steps back before `seconds`. A busy machine may have played past the next things by then. */
+/**
+ * Pauses the page once it plays, and steps back before `seconds`. A busy machine may have played past the next things
+ * by then.
+ */
 async function rewind(page: Page, seconds: number): Promise<void> {
   await server(page, /^Pause$/).waitFor();
   do await press(page, "ArrowLeft");
@@ -40,8 +43,8 @@ async function rewind(page: Page, seconds: number): Promise<void> {
 }
 
 /**
- * Runs in the page, and keeps the label of the first element that ever matches `selector` in the root's attribute `data-seen`.
- * A test that polled for a state of a playing page could miss it.
+ * Runs in the page, and keeps the label of the first element that ever matches `selector` in the root's attribute
+ * `data-seen`. A test that polled for a state of a playing page could miss it.
  */
 function noteFirst(selector: string): void {
   const observer = new MutationObserver(() => {

@@ -1,4 +1,5 @@
-// No hint may blame correct code. These tests ask for hints at many moments of correct runs, as if a test had failed there.
+// No hint may blame correct code. These tests ask for hints at many moments of correct runs, as if a test had failed
+// there.
 
 import { expect, test } from "vitest";
 

@@ -1,7 +1,7 @@
 // @module-tag slow
 
-// Plants usual mistakes into the completed skeletons of kvsrv, lock, rsm and kv, and checks the message of the test that
-// catches each. project-2025.test.ts shows that the same solutions pass without a mistake.
+// Plants usual mistakes into the completed skeletons of kvsrv, lock, rsm and kv, and checks the message of the test
+// that catches each. project-2025.test.ts shows that the same solutions pass without a mistake.
 
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -245,7 +245,8 @@ const MISTAKES: Partial<Record<Part, readonly Mistake[]>> = {
         "const rsm = makeRsm(options, new Store());",
         "const store = new Store(); const rsm = makeRsm(options, store); let hasLed = false;",
       ],
-      // Only a server that has led does so. A follower's stale answer could fail the test earlier, with another message.
+      // Only a server that has led does so. A follower's stale answer could fail the test earlier, with another
+      // message.
       [
         "=> rsm.submit(op),",
         `=> {

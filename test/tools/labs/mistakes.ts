@@ -3,7 +3,9 @@ import type { Edit } from "./student-variants.js";
 /** A usual mistake of students, as a change to examples/minimal/raft.ts. */
 export interface Mistake {
   readonly name: string;
-  /** The first cluster test of its part that fails with the default seed. rules/mistakes.ts names the first rule test. */
+  /**
+   * The first cluster test of its part that fails with the default seed. rules/mistakes.ts names the first rule test.
+   */
   readonly test: string;
   /** The words with which the hint names the mistake. */
   readonly hint: string;

@@ -74,7 +74,10 @@ const REPLIES: Record<string, [encode: (vote: Vote) => unknown, decode: (reply: 
   ],
 };
 
-/** Runs a test on a Raft with its own message names. Returns the page's data, and the sender's private state at each call. */
+/**
+ * Runs a test on a Raft with its own message names. Returns the page's data, and the sender's private state at each
+ * call.
+ */
 async function play(title: string, [encode, decode]: (typeof REPLIES)[string]) {
   const truth: { role: string; term: number; votedFor: number; isVote: boolean }[] = [];
   const make = (options: RaftOptions) => {

@@ -10,7 +10,10 @@ import { NEEDS, subjectOf } from "../../../tools/labs/student/subject.js";
 import { SUITES } from "../../../tools/labs/suites/index.js";
 import { SEED } from "../../harness/runner/depth.js";
 
-/** The shipped solutions that a file passes on from an earlier lab. With them, only the lab's own skeleton can fail a test. */
+/**
+ * The shipped solutions that a file passes on from an earlier lab. With them, only the lab's own skeleton can fail a
+ * test.
+ */
 const EARLIER: Record<string, object> = {
   "lock.ts": { startKVSrv, makeKVSrvClerk },
   "shardkv.ts": { startKVSrv },

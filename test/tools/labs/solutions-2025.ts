@@ -1,5 +1,6 @@
-// Completes the skeletons of kvsrv, lock, rsm and kv as a student would. The solutions are edits of the skeletons' text, so a
-// change that makes a skeleton impossible to complete fails the tests. They live here to stay out of the package.
+// Completes the skeletons of kvsrv, lock, rsm and kv as a student would. The solutions are edits of the skeletons'
+// text, so a change that makes a skeleton impossible to complete fails the tests. They live here to stay out of the
+// package.
 
 import { expect } from "vitest";
 

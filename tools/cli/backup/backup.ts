@@ -94,7 +94,9 @@ function checkTarget(file: string, texts: Texts, { isTerminal }: Outside): void 
   if (texts["json"]) throw new InvalidArgumentError("--json and the backup cannot share standard output; name a file");
 }
 
-/** Writes the backup with a progress bar, and prints its size and checksum. Ctrl-C ends it and leaves no file behind. */
+/**
+ * Writes the backup with a progress bar, and prints its size and checksum. Ctrl-C ends it and leaves no file behind.
+ */
 async function save(file: string, texts: Texts, outside: Outside, begin: Begin): Promise<void> {
   const { isTTY, columns } = process.stderr;
   const bar = new ProgressBar({ write: outside.err, isTerminal: isTTY, columns });

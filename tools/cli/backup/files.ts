@@ -33,8 +33,8 @@ function outputFailed(name: string, cause: unknown, product: string): KvraftErro
 }
 
 /**
- * Writes a private file that appears by rename, once it is durable. After any failure an earlier file of that name is unchanged,
- * and no temporary file is left. `product` names the contents in an error.
+ * Writes a private file that appears by rename, once it is durable. After any failure an earlier file of that name is
+ * unchanged, and no temporary file is left. `product` names the contents in an error.
  */
 export async function writeBackupFile(
   file: string,

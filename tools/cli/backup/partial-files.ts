@@ -1,5 +1,6 @@
-// A backup is written to a partial file, and renamed once it is whole. A killed process cannot remove that file, so the next backup
-// into the same directory does. The name says which process wrote it, so that a backup in progress is left alone.
+// A backup is written to a partial file, and renamed once it is whole. A killed process cannot remove that file, so the
+// next backup into the same directory does. The name says which process wrote it, so that a backup in progress is left
+// alone.
 //
 // A partial file from another machine or container stays for at least an hour.
 

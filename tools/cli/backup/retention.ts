@@ -1,4 +1,5 @@
-// The series of files that `kvraft backup DIR --keep N` maintains. Their numbers give the order, because a wall clock may be wrong.
+// The series of files that `kvraft backup DIR --keep N` maintains. Their numbers give the order, because a wall clock
+// may be wrong.
 
 import { readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
@@ -7,7 +8,9 @@ import { formatTimeOfDay, InvalidArgumentError, KvraftError } from "../../../run
 
 const NUMBER_DIGITS = 6;
 
-/** Has `write` make the next file of a series. Only if that succeeds, removes the oldest ones, so that `keep` are left. */
+/**
+ * Has `write` make the next file of a series. Only if that succeeds, removes the oldest ones, so that `keep` are left.
+ */
 export async function addToSeries(
   { directory, extension, keep }: { readonly directory: string; readonly extension: string; readonly keep: number },
   write: (file: string) => Promise<void>,

@@ -1,7 +1,8 @@
 // Runs the nodes of one cluster for `kvraft cluster`, and follows the cluster's members.
 //
-// A removed node is no longer restarted, and loses its configuration file, but not its data. An added node was started by its user.
-// If its data is in the cluster's directory, it is taken over as soon as its port is free. Any other member is left to its user.
+// A removed node is no longer restarted, and loses its configuration file, but not its data. An added node was started
+// by its user. If its data is in the cluster's directory, it is taken over as soon as its port is free. Any other
+// member is left to its user.
 
 import { rmSync } from "node:fs";
 import { join } from "node:path";

@@ -67,7 +67,10 @@ export function clusterCommand(program: Command, outside: Outside): void {
   );
 }
 
-/** Divides the machine's memory among the nodes, unless the user has set their limit. A flag would override that variable. */
+/**
+ * Divides the machine's memory among the nodes, unless the user has set their limit. A flag would override that
+ * variable.
+ */
 function memoryFlags(allNodes: number, { environment }: Outside): string[] {
   if (environment["KVRAFT_MAX_MEMORY_BYTES"]) return [];
   return [`--max-memory-bytes=${partOfMemory(realRuntime(), allNodes)}`];
@@ -149,7 +152,10 @@ function readyText(dataDir: string, { group, nodes: [first, ...others] }: Plan):
   return `the cluster is up; try: ${put}\n${etcdctl}watch it${page} with: ${watch}\n${last}`;
 }
 
-/** Returns a line with an etcdctl command, or "". The command reads the secret from its file, so the screen never shows it. */
+/**
+ * Returns a line with an etcdctl command, or "". The command reads the secret from its file, so the screen never shows
+ * it.
+ */
 function etcdctlText(dataDir: string, nodes: readonly Planned[]): string {
   const endpoints = nodes.flatMap(({ etcdPort }) => (etcdPort === undefined ? [] : `${HOST}:${etcdPort}`));
   if (endpoints.length === 0) return "";

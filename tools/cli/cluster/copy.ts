@@ -23,7 +23,10 @@ import { firstAddresses, type ClusterFlags } from "./plan.js";
 const NOT_SHARDED =
   '--from does not run a sharded store; use "kvraft backup FILE" and "kvraft restore FILE --shard-groups GROUPS"';
 
-/** Writes the nodes' data, and returns their addresses and the number of keys. @throws ConfigError, and what `restore` throws */
+/**
+ * Writes the nodes' data, and returns their addresses and the number of keys. @throws ConfigError, and what `restore`
+ * throws
+ */
 export async function copyStore(
   source: string,
   flags: ClusterFlags,

@@ -1,5 +1,5 @@
-// What `kvraft serve` says about etcd's flags and variables. It takes none of them, because few mean exactly the same, and a
-// manifest that half works is worse than one that does not start.
+// What `kvraft serve` says about etcd's flags and variables. It takes none of them, because few mean exactly the same,
+// and a manifest that half works is worse than one that does not start.
 
 import { sourcesOf } from "../../../runtime/index.js";
 import { nodeSettings } from "../../../server/config/settings.js";
@@ -69,7 +69,9 @@ function adviceFor(name: string, form: "flag" | "variable"): string | undefined 
   return advice.replace(/\{(.+?)\}/g, (_, path: string) => SOURCES.find((source) => source.path === path)![form]);
 }
 
-/** Returns an error message with a line for each of etcd's flags that kvraft does not share, or null if there is none. */
+/**
+ * Returns an error message with a line for each of etcd's flags that kvraft does not share, or null if there is none.
+ */
 export function etcdFlagsError(args: readonly string[]): string | null {
   const names = new Set(args.flatMap((arg) => /^--?([a-z][a-z\d-]+)(?:=|$)/.exec(arg)?.slice(1) ?? []));
   const lines = [...names]

@@ -32,8 +32,8 @@ export interface WatchOptions {
 }
 
 /**
- * Shows the cluster every second until Ctrl-C: full-screen on a terminal, and otherwise as one line per sample. Returns the last
- * statuses.
+ * Shows the cluster every second until Ctrl-C: full-screen on a terminal, and otherwise as one line per sample. Returns
+ * the last statuses.
  */
 export async function watch(options: WatchOptions, outside: Outside): Promise<Sample[]> {
   const { client, group, timeoutMs, json, diagnoser, complete } = options;

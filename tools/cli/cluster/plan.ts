@@ -1,8 +1,9 @@
 // The data directory of `kvraft cluster`: its configuration files, and the ports that they name.
 //
-// A plain cluster keeps its nodes' files in the directory itself. A sharded store has one cluster per group, in g1/, g2/ and so on,
-// and all share the secret. Either way, cluster.json at the top is the clients' configuration. It is written last, so a directory
-// without it gets new configuration files. Once the members have changed, each cluster also has a roster (roster.ts).
+// A plain cluster keeps its nodes' files in the directory itself. A sharded store has one cluster per group, in g1/,
+// g2/ and so on, and all share the secret. Either way, cluster.json at the top is the clients' configuration. It is
+// written last, so a directory without it gets new configuration files. Once the members have changed, each cluster
+// also has a roster (roster.ts).
 
 import { once } from "node:events";
 import { existsSync, renameSync, rmSync } from "node:fs";
@@ -22,7 +23,10 @@ import { checkFit, engineOfData, findNodes } from "./found-data.js";
 import { addressesIn, readRoster, ROSTER_FILE, type Roster } from "./roster.js";
 
 export const HOST = "127.0.0.1";
-/** The file with the cluster's secret, generated at the first start. The configurations of nodes and clients point to it. */
+/**
+ * The file with the cluster's secret, generated at the first start. The configurations of nodes and clients point to
+ * it.
+ */
 export const SECRET_FILE = "secret";
 const OWN_FILES = /^(\.gitignore|cluster\.json|members\.json|secret|g\d|node-\d+(\.json|\.log)?)$/;
 /** A node's HTTP port is its RPC port plus this offset. */
@@ -66,7 +70,9 @@ const directoryOf = (dataDir: string, group: string | undefined): string =>
   group === undefined ? dataDir : join(dataDir, group);
 const groupName = (index: number): string => `g${index + 1}`;
 
-/** Creates or updates the data directory, and returns its clusters. The first one is for clients. @throws ConfigError */
+/**
+ * Creates or updates the data directory, and returns its clusters. The first one is for clients. @throws ConfigError
+ */
 export async function prepareDirectory(flags: ClusterFlags): Promise<readonly Plan[]> {
   const { dataDir, etcdPort } = flags;
   const isNew = !existsSync(join(dataDir, CLUSTER_FILE));
@@ -227,7 +233,9 @@ function makePlan(flags: ClusterFlags, group: string | undefined, index: number)
   return { group, directory: directoryOf(dataDir, group), nodes, roster: null, engine, logLevel };
 }
 
-/** Unlike the other ports, these may change from run to run, because no data refer to them. Port 0 keeps earlier ones. */
+/**
+ * Unlike the other ports, these may change from run to run, because no data refer to them. Port 0 keeps earlier ones.
+ */
 function withEtcdPorts(plan: readonly Planned[], first: number | undefined): readonly Planned[] {
   if (first === undefined) return plan;
   const taken = plan.flatMap(({ port, httpPort }) => [port, httpPort]);
@@ -240,8 +248,8 @@ function withEtcdPorts(plan: readonly Planned[], first: number | undefined): rea
 }
 
 /**
- * Binds every port once, to report a port in use before any node starts, and to replace port 0 with a free one. All ports are
- * held at the same time, so that they are distinct.
+ * Binds every port once, to report a port in use before any node starts, and to replace port 0 with a free one. All
+ * ports are held at the same time, so that they are distinct.
  */
 async function probe(plan: readonly Planned[]): Promise<Planned[]> {
   const servers: Server[] = [];

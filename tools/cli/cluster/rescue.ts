@@ -1,5 +1,5 @@
-// The secret of `kvraft cluster` is deleted together with its data, and no backup can read the nodes' memory without it.
-// So the command remembers the secret, and writes it to a private temporary directory when it is needed. The data
+// The secret of `kvraft cluster` is deleted together with its data, and no backup can read the nodes' memory without
+// it. So the command remembers the secret, and writes it to a private temporary directory when it is needed. The data
 // directory is not made anew, because the user may yet move it back.
 
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";

@@ -1,5 +1,5 @@
-// The members of a cluster that `kvraft cluster` runs, once they have changed. It keeps them in members.json, because the next run
-// must know which nodes to start before any node can be asked.
+// The members of a cluster that `kvraft cluster` runs, once they have changed. It keeps them in members.json, because
+// the next run must know which nodes to start before any node can be asked.
 
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -15,7 +15,9 @@ export const ROSTER_FILE = "members.json";
 
 export interface Roster {
   readonly engine: EngineName;
-  /** The desired members, followed by those that a group has yet to remove. An id can appear twice while it is replaced. */
+  /**
+   * The desired members, followed by those that a group has yet to remove. An id can appear twice while it is replaced.
+   */
   readonly members: readonly { readonly id: number; readonly address: string; readonly incarnation: string }[];
 }
 
@@ -54,7 +56,9 @@ export function readRoster(directory: string): Roster | null {
   }
 }
 
-/** Whether `directory` holds the very data of this member. Another directory with its id may be that of its predecessor. */
+/**
+ * Whether `directory` holds the very data of this member. Another directory with its id may be that of its predecessor.
+ */
 export function holdsDataOf(directory: string, { id, incarnation }: Roster["members"][number]): boolean {
   try {
     const text = readFileSync(join(directory, `node-${id}`, IDENTITY_FILE), "utf8");

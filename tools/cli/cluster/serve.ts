@@ -136,7 +136,9 @@ function untilStopRequest(starting: Promise<KvNode>, logger: Logger): Promise<vo
   });
 }
 
-/** A start may wait long for DNS, so a request to stop ends the process meanwhile. The data is safe, as in any crash. */
+/**
+ * A start may wait long for DNS, so a request to stop ends the process meanwhile. The data is safe, as in any crash.
+ */
 async function untilStarted(starting: Promise<KvNode>, stopRequest: Promise<void>): Promise<KvNode> {
   await Promise.race([starting, stopRequest]);
   const timer = setTimeout(() => process.exit(Exit.ok), LINGER_MS);
@@ -158,7 +160,8 @@ async function untilStopped(
   });
   // A supervisor must not restart such a node, however it has ended.
   const isFinal = exitCode === Exit.removed || exitCode === Exit.heap;
-  // This timer outlasts `close`, so that it also ends a process with a leaked handle. It is unref'd, so it keeps none alive.
+  // This timer outlasts `close`, so that it also ends a process with a leaked handle. It is unref'd, so it keeps none
+  // alive.
   const deadline = setTimeout(() => {
     logger.error({ closeTimeoutMs }, "graceful shutdown timed out; exiting");
     process.exit(isFinal ? exitCode : Exit.node);

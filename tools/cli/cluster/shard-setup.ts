@@ -12,8 +12,8 @@ const POLL_MS = 50;
 const TIMEOUT_MS = 120_000;
 
 /**
- * Makes the running clusters of `kvraft cluster --shard-groups` one sharded store, and resolves when every shard has an owner.
- * It finishes an interrupted first run, and never undoes a later `kvraft shards leave`.
+ * Makes the running clusters of `kvraft cluster --shard-groups` one sharded store, and resolves when every shard has an
+ * owner. It finishes an interrupted first run, and never undoes a later `kvraft shards leave`.
  */
 export async function setUpShards(
   dataDir: string,

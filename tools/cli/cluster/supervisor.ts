@@ -11,7 +11,9 @@ export interface SupervisorOptions {
   readonly variables?: Readonly<Record<string, string>>;
   readonly onReady: (message: ReadyMessage, pid: number) => void;
   readonly onWarning?: (text: string) => void;
-  /** Called when the process exits, with its last error output. It restarts after `restartMs`, or never if that is null. */
+  /**
+   * Called when the process exits, with its last error output. It restarts after `restartMs`, or never if that is null.
+   */
   readonly onExit: (how: string, errorOutput: string, restartMs: number | null, code: number | null) => void;
   /** The process's standard error is appended to this file. */
   readonly logFile: string;
@@ -46,8 +48,8 @@ export class Supervisor {
   start(): void {
     const [program, ...args] = this.#options.command as [string, ...string[]];
     const startedAt = performance.now();
-    // The child gets its own process group, so that Ctrl-C reaches only the supervisor, which stops it gracefully. If the
-    // supervisor dies, the IPC channel closes and the child exits.
+    // The child gets its own process group, so that Ctrl-C reaches only the supervisor, which stops it gracefully. If
+    // the supervisor dies, the IPC channel closes and the child exits.
     const log = openLog(this.#options.logFile);
     const logStart = log?.size ?? 0;
     const child = spawn(program, args, {
@@ -141,7 +143,10 @@ function openLog(file: string): { readonly fd: number; readonly size: number } |
   return { fd, size: stats.size };
 }
 
-/** Returns the last plain-text lines of the log file after offset `start`. These are fatal errors; JSON log lines are skipped. */
+/**
+ * Returns the last plain-text lines of the log file after offset `start`. These are fatal errors; JSON log lines are
+ * skipped.
+ */
 function errorOutput(file: string, start: number): string {
   const log = openLog(file);
   if (log === null) return "";

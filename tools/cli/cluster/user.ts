@@ -26,7 +26,9 @@ import { table } from "../table.js";
 import { visible } from "../visible.js";
 
 const prefixes = listOf(nonEmpty, "prefixes of keys");
-/** Only blanks after a comma are dropped. A blank at the end belongs to its prefix, and dropping it would grant more. */
+/**
+ * Only blanks after a comma are dropped. A blank at the end belongs to its prefix, and dropping it would grant more.
+ */
 const prefixFlag = (help: string): Setting<readonly string[], undefined> =>
   Object.assign(setting(prefixes, undefined, "<prefixes>", help), {
     fromText: (text: string) => text.split(/,\s*/).filter((prefix) => prefix !== ""),
@@ -84,7 +86,10 @@ export function userCommand(program: Command, outside: Outside): void {
   );
 }
 
-/** Only the cluster with the shard map passes a change on to the others. Elsewhere a removed user would keep most of its access. */
+/**
+ * Only the cluster with the shard map passes a change on to the others. Elsewhere a removed user would keep most of its
+ * access.
+ */
 async function warnIfOneGroup({ client, limits }: ClientContext, outside: Outside): Promise<void> {
   const { status } = await client.users.read(limits.timeoutMs);
   const parts = Object.values(status.groups).flatMap(({ sharding }) => sharding ?? []);

@@ -8,7 +8,9 @@ import type { Outside } from "../outside.js";
 import { ProgressBar } from "../progress.js";
 import { bytes, table } from "../table.js";
 
-/** The verification of one cluster. `name` is that of a shard group, or null for the cluster that the user has named. */
+/**
+ * The verification of one cluster. `name` is that of a shard group, or null for the cluster that the user has named.
+ */
 interface ClusterReport extends Verification {
   readonly name: string | null;
   readonly error: string | null;

@@ -1,6 +1,6 @@
-// The JSON lines of `kvraft export`: a header, one line for each key, and an end mark with their number. The header promises the end
-// mark, so a file that was cut off is noticed. A file that a person or another program has written needs neither.
-// An import also takes the output of `kvraft list --json`, which is one line with all its entries.
+// The JSON lines of `kvraft export`: a header, one line for each key, and an end mark with their number. The header
+// promises the end mark, so a file that was cut off is noticed. A file that a person or another program has written
+// needs neither. An import also takes the output of `kvraft list --json`, which is one line with all its entries.
 
 import { isInQueue, isTtl, JOBS, LOCKS, MAX_TTL_MS } from "../../../kvraft/commands.js";
 import { keyFromBytes, keyToBytes, type Value } from "../../../kvraft/internal.js";
@@ -128,7 +128,10 @@ function recordOf(fields: Fields): KeyRecord {
   return { key: typeof key === "string" ? key : keyFromBytes(key), value, ...lifetimeOf(fields) };
 }
 
-/** Converts an entry of `kvraft list --json`. With `--with-ttl`, its `ttlMs` is the full TTL, of which only `remainingMs` is left. */
+/**
+ * Converts an entry of `kvraft list --json`. With `--with-ttl`, its `ttlMs` is the full TTL, of which only
+ * `remainingMs` is left.
+ */
 function listedRecordOf(entry: unknown, index: number): KeyRecord {
   if (typeof entry !== "object" || entry === null || !("value" in entry || "base64" in entry))
     throw new InvalidArgumentError(`entry ${index + 1} has no value; list the keys without --keys-only`);

@@ -46,7 +46,10 @@ function textOf(line: Buffer): string {
   throw new InvalidArgumentError("it is not UTF-8 text; unpack the file if it is compressed, or save it as UTF-8");
 }
 
-/** Yields the lines that each chunk completes. It gives up on a line that exceeds the limit, and yields what it has of that. */
+/**
+ * Yields the lines that each chunk completes. It gives up on a line that exceeds the limit, and yields what it has of
+ * that.
+ */
 async function* linesOf(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer[]> {
   let parts: Buffer[] = [];
   let length = 0;

@@ -19,8 +19,8 @@ const END = ":_";
 const TOKEN = /#?"[^"\\]*(?:\\.[^"\\]*)*"|\\.|;[^\n]*|##(?:NaN|-?Inf)/gs;
 
 /**
- * Rewrites what Clojure prints and the parser misreads. It takes `##NaN` for a tag, refuses the escapes of a regular expression,
- * and joins the words on both sides of a comment.
+ * Rewrites what Clojure prints and the parser misreads. It takes `##NaN` for a tag, refuses the escapes of a regular
+ * expression, and joins the words on both sides of a comment.
  */
 function simplify(text: string): string {
   return text.replace(TOKEN, (token) => {
@@ -29,7 +29,9 @@ function simplify(text: string): string {
   });
 }
 
-/** Converts collections to arrays and objects, and drops tags. A set is sorted, so that equal sets have the same form. */
+/**
+ * Converts collections to arrays and objects, and drops tags. A set is sorted, so that equal sets have the same form.
+ */
 function toJson(value: unknown): unknown {
   if (typeof value === "bigint") return Number(value);
   if (typeof value !== "object" || value === null) return value;

@@ -1,4 +1,5 @@
-// Splits a history file into its events, each with its line number. It knows the syntax of the files, but not what events mean.
+// Splits a history file into its events, each with its line number. It knows the syntax of the files, but not what
+// events mean.
 
 import { HistoryError } from "../../../sim/internal.js";
 
@@ -52,7 +53,9 @@ export async function readEntries(bytes: Uint8Array, checkDeadline: () => void):
   return { isJson, entries };
 }
 
-/** Decodes UTF-8 or UTF-16. A history starts with ASCII, so a zero byte reveals UTF-16 even without a byte order mark. */
+/**
+ * Decodes UTF-8 or UTF-16. A history starts with ASCII, so a zero byte reveals UTF-16 even without a byte order mark.
+ */
 function decode(bytes: Uint8Array): string {
   const [first, second] = bytes;
   if ((first === 0x1f && second === 0x8b) || (first === 0x50 && second === 0x4b)) {
@@ -95,8 +98,8 @@ function* logEvents(text: string): Generator<Source> {
 const CLOSERS: Readonly<Record<string, string>> = { "{": "}", "[": "]", "(": ")" };
 
 /**
- * Yields the outermost maps of JSON or EDN, which may stand in a list and have tags. The parsers report no line numbers, and
- * the one for EDN accepts unbalanced brackets, so a file that was cut off would pass as a shorter history.
+ * Yields the outermost maps of JSON or EDN, which may stand in a list and have tags. The parsers report no line
+ * numbers, and the one for EDN accepts unbalanced brackets, so a file that was cut off would pass as a shorter history.
  */
 function* maps(text: string, syntax: string): Generator<Source> {
   const tag = /#[A-Za-z][\w./$-]*/y;

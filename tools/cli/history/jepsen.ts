@@ -1,5 +1,6 @@
 // Translates Jepsen's events into kvraft's, which have a key, a time and string values.
-// A read becomes a get and a write a put. The time of a translated event is its position, because Jepsen orders by position.
+// A read becomes a get and a write a put. The time of a translated event is its position, because Jepsen orders by
+// position.
 
 import { HistoryError, type HistoryEvent } from "../../../sim/internal.js";
 import { errorAt, show, type Entry, type HistoryFile } from "./entries.js";
@@ -64,7 +65,10 @@ function needsJepsen({ event: { process, type, f, key, value, time } }: Entry): 
 
 const hasVersion = (value: unknown): boolean => typeof value === "object" && value !== null && "version" in value;
 
-/** Whether to read the file as Jepsen's. A valid file in kvraft's format never is, nor a damaged one that uses its features. */
+/**
+ * Whether to read the file as Jepsen's. A valid file in kvraft's format never is, nor a damaged one that uses its
+ * features.
+ */
 export function isJepsen({ isJson, entries }: HistoryFile): boolean {
   if (!isJson) return true;
   const first = entries.findIndex(needsJepsen);

@@ -1,5 +1,6 @@
 // The text form of keys and values in the output of list, watch and txn. Different keys or values never look the same:
-// \n, \t, \u00XX, \U0010feXX and \\ are escapes, any other backslash stands for itself, and a cell that begins with \x is bytes in hex.
+// \n, \t, \u00XX, \U0010feXX and \\ are escapes, any other backslash stands for itself, and a cell that begins with \x
+// is bytes in hex.
 
 import type { Entry, Value } from "../../../kvraft/internal.js";
 import { table } from "../table.js";
@@ -9,11 +10,17 @@ const ABSENT = "(absent)";
 
 const NAMED: Readonly<Record<string, string>> = { "\\": "\\\\", "\n": "\\n", "\t": "\\t" };
 
-/** Matches what needs an escape. Backslashes are doubled only if they must be, so that most paths and JSON stay as they are. */
+/**
+ * Matches what needs an escape. Backslashes are doubled only if they must be, so that most paths and JSON stay as they
+ * are.
+ */
 const escapes = (special: string): RegExp =>
   new RegExp(String.raw`${special}|\\(?=[\\nt]|u00|U0010fe|${special})|^\\(?=x)`, "gu");
 
-/** Control characters, and the characters that stand for the bytes of a key that is not UTF-8. No font tells those apart. */
+/**
+ * Control characters, and the characters that stand for the bytes of a key that is not UTF-8. No font tells those
+ * apart.
+ */
 const UNPRINTABLE = String.raw`[\p{Cc}\u{10fe80}-\u{10feff}]`;
 const IN_PIPE = escapes(String.raw`${UNPRINTABLE}|^\((?=absent\)$)`);
 /** A table pads its columns with spaces, which would hide those at the ends of a cell. */

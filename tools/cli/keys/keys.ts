@@ -20,7 +20,10 @@ import { visible } from "../visible.js";
 import { cellOf, fieldOf, rowsOf, timeLeftOf } from "./cells.js";
 import { parseTransaction, type Parsed } from "./txn.js";
 
-/** The keys that `list` reads with one call. --timeout applies to each call, so that it does not limit the size of a list. */
+/**
+ * The keys that `list` reads with one call. --timeout applies to each call, so that it does not limit the size of a
+ * list.
+ */
 const PAGE_KEYS = 10_000;
 
 const listFlags = {

@@ -37,7 +37,9 @@ const electFlags = {
   ...lockFlags,
 };
 
-/** This fraction of --ttl remains when the lock is reported lost. No other process can acquire the lock in that time. */
+/**
+ * This fraction of --ttl remains when the lock is reported lost. No other process can acquire the lock in that time.
+ */
 const GRACE_FRACTION = 0.1;
 /** After this long, the user is told that the command is waiting for the lock. */
 const WAIT_NOTICE_MS = 500;

@@ -23,7 +23,9 @@ const isInTerminal = [0, 1, 2].some((descriptor) => isatty(descriptor));
 /** How often to check whether the command's child processes have exited. */
 const POLL_INTERVAL_MS = 20;
 
-/** If the user may not read some folder of PATH, a POSIX system reports EACCES even for a command that exists nowhere. */
+/**
+ * If the user may not read some folder of PATH, a POSIX system reports EACCES even for a command that exists nowhere.
+ */
 function isMissingFromPath(file: string): boolean {
   if (process.platform === "win32" || file.includes("/")) return false;
   const folders = (process.env.PATH ?? "").split(delimiter);
@@ -100,8 +102,8 @@ export function runUnder(
 const TASKKILL_TIMEOUT_MS = 5000;
 
 /**
- * Terminates a process on Windows together with its descendants, because a .cmd file's real work runs in a child of cmd.exe. It
- * blocks, so that the lock is not released before they have all been terminated.
+ * Terminates a process on Windows together with its descendants, because a .cmd file's real work runs in a child of
+ * cmd.exe. It blocks, so that the lock is not released before they have all been terminated.
  */
 function killTree(child: ChildProcess): boolean {
   // The id of a process that has exited may already belong to another one.
@@ -112,8 +114,8 @@ function killTree(child: ChildProcess): boolean {
 }
 
 /**
- * Starts a shell that stops the command if this process dies. It reads a process or group id, and then waits for our end of the
- * pipe to close. Returns null on Windows, which terminates the children of a Node.js process automatically.
+ * Starts a shell that stops the command if this process dies. It reads a process or group id, and then waits for our
+ * end of the pipe to close. Returns null on Windows, which terminates the children of a Node.js process automatically.
  */
 function startWatchdog(graceMs: number): ChildProcess | null {
   if (process.platform === "win32") return null;

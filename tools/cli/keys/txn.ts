@@ -20,8 +20,8 @@ const COMPARISONS = ["value", ...NUMBERS, "exists", "missing"];
 const STEPS = ["put", "append", "delete", "delete-range", "get"];
 
 /**
- * Parses the lines of a transaction. "if", "then" and "else" each start a section, either on their own line or before its first
- * item. Lines before any keyword belong to "then".
+ * Parses the lines of a transaction. "if", "then" and "else" each start a section, either on their own line or before
+ * its first item. Lines before any keyword belong to "then".
  * @throws InvalidArgumentError naming the line
  */
 export function parseTransaction(lines: readonly string[]): Parsed {
@@ -55,7 +55,9 @@ function wordsOf(line: string): string[] {
   });
 }
 
-/** Reads a value, which is one word of text, or "hex" or "base64" and the bytes. Returns undefined for anything else. */
+/**
+ * Reads a value, which is one word of text, or "hex" or "base64" and the bytes. Returns undefined for anything else.
+ */
 function valueIn(words: readonly string[], line: string): Value | undefined {
   const [first, data = ""] = words;
   if (words.length === 1) return first;

@@ -1,4 +1,5 @@
-// `kvraft shards leave NAME --abandon`. Unlike the other changes, this command does the work itself, because only it has the backup.
+// `kvraft shards leave NAME --abandon`. Unlike the other changes, this command does the work itself, because only it
+// has the backup.
 
 import { boolean, integer, InvalidArgumentError, nonEmpty, setting } from "../../../runtime/index.js";
 import { MAX_FLOOR } from "../../../server/backup/floor.js";

@@ -1,4 +1,5 @@
-// `kvraft shards join`, `leave` and `move`. The cluster's mover does the work, so these commands only request it and watch.
+// `kvraft shards join`, `leave` and `move`. The cluster's mover does the work, so these commands only request it and
+// watch.
 
 import { boolean, KvraftError, nonEmpty, setting } from "../../../runtime/index.js";
 import type { ShardChangeOptions } from "../../../server/shards/cluster-shards.js";

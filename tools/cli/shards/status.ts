@@ -1,4 +1,5 @@
-// The output of `kvraft shards`: a table of the groups, one of the busiest shards, and notes on whatever needs attention.
+// The output of `kvraft shards`: a table of the groups, one of the busiest shards, and notes on whatever needs
+// attention.
 
 import { KvraftError } from "../../../runtime/index.js";
 import type { ShardsStatus } from "../../../server/shards/store-status.js";
@@ -23,7 +24,8 @@ export const counted = (count: number, noun: string): string => `${numberText(co
 
 export async function showStatus(context: ClientContext, all: boolean, columns: number): Promise<CommandResult> {
   const { client, limits } = context;
-  // --timeout limits the reading of the map. The status also measures rates, and waits a while for groups that are down.
+  // --timeout limits the reading of the map. The status also measures rates, and waits a while for groups that are
+  // down.
   await client.shards.controller().state(limits).catch(blame("shards"));
   const status = await client.shards.status({ timeoutMs: limits.timeoutMs + SAMPLING_MS });
   const crowded = crowdedShard(status);
@@ -105,7 +107,10 @@ function groupTable(groups: readonly Group[], columns: number): string {
 
 const rateOf = ({ writesPerSecond, readsPerSecond }: Shard): number => (writesPerSecond ?? 0) + (readsPerSecond ?? 0);
 
-/** Lists all shards by number, or else the busiest and those that are moving. Among equally busy shards the largest come first. */
+/**
+ * Lists all shards by number, or else the busiest and those that are moving. Among equally busy shards the largest come
+ * first.
+ */
 function shardTable(shards: readonly Shard[], all: boolean): string {
   const busiest = shards
     .filter((shard) => rateOf(shard) > 0 || (shard.keys ?? 0) > 0)

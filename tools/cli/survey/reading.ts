@@ -23,8 +23,8 @@ export function surveyorOf({ client, limits }: StoreContext): Surveyor {
 }
 
 /**
- * Returns the disjoint parts of the `wanted` prefixes that the caller may read, and warns if that is not all. Release 0.2.0 does not
- * tell a caller its rights, so it gets the wanted prefixes, and may refuse them.
+ * Returns the disjoint parts of the `wanted` prefixes that the caller may read, and warns if that is not all. Release
+ * 0.2.0 does not tell a caller its rights, so it gets the wanted prefixes, and may refuse them.
  */
 export async function readableParts(
   { client, limits }: StoreContext,
@@ -50,8 +50,8 @@ export async function readableParts(
 }
 
 /**
- * Scans a prefix. If writes compact the scan's revision, it calls `onResumed`, and goes on behind the last key at the latest
- * revision. The first page of a scan cannot be compacted, so each attempt makes progress.
+ * Scans a prefix. If writes compact the scan's revision, it calls `onResumed`, and goes on behind the last key at the
+ * latest revision. The first page of a scan cannot be compacted, so each attempt makes progress.
  */
 export async function* resumingScan(
   { client, limits }: StoreContext,

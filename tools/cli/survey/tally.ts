@@ -10,8 +10,8 @@ export interface Size {
 }
 
 /**
- * At this many prefixes, the smaller half is forgotten. A shard yields the keys of a prefix together, so only a small prefix that
- * is spread over shards can be undercounted. The totals stay exact.
+ * At this many prefixes, the smaller half is forgotten. A shard yields the keys of a prefix together, so only a small
+ * prefix that is spread over shards can be undercounted. The totals stay exact.
  */
 const MAX_PREFIXES = 100_000;
 

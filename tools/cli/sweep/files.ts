@@ -54,7 +54,8 @@ export function readPlanFile<P>(source: string, check: (value: unknown) => P): P
 const SUMMARY = "summary.json";
 
 /**
- * Creates the sweep's output folder up front, so that a bad path fails before the first seed rather than after the last.
+ * Creates the sweep's output folder up front, so that a bad path fails before the first seed rather than after the
+ * last.
  * @throws InvalidArgumentError if the folder is not writable.
  */
 export async function makeFolder(name: string, dir: string): Promise<void> {
@@ -66,7 +67,10 @@ export async function makeFolder(name: string, dir: string): Promise<void> {
   checkWritable(name, join(dir, SUMMARY));
 }
 
-/** Writes the plan of a failed seed and, if it `canRun` again, a record of the run. Resolves to the record's file, or null. */
+/**
+ * Writes the plan of a failed seed and, if it `canRun` again, a record of the run. Resolves to the record's file, or
+ * null.
+ */
 export type KeepFailure = (base: string, seed: number, canRun: boolean) => Promise<string | null>;
 
 /** Keeps failures as HTML pages. */
@@ -81,9 +85,9 @@ export function keepAsPage(drawing: Drawing): KeepFailure {
 }
 
 /**
- * Writes the sweep's summary, and a plan and a record for each failure. Calls `onKept` with the files of each failure. Returns
- * null, or the error that stopped it, such as a full disk. It does not throw that error, so that the caller can still print the
- * findings.
+ * Writes the sweep's summary, and a plan and a record for each failure. Calls `onKept` with the files of each failure.
+ * Returns null, or the error that stopped it, such as a full disk. It does not throw that error, so that the caller can
+ * still print the findings.
  */
 export async function keepResults(
   dir: string,
@@ -110,7 +114,10 @@ export async function keepResults(
   }
 }
 
-/** Writes a plan as JSON with one line for each field, `about` first. Fully indented, a plan can have thousands of lines. */
+/**
+ * Writes a plan as JSON with one line for each field, `about` first. Fully indented, a plan can have thousands of
+ * lines.
+ */
 export function writePlan(file: string, { about, ...plan }: Pick<Plan, "about" | "seed">): void {
   const lines = Object.entries({ about, ...plan })
     .filter(([, value]) => value !== undefined)

@@ -1,4 +1,5 @@
-// The parts of `kvraft sweep` that differ for a fleet. Its runs have a log instead of a page, because the inspector shows one cluster.
+// The parts of `kvraft sweep` that differ for a fleet. Its runs have a log instead of a page, because the inspector
+// shows one cluster.
 
 import { InvalidArgumentError } from "../../../runtime/index.js";
 import { checkWritable, writeText } from "../../inspector/index.js";

@@ -70,7 +70,9 @@ export function replayCommand(run: Modes & Pick<Plan, "engine" | "seed">): strin
 /** The folder of kvraft's repository whose plans are replayed on every commit. */
 export const STORED_PLANS = "test/tools/sweep/regressions";
 
-/** Says where a failure's files are, and how to keep it as a regression test. A run without a `record` cannot be shrunk. */
+/**
+ * Says where a failure's files are, and how to keep it as a regression test. A run without a `record` cannot be shrunk.
+ */
 export function keepLines(seed: number, record: string | null, planFile: string, { fleet }: Modes): string {
   const target = `${STORED_PLANS}/NAME.json`;
   if (record === null) return `seed ${seed}: to keep it, add a field "about" to ${planFile} and move it to ${target}\n`;

@@ -9,8 +9,8 @@ interface ListedSeed {
 }
 
 /**
- * Parses a list of regression seeds, and returns those of one engine and mode. Each line has the mode (omitted for bare servers),
- * the engine (optional for Raft), the seed, and a description. Empty lines and comments after # are ignored.
+ * Parses a list of regression seeds, and returns those of one engine and mode. Each line has the mode (omitted for bare
+ * servers), the engine (optional for Raft), the seed, and a description. Empty lines and comments after # are ignored.
  * Whole nodes run the plans of bare servers, so they get those seeds if the list has no `nodes` line.
  * @throws InvalidArgumentError naming the line
  */

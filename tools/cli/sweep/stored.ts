@@ -1,5 +1,5 @@
-// Stored plans: failing runs that are kept as regression tests. A seed cannot serve for that, because its run changes with the
-// plan generator.
+// Stored plans: failing runs that are kept as regression tests. A seed cannot serve for that, because its run changes
+// with the plan generator.
 
 import { readdirSync } from "node:fs";
 import { join } from "node:path";

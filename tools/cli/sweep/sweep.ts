@@ -274,7 +274,9 @@ function readSeedList(file: string, drawing: Drawing): number[] {
   }
 }
 
-/** Derives the first seed from the date, so that each day has its own million seeds: 2026-11-21 gives 20261121000000. */
+/**
+ * Derives the first seed from the date, so that each day has its own million seeds: 2026-11-21 gives 20261121000000.
+ */
 function seedOfToday(): number {
   return Number(new Date().toISOString().slice(0, 10).replaceAll("-", "")) * SEEDS_A_DAY;
 }

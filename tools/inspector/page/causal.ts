@@ -20,8 +20,8 @@ const MOST_EVENTS = 20_000;
 const MOST_DELIVERIES = 200;
 
 /**
- * Traces an operation through call, append, replication, commit, apply and reply. It finds the operation's log entry by its
- * text, which is the same as the request's.
+ * Traces an operation through call, append, replication, commit, apply and reply. It finds the operation's log entry by
+ * its text, which is the same as the request's.
  */
 export function chainOf(run: Run, operation: Operation): Chain {
   if (operation.type === "call") return new Tracer(run, operation).trace();

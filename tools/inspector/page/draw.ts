@@ -1,8 +1,8 @@
 import { FONT } from "./theme.js";
 
 /**
- * A canvas that matches its size on the page and the screen's resolution, with drawing helpers. Each helper sets its own
- * colour and font, so no state carries over between calls.
+ * A canvas that matches its size on the page and the screen's resolution, with drawing helpers. Each helper sets its
+ * own colour and font, so no state carries over between calls.
  */
 export class Surface {
   readonly canvas: HTMLCanvasElement;

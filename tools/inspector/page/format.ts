@@ -37,8 +37,8 @@ export function classOf(run: Run, message: Message): MessageClass {
 }
 
 /**
- * Classifies a message of a protocol that the page does not know, by its recorded purpose or else by the labs' names of methods.
- * An append without entries holds an empty list.
+ * Classifies a message of a protocol that the page does not know, by its recorded purpose or else by the labs' names of
+ * methods. An append without entries holds an empty list.
  */
 function classOfOther(run: Run, message: Message): MessageClass {
   const request = message.request === null ? message : (run.messages[message.request] as Message);
@@ -86,8 +86,8 @@ export function messageName(run: Run, message: Message): string {
 }
 
 /**
- * A Multi-Paxos ballot is recorded as a term: its round times this factor, plus the proposer's number. No real term is this
- * high.
+ * A Multi-Paxos ballot is recorded as a term: its round times this factor, plus the proposer's number. No real term is
+ * this high.
  */
 const ROUND = 100_000;
 

@@ -76,7 +76,9 @@ export class Inspector {
     this.#app.go(event);
   }
 
-  /** Keeps `#seq=123` in the URL in sync with the selected event, and applies it when the page opens or the URL changes. */
+  /**
+   * Keeps `#seq=123` in the URL in sync with the selected event, and applies it when the page opens or the URL changes.
+   */
   followAddress(): void {
     const app = this.#app;
     let timer = 0;

@@ -59,8 +59,8 @@ export function showButtons(box: HTMLElement, groups: readonly (readonly Action[
 }
 
 /**
- * Fills the help's list of keys, and handles those keys while `view` is visible. They work whatever has the focus, except in a
- * form field or an open dialog. A click on a button with `data-key` acts like that key.
+ * Fills the help's list of keys, and handles those keys while `view` is visible. They work whatever has the focus,
+ * except in a form field or an open dialog. A click on a button with `data-key` acts like that key.
  */
 export function listenToKeys(view: HTMLElement, list: HTMLElement, groups: readonly (readonly Action[])[]): void {
   const help = groups.flat().flatMap((each) => [el("dt", {}, el("kbd", {}, nameOf(each))), el("dd", {}, each.text)]);

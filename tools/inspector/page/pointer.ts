@@ -13,8 +13,8 @@ interface Press {
 }
 
 /**
- * Handles the pointer on the timeline. Dragging on the axis moves the cursor, and dragging elsewhere pans. A click selects an
- * item or moves the cursor, and the wheel zooms.
+ * Handles the pointer on the timeline. Dragging on the axis moves the cursor, and dragging elsewhere pans. A click
+ * selects an item or moves the cursor, and the wheel zooms.
  */
 export function listenToTimeline(app: App): void {
   const { viewport } = app;

@@ -12,7 +12,10 @@ export interface Message {
   /** For a reply, the index of its request in `Run.messages`. It is null for a request. */
   readonly request: number | null;
   readonly content: readonly unknown[];
-  /** The events that delivered or dropped the message. It is empty if the message was still in flight when the run ended. */
+  /**
+   * The events that delivered or dropped the message. It is empty if the message was still in flight when the run
+   * ended.
+   */
   readonly ends: number[];
   reply: number | null;
   copies: number;

@@ -6,7 +6,9 @@ type Snapshot = Extract<ApplyMsg, { type: "snapshot" }>;
 /** Commands are compared by identity: the tests propose numbers and strings. */
 export type Value = number | string;
 
-/** Stands for an index that servers pass over: the engine has filled it with a value of its own, which is no command. */
+/**
+ * Stands for an index that servers pass over: the engine has filled it with a value of its own, which is no command.
+ */
 export const FILLED: Value = "(filled by the engine)";
 
 interface Agreed {
@@ -84,7 +86,9 @@ export class CommitRecord {
     return this.#agreed.slice(1, index + 1).map((entry) => entry!.command);
   }
 
-  /** A new incarnation begins: with nothing, or with the snapshot that it left on disk. Returns what is wrong, or null. */
+  /**
+   * A new incarnation begins: with nothing, or with the snapshot that it left on disk. Returns what is wrong, or null.
+   */
   begin(server: number, snapshot: Uint8Array | null): string | null {
     this.#lastApplied[server] = 0;
     if (snapshot === null) return null;

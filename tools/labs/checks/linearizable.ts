@@ -28,7 +28,9 @@ export function assertLinearizable(events: readonly HistoryEvent[]): void {
   assertHistory([...created, ...events]);
 }
 
-/** Fails the test unless the history is linearizable. An undecided history fails too, although the course lets it pass. */
+/**
+ * Fails the test unless the history is linearizable. An undecided history fails too, although the course lets it pass.
+ */
 export function assertHistory(events: readonly HistoryEvent[]): void {
   const result = checkLinearizable(events);
   if (result.verdict !== "linearizable") {

@@ -18,8 +18,9 @@ export class Race {
   }
 
   /**
-   * Runs one client until `stopped`: it reads a key, thinks for up to `thinkMs`, and puts at the version that it has read. A
-   * reliable call takes no virtual time, so the pause is what lets other clients overtake this one, and lets the race end.
+   * Runs one client until `stopped`: it reads a key, thinks for up to `thinkMs`, and puts at the version that it has
+   * read. A reliable call takes no virtual time, so the pause is what lets other clients overtake this one, and lets
+   * the race end.
    */
   async run(client: number, clerk: RecordedClerk, thinkMs: number, stopped: () => boolean): Promise<void> {
     const random = forkRandom(this.#lab.runtime.random, `client ${client}`);
@@ -34,8 +35,8 @@ export class Race {
   }
 
   /**
-   * Checks that the first key's version counts the puts that took effect, once all clients have ended. With `isFaultless`, no
-   * reply has been lost, so every such put must have returned OK.
+   * Checks that the first key's version counts the puts that took effect, once all clients have ended. With
+   * `isFaultless`, no reply has been lost, so every such put must have returned OK.
    */
   async checkCount(clerk: RecordedClerk, isFaultless: boolean): Promise<void> {
     const key = this.#keys[0] as string;

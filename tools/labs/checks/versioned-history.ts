@@ -1,9 +1,9 @@
 // Records what the clerks of a versioned store do, and checks it in two steps.
 //
-// A key's versions order its puts, so most mistakes show at once as a contradiction about one version. The test then fails at
-// that moment, with a message that names the mistake. When the simulation has ended, the linearizability checker judges the
-// order of all operations. Unlike the course's model, it checks the version and the error of a get, and takes ErrMaybe as an
-// unknown outcome.
+// A key's versions order its puts, so most mistakes show at once as a contradiction about one version. The test then
+// fails at that moment, with a message that names the mistake. When the simulation has ended, the linearizability
+// checker judges the order of all operations. Unlike the course's model, it checks the version and the error of a get,
+// and takes ErrMaybe as an unknown outcome.
 
 import { getOrMake } from "../../../runtime/index.js";
 import { describeData, HistoryRecorder } from "../../../sim/internal.js";
@@ -30,8 +30,8 @@ export class VersionedHistory {
   readonly #lab: Lab;
   readonly #values: HistoryRecorder;
   /**
-   * The same operations on a register that holds only the version. The checker's `putif` needs the stored version to judge a
-   * refusal, which ErrVersion does not report. Here a refusal is a failed compare-and-swap.
+   * The same operations on a register that holds only the version. The checker's `putif` needs the stored version to
+   * judge a refusal, which ErrVersion does not report. Here a refusal is a failed compare-and-swap.
    */
   readonly #numbers: HistoryRecorder;
   readonly #versions = new Map<string, Version>();

@@ -1,5 +1,5 @@
-// Sits between one clerk and the network. It counts the clerk's requests, and lets a test lose messages or deliver them again. Only
-// its report looks at a message's name or content, so it works with any RPCs.
+// Sits between one clerk and the network. It counts the clerk's requests, and lets a test lose messages or deliver them
+// again. Only its report looks at a message's name or content, so it works with any RPCs.
 
 import type { ClientEnd } from "../../../labrpc/internal.js";
 import { decode, encode, type Clock } from "../../../runtime/index.js";
@@ -50,7 +50,10 @@ export class ClerkLink {
     this.#fate = fate;
   }
 
-  /** Returns a function that delivers a late copy of each request recorded so far to every server, without waiting for replies. */
+  /**
+   * Returns a function that delivers a late copy of each request recorded so far to every server, without waiting for
+   * replies.
+   */
   copies(): () => void {
     const distinct = new Map(this.#requests.map((each) => [`${each.method} ${each.args.join()}`, each]));
     return () => {

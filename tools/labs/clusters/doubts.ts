@@ -3,8 +3,8 @@ import type { VersionedClerk } from "../contract-2025.js";
 import { LabError } from "../lab-error.js";
 
 /**
- * Wraps a versioned clerk so that an ErrMaybe without a reason fails the test. `isCalm` says whether nothing has happened that could
- * make the clerk resend the put that has just returned.
+ * Wraps a versioned clerk so that an ErrMaybe without a reason fails the test. `isCalm` says whether nothing has
+ * happened that could make the clerk resend the put that has just returned.
  */
 export function checkingDoubts(clerk: VersionedClerk, link: ClerkLink, isCalm: () => boolean): VersionedClerk {
   return {

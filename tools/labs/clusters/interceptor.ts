@@ -1,14 +1,15 @@
 // Gives a directed scenario control over the order of events: it delays chosen messages and pauses a server's timers.
 //
 // Raft's safety must not depend on timing (§5.6), so every correct implementation tolerates both. The interceptor sits
-// between the servers and the network, and selects messages only by sender and receiver, never by their names or contents.
+// between the servers and the network, and selects messages only by sender and receiver, never by their names or
+// contents.
 import type { ClientEnd, Network, ObservedCall } from "../../../labrpc/internal.js";
 import { decode, encode, sleepOn, type Clock, type Runtime } from "../../../runtime/index.js";
 import type { Journal } from "../journal/journal.js";
 
 /**
- * The fate of a call. With "timeOut" the request is held like with "holdRequest", but the caller gets null soon, so that
- * even a server with one call in flight per peer goes on.
+ * The fate of a call. With "timeOut" the request is held like with "holdRequest", but the caller gets null soon, so
+ * that even a server with one call in flight per peer goes on.
  */
 export type Route = "deliver" | "holdRequest" | "holdReply" | "timeOut";
 

@@ -90,9 +90,10 @@ export function journalApplied(
 }
 
 /**
- * The labs' cluster of KV servers with its clerks. All servers run and reach each other at first. Partitions cut servers
- * from servers only: a clerk reaches both sides unless it was made for some servers only. Calls to servers that are down
- * or cut off fail within 0.1 s. Everything that the clerks do is checked for linearizability when the simulation has ended.
+ * The labs' cluster of KV servers with its clerks. All servers run and reach each other at first. Partitions cut
+ * servers from servers only: a clerk reaches both sides unless it was made for some servers only. Calls to servers that
+ * are down or cut off fail within 0.1 s. Everything that the clerks do is checked for linearizability when the
+ * simulation has ended.
  */
 export abstract class StoreCluster<C> implements Meter {
   readonly servers: number;

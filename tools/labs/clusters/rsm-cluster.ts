@@ -11,7 +11,10 @@ export type CounterOp = "inc" | "null" | "dec";
 
 const SUBMIT_TIMEOUT_MS = 10_000;
 
-/** The state machine of the rsm tests. It fails the test itself, because the code that calls it might swallow an exception. */
+/**
+ * The state machine of the rsm tests. It fails the test itself, because the code that calls it might swallow an
+ * exception.
+ */
 class Counter implements StateMachine<CounterOp, number> {
   value = 0;
   readonly #fail: (problem: string) => void;

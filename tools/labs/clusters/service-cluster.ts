@@ -18,7 +18,8 @@ export interface NodeContext {
 }
 
 /**
- * Servers of any kind on the labs' network: they can be cut off, shut down, and started again with what they have stored.
+ * Servers of any kind on the labs' network: they can be cut off, shut down, and started again with what they have
+ * stored.
  */
 export class ServiceCluster<N extends Node> {
   readonly network: Network;

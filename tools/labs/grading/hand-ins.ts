@@ -1,4 +1,5 @@
-// Finds hand-ins and their source files. Nothing else of a hand-in is read: not its package.json, its tsconfig.json or its kvraft.
+// Finds hand-ins and their source files. Nothing else of a hand-in is read: not its package.json, its tsconfig.json or
+// its kvraft.
 import { readdirSync, realpathSync, statSync, type Dirent, type Stats } from "node:fs";
 import { basename, isAbsolute, join, relative, resolve, sep } from "node:path";
 import { runInNewContext } from "node:vm";
@@ -28,8 +29,9 @@ const MAX_SOURCE_BYTES = 2 << 20;
 const MAX_COMPILE_MS = 20_000;
 
 /**
- * Lists the hand-ins in these folders. A folder is one hand-in if `isSingle` is set, or if it or its src/ holds a lab's file.
- * Otherwise each folder in it is one, and each archive without a folder of its name. `onStray` gets the other files.
+ * Lists the hand-ins in these folders. A folder is one hand-in if `isSingle` is set, or if it or its src/ holds a lab's
+ * file. Otherwise each folder in it is one, and each archive without a folder of its name. `onStray` gets the other
+ * files.
  * @throws InvalidArgumentError
  */
 export function findHandIns(folders: readonly string[], isSingle: boolean, onStray: (path: string) => void): HandIn[] {
@@ -54,7 +56,9 @@ export function findHandIns(folders: readonly string[], isSingle: boolean, onStr
   });
 }
 
-/** Compiles the hand-in's file of this name. @throws CompileError if that is the student's fault, or else NotGradable. */
+/**
+ * Compiles the hand-in's file of this name. @throws CompileError if that is the student's fault, or else NotGradable.
+ */
 export function compileHandIn({ path: folder }: HandIn, file: string): Program {
   if (!isFolder(folder)) throw new NotGradable("it is an archive; unpack it into a folder");
   let program: Program;

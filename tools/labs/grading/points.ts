@@ -25,8 +25,8 @@ export function defaultPoints(labels: readonly string[] = DEFAULT_PARTS): Points
 }
 
 /**
- * Checks the content of a points file. A part has either a total, which its tests share in proportion to their default points,
- * or the points of each test to run. `labels` selects some of the file's parts.
+ * Checks the content of a points file. A part has either a total, which its tests share in proportion to their default
+ * points, or the points of each test to run. `labels` selects some of the file's parts.
  * @throws InvalidArgumentError
  */
 export function pointsOf(content: Readonly<Record<string, unknown>>, file: string, labels?: readonly string[]): Points {

@@ -1,8 +1,9 @@
 // Reconstructs the elections of one Raft group from a journal, without knowing the names of its RPCs.
 //
-// Terms travel with messages, so a server whose term rises above every term that it has heard of has started an election.
-// The calls that it makes at that instant are its vote requests; a pre-vote precedes the rise and is never among them. A
-// peer can have voted for a server only if a message that it sent in that term or a later one has reached the server.
+// Terms travel with messages, so a server whose term rises above every term that it has heard of has started an
+// election. The calls that it makes at that instant are its vote requests; a pre-vote precedes the rise and is never
+// among them. A peer can have voted for a server only if a message that it sent in that term or a later one has reached
+// the server.
 import type { ObservedCall } from "../../../labrpc/internal.js";
 import { decode } from "../../../runtime/index.js";
 import { pathOf, type Fact, type FactOf } from "./facts.js";

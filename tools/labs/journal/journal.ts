@@ -26,8 +26,8 @@ export interface Sight {
 }
 
 /**
- * What happened in a run, as far as it can be seen from outside: calls, states, commands applied. It keeps what there is
- * and describes nothing, so a run that passes loses no time by it.
+ * What happened in a run, as far as it can be seen from outside: calls, states, commands applied. It keeps what there
+ * is and describes nothing, so a run that passes loses no time by it.
  */
 export class Journal implements CallObserver {
   readonly facts: Fact[] = [];

@@ -47,7 +47,8 @@ class Server implements KVSrv {
 
   put(_args: PutArgs): PutReply {
     // TODO: if the version is the key's current one, store the value and raise the version by one. Version 0 creates a
-    // missing key. Otherwise reply ErrNoKey if the key is missing, and ErrVersion if it exists. Keep nothing per client.
+    // missing key. Otherwise reply ErrNoKey if the key is missing, and ErrVersion if it exists. Keep nothing per
+    // client.
     throw new Error("Server.put is not written yet");
   }
 

@@ -21,8 +21,8 @@ class StoreLock implements Lock {
   }
 
   async acquire(): Promise<void> {
-    // TODO: return once this handle holds the lock. While another client holds it, poll with `this.runtime.clock.sleep`.
-    // A put may return ErrMaybe: how can you find out whether it was applied?
+    // TODO: return once this handle holds the lock. While another client holds it, poll with
+    // `this.runtime.clock.sleep`. A put may return ErrMaybe: how can you find out whether it was applied?
     throw new Error("Lock.acquire is not written yet");
   }
 

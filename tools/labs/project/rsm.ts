@@ -29,10 +29,9 @@ class RsmServer<Op, Result> implements Rsm<Op, Result> {
   }
 
   apply(_msg: ApplyMsg): void {
-    // TODO: execute a command with `machine.doOp`, on every server, and give the result to the submit that waits for it.
-    // The entry at a submit's index may be another leader's.
-    // TODO snapshots: restore the machine from a message of type "snapshot". If the log is too large after a command, call
-    // `raft.snapshot(index, machine.snapshot())`.
+    // TODO: execute a command with `machine.doOp`, on every server, and give the result to the submit that waits for
+    // it. The entry at a submit's index may be another leader's. TODO snapshots: restore the machine from a message of
+    // type "snapshot". If the log is too large after a command, call `raft.snapshot(index, machine.snapshot())`.
   }
 
   async submit(_op: Op): Promise<SubmitResult<Result>> {

@@ -3,10 +3,12 @@ import type { ShardClientOptions, ShardConfig, ShardCtrler, VersionedClerk } fro
 import { makeKVSrvClerk } from "./kvsrv.js";
 export { startKVSrv } from "./kvsrv.js";
 
-// The shard controller is a library that an administrator runs for a moment. It keeps its state in a versioned store, so
-// that the next controller can take over. Parts: 5A moves shards, 5B survives a controller's death, 5C several at once.
+// The shard controller is a library that an administrator runs for a moment. It keeps its state in a versioned store,
+// so that the next controller can take over. Parts: 5A moves shards, 5B survives a controller's death, 5C several at
+// once.
 //
-// Configurations are given: a ShardConfig is plain data that JSON.stringify can store, and the tests compute each next one.
+// Configurations are given: a ShardConfig is plain data that JSON.stringify can store, and the tests compute each next
+// one.
 
 class Controller implements ShardCtrler {
   readonly options: ShardClientOptions;

@@ -10,8 +10,9 @@ import {
 // To use the shipped solution instead of your own rsm, import makeRsm from "kvraft/labs".
 import { makeRsm } from "./rsm.js";
 
-// A shard group: a replicated versioned store that serves only the shards that it owns. Groups never call each other. The
-// controller moves a shard by freezing it at its old group, installing it at the new one, and deleting it at the old one.
+// A shard group: a replicated versioned store that serves only the shards that it owns. Groups never call each other.
+// The controller moves a shard by freezing it at its old group, installing it at the new one, and deleting it at the
+// old one.
 
 /** The keys of one shard. Versions move with their values. */
 export type ShardData = [key: string, value: string, version: number][];
@@ -31,7 +32,9 @@ export type Op =
   | ({ type: "DeleteShard" } & MoveArgs);
 
 export interface Reply {
-  /** ErrWrongGroup: this group does not serve the key's shard now. ErrStale: a later configuration has moved the shard. */
+  /**
+   * ErrWrongGroup: this group does not serve the key's shard now. ErrStale: a later configuration has moved the shard.
+   */
   err: GetResult["err"] | PutResult | "ErrWrongLeader" | "ErrWrongGroup" | "ErrStale";
   value?: string;
   version?: number;
@@ -51,8 +54,8 @@ class Shards implements StateMachine<Op, Reply> {
     // TODO 5A: Get and Put work as in kvsrv if the shard `shardOfKey(key)` is served. Decide that here, in log order,
     // because a freeze may be committed between a request's arrival and its execution.
     // TODO 5A: FreezeShard stops serving a shard and returns its data, InstallShard serves it, DeleteShard discards it.
-    // TODO 5A: these requests can arrive twice, or late. Remember the highest configNumber of each shard, and decide for
-    // each of the three what it may do below that number, and what at that number.
+    // TODO 5A: these requests can arrive twice, or late. Remember the highest configNumber of each shard, and decide
+    // for each of the three what it may do below that number, and what at that number.
     return { err: "ErrWrongGroup" };
   }
 

@@ -3,8 +3,8 @@ import type { GetResult, PutResult, ShardClientOptions, ShardCtrler, VersionedCl
 export { makeShardCtrler, startKVSrv } from "./shardctrler.js";
 export { startShardGroup } from "./shardgrp.js";
 
-// The clerk of the sharded store. The tests of 5A to 5C load this file. Start with initConfig and query in shardctrler.ts,
-// then write Get and Put in shardgrp.ts and this clerk, and then the moves.
+// The clerk of the sharded store. The tests of 5A to 5C load this file. Start with initConfig and query in
+// shardctrler.ts, then write Get and Put in shardgrp.ts and this clerk, and then the moves.
 
 class ShardKVClerk implements VersionedClerk {
   readonly controller: ShardCtrler;

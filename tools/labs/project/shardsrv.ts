@@ -16,8 +16,8 @@ import { makeRaft } from "./raft.js";
 
 export { makeConfigClerk, startConfigServer };
 
-// The sharded store with append. Each group follows the configuration service, and the groups pass shards to each other.
-// Run `npx kvraft lab 4B` after each change.
+// The sharded store with append. Each group follows the configuration service, and the groups pass shards to each
+// other. Run `npx kvraft lab 4B` after each change.
 
 export interface Op {
   type: "get" | "put" | "append";
@@ -37,7 +37,9 @@ export interface MoveArgs {
 }
 
 export interface Reply {
-  /** ErrWrongGroup: this group does not serve the key's shard now. ErrNotReady: it has not reached `configNumber` yet. */
+  /**
+   * ErrWrongGroup: this group does not serve the key's shard now. ErrNotReady: it has not reached `configNumber` yet.
+   */
   err: "OK" | "ErrWrongLeader" | "ErrWrongGroup" | "ErrNotReady";
   value?: string;
 }
@@ -48,7 +50,8 @@ class Server implements KVServer {
   readonly service: Service;
   readonly configClerk: ConfigClerk;
   isKilled = false;
-  // TODO 4B: the configuration that this group has reached; for each shard its keys, and whether it is served or on its way
+  // TODO 4B: the configuration that this group has reached; for each shard its keys, and whether it is served or on its
+  // way
 
   constructor(options: ShardServerOptions) {
     const { servers, me, persister, configServers, runtime } = options;
@@ -69,15 +72,15 @@ class Server implements KVServer {
   }
 
   apply(_msg: ApplyMsg): void {
-    // TODO 4B: the log holds clerks' requests, new configurations, and the arrivals and departures of shards. Each can be
-    // there twice. Decide here, in log order, whether the shard `shardOfKey2023(key)` is served.
+    // TODO 4B: the log holds clerks' requests, new configurations, and the arrivals and departures of shards. Each can
+    // be there twice. Decide here, in log order, whether the shard `shardOfKey2023(key)` is served.
   }
 
   async poller(): Promise<void> {
     while (!this.isKilled) {
       // TODO 4B: if this server leads and no shard is on its way, query the next configuration and put it into the log.
-      // TODO 4B: send each shard that leaves to its new owner, at `options.endsOf(ownerOf(config, shard))`. Do not let a
-      // group that is down delay the shards for the others. Delete a shard once its new owner has it.
+      // TODO 4B: send each shard that leaves to its new owner, at `options.endsOf(ownerOf(config, shard))`. Do not let
+      // a group that is down delay the shards for the others. Delete a shard once its new owner has it.
       await this.options.runtime.clock.sleep(50);
     }
   }
@@ -108,8 +111,8 @@ class ShardClerk implements Clerk {
   }
 
   async submit(_op: Op): Promise<string> {
-    // TODO 4B: call "ShardServer.Submit" on the servers of `ownerOf(config, shardOfKey2023(key))`. After ErrWrongGroup, or
-    // if no leader answers, sleep 100 ms, query the newest configuration, and send the same request again.
+    // TODO 4B: call "ShardServer.Submit" on the servers of `ownerOf(config, shardOfKey2023(key))`. After ErrWrongGroup,
+    // or if no leader answers, sleep 100 ms, query the newest configuration, and send the same request again.
     throw new Error("ShardClerk.submit is not written yet");
   }
 

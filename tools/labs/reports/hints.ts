@@ -7,7 +7,10 @@ import { LabError } from "../lab-error.js";
 import { logHint, staleRequestHint } from "./log-hints.js";
 import type { Promised } from "../promises.js";
 
-/** A handler that has not replied for this long is stuck. The labs' network delays calls by up to 7 s, but handlers not at all. */
+/**
+ * A handler that has not replied for this long is stuck. The labs' network delays calls by up to 7 s, but handlers not
+ * at all.
+ */
 const STUCK_MS = 1000;
 
 /** The failures that failed elections and slow handlers can cause. */
@@ -23,7 +26,10 @@ const LIVENESS: ReadonlySet<Promised | undefined> = new Set([
   "submits",
 ] as const);
 
-/** Returns what a failed run shows about its cause. It has at most one hint about Raft, because one mistake causes many symptoms. */
+/**
+ * Returns what a failed run shows about its cause. It has at most one hint about Raft, because one mistake causes many
+ * symptoms.
+ */
 export function hintsOf(journal: Journal, error?: unknown): string[] {
   const { hint, broken } = error instanceof LabError ? error : { hint: undefined, broken: undefined };
   const known = staleRequestHint(journal, broken) ?? hint;
@@ -45,7 +51,10 @@ function noMessages(journal: Journal): string | null {
   return "No server has called another. Start an election timer in makeRaft, and request votes when it fires.";
 }
 
-/** A leader without a majority rightly keeps a clerk waiting, so a clerk's request counts only after its server's term has changed. */
+/**
+ * A leader without a majority rightly keeps a clerk waiting, so a clerk's request counts only after its server's term
+ * has changed.
+ */
 function stuckHandler(journal: Journal): string | null {
   const open = new Map(ofType(journal, "arrived").map((fact) => [fact.call, fact.at]));
   for (const { call } of ofType(journal, "replied", "lost")) open.delete(call);
@@ -63,7 +72,9 @@ function stuckHandler(journal: Journal): string | null {
   return null;
 }
 
-/** A value that holds an append more often than the clerks have written it shows a request that was carried out twice. */
+/**
+ * A value that holds an append more often than the clerks have written it shows a request that was carried out twice.
+ */
 function repeatedWrite(journal: Journal): string | null {
   const { invoked, value: last = "" } = ofType(journal, "returned").at(-1) ?? {};
   if (invoked?.type !== "invoked") return null;

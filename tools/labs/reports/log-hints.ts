@@ -1,4 +1,5 @@
-// Finds what a run shows about why a group's log is wrong or makes no progress, from the violated guarantee and the final state.
+// Finds what a run shows about why a group's log is wrong or makes no progress, from the violated guarantee and the
+// final state.
 import { decode } from "../../../runtime/index.js";
 import { BY_MAJORITY, lostEntryHint, OWN_TERM, PERSIST_LOG, undecided, UP_TO_DATE } from "./causes.js";
 import { reachesMajority } from "./election-hints.js";
@@ -24,7 +25,8 @@ const CAUSES: Partial<Record<Promised, string>> = {
 
 /** Returns a hint about the log of a failed run, or null. */
 export function logHint(journal: Journal, broken: Promised | undefined): string | null {
-  // Under a service, the test does not call start() itself, and the same guarantees are more often broken by the service.
+  // Under a service, the test does not call start() itself, and the same guarantees are more often broken by the
+  // service.
   if (!journal.hasCommands && broken !== "agrees" && broken !== "sameLogs") return null;
   if (broken === "inOrder" || broken === "indices") return wrongIndex(journal);
   if (broken === "sameLogs") return lostEntryHint(ofType(journal, "crashed").length > 0);
@@ -33,8 +35,8 @@ export function logHint(journal: Journal, broken: Promised | undefined): string 
 }
 
 /**
- * Returns a hint if a server has accepted a request from an older term, or null. That mistake overwrites committed entries,
- * and later looks like a wrong election. Only messages with the fields of Figure 2 reveal it.
+ * Returns a hint if a server has accepted a request from an older term, or null. That mistake overwrites committed
+ * entries, and later looks like a wrong election. Only messages with the fields of Figure 2 reveal it.
  */
 export function staleRequestHint(journal: Journal, broken: Promised | undefined): string | null {
   if (broken !== "keepsCommitted" && broken !== "sameLogs" && broken !== "upToDate") return null;

@@ -158,7 +158,9 @@ class Recording {
     this.recorder.apply(server, index, term, command);
   }
 
-  /** What a server has applied is committed. The page shows no more than that of a run that was recorded from outside. */
+  /**
+   * What a server has applied is committed. The page shows no more than that of a run that was recorded from outside.
+   */
   #step(server: number): void {
     this.recorder.step(server, { ...this.#roles.of(server), commitIndex: this.#applied[server]!, durableIndex: 0 });
   }

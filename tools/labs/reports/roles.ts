@@ -1,8 +1,10 @@
-// Infers the roles and votes that the page of a failed run shows. `getState()` tells only the term and whether a server leads.
+// Infers the roles and votes that the page of a failed run shows. `getState()` tells only the term and whether a server
+// leads.
 //
-// A server is a candidate from the start of its campaign until it wins, leaves the term, or is called by the term's leader.
-// Its votes are its own and the grants that have reached it. The run is over when the page is made, so a reply whose
-// fields have unknown names can be compared with known grants: the replies of a winner that received only one kind.
+// A server is a candidate from the start of its campaign until it wins, leaves the term, or is called by the term's
+// leader. Its votes are its own and the grants that have reached it. The run is over when the page is made, so a reply
+// whose fields have unknown names can be compared with known grants: the replies of a winner that received only one
+// kind.
 import type { ObservedCall } from "../../../labrpc/internal.js";
 import { decode, getOrMake } from "../../../runtime/index.js";
 import { Elections, type Ballot, type Campaign } from "../journal/elections.js";
@@ -44,7 +46,9 @@ export class Roles {
     return this.#standings[server]!;
   }
 
-  /** Returns what a call between peers is for, if its sender's role tells. The fact that sent it must have been added. */
+  /**
+   * Returns what a call between peers is for, if its sender's role tells. The fact that sent it must have been added.
+   */
   purposeOf(call: ObservedCall): "vote" | "replication" | undefined {
     if (this.#voteRequests.has(call)) return "vote";
     return this.#fromLeaders.has(call) ? "replication" : undefined;

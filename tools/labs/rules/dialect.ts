@@ -92,7 +92,10 @@ export class Dialect {
     return this.names.write(`${rpc}Reply`, { term, voteGranted: isAccepted, success: isAccepted }, wire);
   }
 
-  /** Whether a RequestVote is a pre-vote: it has the solution's flag for that, or a term that its sender has not reached. */
+  /**
+   * Whether a RequestVote is a pre-vote: it has the solution's flag for that, or a term that its sender has not
+   * reached.
+   */
   isPreVote({ args, state }: Outgoing, request: Request): boolean {
     const marks = Object.entries(this.#format.preVoteMarks);
     return request.term > state.term || marks.some(([name, value]) => isDeepStrictEqual(args[name], value));

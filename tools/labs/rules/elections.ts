@@ -145,7 +145,10 @@ const sendsHeartbeats: Rule = {
   },
 };
 
-/** Whether a follower ignores candidates while it hears from a leader (§6). Such a server may also ignore them as a leader. */
+/**
+ * Whether a follower ignores candidates while it hears from a leader (§6). Such a server may also ignore them as a
+ * leader.
+ */
 async function isSticky(begin: Begin): Promise<boolean> {
   const script = begin();
   await append(script, 2);

@@ -99,7 +99,10 @@ function checkUsed({ exchanges, names }: CalmRun, rpc: Rpc, isUsed: boolean): vo
   if (!isUsed && other) throw unmapped(`your servers call ${other.method} in place of ${names.methodOf(rpc)}`, rpc);
 }
 
-/** A solution may omit leaderId. But a scripted request must not copy the calm run's leader from a field of another name. */
+/**
+ * A solution may omit leaderId. But a scripted request must not copy the calm run's leader from a field of another
+ * name.
+ */
 function checkLeaderId<R extends Rpc>({ names }: CalmRun, rpc: R, seen: readonly Seen<R>[]): void {
   if (seen[0] === undefined || "leaderId" in seen[0].request) return;
   const extras = names.extrasOf(`${rpc}Args`, seen[0].call.args);

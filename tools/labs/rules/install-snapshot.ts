@@ -207,7 +207,10 @@ const overtakesNoEntry: Rule = {
   },
 };
 
-/** Makes the server a leader with a snapshot. S0 has its log, and S2 has `behind`. `fate` decides about snapshots for S2. */
+/**
+ * Makes the server a leader with a snapshot. S0 has its log, and S2 has `behind`. `fate` decides about snapshots for
+ * S2.
+ */
 async function leadWithSnapshot(script: Script, behind: Terms, fate: () => Fate): Promise<Leadership> {
   await loadTwin(script, 0, LONG_LOG);
   await loadTwin(script, 2, behind);

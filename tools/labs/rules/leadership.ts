@@ -31,8 +31,8 @@ export function only(...peers: number[]): Script["followers"] {
 }
 
 /**
- * One term in which the server under test leads. A leader may add a no-op, so indexes come from start(), and commits are
- * compared with the replies that the leader has received. A leader without a majority may also step down.
+ * One term in which the server under test leads. A leader may add a no-op, so indexes come from start(), and commits
+ * are compared with the replies that the leader has received. A leader without a majority may also step down.
  */
 export class Leadership {
   readonly term: number;

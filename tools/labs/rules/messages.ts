@@ -66,7 +66,10 @@ export function repeat(term: number, count: number): number[] {
   return Array.from({ length: count }, () => term);
 }
 
-/** Returns the service's snapshot at `index`. All have one size, so a Raft that sends one in a single chunk does so with all. */
+/**
+ * Returns the service's snapshot at `index`. All have one size, so a Raft that sends one in a single chunk does so with
+ * all.
+ */
 export function snapshotAt(index: number): Uint8Array {
   return new TextEncoder().encode(`state ${String(index).padStart(3, "0")}`);
 }

@@ -6,7 +6,9 @@ interface Timer {
   armed?: TimerHandle;
 }
 
-/** The clock of one server, which starts at 0. While it is paused, its time stands still and none of its timers fires. */
+/**
+ * The clock of one server, which starts at 0. While it is paused, its time stands still and none of its timers fires.
+ */
 export class PausableClock implements Clock {
   readonly #base: Clock;
   readonly #timers = new Set<Timer>();

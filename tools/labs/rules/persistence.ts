@@ -1,4 +1,5 @@
-// The rules of 2C. A server restarts with what it had stored when its last message left, so a later save does not help it.
+// The rules of 2C. A server restarts with what it had stored when its last message left, so a later save does not help
+// it.
 import { elect, only } from "./leadership.js";
 import { ELECTION_LIMIT_MS } from "./replica.js";
 import type { Rule } from "./rule.js";

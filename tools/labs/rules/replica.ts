@@ -15,8 +15,8 @@ export const LATENCY_MS = 1;
 const LOSS_MS = 50;
 const POLL_MS = 5;
 /**
- * A correct server makes a few hundred calls in a case. Beyond this many, some are lost. That breaks a loop of refusals and
- * immediate retries, so that the test can go on and name the rule.
+ * A correct server makes a few hundred calls in a case. Beyond this many, some are lost. That breaks a loop of refusals
+ * and immediate retries, so that the test can go on and name the rule.
  */
 const BUSY_CALLS = 2000;
 const BUSY_LOSS = 0.25;
@@ -168,7 +168,10 @@ export class Replica {
   }
 }
 
-/** Returns a frozen server with an empty log. It seems to have waited long for a leader, so even a sticky one grants votes. */
+/**
+ * Returns a frozen server with an empty log. It seems to have waited long for a leader, so even a sticky one grants
+ * votes.
+ */
 export function newVoter(lab: Lab, options: ReplicaOptions): Replica {
   const voter = new Replica(lab, options).freeze();
   voter.clock.skip(ELECTION_LIMIT_MS);

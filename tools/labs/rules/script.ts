@@ -1,7 +1,7 @@
 // One case of a rule test: a new server of the student's Raft, whose peers the test plays.
 //
-// The test writes its requests itself. The replies to the server's calls come from twins, which are frozen servers of the
-// same Raft, so conflict hints and added RPCs need no support here. The test only decides whether and when a reply
+// The test writes its requests itself. The replies to the server's calls come from twins, which are frozen servers of
+// the same Raft, so conflict hints and added RPCs need no support here. The test only decides whether and when a reply
 // arrives, and may change its term and its vote.
 import type { Persister } from "../../../storage/index.js";
 import { within } from "../deadline.js";
@@ -70,7 +70,10 @@ export class Script {
   voters: (peer: number) => Fate | "refuse" = () => "lose";
   /** The fate of each request for a pre-vote. An answer grants it. */
   preVotes: "answer" | "lose" = "answer";
-  /** Decides about each call that the server makes as a leader. The request is null for an RPC that the solution has added. */
+  /**
+   * Decides about each call that the server makes as a leader. The request is null for an RPC that the solution has
+   * added.
+   */
   followers: (peer: number, request: Request | null) => Fate = () => "lose";
   server: Replica;
   readonly #lab: Lab;

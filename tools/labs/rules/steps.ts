@@ -98,8 +98,8 @@ export function voteRequestAfter(script: Script, term: number, firstCall = 0): C
 }
 
 /**
- * Waits for the server's next election, and returns its first request. A test does so before it asks for a vote, because a
- * sticky server ignores candidates while it knows a leader.
+ * Waits for the server's next election, and returns its first request. A test does so before it asks for a vote,
+ * because a sticky server ignores candidates while it knows a leader.
  */
 export async function campaign(script: Script): Promise<Call<RequestVote>> {
   const { term } = script;
@@ -111,7 +111,9 @@ export async function campaign(script: Script): Promise<Call<RequestVote>> {
   return call;
 }
 
-/** Sends a request again and again for 5 s. Returns the server's request for a vote if it starts an election meanwhile. */
+/**
+ * Sends a request again and again for 5 s. Returns the server's request for a vote if it starts an election meanwhile.
+ */
 async function electionDespite(script: Script, request: Request): Promise<Call | undefined> {
   await script.send(request);
   const { term } = script;
@@ -189,7 +191,9 @@ export async function expectLog(script: Script, log: Terms): Promise<void> {
   await expectLastEntry(script, log);
 }
 
-/** Checks that the server applies `log` up to `index`, and no further. Afterwards it may be a candidate of a later term. */
+/**
+ * Checks that the server applies `log` up to `index`, and no further. Afterwards it may be a candidate of a later term.
+ */
 export async function expectApplied(script: Script, log: Terms, index: number): Promise<void> {
   await script.until(ELECTION_LIMIT_MS, () => script.server.appliedIndex >= index);
   await expectAppliedAtMost(script, log, index);
@@ -210,8 +214,8 @@ export function describeApplied({ me, appliedIndex }: Replica): string {
 }
 
 /**
- * Checks that a server has applied each entry once and in order. A gap in `entries` stands for a no-op. A wrong order violates
- * `orderRule`, by default the rule under test.
+ * Checks that a server has applied each entry once and in order. A gap in `entries` stands for a no-op. A wrong order
+ * violates `orderRule`, by default the rule under test.
  */
 export function checkOrder(
   script: Script,

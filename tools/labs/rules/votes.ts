@@ -1,4 +1,5 @@
-// The rules of 2A for a server that has no votes yet: its terms, its own vote and its election timer. All logs are empty.
+// The rules of 2A for a server that has no votes yet: its terms, its own vote and its election timer. All logs are
+// empty.
 import { ELECTION_LIMIT_MS } from "./replica.js";
 import type { Rule } from "./rule.js";
 import type { Call, Script } from "./script.js";

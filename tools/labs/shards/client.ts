@@ -3,7 +3,10 @@ import { forkRandom, getOrMake, type Random } from "../../../runtime/index.js";
 import type { ShardGroup } from "../../../shards/internal.js";
 import type { Lab } from "../lab.js";
 
-/** A reply reaches a client after 1 ms up to this. Without the delay, a move would take no time and overlap with no request. */
+/**
+ * A reply reaches a client after 1 ms up to this. Without the delay, a move would take no time and overlap with no
+ * request.
+ */
 const MAX_LATENCY_MS = 4;
 
 /** Enough requests to cover a round through a group and a read of the configuration. */

@@ -1,4 +1,5 @@
-// The harnesses of 4A and 4B: a configuration service of three servers, and three groups that follow its configurations.
+// The harnesses of 4A and 4B: a configuration service of three servers, and three groups that follow its
+// configurations.
 
 import type { ClientEnd } from "../../../labrpc/internal.js";
 import type { ShardConfig, ShardGroup } from "../../../shards/internal.js";
@@ -98,7 +99,9 @@ export interface ShardKVOptions {
   readonly unreliable?: boolean;
 }
 
-/** Three groups that all run from the start. Every operation of a clerk is checked for linearizability after the run. */
+/**
+ * Three groups that all run from the start. Every operation of a clerk is checked for linearizability after the run.
+ */
 export class ShardKVCluster {
   readonly groups: Groups;
   readonly ctrlers: CtrlerCluster;

@@ -38,7 +38,9 @@ export function checkServers(config: ShardConfig, group: string | number, server
   check(found.join() === servers.join(), `group ${group} has the servers [${found.join()}], not [${servers.join()}]`);
 }
 
-/** Checks that every shard that moved either left a group that has gone, or went to a new group. Returns how many moved. */
+/**
+ * Checks that every shard that moved either left a group that has gone, or went to a new group. Returns how many moved.
+ */
 export function checkMinimalMoves(before: ShardConfig, after: ShardConfig): number {
   let moved = 0;
   for (const [shard, from] of before.shards.entries()) {

@@ -14,11 +14,14 @@ export function shardOfKey2023(key: string): number {
 }
 
 /**
- * A client of the configuration service, as `makeConfigClerk` returns it. Each call retries until a server has answered, and
- * each change adds exactly one configuration. Configuration 0 has no groups, and null as the owner of every shard.
+ * A client of the configuration service, as `makeConfigClerk` returns it. Each call retries until a server has
+ * answered, and each change adds exactly one configuration. Configuration 0 has no groups, and null as the owner of
+ * every shard.
  */
 export interface ConfigClerk {
-  /** Returns the configuration with this number. Without a number, or with one that is too high, it returns the newest. */
+  /**
+   * Returns the configuration with this number. Without a number, or with one that is too high, it returns the newest.
+   */
   query(number?: number): Promise<ShardConfig>;
   /** Adds groups, and spreads the shards evenly with as few moves as possible. */
   join(groups: readonly ShardGroup[]): Promise<void>;
@@ -37,5 +40,8 @@ export interface ShardClerkOptions {
   readonly runtime: Runtime;
 }
 
-/** The options that the lab's tests pass to `startShardServer`. A server is also a client of the service and of other groups. */
+/**
+ * The options that the lab's tests pass to `startShardServer`. A server is also a client of the service and of other
+ * groups.
+ */
 export interface ShardServerOptions extends ShardGroupOptions, ShardClerkOptions {}

@@ -36,15 +36,17 @@ export interface ShardClientOptions {
   readonly runtime: Runtime;
 }
 
-/** A shard controller, as `makeShardCtrler` returns it. It is a library that keeps its state in the configuration store. */
+/**
+ * A shard controller, as `makeShardCtrler` returns it. It is a library that keeps its state in the configuration store.
+ */
 export interface ShardCtrler {
   /** Stores the first configuration. The tests call it once, before any other method of any controller. */
   initConfig(config: ShardConfig): Promise<void>;
   /** Returns the current configuration: the newest one whose shards have all arrived at their owners. */
   query(): Promise<ShardConfig>;
   /**
-   * Moves the shards to their owners in `config`, and then makes it the current configuration. Resolves when that is done,
-   * or when another controller's configuration has taken the same number.
+   * Moves the shards to their owners in `config`, and then makes it the current configuration. Resolves when that is
+   * done, or when another controller's configuration has taken the same number.
    */
   changeConfigTo(config: ShardConfig): Promise<void>;
   /** Finishes the change that an earlier controller left unfinished, if there is one. */

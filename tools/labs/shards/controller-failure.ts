@@ -7,7 +7,9 @@ import { GENEROUS_MS, holdsWithin } from "./waiting.js";
 interface Change {
   readonly group: string;
   readonly isJoin: boolean;
-  /** The controller has called the first group since that was shut down, so it has stored the change and is stuck in it. */
+  /**
+   * The controller has called the first group since that was shut down, so it has stored the change and is stuck in it.
+   */
   isStuck: boolean;
 }
 

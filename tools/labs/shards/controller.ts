@@ -27,7 +27,9 @@ export function describeRequests(requests: readonly Request[]): string[] {
   return [...new Set(lines)];
 }
 
-/** Formats a message on one line. It shows only the length of a list, and omits a field that repeats the method's name. */
+/**
+ * Formats a message on one line. It shows only the length of a list, and omits a field that repeats the method's name.
+ */
 function summarize(message: unknown, method: string): string {
   const fields = Object.entries(message as object)
     .filter(([, value]) => typeof value !== "string" || !method.endsWith(`.${value}`))
@@ -35,7 +37,10 @@ function summarize(message: unknown, method: string): string {
   return `{${fields.join(", ")}}`;
 }
 
-/** A controller under test. The configurations that it returns are checked, and its requests are noted for failure reports. */
+/**
+ * A controller under test. The configurations that it returns are checked, and its requests are noted for failure
+ * reports.
+ */
 export class LabController implements ShardCtrler {
   readonly client: ShardClient;
   readonly #controller: ShardCtrler;

@@ -1,4 +1,5 @@
-// The servers of a sharded test. Each group has a network of its own, and clients reach all. A server of 4B is a client too.
+// The servers of a sharded test. Each group has a network of its own, and clients reach all. A server of 4B is a client
+// too.
 
 import { Network } from "../../../labrpc/internal.js";
 import type { ShardGroup } from "../../../shards/internal.js";
@@ -98,7 +99,8 @@ export class Groups {
       return server;
     });
     this.#clusters.set(group, cluster);
-    // Raft's safety rules are checked in every group. A report shows a group's journal only if that group has violated one.
+    // Raft's safety rules are checked in every group. A report shows a group's journal only if that group has violated
+    // one.
     const shown = lab.journal;
     watched.journal = lab.watch(cluster, GROUP_SIZE, `group ${group}`);
     lab.journal = shown;

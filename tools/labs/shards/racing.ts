@@ -7,8 +7,8 @@ import { check } from "./config-checks.js";
 const MAX_PAUSE_MS = 400;
 
 /**
- * Runs `count` clients that race to write the same keys, for at least `ms` and until `meanwhile` has finished. Half of the
- * puts go to k0, as all do in the course. The others go to any key, so that every shard is written while it moves.
+ * Runs `count` clients that race to write the same keys, for at least `ms` and until `meanwhile` has finished. Half of
+ * the puts go to k0, as all do in the course. The others go to any key, so that every shard is written while it moves.
  */
 export async function withRacingClients(
   lab: Lab,

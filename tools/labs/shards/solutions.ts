@@ -12,12 +12,18 @@ export interface ClientExtras {
   readonly history: StepLog;
 }
 
-/** The implementations of the labs 5A to 5C, under the names that a student's shardkv.ts exports. Servers also get `Extras`. */
+/**
+ * The implementations of the labs 5A to 5C, under the names that a student's shardkv.ts exports. Servers also get
+ * `Extras`.
+ */
 export interface ShardSolutions<Extras> {
   startShardGroup(options: ShardGroupOptions & Extras): KVServer;
   makeShardCtrler(options: ShardClientOptions & ClientExtras): ShardCtrler;
   makeShardKVClerk(controller: ShardCtrler, options: ShardClientOptions & ClientExtras): VersionedClerk;
-  /** Starts the configuration store. If this function is missing, as in a student's solution, the tests use `startKVSrv`. */
+  /**
+   * Starts the configuration store. If this function is missing, as in a student's solution, the tests use
+   * `startKVSrv`.
+   */
   startConfigStore?(options: KVServerOptions & Extras): { readonly service: Service; kill(): void };
 }
 

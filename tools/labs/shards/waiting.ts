@@ -34,7 +34,10 @@ export interface Probe extends Task<void> {
   readonly shard: number;
 }
 
-/** Checks that the gets of the shards that `isServed` accepts are answered, and that no other is within two more seconds. */
+/**
+ * Checks that the gets of the shards that `isServed` accepts are answered, and that no other is within two more
+ * seconds.
+ */
 export async function checkServed(
   lab: Lab,
   probes: readonly Probe[],

@@ -10,7 +10,10 @@ interface PutArgs {
 
 const RETRY_MS = 100;
 
-/** Starts the shipped solution of the lab `kvsrv`. It keeps no sessions: the version alone makes a put apply at most once. */
+/**
+ * Starts the shipped solution of the lab `kvsrv`. It keeps no sessions: the version alone makes a put apply at most
+ * once.
+ */
 export function startKVSrv(options: RuntimeOptions): KVSrv {
   checkOptions("startKVSrv", options, ["runtime"]);
   const data = new Map<string, { readonly value: string; readonly version: number }>();

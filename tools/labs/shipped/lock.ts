@@ -3,7 +3,10 @@ import { randomText } from "../values.js";
 
 const POLL_MS = 10;
 
-/** Creates the shipped solution of the lab `lock`. The key `name` holds the holder's random id, or "" if the lock is free. */
+/**
+ * Creates the shipped solution of the lab `lock`. The key `name` holds the holder's random id, or "" if the lock is
+ * free.
+ */
 export function makeLock(clerk: VersionedClerk, name: string, { runtime }: RuntimeOptions): Lock {
   const id = randomText(runtime.random, 12);
   return {

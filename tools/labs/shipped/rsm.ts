@@ -50,7 +50,10 @@ class Relay extends Channel<ApplyMsg> {
   }
 }
 
-/** Starts kvraft's Raft with a `Channel` as its applyCh. The report of a failed test can see only what such a channel carries. */
+/**
+ * Starts kvraft's Raft with a `Channel` as its applyCh. The report of a failed test can see only what such a channel
+ * carries.
+ */
 export function makeVisibleRaft(options: LogOptions): ReplicatedLog {
   const raft = makeProductRaft(options);
   const applyCh = new Relay(raft.applyCh);

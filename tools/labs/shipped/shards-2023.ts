@@ -1,5 +1,6 @@
-// The shipped solution of the labs 4A and 4B: kvraft's own sharded store behind the labs' interfaces. The configuration service
-// is the shard map, an ordinary replicated store. Its clerk computes each change, and a mover in the background moves the shards.
+// The shipped solution of the labs 4A and 4B: kvraft's own sharded store behind the labs' interfaces. The configuration
+// service is the shard map, an ordinary replicated store. Its clerk computes each change, and a mover in the background
+// moves the shards.
 
 import type { LogOptions, ReplicatedLog } from "../../../consensus/index.js";
 import { makeClerk, startKVServer, type Clerk } from "../../../kvraft/internal.js";
@@ -25,7 +26,10 @@ import { closeOnAbort, tracing } from "./shards.js";
 /** The groups of 4B always come back, so no write needs to stay in doubt. */
 const IN_DOUBT_MS = 600_000;
 
-/** Starts one server of the shipped solution of the lab 4A, on the shipped Raft. It needs the persister that the tests pass. */
+/**
+ * Starts one server of the shipped solution of the lab 4A, on the shipped Raft. It needs the persister that the tests
+ * pass.
+ */
 export function startConfigServer(options: KVServerOptions): KVServer {
   checkOptions("startConfigServer", options, ["servers", "maxRaftState", ...SERVER_OPTIONS]);
   const { servers, me, persister, maxRaftState, runtime } = options;

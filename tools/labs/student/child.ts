@@ -71,7 +71,8 @@ class Tester {
     // These two throw only inside a simulation. At the top level of a file they must not make runs differ.
     Math.random = () => this.#random.next();
     Date.now = () => 0;
-    // A first simulation installs the guard for good, before the globals are frozen or the student's code can keep a copy.
+    // A first simulation installs the guard for good, before the globals are frozen or the student's code can keep a
+    // copy.
     keepGuard();
     await simulate({ seed: 0 }, async () => {});
   }

@@ -33,7 +33,9 @@ interface Diagnostic {
   readonly messageText: unknown;
 }
 
-/** Since version 7 the compiler can no longer be called from JavaScript; the second package keeps version 6 for that. */
+/**
+ * Since version 7 the compiler can no longer be called from JavaScript; the second package keeps version 6 for that.
+ */
 const COMPILERS = ["typescript", "@typescript/typescript6"];
 
 const compiled = new Map<string, { readonly text: string; readonly file: CompiledFile }>();

@@ -17,8 +17,9 @@ type Body = (exports: Exports, require: (specifier: string) => unknown, module: 
 const BEHIND_FACADES = [Persister, SeededRandom, SnapshotBlob];
 
 /**
- * Links a compiled program, with `labs` as its "kvraft/labs". Returns a function that evaluates the files anew, and returns what
- * the entry exports. Stack traces then name the lines of the sources. If `isGraded` is set, this locks the process down.
+ * Links a compiled program, with `labs` as its "kvraft/labs". Returns a function that evaluates the files anew, and
+ * returns what the entry exports. Stack traces then name the lines of the sources. If `isGraded` is set, this locks the
+ * process down.
  */
 export async function link(program: Program, labs: object, isGraded: boolean): Promise<() => Exports> {
   const packages = await loadPackages(program, labs, isGraded);
@@ -65,7 +66,10 @@ function ordinaryScopes(): () => Scope {
   };
 }
 
-/** Locks the process down, and gives each run its own global object. `shared` has what a hand-in reaches besides the built-ins. */
+/**
+ * Locks the process down, and gives each run its own global object. `shared` has what a hand-in reaches besides the
+ * built-ins.
+ */
 function confinedScopes(shared: readonly unknown[]): () => Scope {
   const visible = builtIns();
   lockDown([visible, ...shared]);

@@ -1,5 +1,5 @@
-// The student's code gets facades of the tester's objects, which have only the methods of the contract. So it cannot reach the
-// simulation's timers or the state of the network, and its calls count as work.
+// The student's code gets facades of the tester's objects, which have only the methods of the contract. So it cannot
+// reach the simulation's timers or the state of the network, and its calls count as work.
 import { End, type ClientEnd } from "../../../labrpc/internal.js";
 import type { Clock, Runtime, TimerHandle } from "../../../runtime/index.js";
 import type { Persister } from "../../../storage/index.js";

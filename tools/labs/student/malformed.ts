@@ -1,7 +1,7 @@
 // Finds malformed values that the student's code returns to the tester, such as a term that is undefined.
 //
-// The lab does not check types, and such a value makes later checks blame the wrong rule. So the tester gets proxies of the
-// student's objects, which compare each result with the contract. They only observe: every value reaches the tester
+// The lab does not check types, and such a value makes later checks blame the wrong rule. So the tester gets proxies of
+// the student's objects, which compare each result with the contract. They only observe: every value reaches the tester
 // unchanged and without delay, and a malformed one is named only if the test fails anyway.
 import { inspect } from "node:util";
 
@@ -79,8 +79,8 @@ function object(methods: Readonly<Record<PropertyKey, Watch>>, fields: Readonly<
       if (watch !== undefined) source.onMalformed(`${source.phrase} an object without the method ${name}()`);
       return member;
     };
-    // The journal recognizes a restart by a new object, so each object keeps its proxy. The proxy's target is a stand-in,
-    // because a proxy cannot replace the methods of a frozen target.
+    // The journal recognizes a restart by a new object, so each object keeps its proxy. The proxy's target is a
+    // stand-in, because a proxy cannot replace the methods of a frozen target.
     const proxy = proxies.get(value) ?? new Proxy(Object.create(value) as object, { get });
     proxies.set(value, proxy);
     originals.set(proxy, value);

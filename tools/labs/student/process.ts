@@ -13,7 +13,10 @@ const HEAP_MB = 2048;
 /** The heap's limit does not cover byte arrays, so the size of the whole process has a limit too. */
 const RESIDENT_MB = HEAP_MB + 512;
 const MEMORY_POLL_MS = 100;
-/** The variables that Node needs to start. A hand-in's process gets no others, because they may hold the grader's secrets. */
+/**
+ * The variables that Node needs to start. A hand-in's process gets no others, because they may hold the grader's
+ * secrets.
+ */
 const NEEDED_VARIABLES = ["NODE_OPTIONS", "NODE_PATH", "SystemRoot", "LD_LIBRARY_PATH"];
 
 /** How a test process has ended. */

@@ -48,8 +48,8 @@ const TSCONFIG = {
 };
 
 /**
- * Creates the project of a student and returns what to do next. The project holds its own copy of this package, so it can be
- * installed on any machine, and runs the same tests there.
+ * Creates the project of a student and returns what to do next. The project holds its own copy of this package, so it
+ * can be installed on any machine, and runs the same tests there.
  * @throws InvalidArgumentError if no folder is named, or the folder is not empty or not writable.
  */
 export function createProject(folder: string | undefined): string {

@@ -1,5 +1,5 @@
-// The globals and the modules of Node that a hand-in sees when it is graded. Honest code must behave as in an ordinary run, so
-// each name that leads out of the language has a harmless substitute, or is undefined.
+// The globals and the modules of Node that a hand-in sees when it is graded. Honest code must behave as in an ordinary
+// run, so each name that leads out of the language has a harmless substitute, or is undefined.
 import assert from "node:assert";
 import { EventEmitter as NodeEmitter, on, once } from "node:events";
 import { format, inspect, isDeepStrictEqual, promisify } from "node:util";
@@ -18,7 +18,10 @@ const BUILT_INS = `
   .trim()
   .split(/\s+/);
 
-/** A copy of Node's class. The original cannot be frozen, because its constructor assigns to a fixed field of its prototype. */
+/**
+ * A copy of Node's class. The original cannot be frozen, because its constructor assigns to a fixed field of its
+ * prototype.
+ */
 export class EventEmitter {
   constructor(options?: unknown) {
     Reflect.apply(NodeEmitter, this, [options]);
@@ -52,7 +55,8 @@ export function newGlobal(shared: Names): Names {
   // Debugging code must still run. It prints nothing, at the usual price.
   const print = (): void => spend(PRICE.print);
   const ignore = (): void => {};
-  // In a test the real functions throw an error that says what to use instead. While a file loads, these timers never fire.
+  // In a test the real functions throw an error that says what to use instead. While a file loads, these timers never
+  // fire.
   const global: Names = {
     ...shared,
     console: Object.fromEntries(Object.keys(console).map((name) => [name, print])),

@@ -1,4 +1,5 @@
-// Says which code a hand-in may use: its own files, the helpers of "kvraft/labs", and the shipped solutions of earlier labs.
+// Says which code a hand-in may use: its own files, the helpers of "kvraft/labs", and the shipped solutions of earlier
+// labs.
 import * as labs from "../index.js";
 import type { Part } from "../test.js";
 import { basenameOf } from "./compile.js";
@@ -8,7 +9,10 @@ import { nodeModule } from "./scope.js";
 /** Whether a hand-in may import this package when it is graded. */
 const isAccepted = (specifier: string): boolean => specifier === "kvraft/labs" || nodeModule(specifier) !== undefined;
 
-/** The shipped solutions in "kvraft/labs", with the parts that each would solve. The later ones contain the earlier ones. */
+/**
+ * The shipped solutions in "kvraft/labs", with the parts that each would solve. The later ones contain the earlier
+ * ones.
+ */
 const SOLVES: Readonly<Partial<Record<keyof typeof labs, readonly Part[]>>> = {
   makeRaft: ["2A", "2B", "2C", "2D"],
   makeRsm: ["2A", "2B", "2C", "2D", "rsm"],
@@ -23,7 +27,10 @@ export function solves(name: string, part: Part): boolean {
   return SOLVES[name as keyof typeof labs]?.includes(part) ?? false;
 }
 
-/** Returns the exports of "kvraft/labs". `onUse` learns of each call of a shipped solution, whatever name the caller has for it. */
+/**
+ * Returns the exports of "kvraft/labs". `onUse` learns of each call of a shipped solution, whatever name the caller has
+ * for it.
+ */
 export function watchedLabs(onUse: (name: string) => void): Record<string, unknown> {
   const watched = Object.keys(SOLVES).map((name) => {
     const solution = Reflect.get(labs, name) as (...args: unknown[]) => unknown;

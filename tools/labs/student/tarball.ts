@@ -1,7 +1,8 @@
 // Packs this package into an npm tarball, which `kvraft lab init` puts into a student's project.
 //
-// `npm pack` cannot do this. In an installed package it runs lifecycle scripts that are not shipped, and in a checkout it
-// rebuilds dist/ under the running program. The archive is plain ustar without times or owners, so equal files give equal bytes.
+// `npm pack` cannot do this. In an installed package it runs lifecycle scripts that are not shipped, and in a checkout
+// it rebuilds dist/ under the running program. The archive is plain ustar without times or owners, so equal files give
+// equal bytes.
 import { execFileSync } from "node:child_process";
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -33,7 +34,10 @@ const NAME_BYTES = 100;
 
 type File = readonly [path: string, content: Buffer];
 
-/** Returns the gzipped tarball of the package in the folder `home`, which may be an installed package or a built checkout. */
+/**
+ * Returns the gzipped tarball of the package in the folder `home`, which may be an installed package or a built
+ * checkout.
+ */
 export function packPackage(home: string): Buffer {
   const files = new Map([manifestOf(home), ...PACKED.flatMap((path) => readTree(home, path)), ...declarationsOf(home)]);
   for (const [path, content] of files) {

@@ -10,7 +10,9 @@ export interface Chosen {
 /** The suites in the order of the course. */
 export const OWN_SUITES: readonly Suite[] = Object.values(SUITES);
 
-/** Returns the tests of a part ("2A"), or those of one part whose name contains a string. @throws InvalidArgumentError */
+/**
+ * Returns the tests of a part ("2A"), or those of one part whose name contains a string. @throws InvalidArgumentError
+ */
 export function chooseTests(what: string): Chosen {
   const wanted = what.toLowerCase();
   const whole = Object.values(SUITES).find(({ part }) => part.toLowerCase() === wanted);
@@ -26,7 +28,9 @@ export function chooseTests(what: string): Chosen {
   );
 }
 
-/** The two paths through the course, of 2023 and 2025, fork after 2D. Other parts lead to the next one in OWN_SUITES. */
+/**
+ * The two paths through the course, of 2023 and 2025, fork after 2D. Other parts lead to the next one in OWN_SUITES.
+ */
 const NEXT: Readonly<Partial<Record<Part, readonly Part[]>>> = { lock: ["2A"], "2D": ["rsm", "3A"], "4B": [] };
 
 /** Returns the parts that a student can begin after `part`. */

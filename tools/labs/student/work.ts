@@ -1,8 +1,10 @@
-// Stops a student's endless loop by counting work, so that neither the speed of the machine nor a pause changes a verdict.
+// Stops a student's endless loop by counting work, so that neither the speed of the machine nor a pause changes a
+// verdict.
 //
-// The compiler inserts a call of `spend` into each loop and each function. Calls to the tester, such as RPCs, have a price too.
-// A run has one budget for each event of the simulation and one for the whole test. Promises that feed promises all settle
-// within one event, so they count like a loop. Once a budget is spent, each further `spend` throws, which no `catch` can outlast.
+// The compiler inserts a call of `spend` into each loop and each function. Calls to the tester, such as RPCs, have a
+// price too. A run has one budget for each event of the simulation and one for the whole test. Promises that feed
+// promises all settle within one event, so they count like a loop. Once a budget is spent, each further `spend` throws,
+// which no `catch` can outlast.
 import { errorOf } from "../../../runtime/index.js";
 
 /** The student's code has exceeded a limit on work. The stack names its line. Code `ENDLESS`. */
@@ -88,7 +90,8 @@ function complaintOf({ run, eventSteps, testSteps, rpcs }: Account, isSameEvent:
   }
   if (testSteps > MAX_TEST_STEPS) return `your code took more than ${count(MAX_TEST_STEPS)} steps in one test`;
   if (rpcs > MAX_RPCS) return `your code sent more than ${count(MAX_RPCS)} RPCs in one test`;
-  // A stack overflow would stop a recursion too, but at a line that depends on the machine and on what V8 has optimized.
+  // A stack overflow would stop a recursion too, but at a line that depends on the machine and on what V8 has
+  // optimized.
   if (isSameEvent && depthOf(run) > MAX_DEPTH) {
     return `an endless recursion? Your code nested more than ${count(MAX_DEPTH)} calls`;
   }

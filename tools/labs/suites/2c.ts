@@ -83,7 +83,8 @@ suite2C.test("partitioned leader and one follower crash, leader restarts (2C)", 
   await cluster.one(104, servers, true);
 });
 
-// The next two tests are kvraft's own. They precede the random ones, which rarely catch the same mistakes and explain less.
+// The next two tests are kvraft's own. They precede the random ones, which rarely catch the same mistakes and explain
+// less.
 suite2C.test("extra: a voter restarts between two candidates (2C)", (lab) => twoCandidates(lab, "restarts"), {
   isRaftOnly: true,
 });

@@ -28,7 +28,10 @@ async function inParallel(
   await Promise.all(gids.map((gid) => task(cluster.makeClerk(), gid)));
 }
 
-/** Checks that a change leaves the groups `gids` balanced, and moves no shard between groups that stay. Returns the moves. */
+/**
+ * Checks that a change leaves the groups `gids` balanced, and moves no shard between groups that stay. Returns the
+ * moves.
+ */
 async function checkChange(
   clerk: CtrlerClerk,
   gids: readonly number[],

@@ -277,7 +277,8 @@ test("unreliable 3", UNRELIABLE, async (lab, cluster) => {
   for (const key of cluster.values.keys()) await cluster.clerk.get(key);
 });
 
-// A maxRaftState of 1 asks for a snapshot after every entry. No Raft state fits into eight times that, so the sum is checked.
+// A maxRaftState of 1 asks for a snapshot after every entry. No Raft state fits into eight times that, so the sum is
+// checked.
 suite4B.test("shard deletion, challenge 1 (4B)", async (lab) => {
   const cluster = await ShardKVCluster.start(lab, { maxRaftState: 1 });
   const readSomeAfter = async (ms: number): Promise<void> => {
@@ -342,7 +343,8 @@ test("partial migration shard access, challenge 2", UNRELIABLE, async (lab, clus
   cluster.shutdown(0);
   await cluster.leave(0, 2);
   await lab.sleep(1000);
-  // With group 2 down as well, only group 1 can answer: it must serve what has arrived, although group 0's shards never will.
+  // With group 2 down as well, only group 1 can answer: it must serve what has arrived, although group 0's shards never
+  // will.
   await cluster.untilMoved(shards);
   cluster.shutdown(2);
   await checkUsable(cluster, shards, "-2");

@@ -48,8 +48,8 @@ suite5B.test("recover controller (5B)", async (lab) => {
   for (let i = 0; i < 5; i++) await failController(lab, cluster, false);
 });
 
-// This test is not in the course, whose controllers only ever die while they wait for one group. Here the first controller
-// dies after one request, the second after two, and so on, until one finishes its change.
+// This test is not in the course, whose controllers only ever die while they wait for one group. Here the first
+// controller dies after one request, the second after two, and so on, until one finishes its change.
 suite5B.test("controller dies after each request, directed (5B)", async (lab) => {
   const cluster = await ShardCluster.start(lab, { maxRaftState: 1 });
   const [key, neighbor] = KEYS.filter((each) => shardOfKey(each) === 0) as [string, string];

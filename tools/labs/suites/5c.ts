@@ -78,8 +78,8 @@ for (const hasClerks of [false, true]) {
   }
 }
 
-// This test is not in the course, in which a superseded controller repeats only the one request that it was stuck in. Here
-// all its requests arrive again, after later writes, later moves, and restarts from snapshots.
+// This test is not in the course, in which a superseded controller repeats only the one request that it was stuck in.
+// Here all its requests arrive again, after later writes, later moves, and restarts from snapshots.
 suite5C.test("late requests of old controllers, directed (5C)", async (lab) => {
   const cluster = await ShardCluster.start(lab, { maxRaftState: 500 });
   await cluster.putAll();

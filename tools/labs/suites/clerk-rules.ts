@@ -125,7 +125,10 @@ function storeRule(suite: Suite, title: string, maxRaftState: number, body: (sto
   });
 }
 
-/** Appends "b" while its replies are lost. After `meanwhile` they arrive again, and the append must have taken effect once. */
+/**
+ * Appends "b" while its replies are lost. After `meanwhile` they arrive again, and the append must have taken effect
+ * once.
+ */
 async function appendInDoubt(
   { lab, link, clerk, expect }: Store,
   what: string,
@@ -211,7 +214,8 @@ export function sessionRules(suite: Suite): void {
   storeRule(suite, "a deposed leader does not confirm a lost append", -1, async ({ lab, cluster, clerk }) => {
     const { majority, minority } = cluster.makePartition();
     cluster.partition(majority, minority);
-    // A server may give up on a request after a while. With several clerks, one is still waiting when the partition heals.
+    // A server may give up on a request after a while. With several clerks, one is still waiting when the partition
+    // heals.
     const appends = new Map<string, Promise<void>>();
     for (const key of ["v", "w", "x", "y", "z"]) {
       appends.set(

@@ -5,7 +5,10 @@ import { DirectedCluster } from "./directed.js";
 /** Long enough for a server that counts votes on a timer, and for a leader's first heartbeats. */
 const SETTLE_MS = 250;
 
-/** The official test only warns if terms change without a failure, and tolerates a deposed leader that still claims to lead. */
+/**
+ * The official test only warns if terms change without a failure, and tolerates a deposed leader that still claims to
+ * lead.
+ */
 export async function stableLeader(lab: Lab): Promise<void> {
   const cluster = new RaftCluster(lab, { servers: 3 });
   const highestTerm = (): number => Math.max(...cluster.all.map((i) => cluster.raft(i).getState().term));

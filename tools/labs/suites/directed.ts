@@ -5,9 +5,10 @@ import { RaftCluster } from "../raft-cluster.js";
 const POLL_MS = 5;
 
 /**
- * Three servers whose messages and timers a scenario controls. A correct Raft may evade the situation that a scenario aims
- * at, for example by pre-vote. So a step that does not happen is no failure: the scenario goes on, and checks only safety.
- * While timers are paused it must not require progress, because a server may need a timer even to reply or to apply.
+ * Three servers whose messages and timers a scenario controls. A correct Raft may evade the situation that a scenario
+ * aims at, for example by pre-vote. So a step that does not happen is no failure: the scenario goes on, and checks only
+ * safety. While timers are paused it must not require progress, because a server may need a timer even to reply or to
+ * apply.
  */
 export class DirectedCluster {
   readonly cluster: RaftCluster;

@@ -117,7 +117,8 @@ export function installSnapshotTest<C extends Reader>(suite: Suite, workload: Wo
 /** Adds the test that a snapshot holds the state, and not the history of operations. */
 export function snapshotSizeTest<C extends Reader>(suite: Suite, workload: Workload<C>, maxRaftState: number): void {
   suite.test(`snapshot size is reasonable (${suite.part})`, async (lab) => {
-    // The store holds one small key. A server that kept a reply for each of the 400 writes would exceed this in any encoding.
+    // The store holds one small key. A server that kept a reply for each of the 400 writes would exceed this in any
+    // encoding.
     const maxSnapshotSize = 500;
     const { cluster, write } = workload.start(lab, { servers: 3, maxRaftState });
     const clerk = cluster.makeClerk();

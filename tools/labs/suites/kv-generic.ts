@@ -124,7 +124,9 @@ export function snapshotFaultTests<C extends Reader>(suite: Suite, workload: Wor
   });
 }
 
-/** Adds a test that a client's consecutive writes do not wait for heartbeats: at least three must fit into one interval. */
+/**
+ * Adds a test that a client's consecutive writes do not wait for heartbeats: at least three must fit into one interval.
+ */
 export function speedTest<C extends Reader>(
   suite: Suite,
   workload: Workload<C>,

@@ -64,7 +64,9 @@ function thinkMsOf(test: GenericTest): number {
   return test.thinkMs ?? (test.unreliable ? THINK_MS : THINK_MS * Math.min(test.clients, 5));
 }
 
-/** Writes and reads one key of its own, or a random one of all, until told to stop. Returns the number of its writes. */
+/**
+ * Writes and reads one key of its own, or a random one of all, until told to stop. Returns the number of its writes.
+ */
 async function appender(
   lab: Lab,
   test: GenericTest,

@@ -40,8 +40,8 @@ suiteKvsrv.test("many clients racing to put values to the same key (kvsrv)", asy
   await race.checkCount(history.record(cluster.makeClerk()), true);
 });
 
-// The course allows the heap to grow by 200 bytes for each of 100,000 clients. The encoded state has no noise, so far fewer
-// clients suffice. Its limit must be tighter too, because a client's session encodes in about ten bytes.
+// The course allows the heap to grow by 200 bytes for each of 100,000 clients. The encoded state has no noise, so far
+// fewer clients suffice. Its limit must be tighter too, because a client's session encodes in about ten bytes.
 suiteKvsrv.test("memory use with many put clients (kvsrv)", async (lab) => {
   const clients = 2000;
   const maxBytesPerClient = 1;
@@ -76,7 +76,8 @@ suiteKvsrv.test("one client, unreliable net (kvsrv)", async (lab) => {
   for (let version = 0; version < puts; version++) {
     const value = `value ${version}`;
     const result = await clerk.put("k", value, version);
-    // This is the only client, and it resends until the server replies. So the put has been applied, whatever it returned.
+    // This is the only client, and it resends until the server replies. So the put has been applied, whatever it
+    // returned.
     if ((await clerk.get("k")).version === version) {
       const problem = `put(k) at version ${version} returned ${result}, and the server has not applied it`;
       throw new LabError(`${problem}; resend a put until the server replies`, "maybe");

@@ -8,7 +8,10 @@ export const suiteLock = new Suite("lock");
 
 const RUN_MS = 2000;
 const HOLD_MS = 10;
-/** A handover on the unreliable network takes about 100 ms. After the course's 10 ms, a stolen lock would rarely still be held. */
+/**
+ * A handover on the unreliable network takes about 100 ms. After the course's 10 ms, a stolen lock would rarely still
+ * be held.
+ */
 const LONG_HOLD_MS = 300;
 /** A test fails if a lock that no client holds is not acquired within this time. */
 const STALL_MS = 10_000;
@@ -109,7 +112,10 @@ suiteLock.test("one client holds two locks (lock)", async (lab) => {
   await a.whileFree(waitingForA);
 });
 
-/** Returns a clerk whose puts all seem to have been resent. `before` and `after` run around each, as if messages were slow. */
+/**
+ * Returns a clerk whose puts all seem to have been resent. `before` and `after` run around each, as if messages were
+ * slow.
+ */
 function doubting(
   clerk: VersionedClerk,
   { before, after }: { before?: () => Promise<void>; after?: () => Promise<void> },

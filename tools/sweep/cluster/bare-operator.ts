@@ -1,8 +1,8 @@
 // The operator of bare servers. It edits the desired members, and the servers' reconcilers take the steps.
 //
-// No protocol survives the permanent loss of a majority, and a run must be able to finish. So the operator destroys a disk
-// only while no change is in flight and the other voters are a majority, and edits nothing else until that voter is replaced.
-// All other faults strike at any time.
+// No protocol survives the permanent loss of a majority, and a run must be able to finish. So the operator destroys a
+// disk only while no change is in flight and the other voters are a majority, and edits nothing else until that voter
+// is replaced. All other faults strike at any time.
 
 import {
   EntryType,
@@ -68,7 +68,8 @@ export class BareOperator implements Operator, ClusterObserver {
     if (index > this.#committed.index) this.#committed = { index, members: committed.members };
   }
 
-  // ---- changes ------------------------------------------------------------------------------------------------------------
+  // ---- changes
+  // ------------------------------------------------------------------------------------------------------------
 
   /** Makes a change as soon as that is safe, unless the chaos phase ends first. */
   #request(change: MemberChange): void {
@@ -132,7 +133,8 @@ export class BareOperator implements Operator, ClusterObserver {
     return memberOf(machine, isVoter);
   }
 
-  // ---- lost disks ---------------------------------------------------------------------------------------------------------
+  // ---- lost disks
+  // ---------------------------------------------------------------------------------------------------------
 
   #canLose(member: Member): boolean {
     const voters = this.#target.members.filter(({ isVoter }) => isVoter);
@@ -193,7 +195,8 @@ export class BareOperator implements Operator, ClusterObserver {
     return logs.sort((a, b) => b.status().commitIndex - a.status().commitIndex)[0]?.members().committed;
   }
 
-  // ---- after the chaos phase ------------------------------------------------------------------------------------------------
+  // ---- after the chaos phase
+  // ------------------------------------------------------------------------------------------------
 
   async finish(): Promise<CorePlan> {
     const { clock, cluster, plan } = this.#sim;
@@ -210,7 +213,9 @@ export class BareOperator implements Operator, ClusterObserver {
     return finalCore(this.#target.members, plan.core);
   }
 
-  /** Without pre-vote and check-quorum, a server that has missed its removal deposes every leader (dissertation §4.2.3). */
+  /**
+   * Without pre-vote and check-quorum, a server that has missed its removal deposes every leader (dissertation §4.2.3).
+   */
   #stopRemoved(): void {
     const { cluster, plan } = this.#sim;
     if (plan.raft.preVote !== false && plan.raft.checkQuorum !== false) return;

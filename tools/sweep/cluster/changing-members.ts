@@ -4,7 +4,8 @@ import { CLUSTER_VERSION } from "../../../service/internal.js";
 import { serverName, type Host, type Process } from "../../../sim/internal.js";
 import type { Plan } from "../plan/plan.js";
 
-// The wiring that a bare server needs if the members change. A whole node gets the same from its transport and its system group.
+// The wiring that a bare server needs if the members change. A whole node gets the same from its transport and its
+// system group.
 
 /** How often a bare server looks for new desired members. */
 const WAKE_MS = 50;

@@ -4,7 +4,10 @@ import type { SimulatedCluster } from "./simulated-cluster.js";
 /** How often the cuts follow a new leader or a new client. */
 const POLL_MS = 20;
 
-/** Keeps the links between all clients and the current leader cut for the rest of the run. The liveness checks still apply. */
+/**
+ * Keeps the links between all clients and the current leader cut for the rest of the run. The liveness checks still
+ * apply.
+ */
 export function hideLeader(sim: SimulatedCluster): void {
   const { clock, core, program } = sim;
   // Changes of members may have left no other healed node that could forward the calls.

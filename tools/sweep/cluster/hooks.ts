@@ -19,8 +19,8 @@ interface Reach {
 }
 
 /**
- * Implements crash hooks: waits for the moments at which a crash is most likely to expose a bug. The crash happens in the
- * middle of the server's current work, and the rest of that work has no effect.
+ * Implements crash hooks: waits for the moments at which a crash is most likely to expose a bug. The crash happens in
+ * the middle of the server's current work, and the rest of that work has no effect.
  */
 export class HookWatch {
   readonly #sim: SimulatedCluster;

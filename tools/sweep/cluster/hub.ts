@@ -12,8 +12,8 @@ const TYPES: readonly ClusterEventType[] = [
 ];
 
 /**
- * The event bus of a run. It counts events even if they have no listener, so that `seq` does not depend on the observers.
- * Counting is all that `emit` costs then.
+ * The event bus of a run. It counts events even if they have no listener, so that `seq` does not depend on the
+ * observers. Counting is all that `emit` costs then.
  */
 export class Hub {
   seq = 0;
@@ -41,7 +41,10 @@ export class Hub {
     return this.#listeners.get(type) as ((event: ClusterEventOf<T>) => void)[];
   }
 
-  /** Calls `ring` once the event counter reaches `seq`. Alarms for the same event fire in the order in which they were added. */
+  /**
+   * Calls `ring` once the event counter reaches `seq`. Alarms for the same event fire in the order in which they were
+   * added.
+   */
   addAlarm(seq: number, ring: () => void): void {
     const later = this.#alarms.findIndex((alarm) => alarm.seq > seq);
     this.#alarms.splice(later < 0 ? this.#alarms.length : later, 0, { seq, ring });

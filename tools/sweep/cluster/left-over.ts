@@ -39,7 +39,8 @@ function leftIn({ host, kv, snapshotFiles, storage }: KvMachine, plan: Plan): st
   const kept = withoutLastTransfer(snapshotFiles, storage.stats().snapshotIndex);
   if (kept.length > 1 && storage.stats().health !== "failed") return `has kept ${kept.join(" and ")}`;
   const bytes = kv.raft.stateSize();
-  // A snapshot ends at a command, so the no-ops and member changes after the last one stay in the log until the next command.
+  // A snapshot ends at a command, so the no-ops and member changes after the last one stay in the log until the next
+  // command.
   const trailing = plan.members === undefined ? 0 : kv.raft.status().lastIndex - kv.lastApplied;
   const most = mostLogBytes(plan, storage.stats().snapshotBytes) + trailing * CONTROL_BYTES;
   return bytes > most ? `has a log of ${bytes} bytes, where ${most} would do` : null;
@@ -54,7 +55,10 @@ function withoutLastTransfer(files: readonly string[], snapshotIndex: number): r
   return files.filter((name) => name !== partial);
 }
 
-/** Returns the maximum log size. A log may exceed its limit by the latest writes, and in proportion to a snapshot's size. */
+/**
+ * Returns the maximum log size. A log may exceed its limit by the latest writes, and in proportion to a snapshot's
+ * size.
+ */
 function mostLogBytes(plan: Plan, snapshotBytes: number): number {
   const { clients, faults, nodes, workers } = plan;
   const kv = effectiveKv(plan);

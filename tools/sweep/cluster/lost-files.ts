@@ -18,7 +18,10 @@ export function lostPaths(disk: SimDisk, paths: Paths, part: LostPart): string[]
 /** Whether a node's error says how to recover from lost data. */
 export const hasLossAdvice = (error: Error): boolean => ADVICE.test(error.message);
 
-/** Takes away what the error of a stopped node says to move aside. The caller then starts the node with `replaceLostData`. */
+/**
+ * Takes away what the error of a stopped node says to move aside. The caller then starts the node with
+ * `replaceLostData`.
+ */
 export function followLossAdvice(disk: SimDisk, error: Error): void {
   const [, path] = ADVICE.exec(error.message) ?? [];
   if (path !== undefined) disk.lose(path);

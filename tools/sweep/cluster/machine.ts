@@ -30,7 +30,9 @@ export interface WatchedState extends Replicated<KvEntry, Results> {
   agreedState?(): Iterable<Uint8Array>;
 }
 
-/** The whole state is hashed at this interval of entries: often enough to compare servers, rarely enough to be cheap. */
+/**
+ * The whole state is hashed at this interval of entries: often enough to compare servers, rarely enough to be cheap.
+ */
 const HASH_EVERY = 32;
 const RESTART_MS = 100;
 const DIRECTORY = "/data";
@@ -202,7 +204,8 @@ export class KvMachine extends Machine {
       ...(plan.members !== undefined && memberOptions(this.number, this.#context)),
       persister: this.#watchStorage(process, storage),
       runtime: process,
-      // The server derives its bound on replies from this setting. The log must not get it, or it would refuse bursts of writes.
+      // The server derives its bound on replies from this setting. The log must not get it, or it would refuse bursts
+      // of writes.
       config: { ...plan.raft, ...(maxReplyBytes !== undefined && { maxEntryBytes: maxReplyBytes }) },
       maxClusterVersion: this.maxClusterVersion,
       engine: (options) => {
@@ -297,7 +300,8 @@ export class KvMachine extends Machine {
     }, RESTART_MS);
   }
 
-  // ---- files --------------------------------------------------------------------------------------------------------------
+  // ---- files
+  // --------------------------------------------------------------------------------------------------------------
 
   get #directory(): string {
     return this.#context.program?.pathsOf(this.number).directory ?? DIRECTORY;
@@ -331,7 +335,8 @@ export class KvMachine extends Machine {
     return lostPaths(this.disk, this.#context.program?.pathsOf(this.number) ?? bare, what);
   }
 
-  // ---- instrumentation ----------------------------------------------------------------------------------------------------
+  // ---- instrumentation
+  // ----------------------------------------------------------------------------------------------------
 
   #watchLog(boot: number): Watch {
     const { hub, onCore, runtime } = this.#context;
@@ -422,7 +427,8 @@ export class KvMachine extends Machine {
           if (taking === begun) taking = null;
           if (this.boot === boot) hub.emit("snapshotTaken", { server, index: at, bytes, stateBytes, isWhole });
         });
-        // The reference for `isWhole` cannot wait, because a node's free space decides how much history a snapshot gets.
+        // The reference for `isWhole` cannot wait, because a node's free space decides how much history a snapshot
+        // gets.
         if (plan.nodes === true && stateBytes !== undefined) begun.beforeChange();
         taking = begun;
         return begun;

@@ -1,5 +1,5 @@
-// The operator of whole nodes. It has only what a person has: the client's `members` calls, and the machines' power switches.
-// It makes one call at a time, and repeats it until the cluster has accepted or refused it.
+// The operator of whole nodes. It has only what a person has: the client's `members` calls, and the machines' power
+// switches. It makes one call at a time, and repeats it until the cluster has accepted or refused it.
 
 import { forkRandom } from "../../../runtime/index.js";
 import type { MemberChange, MembersPlan } from "../plan/members.js";
@@ -39,8 +39,8 @@ function connectOperator(sim: OperatedCluster, program: Program): MemberCommands
 }
 
 /**
- * Runs the `member replace` that a waiting node logs. Even in a plan with fixed members, a node waits if it was replaced before,
- * and a crash has ended its next start with `replaceLostData` too early.
+ * Runs the `member replace` that a waiting node logs. Even in a plan with fixed members, a node waits if it was
+ * replaced before, and a crash has ended its next start with `replaceLostData` too early.
  */
 export async function replaceWaitingNode(sim: OperatedCluster, program: Program, server: number): Promise<void> {
   const commands = connectOperator(sim, program);
@@ -135,7 +135,9 @@ export class NodeOperator implements Operator {
     }
   }
 
-  /** Ends a member's machine for good once no change is in flight. Returns false if the cluster could not replace it. */
+  /**
+   * Ends a member's machine for good once no change is in flight. Returns false if the cluster could not replace it.
+   */
   async #destroy(machine: KvMachine, by: number): Promise<boolean> {
     const members = await this.#rest(false);
     const has = (server: number): boolean => members.some(({ id }) => id === server);
@@ -150,7 +152,10 @@ export class NodeOperator implements Operator {
     return true;
   }
 
-  /** Returns whether the cluster has accepted a call. Beyond the chaos phase, it repeats only a call that is needed or in doubt. */
+  /**
+   * Returns whether the cluster has accepted a call. Beyond the chaos phase, it repeats only a call that is needed or
+   * in doubt.
+   */
   async #call(call: () => Promise<unknown>, { joiner, isNeeded = false, final = [] }: CallRules): Promise<boolean> {
     let isInDoubt = false;
     while (this.#goesOn(isNeeded || isInDoubt)) {
@@ -176,7 +181,10 @@ export class NodeOperator implements Operator {
     return false;
   }
 
-  /** Waits until all groups of all members have the desired members. Unless `isNeeded`, it gives up with the chaos phase. */
+  /**
+   * Waits until all groups of all members have the desired members. Unless `isNeeded`, it gives up with the chaos
+   * phase.
+   */
   async #rest(isNeeded: boolean): Promise<MembersReport["members"]> {
     while (this.#goesOn(isNeeded)) {
       const { members, unfinished } = this.#commands.report();

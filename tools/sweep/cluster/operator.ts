@@ -34,11 +34,16 @@ export interface Operator {
   desiredAt(server: number): DesiredMembers | null;
   /** Returns whether a fault may remove files of this machine now. If so, the machine gets a new disk after `forMs`. */
   permitLoss(machine: KvMachine, forMs: number): boolean;
-  /** Heals all machines that are not dead, and waits until the members are the last target. Returns their final states. */
+  /**
+   * Heals all machines that are not dead, and waits until the members are the last target. Returns their final states.
+   */
   finish(): Promise<CorePlan>;
 }
 
-/** Gives the final members the fates that the plan has for their machines, as long as a majority of the voters stays healed. */
+/**
+ * Gives the final members the fates that the plan has for their machines, as long as a majority of the voters stays
+ * healed.
+ */
 export function finalCore(members: readonly Member[], planned: CorePlan): CorePlan {
   let spare = (members.filter(({ isVoter }) => isVoter).length - 1) >> 1;
   const others = planned.others.filter(({ server }) => {

@@ -12,7 +12,10 @@ export interface Program {
   start(process: Process, watch: ProgramWatch, options: BootOptions): Promise<void>;
   /** Returns the paths of a server's log directory, of its identity, and of all its data. */
   pathsOf(server: number): Readonly<Record<"directory" | "identity" | "everything", string>>;
-  /** Whether a server has been admitted to the cluster. Its first admission needs all other servers; later starts do not. */
+  /**
+   * Whether a server has been admitted to the cluster. Its first admission needs all other servers; later starts do
+   * not.
+   */
   isLetIn(server: number): boolean;
   /** Whether a server does nothing until an operator adds it. Default: false. */
   waitsToBeAdded?(server: number): boolean;
@@ -32,7 +35,10 @@ export interface BootOptions {
   readonly maxClusterVersion: number;
 }
 
-/** The calls that change the members. They resolve once the cluster has accepted a change, without waiting for its steps. */
+/**
+ * The calls that change the members. They resolve once the cluster has accepted a change, without waiting for its
+ * steps.
+ */
 export interface MemberCommands {
   add(server: number, isVoter: boolean): Promise<unknown>;
   remove(server: number): Promise<unknown>;

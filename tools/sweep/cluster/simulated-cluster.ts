@@ -129,8 +129,8 @@ export class SimulatedCluster implements ClusterState {
   readonly onProgress = (): void => void (this.#progressAtMs = this.clock.now());
 
   /**
-   * Starts the liveness bound, and returns a function that ends it. In a slow plan it counts from the latest progress, or
-   * from `oldestCallAtMs` if that is earlier. `onLate` gets the beginning of a message.
+   * Starts the liveness bound, and returns a function that ends it. In a slow plan it counts from the latest progress,
+   * or from `oldestCallAtMs` if that is earlier. `onLate` gets the beginning of a message.
    */
   boundLiveness(onLate: (late: string) => void, oldestCallAtMs = (): number => Infinity): () => void {
     const { clock, plan } = this;
@@ -193,7 +193,9 @@ export class SimulatedCluster implements ClusterState {
     }));
   }
 
-  /** Heals the network and waits until all servers are admitted. This must happen before any of them fails permanently. */
+  /**
+   * Heals the network and waits until all servers are admitted. This must happen before any of them fails permanently.
+   */
   async gather(): Promise<void> {
     const { cluster, program } = this;
     if (program === null || this.operator !== null) return;
@@ -273,7 +275,10 @@ export class SimulatedCluster implements ClusterState {
     });
   }
 
-  /** A handler may refuse while its server ends, or as backpressure; any other error is a programming error or a broken protocol. */
+  /**
+   * A handler may refuse while its server ends, or as backpressure; any other error is a programming error or a broken
+   * protocol.
+   */
   #onHandlerError(message: NetMessage, error: Error): void {
     const cause = error.cause as { code?: string } | undefined;
     if (cause?.code !== "KILLED" && cause?.code !== "BUSY")

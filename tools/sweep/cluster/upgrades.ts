@@ -10,7 +10,10 @@ import {
 import type { ClusterEventOf, ClusterObserver } from "../observer.js";
 import type { SimulatedCluster } from "./simulated-cluster.js";
 
-/** Restarts each server at the time of its upgrade, and checks that the log never holds an entry that a server could not apply. */
+/**
+ * Restarts each server at the time of its upgrade, and checks that the log never holds an entry that a server could not
+ * apply.
+ */
 export class Upgrades implements ClusterObserver {
   readonly #sim: SimulatedCluster;
   /** The servers that have not been started with the newest version yet. */

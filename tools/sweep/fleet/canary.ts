@@ -1,5 +1,5 @@
-// A key that some replicas store wrongly, and the oracle for its last right copy. No program reads the key, because a wrong replica
-// serves what it has until a comparison finds it.
+// A key that some replicas store wrongly, and the oracle for its last right copy. No program reads the key, because a
+// wrong replica serves what it has until a comparison finds it.
 
 import { shardOf } from "../../../shards/internal.js";
 import type { Fleet } from "./fleet.js";

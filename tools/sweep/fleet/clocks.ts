@@ -1,4 +1,5 @@
-// The clock plan of a fleet. Each shard has a key with a long TTL, which must survive the operator's steps under wrong clocks.
+// The clock plan of a fleet. Each shard has a key with a long TTL, which must survive the operator's steps under wrong
+// clocks.
 
 import { checkClocks, CLOCK_FOLDER, MAX_CLOCK_ERROR_MS, ROUNDING_MS, scheduleClockFaults } from "../index.js";
 import type { CheckedStore, ClockPlan } from "../index.js";
@@ -54,7 +55,9 @@ export class FleetClocks {
     }
   }
 
-  /** The time that a key may lose to clocks that are ahead or too fast. Even one machine may be a cluster's only voter. */
+  /**
+   * The time that a key may lose to clocks that are ahead or too fast. Even one machine may be a cluster's only voter.
+   */
   get #aheadMs(): number {
     const gains = this.#plan.faults.map(({ errorMs = 0 }) => errorMs);
     for (const fault of this.#fleet.plan.steps.flatMap(({ faults }) => faults)) {

@@ -10,7 +10,10 @@ import { pick } from "../index.js";
 const KINDS = ["flipped bit", "stale block", "lost block", "misdirected write", "unreadable sector"] as const;
 const BLOCK_BYTES = [16, 128, 512, 4096];
 const SEGMENT = /^wal-(?<sequence>\d+)\.log$/;
-/** The files that a node reads: its identity, its log, its snapshots while they are written and afterwards, and its markers. */
+/**
+ * The files that a node reads: its identity, its log, its snapshots while they are written and afterwards, and its
+ * markers.
+ */
 const IN_USE = /^(node\.json|wal-\d+\.log|snapshot-\d+\.data(-\d+\.tmp)?|diverged)$/;
 
 /** One piece of damage. */
@@ -51,7 +54,8 @@ export class Corrupter {
     const blockBytes = kind === "flipped bit" || kind === "unreadable sector" ? 1 : pick(random, BLOCK_BYTES);
     const position = blockBytes * Math.floor(random.int(0, limit - 1) / blockBytes);
     const right = disk.peek(path).subarray(position, Math.min(position + blockBytes, limit));
-    // A temporary file keeps its damage when it gets its name. A new file of the same name may have the wrong bytes by right.
+    // A temporary file keeps its damage when it gets its name. A new file of the same name may have the wrong bytes by
+    // right.
     const inode = disk.inodeOf(path);
     const existing = (): string[] => this.#paths().filter((each) => disk.inodeOf(each) === inode);
     if (kind === "unreadable sector") {
@@ -96,8 +100,8 @@ export class Corrupter {
   }
 
   /**
-   * Returns how many of a file's bytes may be damaged. That leaves out the last records of the log, as the manual does. Until a
-   * later record or a seal is durable, damage there looks like a write that a power loss has torn.
+   * Returns how many of a file's bytes may be damaged. That leaves out the last records of the log, as the manual does.
+   * Until a later record or a seal is durable, damage there looks like a write that a power loss has torn.
    */
   #limitOf(path: string): number {
     const { dir: directory, base: name } = posix.parse(path);

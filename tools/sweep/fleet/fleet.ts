@@ -15,7 +15,10 @@ const LIVENESS_MS = 45_000;
 /** On slow disks it may take this many syncs more. The longest waits are for commands that move several shards. */
 const LIVENESS_SYNCS = 150;
 const AFTERMATH_SYNCS = 20;
-/** A fault or a stopped node explains failed commands for this long: an election, a reconnection, and a status that is stale. */
+/**
+ * A fault or a stopped node explains failed commands for this long: an election, a reconnection, and a status that is
+ * stale.
+ */
 const AFTERMATH_MS = 8000;
 const RECONNECT_MS = 3000;
 /** The time of day at which a run begins. It makes revisions as large as in a real restore. */
@@ -172,7 +175,9 @@ export class Fleet {
     });
   }
 
-  /** Waits for `work`, and reports a violation if it takes too long after the faults. `describe` says what it waits for. */
+  /**
+   * Waits for `work`, and reports a violation if it takes too long after the faults. `describe` says what it waits for.
+   */
   async within<T>(rule: Invariant, describe: () => string, work: Promise<T>): Promise<T> {
     const { clock } = this;
     const beganAtMs = clock.now();
@@ -194,8 +199,9 @@ export class Fleet {
   }
 
   /**
-   * Runs a command as the command line does, with a client of its own, and repeats it if a fault makes it fail. `act` may report
-   * its progress, which explains a command that never ends. If it uses `signal`, it is also interrupted at any step.
+   * Runs a command as the command line does, with a client of its own, and repeats it if a fault makes it fail. `act`
+   * may report its progress, which explains a command that never ends. If it uses `signal`, it is also interrupted at
+   * any step.
    */
   async command<T>(
     site: Site,
@@ -254,7 +260,10 @@ export class Fleet {
     this.#onLine?.(`${(this.clock.now() / 1000).toFixed(3).padStart(8)} ${text}`);
   }
 
-  /** Wraps a node's logger, to report each difference between replicas, and each wrong checksum, that no step has caused. */
+  /**
+   * Wraps a node's logger, to report each difference between replicas, and each wrong checksum, that no step has
+   * caused.
+   */
   #judging(service: Service, logger = silentLogger): Logger {
     const error = (fields: object, text: string): void => {
       logger.error(fields, text);

@@ -98,7 +98,10 @@ function generateSteps(random: Random, stores: readonly StorePlan[]): StepPlan[]
   return steps.toSpliced(rotation.int(0, steps.length - 1), 0, step);
 }
 
-/** Picks up to three of the faults that an ordinary plan would have, and for etcd's clients those that make followers stale. */
+/**
+ * Picks up to three of the faults that an ordinary plan would have, and for etcd's clients those that make followers
+ * stale.
+ */
 function generateStepFaults(random: Random, hasEtcd: boolean): Fault[] {
   const context = {
     servers: FAULT_SERVERS,

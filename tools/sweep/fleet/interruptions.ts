@@ -22,7 +22,10 @@ export class Interruptions {
     this.#note = note;
   }
 
-  /** Repeats `attempt` until it ends by itself. An interruption comes some time after its start, or after one of its steps. */
+  /**
+   * Repeats `attempt` until it ends by itself. An interruption comes some time after its start, or after one of its
+   * steps.
+   */
   async run<T>(what: string, attempt: Attempt<T>): Promise<T> {
     const random = this.#random;
     for (let count = 0; ; count++) {

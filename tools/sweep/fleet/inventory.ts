@@ -21,7 +21,9 @@ export interface Service {
   isRemoved: boolean;
   /** Whether the operator has removed some of the node's files, so that it may exit with advice. */
   hasLostData: boolean;
-  /** Whether an earlier directory of the node has returned. The node exits if no majority confirms that at its start. */
+  /**
+   * Whether an earlier directory of the node has returned. The node exits if no majority confirms that at its start.
+   */
   mayBeOutdated?: boolean;
 }
 

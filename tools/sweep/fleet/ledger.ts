@@ -1,5 +1,5 @@
-// The record of what programs have written to one store. Each key has one writer, which appends the numbers 0, 1, 2 and so on, one
-// at a time. So any value shows which writes the store has, and in which order.
+// The record of what programs have written to one store. Each key has one writer, which appends the numbers 0, 1, 2 and
+// so on, one at a time. So any value shows which writes the store has, and in which order.
 
 /** One append. */
 export interface Write {
@@ -35,7 +35,10 @@ export class Ledger {
     return write;
   }
 
-  /** Records that keys are restored from a backup that began at this time. Only the writes before it are certain to survive. */
+  /**
+   * Records that keys are restored from a backup that began at this time. Only the writes before it are certain to
+   * survive.
+   */
   restore(backupAtMs: number, isRestored: (key: string) => boolean = () => true): void {
     for (const write of [...this.#writes.values()].flat().filter(({ key }) => isRestored(key))) {
       write.mayBeUndone ||= (write.acknowledgedAtMs ?? Infinity) >= backupAtMs;

@@ -31,7 +31,9 @@ export interface FleetMachineContext extends Omit<ConstructorParameters<typeof M
   readonly onStop: () => void;
 }
 
-/** A machine of the pool. It runs the operator's service, restarts it after a disk failure, and judges every other exit. */
+/**
+ * A machine of the pool. It runs the operator's service, restarts it after a disk failure, and judges every other exit.
+ */
 export class FleetMachine extends Machine {
   /** The service that runs whenever the machine is on, or null if the operator has stopped it. */
   service: Service | null = null;
@@ -59,7 +61,9 @@ export class FleetMachine extends Machine {
     this.start();
   }
 
-  /** Stops the service, so that the end of a fault does not start it again. With `power`, the machine is switched off. */
+  /**
+   * Stops the service, so that the end of a fault does not start it again. With `power`, the machine is switched off.
+   */
   stop(power: boolean): void {
     this.service = null;
     this.crash(power);

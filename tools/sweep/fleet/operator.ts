@@ -83,7 +83,10 @@ export class Operator {
     await Promise.all(stores.map((store) => clocks.check(store)));
   }
 
-  /** Begins a step on a cluster that it fits. It waits for the steps in progress if they are in its way, and may be skipped. */
+  /**
+   * Begins a step on a cluster that it fits. It waits for the steps in progress if they are in its way, and may be
+   * skipped.
+   */
   async #begin({ kind, choices, faults }: StepPlan): Promise<void> {
     const fleet = this.#fleet;
     const step = STEPS[kind];

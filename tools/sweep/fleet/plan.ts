@@ -53,7 +53,10 @@ export type StorePlan = Of<typeof store>;
 
 const step = allOf({
   kind: oneOf(STEP_KINDS),
-  /** Seeds the step's choices, such as the cluster and the member. So they do not depend on the other steps' random numbers. */
+  /**
+   * Seeds the step's choices, such as the cluster and the member. So they do not depend on the other steps' random
+   * numbers.
+   */
   choices: integer(),
   /** The pause before the step. */
   pauseMs: ms,
@@ -90,7 +93,10 @@ const fleetPlan = allOf(
   },
 );
 
-/** Everything that decides a run of a fleet: stores on a pool of machines, and what an operator does with them. It is JSON. */
+/**
+ * Everything that decides a run of a fleet: stores on a pool of machines, and what an operator does with them. It is
+ * JSON.
+ */
 export type FleetPlan = Of<typeof fleetPlan>;
 
 /** @throws InvalidArgumentError naming the field */

@@ -5,10 +5,15 @@ import type { FleetMachine } from "./machine.js";
 
 const PORT = 7000;
 
-/** The machines that all clusters share. Every node listens on the same port, so a reused machine has a reused address. */
+/**
+ * The machines that all clusters share. Every node listens on the same port, so a reused machine has a reused address.
+ */
 export class Pool {
   readonly machines: readonly FleetMachine[];
-  /** The machines that no cluster needs, the most recently returned one last. They may still run a retired node, or a trial. */
+  /**
+   * The machines that no cluster needs, the most recently returned one last. They may still run a retired node, or a
+   * trial.
+   */
   readonly free: FleetMachine[];
   #directories = 0;
 

@@ -1,5 +1,6 @@
-// One run of a fleet: whole nodes in several clusters, on a pool of machines that are reused. An operator does what the manual allows
-// while faults strike, and programs use the stores as ordinary users. docs/reference/sweep.md lists the steps and the invariants.
+// One run of a fleet: whole nodes in several clusters, on a pool of machines that are reused. An operator does what the
+// manual allows while faults strike, and programs use the stores as ordinary users. docs/reference/sweep.md lists the
+// steps and the invariants.
 
 import { simulate } from "../../../sim/internal.js";
 import { violationOf, type Outcome, type Violation } from "../index.js";
@@ -13,7 +14,10 @@ import type { FleetPlan } from "./plan.js";
 const LIMIT_MS = 3_600_000;
 
 export interface FleetOptions {
-  /** Gets each line of the run's log: the operator's steps, the faults, and what nodes and clients log. It does not affect the run. */
+  /**
+   * Gets each line of the run's log: the operator's steps, the faults, and what nodes and clients log. It does not
+   * affect the run.
+   */
   readonly onLine?: ((line: string) => void) | undefined;
 }
 

@@ -19,7 +19,9 @@ export function foldersOf({ plan }: Store, prefix: string): string[] {
 const describe = (id: number, address: string, isVoter: boolean): string =>
   `${id}=${address}${isVoter ? "" : " (learner)"}`;
 
-/** Describes a member that does not take part in every group, or whose groups have other members than the operator's. */
+/**
+ * Describes a member that does not take part in every group, or whose groups have other members than the operator's.
+ */
 export function membersProblem(fleet: Fleet, site: Site): string | null {
   const wanted = site.members.map(({ address, isVoter }) => describe(address.id, textOf(address), isVoter)).sort();
   const problemOf = (member: Service): string | string[] => {
@@ -53,7 +55,10 @@ export function comparisonProblem(fleet: Fleet, site: Site): string | null {
   return busy === undefined ? null : `${nameOf(busy)} is still being rebuilt`;
 }
 
-/** Checks that no group promotes a new node while another has sent it nothing. Resolves once the node has entries of all. */
+/**
+ * Checks that no group promotes a new node while another has sent it nothing. Resolves once the node has entries of
+ * all.
+ */
 export async function watchJoiner(fleet: Fleet, joiner: Service): Promise<void> {
   const { id } = joiner.address;
   // An old member list would name the earlier node with this id as a voter.
@@ -85,7 +90,10 @@ export async function usersProblem(fleet: Fleet, store: Store): Promise<string |
   return problem;
 }
 
-/** Describes a cluster that remembers other removed users than the one with the shard map. Below version 3 it remembers none. */
+/**
+ * Describes a cluster that remembers other removed users than the one with the shard map. Below version 3 it remembers
+ * none.
+ */
 async function removedProblem(fleet: Fleet, { sites }: Store): Promise<string | null> {
   if (sites.length < 2) return null;
   const read = (site: Site) => fleet.command(site, "user list", ({ users }) => users.read(USERS_TIMEOUT_MS));

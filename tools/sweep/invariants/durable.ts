@@ -8,8 +8,8 @@ interface Content {
 }
 
 /**
- * Tracks one server's durable state from the writes that its storage has acknowledged. Acknowledged writes must survive a
- * crash. Of the unacknowledged ones, any prefix may survive.
+ * Tracks one server's durable state from the writes that its storage has acknowledged. Acknowledged writes must survive
+ * a crash. Of the unacknowledged ones, any prefix may survive.
  */
 export class DurableState implements Content {
   head: Row | null = null;
@@ -44,8 +44,8 @@ export class DurableState implements Content {
   }
 
   /**
-   * Adopts the state that a recovery found. Returns null if it is legal: all acknowledged writes, followed by a prefix of the
-   * writes in flight. Otherwise returns a description of the problem.
+   * Adopts the state that a recovery found. Returns null if it is legal: all acknowledged writes, followed by a prefix
+   * of the writes in flight. Otherwise returns a description of the problem.
    */
   recover(stored: StoredState): string | null {
     const content = { head: this.head, base: this.base, rows: this.rows };

@@ -18,7 +18,9 @@ export class FullDisks implements ClusterObserver {
     if (fault !== undefined) fault.untilMs = atMs;
   }
 
-  /** Whether `error` is a `DISK_FULL` that names only nodes whose disks were full during a call that began at `sinceMs`. */
+  /**
+   * Whether `error` is a `DISK_FULL` that names only nodes whose disks were full during a call that began at `sinceMs`.
+   */
   explains(error: unknown, sinceMs: number): boolean {
     if (!(error instanceof KvraftError) || error.code !== "DISK_FULL") return false;
     const [, named] = /disks? of nodes? (\d+(?:, \d+)*)/.exec(error.message) ?? [];

@@ -17,9 +17,9 @@ export interface CommittedEntry {
 }
 
 /**
- * The invariants that hold for the logs of all engines. It tracks the durable state of each server, even one that is down,
- * and checks the layer above the log: services apply the committed entries once and in order, reach equal states, and receive
- * complete snapshots.
+ * The invariants that hold for the logs of all engines. It tracks the durable state of each server, even one that is
+ * down, and checks the layer above the log: services apply the committed entries once and in order, reach equal states,
+ * and receive complete snapshots.
  */
 export abstract class LogOracle implements ClusterObserver {
   /** The highest index that any server has committed. */
@@ -86,14 +86,17 @@ export abstract class LogOracle implements ClusterObserver {
     return index > before;
   }
 
-  /** Any data-loss alarm is false: in simulations, servers that lost files stay down, and all others have their data. */
+  /**
+   * Any data-loss alarm is false: in simulations, servers that lost files stay down, and all others have their data.
+   */
   protected checkAlarms(server: number, effects: readonly Effect[]): void {
     if (effects.some(({ type }) => type === "amnesia")) {
       this.fail("falseAlarm", `server ${server} says that a follower lacks what it had acknowledged`);
     }
   }
 
-  // ---- the service --------------------------------------------------------------------------------------------------------
+  // ---- the service
+  // --------------------------------------------------------------------------------------------------------
 
   protected beginService(server: number, snapshot: Snapshot | null): void {
     this.#applied[server] = snapshot?.index ?? 0;

@@ -3,7 +3,10 @@ import { fieldsOf, type StorageWrite } from "../../../storage/index.js";
 import { entryIn, HOLE } from "../../../sim/internal.js";
 import { equalBytes } from "../hash.js";
 
-/** Whether two entries have the same data. Of a paged entry only the size is known; its bytes are checked when they are stored or applied. */
+/**
+ * Whether two entries have the same data. Of a paged entry only the size is known; its bytes are checked when they are
+ * stored or applied.
+ */
 export function haveSameData(a: Entry, b: Entry): boolean {
   return isPaged(a) || isPaged(b) ? lengthOf(a) === lengthOf(b) : equalBytes(a.data, b.data);
 }

@@ -14,11 +14,11 @@ interface Reads {
 }
 
 /**
- * The oracles' own account of the members: which list decides each log index, and the rules for changing it. It shares no
- * quorum code with the engines.
+ * The oracles' own account of the members: which list decides each log index, and the rules for changing it. It shares
+ * no quorum code with the engines.
  *
- * A server that returns with a wiped disk is another voter than before. So each incarnation has a slot, which is its position
- * in the bit masks of votes. A server's first incarnation has the server's number as its slot.
+ * A server that returns with a wiped disk is another voter than before. So each incarnation has a slot, which is its
+ * position in the bit masks of votes. A server's first incarnation has the server's number as its slot.
  */
 export class MemberOracle {
   /** The bootstrapped members: the first servers, all as voters. */
@@ -40,7 +40,8 @@ export class MemberOracle {
     this.first = { generation: 0, members };
   }
 
-  // ---- incarnations and quorums ---------------------------------------------------------------------------------------------
+  // ---- incarnations and quorums
+  // ---------------------------------------------------------------------------------------------
 
   /** Ends an incarnation of a server, and gives the next one a new slot. */
   wipe(server: number, incarnation: string): void {
@@ -76,7 +77,8 @@ export class MemberOracle {
     return this.slot(server) < this.first.members.length ? this.first : NO_MEMBERS;
   }
 
-  // ---- committed lists ----------------------------------------------------------------------------------------------------
+  // ---- committed lists
+  // ----------------------------------------------------------------------------------------------------
 
   /** Records that the entry at `index` is committed and holds `list`. A repeated call has no effect. */
   commit(index: number, list: MemberList): void {
@@ -94,9 +96,13 @@ export class MemberOracle {
     return first;
   }
 
-  // ---- rules --------------------------------------------------------------------------------------------------------------
+  // ---- rules
+  // --------------------------------------------------------------------------------------------------------------
 
-  /** Checks a change that `leader` proposes. `isSettled` says that it has committed an entry of its term, and the last change. */
+  /**
+   * Checks a change that `leader` proposes. `isSettled` says that it has committed an entry of its term, and the last
+   * change.
+   */
   checkChange(leader: number, before: MemberList, next: MemberList, isSettled: boolean): void {
     const what = `leader ${leader} goes from ${describeMembers(before)} to ${describeMembers(next)}`;
     if (!isSettled) this.#fail("changeInTurn", `${what} before it has committed in its term, or the last change`);
@@ -119,8 +125,8 @@ export class MemberOracle {
   }
 
   /**
-   * Checks a step of a leader that does not use leases: a read is ready only if a majority of the voters has replied since it
-   * began. `seq` is the number of the event, and `list` holds the leader's members.
+   * Checks a step of a leader that does not use leases: a read is ready only if a majority of the voters has replied
+   * since it began. `seq` is the number of the event, and `list` holds the leader's members.
    */
   checkReads(server: number, seq: number, input: Input, effects: readonly Effect[], list: MemberList): void {
     const { began, replied } = this.#reads[server] as Reads;

@@ -1,5 +1,5 @@
-// The reference model's half for etcd's transactions: plain filters and sorts over a list of all keys. It has no limits of size or
-// work, which the sweep's small transactions never reach.
+// The reference model's half for etcd's transactions: plain filters and sorts over a list of all keys. It has no limits
+// of size or work, which the sweep's small transactions never reach.
 
 import {
   CompareResult,

@@ -64,8 +64,8 @@ type Context = Pick<ApplyContext, "limits"> & { readonly rules?: number };
 type Draft = { before: Map<string, Known | null>; after: Map<string, Known | null> };
 
 /**
- * The simplest implementation of the store's documented behaviour: the model that clients' results must match. It keeps every
- * revision, has no size limits, and shares no code with the real store.
+ * The simplest implementation of the store's documented behaviour: the model that clients' results must match. It keeps
+ * every revision, has no size limits, and shares no code with the real store.
  */
 export class ModelStore implements StateMachine<WriteOp, WriteResult> {
   readonly followsClusterVersion = true;
@@ -178,7 +178,9 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     }
   }
 
-  /** Counts the other waiters in a lock's queue: keys whose part after its name has no "/" and does not begin with ".". */
+  /**
+   * Counts the other waiters in a lock's queue: keys whose part after its name has no "/" and does not begin with ".".
+   */
   #othersIn(line: string, key: string): number {
     const inLine = [...this.items.keys()].filter(
       (one) => one.startsWith(line) && !/^\.|\//.test(one.slice(line.length)),

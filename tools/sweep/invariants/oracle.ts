@@ -50,9 +50,9 @@ function isUpToDate(candidate: DurableState, voter: DurableState): boolean {
 }
 
 /**
- * Checks Raft's safety properties after each event: figure 3 of the paper, and that votes, acknowledgements and commits are
- * backed by durable state. It judges by what is on each disk, including those of servers that are down. The invariants follow
- * Raft's TLA+ specification. Each check is incremental: it examines only what the event changed.
+ * Checks Raft's safety properties after each event: figure 3 of the paper, and that votes, acknowledgements and commits
+ * are backed by durable state. It judges by what is on each disk, including those of servers that are down. The
+ * invariants follow Raft's TLA+ specification. Each check is incremental: it examines only what the event changed.
  */
 export class Oracle extends LogOracle {
   readonly #boots: Boot[];
@@ -76,7 +76,8 @@ export class Oracle extends LogOracle {
     return this.committed[index - 1];
   }
 
-  // ---- boots --------------------------------------------------------------------------------------------------------------
+  // ---- boots
+  // --------------------------------------------------------------------------------------------------------------
 
   started({ server, stored }: ClusterEventOf<"started">): void {
     const snapshot = this.recover(server, stored, "termsGrow");
@@ -91,7 +92,8 @@ export class Oracle extends LogOracle {
     this.beginService(server, snapshot);
   }
 
-  // ---- disks --------------------------------------------------------------------------------------------------------------
+  // ---- disks
+  // --------------------------------------------------------------------------------------------------------------
 
   writing({ server, write }: ClusterEventOf<"writing">): void {
     this.disk(server).pending.push(write);
@@ -172,7 +174,8 @@ export class Oracle extends LogOracle {
     return undefined;
   }
 
-  // ---- steps --------------------------------------------------------------------------------------------------------------
+  // ---- steps
+  // --------------------------------------------------------------------------------------------------------------
 
   stepped({ server, seq, input, effects, state }: ClusterEventOf<"stepped">): void {
     const boot = this.#boot(server);
@@ -197,7 +200,10 @@ export class Oracle extends LogOracle {
     if (commitIndex !== boot.commitIndex) this.#checkCommit(server, boot, state, effects);
   }
 
-  /** Returns the last entry of members in a server's log. Raft uses it whether it is committed or not (dissertation §4.1). */
+  /**
+   * Returns the last entry of members in a server's log. Raft uses it whether it is committed or not (dissertation
+   * §4.1).
+   */
   #lastChange({ log }: RaftState): Change | undefined {
     return this.#changes.findLast(
       ({ index, term }) =>
@@ -284,7 +290,10 @@ export class Oracle extends LogOracle {
     }
   }
 
-  /** A server that lacks a committed entry must not be as up to date (§5.4.1) as a majority of the voters that its disk names. */
+  /**
+   * A server that lacks a committed entry must not be as up to date (§5.4.1) as a majority of the voters that its disk
+   * names.
+   */
   override checkPossibleElections(): void {
     const index = this.maxCommitted;
     const last = this.committed[index - 1];
@@ -352,7 +361,8 @@ export class Oracle extends LogOracle {
     this.fail("committedDurable", `leader ${server} commits (${index}, term ${term}), ${where}`);
   }
 
-  // ---- outgoing messages --------------------------------------------------------------------------------------------------
+  // ---- outgoing messages
+  // --------------------------------------------------------------------------------------------------
 
   released({ server, effect, state }: ClusterEventOf<"released">): void {
     // Requests and replies are checked separately, because V8's inline caches handle four object shapes but not eight.

@@ -7,7 +7,9 @@ import { describeMembers } from "./members.js";
 import type { ClusterEventOf } from "../observer.js";
 import type { Invariant } from "../invariant-list.js";
 
-/** The value proposed for one instance in one ballot, and a bit mask of the acceptors that ever durably voted for it. */
+/**
+ * The value proposed for one instance in one ballot, and a bit mask of the acceptors that ever durably voted for it.
+ */
 interface Proposal {
   readonly entry: Entry;
   voters: number;
@@ -33,10 +35,10 @@ interface Boot {
 }
 
 /**
- * Checks Paxos's safety properties after each event: "Paxos Made Simple" §2, and that promises, votes and learned values are
- * backed by durable state. It judges by what is on each disk, including those of acceptors that are down. A value is chosen
- * once a majority of the instance's members has ever had durable votes for it in one ballot of those members, whatever they
- * voted later. Each check is incremental: it examines only what the event changed.
+ * Checks Paxos's safety properties after each event: "Paxos Made Simple" §2, and that promises, votes and learned
+ * values are backed by durable state. It judges by what is on each disk, including those of acceptors that are down. A
+ * value is chosen once a majority of the instance's members has ever had durable votes for it in one ballot of those
+ * members, whatever they voted later. Each check is incremental: it examines only what the event changed.
  */
 export class PaxosOracle extends LogOracle {
   readonly #boots: Boot[];
@@ -64,7 +66,8 @@ export class PaxosOracle extends LogOracle {
     return this.chosen[instance]?.entry;
   }
 
-  // ---- boots and disks ----------------------------------------------------------------------------------------------------
+  // ---- boots and disks
+  // ----------------------------------------------------------------------------------------------------
 
   started({ server, boot, stored }: ClusterEventOf<"started">): void {
     const snapshot = this.recover(server, stored, "promisesGrow");
@@ -192,7 +195,8 @@ export class PaxosOracle extends LogOracle {
     if (known === undefined && entry.type === EntryType.members) {
       this.#stops.push(instance);
       this.members.commit(instance, decodeMembers(entry.data));
-      // Later instances belong to the new members. No server has learned what the old ones voted for there, behind a hole.
+      // Later instances belong to the new members. No server has learned what the old ones voted for there, behind a
+      // hole.
       this.chosen.length = instance + 1;
     }
     for (const [other, { entry: value }] of this.#proposals[instance] as Map<number, Proposal>) {
@@ -205,7 +209,9 @@ export class PaxosOracle extends LogOracle {
     }
   }
 
-  /** Any server may win a ballot, so each majority must include a disk from which phase 1 would learn each chosen value. */
+  /**
+   * Any server may win a ballot, so each majority must include a disk from which phase 1 would learn each chosen value.
+   */
   override checkPossibleElections(): void {
     for (let instance = 1; instance < this.chosen.length; instance++) {
       const chosen = this.chosen[instance];
@@ -224,7 +230,8 @@ export class PaxosOracle extends LogOracle {
     return (voters & this.members.bit(server)) !== 0;
   }
 
-  // ---- steps --------------------------------------------------------------------------------------------------------------
+  // ---- steps
+  // --------------------------------------------------------------------------------------------------------------
 
   paxosStepped({ seq, server, input, effects, state }: ClusterEventOf<"paxosStepped">): void {
     const boot = this.#boot(server);
@@ -345,7 +352,8 @@ export class PaxosOracle extends LogOracle {
     );
   }
 
-  // ---- outgoing messages --------------------------------------------------------------------------------------------------
+  // ---- outgoing messages
+  // --------------------------------------------------------------------------------------------------
 
   paxosReleased({ server, effect }: ClusterEventOf<"paxosReleased">): void {
     if (effect.type === "send") this.#checkRequest(server, effect.message);

@@ -17,8 +17,8 @@ export interface NodeClusterOptions extends Pick<ClusterOptions, "conditions" | 
 }
 
 /**
- * A cluster of full nodes in virtual time, with every layer between their sockets and their disks: transport, admission,
- * groups, forwarding and disk monitoring. Nodes are identified by id.
+ * A cluster of full nodes in virtual time, with every layer between their sockets and their disks: transport,
+ * admission, groups, forwarding and disk monitoring. Nodes are identified by id.
  */
 export class NodeCluster {
   readonly runtime: Runtime;
@@ -84,8 +84,8 @@ export class NodeCluster {
   }
 
   /**
-   * Starts or restarts the node of machine `id` with `join`. It asks the nodes `seeds`, by default the founders, and waits to be
-   * added. With `myid` in `settings`, the machine takes over another node's id.
+   * Starts or restarts the node of machine `id` with `join`. It asks the nodes `seeds`, by default the founders, and
+   * waits to be added. With `myid` in `settings`, the machine takes over another node's id.
    */
   join(id: number, settings: NodeSettings = {}, seeds: readonly number[] = this.ids): Promise<KvNode> {
     const { myid = id } = settings;

@@ -3,7 +3,9 @@ import type { KvClient, KvNode, NodeAddress } from "../../../server/internal.js"
 import { CLUSTER_VERSION } from "../../../service/internal.js";
 import { describeMembers, type MemberCommands, type MembersReport } from "../index.js";
 
-/** Returns the operator's calls. `running` holds the node of each machine's latest boot. The calls add to `removals`. */
+/**
+ * Returns the operator's calls. `running` holds the node of each machine's latest boot. The calls add to `removals`.
+ */
 export function commandsOf(
   client: KvClient,
   nodes: readonly NodeAddress[],

@@ -1,4 +1,5 @@
-// Gives whole nodes the heaps of a plan, and checks each leader's limits against the formula in docs/reference/limits.md.
+// Gives whole nodes the heaps of a plan, and checks each leader's limits against the formula in
+// docs/reference/limits.md.
 
 import type { Runtime } from "../../../runtime/index.js";
 import type { KvNode } from "../../../server/internal.js";
@@ -20,7 +21,10 @@ export function memoryOfNode(heapsMib: Heaps, id: number): Pick<Runtime, "heapBy
   return heapBytes === Infinity ? {} : { heapBytes, memoryBytes: MEMORY_PER_HEAP * heapBytes };
 }
 
-/** Calls `fail` if the node keeps leading under limits that it or a majority cannot hold. `clock` must stop with its process. */
+/**
+ * Calls `fail` if the node keeps leading under limits that it or a majority cannot hold. `clock` must stop with its
+ * process.
+ */
 export function watchLimits(node: KvNode, heapsMib: Heaps, { clock }: Runtime, fail: (message: string) => void): void {
   if (heapsMib === undefined) return;
   let last: string | null = null;

@@ -1,4 +1,5 @@
-// The DNS of a run with whole nodes. In a plan without it, hosts are reached without a lookup, as by their IP addresses.
+// The DNS of a run with whole nodes. In a plan without it, hosts are reached without a lookup, as by their IP
+// addresses.
 
 import { allOf, boolean, forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
 import { chance, pick } from "./random.js";
@@ -53,7 +54,10 @@ function generateOutage(random: Random, { withinMs, mayStaySlow }: DnsBounds): O
   return { atMs, forMs, delayMs: fails ? pick(random, [1, 5000]) : 5000, fails };
 }
 
-/** Returns how long DNS may keep a process from a running machine, if the lookups of `names` names come before the right answer. */
+/**
+ * Returns how long DNS may keep a process from a running machine, if the lookups of `names` names come before the right
+ * answer.
+ */
 export function dnsDelayMs(dns: DnsPlan, names: number): number {
   const { lookupMs, deadNameMs, changesAddresses } = dns;
   const slowestMs = Math.max(lookupMs, deadNameMs ?? 0, dns.outage?.delayMs ?? 0);

@@ -38,7 +38,9 @@ interface FaultClass<F extends Checks> {
   /** Maximum number of faults of this kind in a run. */
   readonly most: number;
   readonly forMs: Range;
-  /** If true, half of the seeds inject these faults back to back, hitting the next leader as the previous one recovers. */
+  /**
+   * If true, half of the seeds inject these faults back to back, hitting the next leader as the previous one recovers.
+   */
   readonly isChained: boolean;
   /** Generates the fault's fields. It may override the duration in `when`. */
   readonly generate: (random: Random, context: FaultContext, when: Times) => Checked<F> & Partial<Times>;
@@ -56,7 +58,8 @@ function declare<F extends Checks>(
   return { fields: { ...timed, ...fields }, isChained: false, ...limits, generate, words };
 }
 
-// ---- generation helpers ---------------------------------------------------------------------------------------------------
+// ---- generation helpers
+// ---------------------------------------------------------------------------------------------------
 
 const anyServer = (random: Random, { servers }: FaultContext): number => random.int(0, servers - 1);
 
@@ -107,7 +110,8 @@ const ofOne = (random: Random, context: FaultContext): { readonly server: number
   server: anyServer(random, context),
 });
 
-// ---- description helpers --------------------------------------------------------------------------------------------------
+// ---- description helpers
+// --------------------------------------------------------------------------------------------------
 
 const names = (servers: readonly number[]): string =>
   [...servers]
@@ -129,7 +133,8 @@ export function arrows(cut: readonly Link[]): string {
 const percent = (share: number): string => `${Math.round(share * 100)}%`;
 const powerLost = (power: boolean): string => (power ? ", power lost" : "");
 
-// ---- the table ------------------------------------------------------------------------------------------------------------
+// ---- the table
+// ------------------------------------------------------------------------------------------------------------
 
 /** The points at which a crash hook can fire. */
 const hookName = oneOf([
@@ -244,7 +249,10 @@ export const FAULTS = {
     (r, context) => ({ links: generateLinks(r, context), periodMs: r.int(10, 300) }),
     (fault) => `flapping ${arrows(fault.links)}`,
   ),
-  /** A follower gets no entries, while heartbeats and its own ReadIndex calls pass. So it can confirm a read that it cannot serve yet. */
+  /**
+   * A follower gets no entries, while heartbeats and its own ReadIndex calls pass. So it can confirm a read that it
+   * cannot serve yet.
+   */
   appendsHeld: declare(
     { server },
     { most: 3, forMs: [300, 1500] },
@@ -343,8 +351,8 @@ export const FAULTS = {
   ),
 
   /**
-   * Permanently removes some of a server's files while it is down. The server must detect that and refuse to start. A full
-   * node then recovers by following the instructions in its error message.
+   * Permanently removes some of a server's files while it is down. The server must detect that and refuse to start. A
+   * full node then recovers by following the instructions in its error message.
    */
   lost: declare(
     { server, what: lostPart },

@@ -25,8 +25,8 @@ const ETCD_SHARE = 0.28;
 const ETCD_STREAM = "etcd load 30";
 
 /**
- * Generates the plan of `seed`, which is the same for each engine except for one limit. `scenario` overrides the seed's choice.
- * "general" leaves the kind to the seed, but adds no scale load.
+ * Generates the plan of `seed`, which is the same for each engine except for one limit. `scenario` overrides the seed's
+ * choice. "general" leaves the kind to the seed, but adds no scale load.
  */
 export function generatePlan(seed: number, name: EngineName = "raft", scenario?: ScenarioName | "general"): Plan {
   const root = new SeededRandom(seed);
@@ -49,7 +49,10 @@ function generateScenarios(root: Random, seed: number, scenario: ScenarioName | 
   return isChosen || scenario === "etcd" ? withEtcdLoad(etcd, plan) : plan;
 }
 
-/** In a third of the ordinary and long plans, and of those with a further load, the servers become a pool in which the members change. */
+/**
+ * In a third of the ordinary and long plans, and of those with a further load, the servers become a pool in which the
+ * members change.
+ */
 function withMembers(random: Random, ordinary: Plan, plan: Plan, scenario: ScenarioName | "general" | undefined): Plan {
   const isOpen = scenario === undefined || scenario === "general" || scenario === "etcd";
   const isLong = plan.chaosMs >= 4 * ordinary.chaosMs && plan.core === ordinary.core;
@@ -132,9 +135,10 @@ function generateOrdinary(root: Random, seed: number): Plan {
 }
 
 /**
- * Returns the time allowed for the first reply after healing. A leader that can send but not receive blocks elections until
- * check-quorum, once per election timeout, makes it step down. Without check-quorum it can stall clients until they time out.
- * If every vote is needed, two simultaneous candidates split the vote, which recurs when timeouts are close together.
+ * Returns the time allowed for the first reply after healing. A leader that can send but not receive blocks elections
+ * until check-quorum, once per election timeout, makes it step down. Without check-quorum it can stall clients until
+ * they time out. If every vote is needed, two simultaneous candidates split the vote, which recurs when timeouts are
+ * close together.
  */
 function firstAnswerMs(
   { electionTimeoutMinMs, electionTimeoutMaxMs, checkQuorum }: Settings,

@@ -7,14 +7,14 @@ import { ms, text, type Of } from "./shape.js";
 const MOST_BYTES = 1 << 26;
 
 /**
- * "renew" abandons this Clerk with its operations in flight, and continues with a new one, like a restarted client. "close"
- * does the same, but the Clerk first finishes its operations and closes its session.
+ * "renew" abandons this Clerk with its operations in flight, and continues with a new one, like a restarted client.
+ * "close" does the same, but the Clerk first finishes its operations and closes its session.
  */
 const plainKinds = ["get", "read", "put", "append", "putIf", "delete", "renew", "close"] as const;
 
 /**
- * These occur only where answers name their revisions. putFor writes a key that expires. list and deleteRange cover the keys that
- * begin with `key`. A transaction writes to another key, and deletes this one if it is there.
+ * These occur only where answers name their revisions. putFor writes a key that expires. list and deleteRange cover the
+ * keys that begin with `key`. A transaction writes to another key, and deletes this one if it is there.
  */
 export const REVISED_KINDS = ["putFor", "list", "deleteRange", "transaction"] as const;
 const operationKind = oneOf([...plainKinds, ...REVISED_KINDS]);
@@ -98,8 +98,8 @@ export const MIXES: readonly Mix[] = [
 const READER: Mix = { get: 1 };
 
 /**
- * Generates the clients' operations, enough for a worthwhile run and spread over the chaos phase. `boots` multiplies their
- * number and adds keys, because a key with many writes of unknown outcome is expensive to check.
+ * Generates the clients' operations, enough for a worthwhile run and spread over the chaos phase. `boots` multiplies
+ * their number and adds keys, because a key with many writes of unknown outcome is expensive to check.
  */
 export function generateClients(random: Random, chaosMs: number, boots = 1): ClientPlan[] {
   const clients = random.int(2, MOST_CLIENTS);

@@ -3,11 +3,14 @@ import { chance, pick, shuffled } from "./random.js";
 import { kinds, MOST_SERVERS, ms, server, serverOrAny, type Of } from "./shape.js";
 
 /**
- * An operator's edit of the desired members. A `server` of null is the leader at that moment. An edit that does not fit the
- * desired members of that moment is skipped, so any part of a plan's changes is valid too.
+ * An operator's edit of the desired members. A `server` of null is the leader at that moment. An edit that does not fit
+ * the desired members of that moment is skipped, so any part of a plan's changes is valid too.
  */
 const change = kinds("type", {
-  /** Adds a server, or makes a voter of a learner. A removed server returns with its data, and a dead one with a new disk. */
+  /**
+   * Adds a server, or makes a voter of a learner. A removed server returns with its data, and a dead one with a new
+   * disk.
+   */
   add: { atMs: ms, server, isVoter: boolean },
   remove: { atMs: ms, server: serverOrAny },
   /** Replaces a member by one with a new id. With `isDead`, the old machine fails for good at that moment. */
@@ -33,7 +36,9 @@ export type MembersPlan = Of<typeof membersPlan>;
 /** The smallest pool of machines. It lets three members grow to five. */
 export const LEAST_POOL = 5;
 
-/** Generates changes for a pool of machines. They come in bursts, so that a new target often replaces an unfinished one. */
+/**
+ * Generates changes for a pool of machines. They come in bursts, so that a new target often replaces an unfinished one.
+ */
 export function generateMembers(random: Random, pool: number, chaosMs: number): MembersPlan {
   // An even number of voters lets two changes have disjoint majorities (Ongaro, raft-dev, 2015).
   const first = pool > LEAST_POOL ? pick(random, [4, 5]) : pick(random, [1, 2, 3, 3, 3, 3, 4, 4]);

@@ -3,7 +3,10 @@ import type { Plan } from "./plan.js";
 /** A node's minimum for both the snapshot threshold and the state size limit. */
 const LEAST_STATE_BYTES = 1000;
 
-/** Returns the store settings that the servers run with, and that oracles must check. Whole nodes raise them to their minimums. */
+/**
+ * Returns the store settings that the servers run with, and that oracles must check. Whole nodes raise them to their
+ * minimums.
+ */
 export function effectiveKv({ kv, nodes }: Plan): Plan["kv"] {
   if (nodes !== true) return kv;
   const maxRaftState = kv.maxRaftState < 0 ? -1 : Math.max(kv.maxRaftState, LEAST_STATE_BYTES);
@@ -11,7 +14,9 @@ export function effectiveKv({ kv, nodes }: Plan): Plan["kv"] {
   return { ...kv, maxRaftState, ...(limits && { limits }) };
 }
 
-/** Whether the plan can make a whole node leave the history out of a snapshot, as it does while it is short of space. */
+/**
+ * Whether the plan can make a whole node leave the history out of a snapshot, as it does while it is short of space.
+ */
 export function mayOmitHistory({ faults, kv, nodes }: Plan): boolean {
   return nodes === true && (kv.historyBytes ?? 0) > 0 && faults.some(({ kind }) => kind === "diskFull");
 }

@@ -6,7 +6,10 @@ const SHARE = 1 / 8;
 /** The random stream of this name selects no seed that tests rely on. */
 const STREAM = "pauses 92787";
 
-/** In some plans the servers pause within nearly every entry, as they do in a large one. Plans that measure speed keep theirs. */
+/**
+ * In some plans the servers pause within nearly every entry, as they do in a large one. Plans that measure speed keep
+ * theirs.
+ */
 export function withPauses(plan: Plan): Plan {
   const random = forkRandom(new SeededRandom(plan.seed), STREAM);
   const isMeasured = (plan.processor ?? plan.limits.lagMs ?? plan.limits.leastBytesPerMs) !== undefined;

@@ -39,15 +39,23 @@ const kv = allOf(
     maxPendingBytes: integer(1),
     /** How large the store may get, by server: the limits of the leader count. Default: no limits. */
     limits: listOf(stateLimits, "limits of each server"),
-    /** The session of a client that has not written for this long may be evicted. Default: a quarter of the chaos phase. */
+    /**
+     * The session of a client that has not written for this long may be evicted. Default: a quarter of the chaos phase.
+     */
     sessionIdleMs: positive(),
     /** The size of the store's history of earlier revisions. Default: no history. */
     historyBytes: integer(),
-    /** Bounds a reply and a batch of expiries, as the size of a frame does in a node. Whole nodes ignore it. Default: no limit. */
+    /**
+     * Bounds a reply and a batch of expiries, as the size of a frame does in a node. Whole nodes ignore it. Default: no
+     * limit.
+     */
     maxReplyBytes: integer(100),
     /** If set, small snapshots are taken and restored in chunks like large ones, and each chunk takes this long. */
     snapshotPartMs: positive(),
-    /** If set, a server keeps only this many bytes of entries in memory, spools larger snapshots, and bounds its log, as a node does. */
+    /**
+     * If set, a server keeps only this many bytes of entries in memory, spools larger snapshots, and bounds its log, as
+     * a node does.
+     */
     logMemoryBytes: integer(1),
   },
 );
@@ -136,7 +144,9 @@ const limits = allOf(
     sentPerByte: positive(),
     /** Minimum bytes acknowledged per millisecond, from the first reply to the end of the chaos phase. */
     leastBytesPerMs: positive(),
-    /** Maximum replication lag of each server of the healed majority, at the end of the chaos phase and under full load. */
+    /**
+     * Maximum replication lag of each server of the healed majority, at the end of the chaos phase and under full load.
+     */
     lagMs: ms,
   },
 );
@@ -151,7 +161,9 @@ const groupFields = {
   storage,
   disk,
   network,
-  /** The majority that is healed permanently after the chaos phase, and the final state (`fate`) of each other server. */
+  /**
+   * The majority that is healed permanently after the chaos phase, and the final state (`fate`) of each other server.
+   */
   core,
   /** In any order; times count from the start of the chaos phase. */
   faults: listOf(fault, "faults"),
@@ -179,7 +191,9 @@ const plan = allOf(
     engine: oneOf(ENGINE_NAMES),
     /** If true, servers are full nodes on TCP. Default: bare key/value servers on a lossy message network. */
     nodes: boolean,
-    /** If true, no client reaches the leader after the chaos phase, so the other nodes must forward. It needs `nodes`. */
+    /**
+     * If true, no client reaches the leader after the chaos phase, so the other nodes must forward. It needs `nodes`.
+     */
     hidesLeader: boolean,
     /** If set, nodes and clients look up the names of the servers. It needs `nodes`. */
     dns: dnsPlan,
@@ -199,7 +213,9 @@ const plan = allOf(
     far: listOf(farServer, "servers"),
     /** Lets a handwritten plan choose which server starts an election, without searching for a seed. */
     electionTimeouts: listOf(electionTimeout, "election timeouts"),
-    /** Servers that are not listed support the newest cluster version from the start. Default: all stay at version 1. */
+    /**
+     * Servers that are not listed support the newest cluster version from the start. Default: all stay at version 1.
+     */
     upgrades: listOf(upgrade, "upgrades"),
     /** The highest cluster version that a server supports before its upgrade. Default: 1. */
     upgradeFrom: integer(1),
@@ -217,10 +233,10 @@ const plan = allOf(
 );
 
 /**
- * The complete description of a run. A run is a function of its plan alone, and a plan survives a JSON round trip, so it can
- * be saved, shrunk by removing faults and operations, and edited by hand. Each link, disk, server and client has its own
- * random stream (for delays and torn writes), so removing one part leaves the others unchanged. Times are in simulated
- * milliseconds and sizes in bytes. Servers are numbered from 0.
+ * The complete description of a run. A run is a function of its plan alone, and a plan survives a JSON round trip, so
+ * it can be saved, shrunk by removing faults and operations, and edited by hand. Each link, disk, server and client has
+ * its own random stream (for delays and torn writes), so removing one part leaves the others unchanged. Times are in
+ * simulated milliseconds and sizes in bytes. Servers are numbered from 0.
  */
 export type Plan = Of<typeof plan>;
 

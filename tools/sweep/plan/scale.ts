@@ -1,6 +1,6 @@
-// Small versions of the loads that are hard on a store at scale: many equal TTLs, a long lock queue, many late watches, a popular
-// key, and a periodic job beside a wrong wall clock. The clients of etcd's API are added in the same way. This file has their part
-// of the plan's format, and scale-scenarios.ts generates them.
+// Small versions of the loads that are hard on a store at scale: many equal TTLs, a long lock queue, many late watches,
+// a popular key, and a periodic job beside a wrong wall clock. The clients of etcd's API are added in the same way.
+// This file has their part of the plan's format, and scale-scenarios.ts generates them.
 
 import { allOf, listOf, number, oneOf, integer, boolean } from "../../../runtime/index.js";
 import { ms, text, type Of } from "./shape.js";
@@ -10,7 +10,9 @@ export const EXPIRING = "ttl/";
 export const WATCHED = "w/";
 /** The only key of the popular load. */
 export const POPULAR_KEY = "popular/key";
-/** The keys of the etcd load begin with this. They sort after all others, so a delete without an end touches only them. */
+/**
+ * The keys of the etcd load begin with this. They sort after all others, so a delete without an end touches only them.
+ */
 export const ETCD_KEYS = "~";
 /** The prefix of the keys that both etcd's clients and a Clerk use. */
 export const SHARED_KEYS = `${ETCD_KEYS}/`;
@@ -38,8 +40,9 @@ const clockError = allOf({ atMs: ms, forMs: ms, byMs: offsetMs });
 export type ClockError = Of<typeof clockError>;
 
 /**
- * The servers have wall clocks, and that of `server` has the `clockErrors`. After healing, the cluster is down for `outageMs`.
- * Meanwhile one clock is off by `outageErrorMs`: the last leader's if that is negative, and otherwise that of `server`.
+ * The servers have wall clocks, and that of `server` has the `clockErrors`. After healing, the cluster is down for
+ * `outageMs`. Meanwhile one clock is off by `outageErrorMs`: the last leader's if that is negative, and otherwise that
+ * of `server`.
  */
 const downtime = allOf({
   server: integer(),
@@ -52,7 +55,10 @@ export type DowntimePlan = Of<typeof downtime>;
 const expiryLoad = allOf(
   { bursts: listOf(burst, "bursts") },
   {
-    /** After healing, each leader is restarted once it has served this long, until the keys have expired. Default: no restarts. */
+    /**
+     * After healing, each leader is restarted once it has served this long, until the keys have expired. Default: no
+     * restarts.
+     */
     leaderMs: integer(MIN_LEADER_MS, 1e6),
     /** Default: the servers have no wall clocks, so downtime does not count. */
     downtime,
@@ -73,7 +79,9 @@ export type WaiterPlan = Of<typeof waiter>;
 const queueLoad = allOf({ permits: integer(1, 100), ttlMs: renewedTtlMs, clerks, waiters: listOf(waiter, "waiters") });
 export type QueuePlan = Of<typeof queueLoad>;
 
-/** Makes `count` changes at once, going round the first `keys` keys of a prefix. `compare` makes them in one revision. */
+/**
+ * Makes `count` changes at once, going round the first `keys` keys of a prefix. `compare` makes them in one revision.
+ */
 const writes = allOf({
   atMs: ms,
   kind: oneOf(["put", "append", "delete", "deleteRange", "compare"]),
@@ -96,7 +104,10 @@ const lateWatch = allOf(
     paceMs: ms,
   },
   {
-    /** It is cancelled after this time, by its signal or by the `return` of its iterator. Default: at the end of the run. */
+    /**
+     * It is cancelled after this time, by its signal or by the `return` of its iterator. Default: at the end of the
+     * run.
+     */
     cancel: allOf({ afterMs: ms, by: oneOf(["abort", "return"]) }),
   },
 );

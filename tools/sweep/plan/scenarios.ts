@@ -45,8 +45,8 @@ function generateName(random: Random): GeneralScenarioName | null {
 }
 
 /**
- * Returns the time allowed for all operations to finish. Each client runs its operations in sequence. If sessions, capacity
- * or windows are scarce, clients also wait for each other. A replaced client's session lingers for a while.
+ * Returns the time allowed for all operations to finish. Each client runs its operations in sequence. If sessions,
+ * capacity or windows are scarce, clients also wait for each other. A replaced client's session lingers for a while.
  */
 export function livenessMs(clients: readonly ClientPlan[], { kv, raft }: Pick<Plan, "kv" | "raft">): number {
   const isTakingTurns =
@@ -84,7 +84,8 @@ function makeLong(random: Random, plan: Plan): Plan {
     chaosMs,
     clients,
     faults,
-    // Abandoned sessions must become evictable as quickly as in a short run: if sessions are scarce, clients wait for them.
+    // Abandoned sessions must become evictable as quickly as in a short run: if sessions are scarce, clients wait for
+    // them.
     kv: { ...plan.kv, sessionIdleMs: plan.chaosMs / 4 },
     limits: { ...plan.limits, livenessMs: livenessMs(clients, plan) },
   };

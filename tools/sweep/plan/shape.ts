@@ -68,8 +68,8 @@ type Kinds<By extends string, T extends Table, O extends Table> = {
 }[keyof T];
 
 /**
- * An object whose field `by` names its kind; `table` has the other fields of each kind, and `optional` those that may be
- * left out.
+ * An object whose field `by` names its kind; `table` has the other fields of each kind, and `optional` those that may
+ * be left out.
  */
 export function kinds<By extends string, T extends Table, O extends Table = {}>(
   by: By,

@@ -23,8 +23,8 @@ export type ShardChange = Of<typeof change>;
 export const MOVE_STEPS = ["recorded", "frozen", "installed", "published", "dropped", "cancelled"] as const;
 
 /**
- * A fault of a mover, which strikes at the `nth` occurrence of `at`, counted from the end of its previous fault. "request" is just
- * before a request is sent, and "inFlight" just after. A mover that dies starts again after `forMs`.
+ * A fault of a mover, which strikes at the `nth` occurrence of `at`, counted from the end of its previous fault.
+ * "request" is just before a request is sent, and "inFlight" just after. A mover that dies starts again after `forMs`.
  */
 const moverFault = allOf({
   kind: oneOf(["dies", "sleeps", "cutOff"]),
@@ -39,8 +39,9 @@ const mover = allOf({ isBackground: boolean, faults: listOf(moverFault, "faults"
 export type MoverPlan = Of<typeof mover>;
 
 /**
- * A fault that is aimed at a move. It hits the source or the target when the `nth` part of any copy is committed, or the `nth` record,
- * freeze or install. `fault.atMs` is the delay after that. Servers that the group does not have are left out.
+ * A fault that is aimed at a move. It hits the source or the target when the `nth` part of any copy is committed, or
+ * the `nth` record, freeze or install. `fault.atMs` is the delay after that. Servers that the group does not have are
+ * left out.
  */
 const strike = allOf({
   at: oneOf(["recorded", "frozen", "part", "installed"]),
@@ -52,7 +53,10 @@ const strike = allOf({
 });
 export type Strike = Of<typeof strike>;
 
-/** The group is held at cluster version 2, and so moves shards as release 0.2.0 does. A server that starts after `untilMs` is not. */
+/**
+ * The group is held at cluster version 2, and so moves shards as release 0.2.0 does. A server that starts after
+ * `untilMs` is not.
+ */
 const hold = allOf({ group, untilMs: ms });
 
 /** A bit flips in the `nth` part with a checksum, on its way from the owner or to the target. */
@@ -60,8 +64,8 @@ const damage = allOf({ on: oneOf(["export", "install"]), nth: integer(1) });
 export type Damage = Of<typeof damage>;
 
 /**
- * At the `nth` such step, the target of a move is destroyed for good, unless it holds the map or a whole shard. The operator lets it
- * leave at once, or with `waits` only after the movers have cancelled its moves by themselves.
+ * At the `nth` such step, the target of a move is destroyed for good, unless it holds the map or a whole shard. The
+ * operator lets it leave at once, or with `waits` only after the movers have cancelled its moves by themselves.
  */
 const destruction = allOf({ at: oneOf(["recorded", "frozen", "part"]), nth: integer(1), waits: boolean });
 

@@ -37,8 +37,8 @@ const PROCESSES: readonly FaultKind[] = ["crashLeader", "crash", "pauseLeader", 
 const OTHERS = PASSING_FAULTS.filter((kind) => ![...NETWORK_FAULTS, ...LINKS, ...PROCESSES].includes(kind));
 
 /**
- * Generates a plan for a live demo: steady load, and one fault at a time besides network conditions, with fault-free periods
- * in between. All servers are healed in the end.
+ * Generates a plan for a live demo: steady load, and one fault at a time besides network conditions, with fault-free
+ * periods in between. All servers are healed in the end.
  */
 export function generateShow(options: ShowOptions): Plan {
   const { seed, spares, chaosMs, faults = PASSING_FAULTS, engine = "raft" } = options;
@@ -92,7 +92,10 @@ export function generateShow(options: ShowOptions): Plan {
   };
 }
 
-/** Generates consecutive faults, taking kinds from the queues in round-robin order. A used kind returns to its queue's end. */
+/**
+ * Generates consecutive faults, taking kinds from the queues in round-robin order. A used kind returns to its queue's
+ * end.
+ */
 function generateActs(random: Random, queues: readonly FaultKind[][], context: FaultContext): Fault[] {
   const filled = queues.filter((queue) => queue.length > 0);
   const faults: Fault[] = [];

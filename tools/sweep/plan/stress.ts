@@ -15,10 +15,16 @@ const TOTALS = [...Array<number>(20).fill(64 * KB), ...Array<number>(10).fill(25
 
 /** Time that the slowest link, or disk, needs for all values of a run. */
 const MOST_MS = 2000;
-/** The liveness bound lets each value cross a link this often, because clients resend a slow request and read the value back. */
+/**
+ * The liveness bound lets each value cross a link this often, because clients resend a slow request and read the value
+ * back.
+ */
 const CROSSINGS = 10;
 
-/** Returns the time that a plan's values need in addition if a node forwards all calls, so that each crosses a second slow link. */
+/**
+ * Returns the time that a plan's values need in addition if a node forwards all calls, so that each crosses a second
+ * slow link.
+ */
 export function forwardingMs({ clients, network }: Plan): number {
   const total = clients.flatMap(({ operations }) => operations).reduce((sum, { bytes = 0 }) => sum + bytes, 0);
   return Math.ceil((CROSSINGS * total) / (network.bytesPerMs ?? Infinity));
@@ -50,8 +56,8 @@ export function addStress(random: Random, plan: Plan): Plan {
     },
     ...(delayMs > 0 && !isEveryoneFar && { far: [{ server: random.int(0, plan.servers - 1), delayMs }] }),
     processor,
-    // Slow messages make healing slow too, so the first reply has no deadline. An operation may need a new session, and each
-    // of the two takes two round trips.
+    // Slow messages make healing slow too, so the first reply has no deadline. An operation may need a new session, and
+    // each of the two takes two round trips.
     limits: {
       livenessMs:
         limits.livenessMs +
@@ -63,8 +69,8 @@ export function addStress(random: Random, plan: Plan): Plan {
 }
 
 /**
- * Stretches the timeouts, so that an election timeout exceeds a few round trips plus the leader's busy time, and heartbeats
- * do not pile up.
+ * Stretches the timeouts, so that an election timeout exceeds a few round trips plus the leader's busy time, and
+ * heartbeats do not pile up.
  */
 function stretch(raft: Plan["raft"], byMs: number): Plan["raft"] {
   const { electionTimeoutMinMs = 0, electionTimeoutMaxMs = 0 } = raft;
@@ -79,7 +85,10 @@ function generateSpeed(random: Random, total: number, mbits: readonly number[]):
   return chance(random, 0.5) ? Infinity : Math.max(pick(random, mbits) * MBIT, Math.ceil(total / MOST_MS));
 }
 
-/** Generates window, chunk and log sizes that suit large values, which the usual sizes would split into thousands of chunks. */
+/**
+ * Generates window, chunk and log sizes that suit large values, which the usual sizes would split into thousands of
+ * chunks.
+ */
 function generateSizes(
   random: Random,
   { kv, raft, storage }: Plan,
@@ -104,8 +113,8 @@ function generateSizes(
 }
 
 /**
- * Generates value sizes: mostly small, sometimes large, and one of the largest if the total allows it. Large appends become
- * puts, because the growing value would be read again and again.
+ * Generates value sizes: mostly small, sometimes large, and one of the largest if the total allows it. Large appends
+ * become puts, because the growing value would be read again and again.
  */
 function generateBytes(random: Random, clients: readonly ClientPlan[], total: number): ClientPlan[] {
   let left = total;

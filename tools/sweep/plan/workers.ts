@@ -4,7 +4,10 @@ import { kinds, ms, text, type Of } from "./shape.js";
 
 const ttlMs = integer(1, 1e6);
 
-/** A fault that hits a worker's process `afterMs` into a task: the process crashes, pauses, or is cut off from the servers. */
+/**
+ * A fault that hits a worker's process `afterMs` into a task: the process crashes, pauses, or is cut off from the
+ * servers.
+ */
 const clientFault = allOf({ kind: oneOf(["dies", "sleeps", "cutOff"]), afterMs: ms, forMs: ms });
 
 /** Each task begins after `thinkMs`, and is abandoned after `timeoutMs`. A timeout of 0 means none. */
@@ -14,7 +17,10 @@ const may = { trouble: clientFault };
 const task = kinds(
   "kind",
   {
-    /** Holds one of `places` permits for a while and uses the protected resource. If `isPatient` is true, it waits in the queue. */
+    /**
+     * Holds one of `places` permits for a while and uses the protected resource. If `isPatient` is true, it waits in
+     * the queue.
+     */
     lock: { ...every, name: text, places: integer(1, 100), ttlMs, holdMs: ms, isPatient: boolean },
     /** Moves money between two accounts, in a transaction that also records the transfer's number. */
     transfer: { ...every, from: text, to: text },

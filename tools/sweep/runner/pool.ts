@@ -8,7 +8,9 @@ import { checkSeed, type Assignment, type CheckOptions } from "./judge.js";
 export interface PoolOptions extends CheckOptions {
   /** The number of worker threads. With 1, the seeds run in the calling thread. */
   readonly workers: number;
-  /** A run that takes longer than this, not counting waits for a core, is reported as stuck, and its thread is ended. */
+  /**
+   * A run that takes longer than this, not counting waits for a core, is reported as stuck, and its thread is ended.
+   */
   readonly stuckMs: number;
   readonly signal: AbortSignal;
   /** Once this is true, no more seeds start. Those that have started still end, so that a stuck one is reported. */

@@ -28,8 +28,8 @@ const SEEDS = 3;
 
 /**
  * Shrinks a failing plan by delta debugging: removes faults, clients and operations, and simplifies
- * the rest, as long as the same invariant is violated. Each part of a plan has its own random stream, so removing one leaves
- * the others unchanged.
+ * the rest, as long as the same invariant is violated. Each part of a plan has its own random stream, so removing one
+ * leaves the others unchanged.
  * @returns null if `plan` violates no invariant.
  */
 export async function shrinkPlan(plan: Plan, options: ShrinkOptions = {}): Promise<Shrunk | null> {

@@ -1,4 +1,5 @@
-// Flips bits in the parts of shard copies, beyond the reach of the transport's own checks, as bad memory in a mover would.
+// Flips bits in the parts of shard copies, beyond the reach of the transport's own checks, as bad memory in a mover
+// would.
 
 import type { Random } from "../../../runtime/index.js";
 import { OkReplyAt, RequestArgsAt } from "../../../service/internal.js";

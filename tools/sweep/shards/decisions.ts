@@ -1,4 +1,5 @@
-// Follows the records of moves in the committed shard map, and checks that the groups act on a live move only as the map has decided.
+// Follows the records of moves in the committed shard map, and checks that the groups act on a live move only as the
+// map has decided.
 
 import { OpKind, TransactionAt, type WriteOp } from "../../../kvraft/internal.js";
 import { MAP_SHARD, PLACEMENTS, RoutedAt, ShardKind } from "../../../shards/internal.js";

@@ -29,7 +29,10 @@ interface Size {
   readonly tasks: number;
 }
 
-/** Most runs are small: nearly every bug shows with two groups and one moving shard, and a large run costs four times as much. */
+/**
+ * Most runs are small: nearly every bug shows with two groups and one moving shard, and a large run costs four times as
+ * much.
+ */
 const SMALL: Size = {
   chaosMs: [1500, 2500],
   shards: [1, 1, 2, 2, 3],
@@ -62,7 +65,10 @@ const BURST = 5;
 interface Setting {
   readonly size: Size;
   readonly chaosMs: number;
-  /** The fraction of an ordinary plan's faults that each group gets. With all of them in every group, few moves would end. */
+  /**
+   * The fraction of an ordinary plan's faults that each group gets. With all of them in every group, few moves would
+   * end.
+   */
   readonly faultRate: number;
   readonly hasClockFaults: boolean;
   readonly hasLimits: boolean;
@@ -169,7 +175,10 @@ function generateGroup(random: Random, setting: Setting, holdsShards: boolean): 
   };
 }
 
-/** Generates the ordinary sweep's clients, and gives each operation a folder. Pipelined ones often stay in the previous folder. */
+/**
+ * Generates the ordinary sweep's clients, and gives each operation a folder. Pipelined ones often stay in the previous
+ * folder.
+ */
 function generateLoad(random: Random, { chaosMs, size }: Setting, folders: readonly string[]): ClientPlan[] {
   const count = pick(random, [1, 2, 2]);
   const settings = {
@@ -197,7 +206,10 @@ function generateLoad(random: Random, { chaosMs, size }: Setting, folders: reado
   });
 }
 
-/** Generates a client that pipelines appends just after each change of the configuration, so that some are in flight at the freeze. */
+/**
+ * Generates a client that pipelines appends just after each change of the configuration, so that some are in flight at
+ * the freeze.
+ */
 function generateBursts(
   random: Random,
   client: number,
@@ -373,7 +385,9 @@ export function describeShardChange(change: ShardChange): string {
   return change.type === "move" ? `move shard ${change.shard} to ${name}` : `${name} ${change.type}s`;
 }
 
-/** Returns the number of client machines that a sharded plan adds: its movers, the operator and the client that scans. */
+/**
+ * Returns the number of client machines that a sharded plan adds: its movers, the operator and the client that scans.
+ */
 export function shardClientCount({ shards }: Plan): number {
   return shards === undefined ? 0 : shards.movers.length + 2;
 }

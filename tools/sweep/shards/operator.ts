@@ -10,7 +10,9 @@ const POLL_MS = 150;
 
 const groupOf = (number: number): ShardGroup => ({ name: groupName(number), servers: [groupName(number)] });
 
-/** Creates the sharded store, stores the planned configurations, and switches groups off and on. The movers do the rest. */
+/**
+ * Creates the sharded store, stores the planned configurations, and switches groups off and on. The movers do the rest.
+ */
 export class ShardOperator {
   /** Describes what kept the store from being settled when the operator last looked, or is null. */
   missing: string | null = "the operator has not made all its changes";
@@ -94,7 +96,10 @@ export class ShardOperator {
     return state;
   }
 
-  /** Takes a destroyed group out of the store. A move that freezes first cannot be cancelled, so its target has to come back. */
+  /**
+   * Takes a destroyed group out of the store. A move that freezes first cannot be cancelled, so its target has to come
+   * back.
+   */
   async #giveUp(group: number, { placements }: ShardMapState): Promise<void> {
     const store = this.#store;
     const name = groupName(group);

@@ -1,7 +1,8 @@
-// Checks the invariants of a sharded store on committed state. A group's committed state is that of the first replica to apply each
-// entry, and the engine's oracle proves that such an entry is durable on a majority. The oracle follows each command of those entries,
-// so it needs no scan. Every other replica must reach the same slots at the same index, whether by applying entries, by installing a
-// snapshot or by restarting. So an invariant of the committed state also holds for whichever replica leads next.
+// Checks the invariants of a sharded store on committed state. A group's committed state is that of the first replica
+// to apply each entry, and the engine's oracle proves that such an entry is durable on a majority. The oracle follows
+// each command of those entries, so it needs no scan. Every other replica must reach the same slots at the same index,
+// whether by applying entries, by installing a snapshot or by restarting. So an invariant of the committed state also
+// holds for whichever replica leads next.
 
 import { decode } from "../../../runtime/index.js";
 import type { KvStore, WriteOp, WriteResult } from "../../../kvraft/internal.js";
@@ -63,7 +64,10 @@ export class ShardOracle {
   readonly #groups: readonly Ledger[];
   readonly #context: OracleContext;
   readonly #decisions: Decisions;
-  /** The commands that the state machine has executed for the current entry. The session has answered its other commands. */
+  /**
+   * The commands that the state machine has executed for the current entry. The session has answered its other
+   * commands.
+   */
   readonly #executed = new Set<unknown>();
   /** Each shard with each group that has given it away. */
   readonly #owned = new Set<string>();
@@ -85,7 +89,10 @@ export class ShardOracle {
     for (const shard of this.models.keys()) this.#checkOwner(shard);
   }
 
-  /** Whether a replica is the first to execute the `count`th command of an entry. Replicas may overtake each other within one. */
+  /**
+   * Whether a replica is the first to execute the `count`th command of an entry. Replicas may overtake each other
+   * within one.
+   */
   isFirst(group: number, index: number, count: number): boolean {
     const ledger = this.#ledger(group);
     if (index <= ledger.lastApplied || count <= ledger.commands) return false;
@@ -151,7 +158,8 @@ export class ShardOracle {
     }
   }
 
-  // ---- commands -----------------------------------------------------------------------------------------------------------
+  // ---- commands
+  // -----------------------------------------------------------------------------------------------------------
 
   #onWrite(
     group: number,
@@ -254,7 +262,8 @@ export class ShardOracle {
     return this.#groups.findIndex((_, number) => groupName(number) === name);
   }
 
-  // ---- owners -------------------------------------------------------------------------------------------------------------
+  // ---- owners
+  // -------------------------------------------------------------------------------------------------------------
 
   #checkOwner(shard: number): void {
     const { epoch } = this.models[shard] as ShardModel;
@@ -300,7 +309,8 @@ export class ShardOracle {
     return this.#groups[group] as Ledger;
   }
 
-  // ---- coverage -----------------------------------------------------------------------------------------------------------
+  // ---- coverage
+  // -----------------------------------------------------------------------------------------------------------
 
   #markRetries({ copies }: Ledger, entry: Entry<unknown>, results: Results): void {
     for (const [b, batch] of batchesIn(entry as Entry<ShardCommand>).entries()) {

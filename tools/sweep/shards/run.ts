@@ -1,5 +1,5 @@
-// One run of a sharded store. It has the phases of an ordinary run, after a first one without faults in which the map is created.
-// The clients are the ordinary sweep's, with routed clerks. They are checked against one model per shard.
+// One run of a sharded store. It has the phases of an ordinary run, after a first one without faults in which the map
+// is created. The clients are the ordinary sweep's, with routed clerks. They are checked against one model per shard.
 
 import { checkLinearizable, type HistoryEvent, type SimRuntime } from "../../../sim/internal.js";
 import { shardOf } from "../../../shards/internal.js";
@@ -205,7 +205,9 @@ export class ShardedRun {
   }
 }
 
-/** Whether a group is off, or its healed servers are running and have applied everything that any of them has committed. */
+/**
+ * Whether a group is off, or its healed servers are running and have applied everything that any of them has committed.
+ */
 function isSettled({ isOff, sim }: Group): boolean {
   return isOff || (sim.leader() !== null && sim.hasConverged);
 }

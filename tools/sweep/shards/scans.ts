@@ -4,7 +4,10 @@ import { ClientProcess } from "../workload/client-process.js";
 import { describe } from "../workload/watching.js";
 import type { ShardedStore } from "./store.js";
 
-/** Runs the planned scans of the whole store. Each must be in key order, and show every shard at a revision that it had meanwhile. */
+/**
+ * Runs the planned scans of the whole store. Each must be in key order, and show every shard at a revision that it had
+ * meanwhile.
+ */
 export async function runScans(store: ShardedStore, client: number, hurried: Promise<void>): Promise<void> {
   const { home, oracle, plan } = store;
   const { clerk, clock } = new ClientProcess(home, client, 1);

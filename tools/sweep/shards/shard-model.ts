@@ -1,5 +1,6 @@
-// The reference model of one shard. It never moves: whichever group commits a write, the write is applied here. So after a move the
-// new owner must hold exactly this model's state. The model checks the invariants on writes, revisions and leases.
+// The reference model of one shard. It never moves: whichever group commits a write, the write is applied here. So
+// after a move the new owner must hold exactly this model's state. The model checks the invariants on writes, revisions
+// and leases.
 
 import { CheckpointAt, ExpireAt, fromStored, isRefusal, OpKind } from "../../../kvraft/internal.js";
 import { Refused, TransactionAt } from "../../../kvraft/internal.js";
@@ -35,7 +36,10 @@ export class ShardModel implements StoreModel {
   readonly #lastWrites = new Map<string, Written>();
   /** The earliest time from which each lease's TTL may count. */
   readonly #leases = new Map<Int64, { sinceMs: number; readonly ttlMs: number }>();
-  /** The leases that were granted or renewed in the newest term. Their owners may have renewed them just before a freeze. */
+  /**
+   * The leases that were granted or renewed in the newest term. Their owners may have renewed them just before a
+   * freeze.
+   */
   readonly #renewed = new Set<Int64>();
   #leaseTerm = 0;
 

@@ -1,5 +1,6 @@
-// The groups of a simulated sharded store. Each group is an ordinary `SimulatedCluster` with its own network, faults and consensus
-// oracle. A client has a host in each network. Its host in group 0 stands for the process: if that crashes or pauses, so do the others.
+// The groups of a simulated sharded store. Each group is an ordinary `SimulatedCluster` with its own network, faults
+// and consensus oracle. A client has a host in each network. Its host in group 0 stands for the process: if that
+// crashes or pauses, so do the others.
 
 import { forkRandom, Internal, type Runtime } from "../../../runtime/index.js";
 import type { ClientEnd } from "../../../labrpc/internal.js";
@@ -133,7 +134,8 @@ export class ShardedStore {
     }
   }
 
-  // ---- clients ------------------------------------------------------------------------------------------------------------
+  // ---- clients
+  // ------------------------------------------------------------------------------------------------------------
 
   /** Returns the options of a controller or a router, for the current boot of a client. */
   optionsOf(client: number, runtime: Runtime, tap?: Tap): ShardOptions {
@@ -182,7 +184,8 @@ export class ShardedStore {
     return true;
   }
 
-  // ---- servers ------------------------------------------------------------------------------------------------------------
+  // ---- servers
+  // ------------------------------------------------------------------------------------------------------------
 
   #makeGroup(number: number, plan: Plan, parent: SimRuntime, { observers = [], oracles = true }: StoreOptions): Group {
     const name = groupName(number);
@@ -239,7 +242,8 @@ export class ShardedStore {
     const started = (server = startShardServer({
       ...options,
       ...(isHeld && { maxClusterVersion: 2 }),
-      // Without `historyBytes`, a snapshot keeps only part of the history, so a server that has restored one has less than the others.
+      // Without `historyBytes`, a snapshot keeps only part of the history, so a server that has restored one has less
+      // than the others.
       limits: { valueBytes, stateBytes, keys, ...(historyBytes !== undefined && { historyBytes }) },
       watch: (state) =>
         (options.watch as NonNullable<KVServerOptions["watch"]>)({

@@ -1,5 +1,6 @@
-// The oracle for wall-clock deadlines. If a key was written under right clocks, and an outage or a suspend ends under right clocks,
-// the first read shows its true remainder, whatever the clocks showed in between. Only a majority that was ahead may have cost it.
+// The oracle for wall-clock deadlines. If a key was written under right clocks, and an outage or a suspend ends under
+// right clocks, the first read shows its true remainder, whatever the clocks showed in between. Only a majority that
+// was ahead may have cost it.
 
 import type { Clerk } from "../../../kvraft/internal.js";
 import type { Clock } from "../../../runtime/index.js";

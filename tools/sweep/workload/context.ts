@@ -6,7 +6,9 @@ import type { Invariant } from "../invariant-list.js";
 import type { Transfers } from "../invariants/transfers.js";
 import type { StoreModel } from "../invariants/reference-model.js";
 
-/** The state that workers and watchers share: the reference model to check against, and the callbacks for violations. */
+/**
+ * The state that workers and watchers share: the reference model to check against, and the callbacks for violations.
+ */
 export interface WorkloadContext {
   readonly clock: Clock;
   /** The model of a store that is not sharded. */

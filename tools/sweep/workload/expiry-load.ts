@@ -1,7 +1,8 @@
-// Puts bursts of keys with equal TTLs, and checks how they expire. The reference model checks that no key expires early.
+// Puts bursts of keys with equal TTLs, and checks how they expire. The reference model checks that no key expires
+// early.
 //
-// Under faults nothing bounds how late a key may expire. So the restarts that must not prolong a TTL take place after healing,
-// when the time for which each leader serves is known.
+// Under faults nothing bounds how late a key may expire. So the restarts that must not prolong a TTL take place after
+// healing, when the time for which each leader serves is known.
 
 import { ExpireAt, OpKind, type Int64, type LeaderOp, type WriteOp } from "../../../kvraft/internal.js";
 import { EntryKind, PlainEntryAt, supports } from "../../../service/internal.js";
@@ -84,7 +85,10 @@ export class ExpiryLoad implements ScaleLoad, ClusterObserver {
     await checkOutage(this.#all, this.#sim, this.#process.clerk, downtime).catch(failed);
   }
 
-  /** Waits for the keys to expire, and restarts the leaders if the plan says so. Half of the time that they serve must count. */
+  /**
+   * Waits for the keys to expire, and restarts the leaders if the plan says so. Half of the time that they serve must
+   * count.
+   */
   async #awaitExpiry(): Promise<void> {
     const { leaderMs } = this.#plan;
     const spanMs = (leaderMs ?? MIN_LEADER_MS) + slowLeaderMs(this.#sim.plan);

@@ -1,6 +1,7 @@
 // Runs one periodic job on several client machines, of which the first has a wrong wall clock at times.
 //
-// Every run is compared with the true time. A job is at-least-once, so a runner that takes over may repeat the latest period.
+// Every run is compared with the true time. A job is at-least-once, so a runner that takes over may repeat the latest
+// period.
 
 import type { Job, JobRun } from "../../../kvraft/internal.js";
 import type { ClientProcess } from "./client-process.js";
@@ -97,7 +98,8 @@ export class JobLoad implements ScaleLoad {
       this.#latestDueMs = Math.max(this.#latestDueMs, dueMs);
       return;
     }
-    // A runner cannot always know that its clock is wrong. It may then run such periods, but only at the job's usual pace.
+    // A runner cannot always know that its clock is wrong. It may then run such periods, but only at the job's usual
+    // pace.
     const periods = Math.ceil((nowMs - START_MS) / this.#plan.periodMs);
     if (++this.#falseRuns > periods + 1) {
       this.#all.fail("jobBurst", `${said}: ${this.#falseRuns} runs far from the true time within ${periods} periods`);

@@ -376,8 +376,8 @@ export function brokenByExpiry(error: Error, wasFull: boolean): Invariant | null
 }
 
 /**
- * Checks a timeout or abort error, and returns the problem or null. The linearizability check later verifies that a write
- * which "certainly did not happen" had no effect.
+ * Checks a timeout or abort error, and returns the problem or null. The linearizability check later verifies that a
+ * write which "certainly did not happen" had no effect.
  */
 export function limitProblem(operation: Operation, tookMs: number, maybeApplied: boolean): string | null {
   const { kind, timeoutMs } = operation;

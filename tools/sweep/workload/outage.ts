@@ -1,5 +1,5 @@
-// Stops the healed cluster while TTLs are running, and checks the first read after its restart. No key may have less time left than
-// it should, whichever clock is wrong. If all clocks are right, the outage must have counted.
+// Stops the healed cluster while TTLs are running, and checks the first read after its restart. No key may have less
+// time left than it should, whichever clock is wrong. If all clocks are right, the outage must have counted.
 
 import type { Clerk } from "../../../kvraft/internal.js";
 import type { SimulatedCluster } from "../cluster/simulated-cluster.js";

@@ -1,8 +1,9 @@
 // Several Clerks overlap reads and writes of one popular key, without awaiting them.
 //
-// The reference model knows the key's state at every revision. A read is linearizable if it shows a revision that was current while
-// it was in flight. It keeps its Clerk's order if that revision also includes the Clerk's earlier acknowledged writes, and none of
-// its later ones. Most reads do not ask for their revision, because a client may answer those in another way.
+// The reference model knows the key's state at every revision. A read is linearizable if it shows a revision that was
+// current while it was in flight. It keeps its Clerk's order if that revision also includes the Clerk's earlier
+// acknowledged writes, and none of its later ones. Most reads do not ask for their revision, because a client may
+// answer those in another way.
 
 import { TimeoutError } from "../../../runtime/index.js";
 import {

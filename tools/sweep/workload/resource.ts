@@ -12,9 +12,9 @@ interface Holder {
 }
 
 /**
- * The external resource that a lock protects. It records every holder, and rejects fencing tokens below the highest seen. A
- * lock aborts its holder's `signal` before another client acquires it, but a paused holder notices too late, so the resource
- * must reject it.
+ * The external resource that a lock protects. It records every holder, and rejects fencing tokens below the highest
+ * seen. A lock aborts its holder's `signal` before another client acquires it, but a paused holder notices too late, so
+ * the resource must reject it.
  */
 export class Resource {
   readonly #prefix: string;
@@ -32,7 +32,9 @@ export class Resource {
     this.#fail = fail;
   }
 
-  /** Records that a client acquired the lock. `sinceMs` is one lease TTL earlier; the lease was renewed after that time. */
+  /**
+   * Records that a client acquired the lock. `sinceMs` is one lease TTL earlier; the lease was renewed after that time.
+   */
   enter(lock: Lock, process: ClientProcess, sinceMs: number): void {
     const { token } = lock;
     if (this.#tokens.has(token)) this.#fail("lockTokens", `${this.#prefix} gives token ${token} out again`);
@@ -90,8 +92,8 @@ export class Resource {
 }
 
 /**
- * Whether a lease that was granted after `sinceMs` may have expired without its owner knowing: either the owner is or just
- * was paused, or a leader's clock ran faster than leases allow for.
+ * Whether a lease that was granted after `sinceMs` may have expired without its owner knowing: either the owner is or
+ * just was paused, or a leader's clock ran faster than leases allow for.
  */
 export function mayNotKnow(process: ClientProcess, model: StoreModel, sinceMs: number): boolean {
   return process.isAsleep || process.wokeAtMs >= sinceMs || model.wasFastSince(sinceMs);

@@ -1,5 +1,5 @@
-// The steady load of a slow plan: gets, puts and puts with a TTL arrive at a fixed rate while other keys expire. It is an
-// open loop, so a store that falls behind builds a queue. Each call is bounded in syncs and round trips.
+// The steady load of a slow plan: gets, puts and puts with a TTL arrive at a fixed rate while other keys expire. It is
+// an open loop, so a store that falls behind builds a queue. Each call is bounded in syncs and round trips.
 
 import type { Clerk } from "../../../kvraft/internal.js";
 import type { SimulatedCluster } from "../cluster/simulated-cluster.js";
@@ -14,9 +14,13 @@ const CLIENT = 998;
 const PREFIX = "steady/";
 const PERMANENT = `${PREFIX}permanent`;
 const LONG_TTL_MS = 3_600_000;
-/** A call may wait for its clerk's previous request. Each may be forwarded, and wait for the leader's previous round. */
+/**
+ * A call may wait for its clerk's previous request. Each may be forwarded, and wait for the leader's previous round.
+ */
 const ROUND_TRIPS = 8;
-/** Each of those two requests waits for the sync in progress and for its own, and perhaps for four that begin a segment. */
+/**
+ * Each of those two requests waits for the sync in progress and for its own, and perhaps for four that begin a segment.
+ */
 const WRITE_SYNCS = 12;
 /** With the tiny logs of a sweep, each of them may also wait for a snapshot. */
 const SNAPSHOT_SYNCS = 8;

@@ -1,4 +1,5 @@
-// The calls that set, keep and report TTLs. The reference model checks the writes' results, and that no key expires early.
+// The calls that set, keep and report TTLs. The reference model checks the writes' results, and that no key expires
+// early.
 
 import { VersionError, type Clerk, type Entry } from "../../../kvraft/internal.js";
 import type { WorkloadContext } from "./context.js";

@@ -7,8 +7,8 @@ import type { StoreModel } from "../invariants/reference-model.js";
 import { changesOf } from "../invariants/model-store.js";
 
 /**
- * A watching client, checked against the six guarantees of etcd's watch API: events are unique, ordered, gap-free, atomic per
- * revision and resumable from any revision, and progress notifications never run ahead.
+ * A watching client, checked against the six guarantees of etcd's watch API: events are unique, ordered, gap-free,
+ * atomic per revision and resumable from any revision, and progress notifications never run ahead.
  */
 export class Watching {
   readonly #all: WorkloadContext;
@@ -19,7 +19,9 @@ export class Watching {
   #over = new AbortController();
   #isOver = false;
   #iterator: AsyncIterator<Changes> | undefined;
-  /** The revision up to which all events were received. -1 if the watch began at the present and has received nothing. */
+  /**
+   * The revision up to which all events were received. -1 if the watch began at the present and has received nothing.
+   */
   #told: number;
   /** The store's revision when the watch began. */
   #begunAt = 0;
@@ -90,7 +92,8 @@ export class Watching {
         if (paceMs > 0 && !this.#all.isCalm()) await this.#pause(clock, paceMs);
       }
     } catch (error) {
-      // The end of the faults also wakes the reader of a process that has died, which then finds its watch's last error.
+      // The end of the faults also wakes the reader of a process that has died, which then finds its watch's last
+      // error.
       if (this.#process.boot !== boot && error instanceof CompactedError) return;
       if (error instanceof CompactedError) return this.#onCompacted(error.oldest);
       if (!(error instanceof AbortError && signal.aborted)) this.#all.failBy(this.#name, error);

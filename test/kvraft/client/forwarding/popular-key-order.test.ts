@@ -1,4 +1,5 @@
-// A Clerk that forwards the reads of a popular key still resolves its calls in order, and each call keeps its own limits.
+// A Clerk that forwards the reads of a popular key still resolves its calls in order, and each call keeps its own
+// limits.
 
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
@@ -18,7 +19,9 @@ function refuse(tap, { method, end }, isRefused) {
   return at < 0 ? undefined : Promise.resolve([Status.denied, end, [[at, "the disk is full", "DISK_FULL"]]]);
 }
 
-/** Returns the positions of the calls in the order in which their callers finish. Earlier callers need more microtasks. */
+/**
+ * Returns the positions of the calls in the order in which their callers finish. Earlier callers need more microtasks.
+ */
 async function finishingOrder(calls): Promise<number[]> {
   const order = [];
   const finish = async (call, position) => {

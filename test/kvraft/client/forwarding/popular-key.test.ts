@@ -1,4 +1,5 @@
-// One Clerk overlaps reads and writes of one key. Its writes share their syncs, and each read keeps its place among them.
+// One Clerk overlaps reads and writes of one key. Its writes share their syncs, and each read keeps its place among
+// them.
 
 import { describe, expect, test } from "vitest";
 

@@ -338,7 +338,8 @@ describe("a job", () => {
 });
 
 describe("a changed schedule", () => {
-  // All times are hours: the old period and offset, the last run, the new period and offset, the time of the change, the next run.
+  // All times are hours: the old period and offset, the last run, the new period and offset, the time of the change,
+  // the next run.
   test.each([
     ["a later offset", [24, 1], 1, [24, 2], 12, 26],
     ["an earlier offset", [24, 2], 2, [24, 1], 12, 25],

@@ -7,7 +7,10 @@ import { socketsOf } from "../../../../sim/index.js";
 import type { NodeCluster } from "../../../../tools/sweep/nodes/index.js";
 import { nodeStory } from "../../../harness/sim/node-story.js";
 
-/** Connects a client that has been idle for a while. `busyNodes` lets a minute pass, and returns the nodes that it has talked to often. */
+/**
+ * Connects a client that has been idle for a while. `busyNodes` lets a minute pass, and returns the nodes that it has
+ * talked to often.
+ */
 async function idleClient(cluster: NodeCluster) {
   const { runtime, secret, addresses } = cluster;
   const real = socketsOf(cluster.cluster.client(9));

@@ -1,4 +1,5 @@
-// Every public iterator that can wait ends at once when its consumer leaves, as a stream does that is destroyed while it reads.
+// Every public iterator that can wait ends at once when its consumer leaves, as a stream does that is destroyed while
+// it reads.
 import { readFileSync } from "node:fs";
 
 import { expect, test } from "vitest";

@@ -31,7 +31,10 @@ test("several logs share one port, also with a custom state machine", () =>
     { settings: { groups: ["kv", "locks"] } },
   ));
 
-/** Each node has one group with a custom state machine. `tell` is called with the ids of the leader and the two followers. */
+/**
+ * Each node has one group with a custom state machine. `tell` is called with the ids of the leader and the two
+ * followers.
+ */
 function withOwn(
   machine: () => StateMachine<unknown, unknown, string>,
   tell: (cluster: NodeCluster, leader: number, others: [number, number]) => Promise<void>,

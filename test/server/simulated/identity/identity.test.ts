@@ -1,6 +1,7 @@
 // @module-tag slow
 
-// Machines are reused, so an address can lead to any cluster. All clusters here share their name, their secret and their node ids.
+// Machines are reused, so an address can lead to any cluster. All clusters here share their name, their secret and
+// their node ids.
 
 import { describe, expect, test } from "vitest";
 

@@ -22,7 +22,10 @@ export function operatorOf(nodes: RestorableNodes, epochMs = EPOCH_MS, options: 
   return connect({ nodes: nodes.addresses([1]), secret, runtime, sockets: socketsOf(cluster.client(98)), ...options });
 }
 
-/** A story about a store with its map on node 1. West has the shards 0 and 1, and east 2 and 3. Each has a key with the value "old". */
+/**
+ * A story about a store with its map on node 1. West has the shards 0 and 1, and east 2 and 3. Each has a key with the
+ * value "old".
+ */
 export function lossStory(
   tell: (nodes: RestorableNodes, client: KvClient) => Promise<void>,
   settings: NodeSettings = {},

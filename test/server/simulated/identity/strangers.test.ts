@@ -108,7 +108,10 @@ test(
   }),
 );
 
-/** Replaces founder 1 while founder 2 is down. Returns a function that starts a founder of a new cluster on machine 1 or 4. */
+/**
+ * Replaces founder 1 while founder 2 is down. Returns a function that starts a founder of a new cluster on machine 1 or
+ * 4.
+ */
 async function reuseFoundersMachine(pool: Pool, settings = {}) {
   await pool.found(1, 2, 3);
   pool.net.crash(2);

@@ -83,7 +83,9 @@ async function stopAll(pool: Pool) {
   return { nodes: pool.nodes(1, 2, 3) };
 }
 
-/** Follows the advice for a node that has the only copy. A new `dataDir` stands for a directory that was moved aside. */
+/**
+ * Follows the advice for a node that has the only copy. A new `dataDir` stands for a directory that was moved aside.
+ */
 async function keepFounder(pool: Pool, dataDir: string): Promise<void> {
   const settings = await stopAll(pool);
   await pool.net.start(1, { ...settings, dataDir });

@@ -76,7 +76,8 @@ describe.each(ENGINES)("%s", (engine) => {
         await cluster.join(2, { dataDir: "/new" }, [3]);
         await members.replace(2);
 
-        // With Raft and this seed, the system group drops the leader of the other groups before that has applied the change.
+        // With Raft and this seed, the system group drops the leader of the other groups before that has applied the
+        // change.
         const leader = (await cluster.leader("kv", [2, 3, 4, 5, 6])).id;
         const removed = [leader, leader === 3 ? 4 : 3];
         await Promise.all(removed.map((id) => members.remove(id)));
@@ -250,7 +251,10 @@ test("a mistyped argument never makes a change", () =>
     { nodes: 1 },
   ));
 
-/** Appends, watches and holds a lock until the returned function is called, which checks that none of them noticed anything. */
+/**
+ * Appends, watches and holds a lock until the returned function is called, which checks that none of them noticed
+ * anything.
+ */
 async function startLoad({ runtime }: NodeCluster, { clerk }: KvClient): Promise<() => Promise<void>> {
   const lock = await clerk.lock("held");
   const from = (await clerk.list("")).revision + 1;

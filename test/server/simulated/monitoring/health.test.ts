@@ -13,7 +13,10 @@ import { Diagnoser } from "../../../../tools/cli/cluster/status-report.js";
 import { withNodes } from "../../../harness/sim/node-story.js";
 import { Pool } from "../../../harness/sim/pool.js";
 
-/** A cluster in which node 1 led every group when `arrange` began, and what every statement about it must say afterwards. */
+/**
+ * A cluster in which node 1 led every group when `arrange` began, and what every statement about it must say
+ * afterwards.
+ */
 interface Situation {
   readonly nodes: number;
   readonly hasSecret?: false;
@@ -254,7 +257,8 @@ describe.each(Object.entries(SITUATIONS))("%s", (_, situation) => {
     inSituation(situation, engine, (pool, client) => expectAgreement(situation, pool, client)),
   );
 
-  // No situation has more than one spare voter, and then every voter is stoppable. So these are all the sets that may fail.
+  // No situation has more than one spare voter, and then every voter is stoppable. So these are all the sets that may
+  // fail.
   test.for(situation.stoppable)("every group goes on without node %i", (victim) =>
     inSituation(situation, "raft", async ({ net }, { clerk }) => {
       if (net.machine(victim).node !== null) net.crash(victim, true);

@@ -95,7 +95,10 @@ async function shardsAt(nodes: RestorableNodes, client: KvClient, id: number) {
 const servingAt = async (nodes: RestorableNodes, client: KvClient, id: number) =>
   (await shardsAt(nodes, client, id)).flatMap(({ shard, state }) => (state === "serving" ? shard : []));
 
-/** Calls `listener` after each command that a mover or an operator has sent to a group. Returns the function that ends this. */
+/**
+ * Calls `listener` after each command that a mover or an operator has sent to a group. Returns the function that ends
+ * this.
+ */
 function afterCommands(listener: (command: readonly unknown[]) => unknown): () => void {
   const { submit } = Groups.prototype;
   const spy = vi.spyOn(Groups.prototype, "submit").mockImplementation(async function (this: Groups, ...args) {

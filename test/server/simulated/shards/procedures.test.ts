@@ -180,7 +180,8 @@ describe("an outdated directory with replaceLostData", () => {
     "rejoins if its successor was admitted without a change of members",
     story(async (net) => {
       await new Pool(net).sleep(1500);
-      // Peers that have just restarted accept a founder's new directory in this way, and only note it in their own files.
+      // Peers that have just restarted accept a founder's new directory in this way, and only note it in their own
+      // files.
       for (const id of net.ids) net.crash(id);
       for (const id of [1, 2]) {
         const disk = net.machine(id).disk.mount();

@@ -4,8 +4,8 @@ import type { Edit } from "../student-variants.js";
 export type RuleMistake = readonly [name: string, rule: string, ...edits: Edit[]];
 
 /**
- * Words from the title of the first rule test that each of the usual mistakes in ../mistakes.ts fails. Null stands for a mistake
- * that breaks no rule, and only wastes time or messages.
+ * Words from the title of the first rule test that each of the usual mistakes in ../mistakes.ts fails. Null stands for
+ * a mistake that breaks no rule, and only wastes time or messages.
  */
 export const RULE_OF: Readonly<Record<string, string | null>> = {
   "no votedFor check": "votes for one candidate",

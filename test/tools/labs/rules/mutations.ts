@@ -1,8 +1,11 @@
-// Mutation operators for the reference solution. They know nothing of Raft, so the mutants are a blind test of the rule tests.
+// Mutation operators for the reference solution. They know nothing of Raft, so the mutants are a blind test of the rule
+// tests.
 import ts from "@typescript/typescript6";
 
 export interface Mutation {
-  /** Stays the same when other code changes: the method, the code before and after, and a number if that is not unique. */
+  /**
+   * Stays the same when other code changes: the method, the code before and after, and a number if that is not unique.
+   */
   readonly name: string;
   readonly source: string;
 }

@@ -1,4 +1,7 @@
-/** The mutants of the reference solution that pass all rule tests, by the reason why they may. mutate.ts verifies the list. */
+/**
+ * The mutants of the reference solution that pass all rule tests, by the reason why they may. mutate.ts verifies the
+ * list.
+ */
 export const SURVIVORS: Readonly<Record<string, readonly string[]>> = {
   "Equivalent: the value is never used, or a later check has the same effect": [
     "termAt: 1 → 0 in -1",

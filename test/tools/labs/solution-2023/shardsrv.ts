@@ -1,5 +1,6 @@
 // A small correct solution of 4B in the shape of the skeleton. The old owner pushes each shard, and then deletes it.
-// The groups run on the shipped Raft, because the student's Raft, which the controller uses, saves its whole log for each entry.
+// The groups run on the shipped Raft, because the student's Raft, which the controller uses, saves its whole log for
+// each entry.
 
 import {
   decode,

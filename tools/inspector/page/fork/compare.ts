@@ -6,7 +6,9 @@ import type { Loaded } from "../scene.js";
 import { seconds } from "../format.js";
 import { say } from "../toast.js";
 
-/** Compares the original run with its fork, once there is one. It tracks which is shown, and lists their differences. */
+/**
+ * Compares the original run with its fork, once there is one. It tracks which is shown, and lists their differences.
+ */
 export class Comparison {
   readonly #app: App;
   #original: Loaded;

@@ -9,7 +9,9 @@ const NO_PLAN =
   "This run cannot be forked: its record holds no plan to run again. Runs of `kvraft sweep` do; the demo, live " +
   "clusters and tests of your own code are only written down.";
 
-/** Opens the dialog that asks how to fork the run. It calls `run` with the change, or with null for an unchanged rerun. */
+/**
+ * Opens the dialog that asks how to fork the run. It calls `run` with the change, or with null for an unchanged rerun.
+ */
 export function openForkDialog(app: App, run: (change: Change | null) => void): void {
   const dialog = byId("fork") as HTMLDialogElement;
   const start = (change: Change | null): void => {

@@ -29,8 +29,8 @@ export function planOf(record: RunRecord): StagePlan | null {
 }
 
 /**
- * Simulates the plan again from its start, with one more change. The page bundles the whole simulator, so the result is the
- * same as under Node.
+ * Simulates the plan again from its start, with one more change. The page bundles the whole simulator, so the result is
+ * the same as under Node.
  */
 export async function runFork(original: Loaded, base: Fork | null, change: Change | null): Promise<Fork> {
   const before = base?.plan ?? planOf(original.run.record);

@@ -1,4 +1,5 @@
-// What the servers of a run have applied. It stands in for the logs if the run was recorded from outside of the servers.
+// What the servers of a run have applied. It stands in for the logs if the run was recorded from outside of the
+// servers.
 
 import { EventKind } from "../../../../sim/internal.js";
 import { el, fill } from "../dom.js";

@@ -29,7 +29,9 @@ export class EventList {
     });
   }
 
-  /** Shows the `listed` events of a run and scrolls to the cursor. `marked` has the events that belong to the selection. */
+  /**
+   * Shows the `listed` events of a run and scrolls to the cursor. `marked` has the events that belong to the selection.
+   */
   show(run: Run, listed: Int32Array, cursor: number, marked: ReadonlySet<number>): void {
     const isNew = this.#listed !== listed || this.#cursor !== cursor;
     this.#run = run;

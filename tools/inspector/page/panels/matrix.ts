@@ -11,7 +11,9 @@ const CELL = 20;
 /** The width and height of the square that is drawn in a cell. */
 const SIDE = 18;
 
-/** Returns the log index of the first visible column. The matrix shows the end of the longest log, less `back` columns. */
+/**
+ * Returns the log index of the first visible column. The matrix shows the end of the longest log, less `back` columns.
+ */
 export function firstColumn(states: readonly ServerState[], width: number, back: number): number {
   const last = Math.max(1, ...states.map((state) => state.lastIndex));
   const columns = Math.max(1, Math.floor(width / CELL));
@@ -24,9 +26,9 @@ export function cellAt(x: number, y: number, first: number): { server: number; i
 }
 
 /**
- * Draws the logs of all servers, with a row per server and a column per index. The colour shows an entry's term. Committed
- * entries are solid, uncommitted ones hatched, and compacted ones grey. An underline marks an entry that is not yet durable,
- * and a dot one that is applied.
+ * Draws the logs of all servers, with a row per server and a column per index. The colour shows an entry's term.
+ * Committed entries are solid, uncommitted ones hatched, and compacted ones grey. An underline marks an entry that is
+ * not yet durable, and a dot one that is applied.
  */
 export function drawMatrix(surface: Surface, { theme, loaded, cursor }: Scene, first: number): void {
   surface.box(theme.background, 0, 0, surface.width, surface.height);

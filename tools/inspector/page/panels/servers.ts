@@ -43,8 +43,8 @@ function rowOf(server: number, { isUp }: ServerState, cells: readonly HTMLElemen
 const MOST_CHARACTERS = 26;
 
 /**
- * Shows the stores, with a row per server and a column per key. Values older than the newest version are highlighted. While the
- * servers are folded, it shows only the store that has applied the most.
+ * Shows the stores, with a row per server and a column per key. Values older than the newest version are highlighted.
+ * While the servers are folded, it shows only the store that has applied the most.
  */
 export function showStores(table: HTMLElement, run: Run, all: readonly ServerState[], isFolded: boolean): void {
   const running = all.filter(({ isUp }) => isUp);

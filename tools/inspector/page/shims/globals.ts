@@ -1,6 +1,9 @@
 type Task = () => void;
 
-/** A macrotask queue. Each task is triggered by a MessageChannel message, which arrives only after all microtasks have run. */
+/**
+ * A macrotask queue. Each task is triggered by a MessageChannel message, which arrives only after all microtasks have
+ * run.
+ */
 class TaskQueue {
   readonly #tasks: Task[] = [];
   readonly #channel = new MessageChannel();
@@ -21,5 +24,7 @@ const { add } = new TaskQueue();
 /** Replaces the Node global that the simulation uses. It runs its tasks in order, after all microtasks. */
 export const setImmediate = add;
 
-/** A base class for simulated sockets. It can be empty, because the page runs no whole nodes and so creates no sockets. */
+/**
+ * A base class for simulated sockets. It can be empty, because the page runs no whole nodes and so creates no sockets.
+ */
 export class EventEmitter {}

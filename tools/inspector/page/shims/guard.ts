@@ -1,4 +1,7 @@
-/** The page needs no determinism guard. It simulates only kvraft's own code, which the tests run under the guard in Node. */
+/**
+ * The page needs no determinism guard. It simulates only kvraft's own code, which the tests run under the guard in
+ * Node.
+ */
 export function installGuard(): void {}
 export function uninstallGuard(): void {}
 export function fenceOffRealWorld(): void {}

@@ -19,8 +19,8 @@ const unpack = (text: string): unknown =>
   JSON.parse(new TextDecoder().decode(Uint8Array.from(atob(text), (letter) => letter.codePointAt(0) ?? 0)));
 
 /**
- * Returns a URL fragment such as `#engine=raft&servers=5&seed=1&ms=3200&do=...`, or "" for a recorded plan, which no URL can
- * name.
+ * Returns a URL fragment such as `#engine=raft&servers=5&seed=1&ms=3200&do=...`, or "" for a recorded plan, which no
+ * URL can name.
  */
 export function addressOf({ interventions, ms, source }: Scene): string {
   if (source.type === "plan") return "";

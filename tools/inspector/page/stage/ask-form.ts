@@ -4,8 +4,8 @@ import { byId } from "../dom.js";
 type Ask = Extract<Action, { type: "operation" }>;
 
 /**
- * Handles the form with which the user sends requests to the cluster. `clients` returns the number of simulated clients, of
- * which the last is the user's.
+ * Handles the form with which the user sends requests to the cluster. `clients` returns the number of simulated
+ * clients, of which the last is the user's.
  */
 export function listenToAsks(ask: (ask: Ask) => void, clients: () => number): void {
   const form = byId("stage-ask") as HTMLFormElement;

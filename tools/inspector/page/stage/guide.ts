@@ -3,7 +3,9 @@ import { button, byId, el, fill } from "../dom.js";
 import type { Stop } from "./player.js";
 import type { Recording } from "./recording.js";
 
-/** Runs a lesson in the visualizer. Playback pauses at each stop, and a panel shows its caption, question and answer. */
+/**
+ * Runs a lesson in the visualizer. Playback pauses at each stop, and a panel shows its caption, question and answer.
+ */
 export class Guide {
   readonly #box = byId("stage-lesson");
   readonly #lesson: Lesson;

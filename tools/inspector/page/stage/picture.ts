@@ -66,7 +66,9 @@ export class Picture {
     this.#dots = new Dots((message, at) => press({ type: "message", message }, at));
   }
 
-  /** Draws a moment. During a lesson the viewer sends no requests, so the viewer's client, the last one, is left out. */
+  /**
+   * Draws a moment. During a lesson the viewer sends no requests, so the viewer's client, the last one, is left out.
+   */
   show(moment: Moment, isLesson: boolean): void {
     const { take, event, ms } = moment;
     const { clientWidth: width, clientHeight: height } = this.#svg;
@@ -115,7 +117,8 @@ export class Picture {
     );
   }
 
-  // ---- servers --------------------------------------------------------------------------------------------------------
+  // ---- servers
+  // --------------------------------------------------------------------------------------------------------
 
   #makeServer(server: number, isGroup: boolean): ServerFigure {
     const { radius, servers } = this.#places;
@@ -179,7 +182,8 @@ export class Picture {
     set(figure.timer, { "stroke-dasharray": `${(left * 100).toFixed(1)} 200`, opacity: left > 0 ? 1 : 0 });
   }
 
-  // ---- links ----------------------------------------------------------------------------------------------------------
+  // ---- links
+  // ----------------------------------------------------------------------------------------------------------
 
   #makeLink(link: readonly [number, number]): LinkFigure {
     const [a, b] = link.map((server) => this.#places.servers[server]!) as [
@@ -221,7 +225,8 @@ export class Picture {
     set(group, { class: `link ${kind}`, "aria-label": `Link between S${a} and S${b}${words}` });
   }
 
-  // ---- clients --------------------------------------------------------------------------------------------------------
+  // ---- clients
+  // --------------------------------------------------------------------------------------------------------
 
   #makeClient(client: number, name: string): ClientFigure {
     const { width, height } = clientBox;

@@ -28,8 +28,8 @@ function ringOf(count: number): Point[] {
 }
 
 /**
- * The layout of a picture of a given size. Servers form a ring, with the clients at the left, or below if the picture is
- * narrow. Shard groups form a row above the clients instead, because they only talk to clients.
+ * The layout of a picture of a given size. Servers form a ring, with the clients at the left, or below if the picture
+ * is narrow. Shard groups form a row above the clients instead, because they only talk to clients.
  */
 export class Places {
   readonly width: number;
@@ -87,8 +87,8 @@ export class Places {
   }
 
   /**
-   * Returns the point at the fraction `part` of the path between the edges of two actors. The path is offset to one side, so
-   * that messages in opposite directions do not overlap.
+   * Returns the point at the fraction `part` of the path between the edges of two actors. The path is offset to one
+   * side, so that messages in opposite directions do not overlap.
    */
   between(from: number, to: number, part: number): Point {
     const a = this.of(from);

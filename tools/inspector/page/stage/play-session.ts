@@ -9,8 +9,9 @@ const LEFT_MS = 5000;
 const LEFT_SECONDS = 10;
 
 /**
- * The simulation in the visualizer: its source, the user's interventions, and the recording of both. After any change the
- * whole simulation runs again from its start. That takes less than a second, and gives the same events up to the change.
+ * The simulation in the visualizer: its source, the user's interventions, and the recording of both. After any change
+ * the whole simulation runs again from its start. That takes less than a second, and gives the same events up to the
+ * change.
  */
 export class PlaySession {
   source: Source;

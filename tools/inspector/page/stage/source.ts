@@ -21,7 +21,9 @@ export type Source =
   | { readonly type: "plan"; readonly plan: Plan };
 
 export const FIRST_SOURCE: Endless = { type: "endless", engine: "raft", servers: 5, seed: 1 };
-/** The clusters on offer: "5" has five fixed members, and "3 of 5" has three members and two servers that can be added. */
+/**
+ * The clusters on offer: "5" has five fixed members, and "3 of 5" has three members and two servers that can be added.
+ */
 export const SIZES: readonly string[] = ["3", "5", "7", "3 of 5"];
 
 const CLIENTS = 2;
@@ -31,9 +33,9 @@ const PAUSE_MS = [500, 1500] as const;
 const NEVER_MS = 1e8;
 
 /**
- * The protocols as the papers describe them. Timeouts are short relative to the network latency, so that an election takes
- * only seconds even when playback is slow enough to read the messages. Pre-vote is on only if the members can change, because
- * a removed server would otherwise depose the leader.
+ * The protocols as the papers describe them. Timeouts are short relative to the network latency, so that an election
+ * takes only seconds even when playback is slow enough to read the messages. Pre-vote is on only if the members can
+ * change, because a removed server would otherwise depose the leader.
  */
 const SETTINGS: Plan["raft"] = {
   heartbeatMs: 200,

@@ -71,7 +71,8 @@ export class Stage {
     requestAnimationFrame(this.#frame);
   }
 
-  // ---- scenes ---------------------------------------------------------------------------------------------------------
+  // ---- scenes
+  // ---------------------------------------------------------------------------------------------------------
 
   /** Opens the simulation that a URL describes, or the default one if the URL is invalid. */
   async openAddress(hash: string): Promise<void> {
@@ -140,7 +141,8 @@ export class Stage {
     document.title = `${source.type === "lesson" ? source.lesson.title : engine === "raft" ? "Raft" : "Multi-Paxos"} · kvraft`;
   }
 
-  // ---- what people do -------------------------------------------------------------------------------------------------
+  // ---- what people do
+  // -------------------------------------------------------------------------------------------------
 
   async #act(actions: readonly Action[], message: Message | null): Promise<void> {
     const moment = this.#moment();
@@ -270,7 +272,8 @@ export class Stage {
     this.#list.showModal();
   }
 
-  // ---- time -----------------------------------------------------------------------------------------------------------
+  // ---- time
+  // -----------------------------------------------------------------------------------------------------------
 
   #play(): void {
     this.#player.isPlaying = true;
@@ -355,7 +358,8 @@ export class Stage {
   }
 
   /**
-   * Shows the narration for a moment. At high speeds only elections and faults are narrated, so that the text stays readable.
+   * Shows the narration for a moment. At high speeds only elections and faults are narrated, so that the text stays
+   * readable.
    */
   #tell({ event, speed, take }: Moment, nowMs: number): void {
     const isFast = this.#player.isPlaying && speed >= 0.25;

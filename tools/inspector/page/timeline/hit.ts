@@ -21,7 +21,10 @@ export function hitTest(x: number, y: number, scene: Scene): Hit | null {
   return message && { type: "message", message };
 }
 
-/** Returns the events whose ticks are at a point of a program's lane: its starts and exits, output, or a watch's deliveries. */
+/**
+ * Returns the events whose ticks are at a point of a program's lane: its starts and exits, output, or a watch's
+ * deliveries.
+ */
 export function ticksAt(x: number, y: number, scene: Scene): number[] {
   const { viewport, loaded, lanes } = scene;
   const program = loaded.visible.programs[-1 - (lanes.clientAt(y) ?? 0)];

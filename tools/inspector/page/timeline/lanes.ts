@@ -55,7 +55,8 @@ export class SwimLanes {
     let bottom = this.top;
     this.#tops = [bottom];
     for (const [client, rows] of visible.operations.entries()) {
-      // A lane has only the rows that are in use in the visible range, so that one burst does not make it tall everywhere.
+      // A lane has only the rows that are in use in the visible range, so that one burst does not make it tall
+      // everywhere.
       const last = run.hasPrograms ? rows.findLastIndex((row) => row.within(fromMs, toMs, 0) === null) : 0;
       bottom += (last + 1 + (this.#headRows[client]?.length ?? 0)) * this.rowHeight + (run.hasPrograms ? 6 : 0);
       this.#tops.push(bottom);

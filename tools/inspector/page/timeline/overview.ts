@@ -5,7 +5,9 @@ import { GUTTER } from "./lanes.js";
 import type { Scene } from "../scene.js";
 import { termColor } from "../theme.js";
 
-/** Draws the whole run as a strip: its activity, leaders, faults and violations, with a frame around the visible range. */
+/**
+ * Draws the whole run as a strip: its activity, leaders, faults and violations, with a frame around the visible range.
+ */
 export function drawOverview(surface: Surface, scene: Scene): void {
   const { theme, loaded, viewport, cursor } = scene;
   const { run, states } = loaded;

@@ -11,8 +11,8 @@ import { termNumber } from "../format.js";
 const THICKNESS = [2, 5, 5, 10] as const;
 
 /**
- * Draws each server's line. Its thickness shows the role, and its colour the term. It is dashed while the server is paused,
- * and absent while it is down.
+ * Draws each server's line. Its thickness shows the role, and its colour the term. It is dashed while the server is
+ * paused, and absent while it is down.
  */
 export function drawServers(surface: Surface, scene: Scene): void {
   const { viewport, loaded, theme, lanes } = scene;
@@ -58,7 +58,10 @@ function drawSpan(surface: Surface, span: Span, x: number, width: number, y: num
   }
 }
 
-/** Draws the clients' operations. It highlights the first one that violates linearizability, and those that contradict it. */
+/**
+ * Draws the clients' operations. It highlights the first one that violates linearizability, and those that contradict
+ * it.
+ */
 export function drawClients(surface: Surface, scene: Scene): void {
   const { viewport, loaded, lanes } = scene;
   const height = Math.max(2, Math.min(13, lanes.rowHeight - 3));

@@ -60,8 +60,8 @@ function drawHead(context: CanvasRenderingContext2D, x: number, y: number, angle
 }
 
 /**
- * Draws a histogram of sent messages above each server's line, stacked by class. Heights grow with the square root of the
- * count.
+ * Draws a histogram of sent messages above each server's line, stacked by class. Heights grow with the square root of
+ * the count.
  */
 function drawColumns(surface: Surface, { loaded, viewport, theme, lanes }: Scene): void {
   const columns = Math.ceil(viewport.width / COLUMN_PX);

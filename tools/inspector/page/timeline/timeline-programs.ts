@@ -64,7 +64,10 @@ function tickText(run: Run, event: number): string {
   return run.text((message === null ? run.data[event] : fieldOf(message, "content")) as number);
 }
 
-/** Draws one row of operations. A label may run past the end of its bar, up to the next one, because most bars are short. */
+/**
+ * Draws one row of operations. A label may run past the end of its bar, up to the next one, because most bars are
+ * short.
+ */
 function drawBars(surface: Surface, scene: Scene, operations: readonly Operation[], y: number): void {
   const { loaded, viewport, theme, selection } = scene;
   let limit = surface.width;

@@ -7,7 +7,9 @@ export class Viewport {
   toMs = 1;
   left = 0;
   width = 1;
-  /** The part of the view that may lie after the end of the run, which leaves room for the labels of the last events. */
+  /**
+   * The part of the view that may lie after the end of the run, which leaves room for the labels of the last events.
+   */
   overrun = 0;
   #endMs = 1;
 

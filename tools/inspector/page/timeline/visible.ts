@@ -6,7 +6,9 @@ import { classOf, MESSAGE_CLASSES } from "../format.js";
 
 const BLOCK = 64;
 
-/** An index that finds the items which overlap a time range, without scanning all. Items must be sorted by their start. */
+/**
+ * An index that finds the items which overlap a time range, without scanning all. Items must be sorted by their start.
+ */
 class IntervalIndex<T> {
   readonly #items: readonly T[];
   readonly #from: Float64Array;
@@ -78,7 +80,9 @@ export class Visible {
   readonly tcpMessages: IntervalIndex<Message>;
   /** It is false for a run of programs in which none has used the store. */
   readonly showsStore: boolean;
-  /** The operations of each client, in rows. Calls that overlap, such as those inside `withLock`, have separate rows. */
+  /**
+   * The operations of each client, in rows. Calls that overlap, such as those inside `withLock`, have separate rows.
+   */
   readonly operations: readonly (readonly IntervalIndex<Operation>[])[];
   /** The lane of each client, or none if the clients are not programs. */
   readonly programs: readonly ProgramLane[];
@@ -125,7 +129,8 @@ export class Visible {
   }
 
   /**
-   * Counts the messages that `server` sent from `fromMs` to before `toMs`. Returns a count per class, then that of lost ones.
+   * Counts the messages that `server` sent from `fromMs` to before `toMs`. Returns a count per class, then that of lost
+   * ones.
    */
   countSent(server: number, fromMs: number, toMs: number): number[] {
     return (this.#sent[server] ?? []).map((times) => lowerBound(times, toMs) - lowerBound(times, fromMs));

@@ -1,5 +1,5 @@
-// etcd's API on the simulator's message network. It stands in for the wire protocols only: logins, rights and the services are the
-// node's own.
+// etcd's API on the simulator's message network. It stands in for the wire protocols only: logins, rights and the
+// services are the node's own.
 
 import { publicError } from "../../../../etcd/wire/exchange.js";
 import type * as M from "../../../../etcd/messages.js";

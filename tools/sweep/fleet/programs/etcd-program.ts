@@ -19,8 +19,8 @@ const EQUAL = 0;
 const MOD_REVISION = 2;
 
 /**
- * A program that logs in to the etcd port, and appends by compare-and-swap. etcd's clients know no identity, so the operator keeps
- * their endpoints up to date, and no call reaches a node other than the one it was meant for.
+ * A program that logs in to the etcd port, and appends by compare-and-swap. etcd's clients know no identity, so the
+ * operator keeps their endpoints up to date, and no call reaches a node other than the one it was meant for.
  */
 export class EtcdProgram extends Program {
   readonly #random: Random;
@@ -66,7 +66,9 @@ export class EtcdProgram extends Program {
     this.#endpoint = undefined;
   }
 
-  /** Resolves to null if the call may be repeated. The next one then goes to another endpoint. @throws any other error */
+  /**
+   * Resolves to null if the call may be repeated. The next one then goes to another endpoint. @throws any other error
+   */
   async #call<K extends keyof EtcdMethods>(
     method: K,
     request: EtcdMethods[K]["request"],

@@ -72,7 +72,10 @@ export abstract class Program {
 
   protected abstract whyNot(): string;
 
-  /** Whether a write sent at `sinceMs` may be refused for lack of space. That takes a cluster in which no majority has room. */
+  /**
+   * Whether a write sent at `sinceMs` may be refused for lack of space. That takes a cluster in which no majority has
+   * room.
+   */
   protected mayLackSpace(sinceMs: number): boolean {
     const lacksSpace = ({ fullUntilMs }: Site, voters: Site["voters"]): boolean => {
       const roomy = voters.filter(({ machine }) => (fullUntilMs.get(machine) ?? -Infinity) + RESUME_MS < sinceMs);

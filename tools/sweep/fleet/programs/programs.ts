@@ -24,7 +24,10 @@ export class Programs {
     return (this.#running.get(store) ?? []).map(({ host }) => host);
   }
 
-  /** Starts a store's programs with its present addresses, in place of those that run. Resolves once all have been served. */
+  /**
+   * Starts a store's programs with its present addresses, in place of those that run. Resolves once all have been
+   * served.
+   */
   async start(store: Store): Promise<void> {
     const fleet = this.#fleet;
     this.stop(store);
@@ -41,7 +44,9 @@ export class Programs {
     await this.served(store);
   }
 
-  /** A new client counts only the addresses that answer, so the members can outnumber a stranger only while they are up. */
+  /**
+   * A new client counts only the addresses that answer, so the members can outnumber a stranger only while they are up.
+   */
   #untilReachable({ home }: Store): Promise<void> {
     const fleet = this.#fleet;
     const isUp = (): boolean => home.members.every((member) => fleet.pool.machineOf(member).node !== null);
@@ -55,7 +60,9 @@ export class Programs {
     this.#running.delete(store);
   }
 
-  /** Waits until each program of a store has made an append that begins after this call, and its watch has caught up. */
+  /**
+   * Waits until each program of a store has made an append that begins after this call, and its watch has caught up.
+   */
   served(store: Store): Promise<void> {
     const sinceMs = this.#fleet.clock.now();
     const problems = (): string[] =>

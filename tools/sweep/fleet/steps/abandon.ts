@@ -15,7 +15,10 @@ const MOVE_MS = 120;
 /** A client that waits for a silent group reads the map at least once in this time. */
 const MAP_READ_MS = 6000;
 
-/** Destroys a group, often in the middle of a move, and abandons it. The command may be interrupted, and the group may return. */
+/**
+ * Destroys a group, often in the middle of a move, and abandons it. The command may be interrupted, and the group may
+ * return.
+ */
 export const abandonGroup: Step = {
   fits: (site) => site.isGroup && !isHome(site) && site.store.groups.length > 1,
   claims: wholeStore,
@@ -71,7 +74,10 @@ async function beginMove(fleet: Fleet, site: Site, random: Random): Promise<void
   await fleet.clock.sleep(random.int(0, MOVE_MS));
 }
 
-/** Returns the shards that may lose writes: those of the group, and those that a mover can still give it without its help. */
+/**
+ * Returns the shards that may lose writes: those of the group, and those that a mover can still give it without its
+ * help.
+ */
 async function doomedShards(fleet: Fleet, { store, name }: Site): Promise<number[]> {
   const { placements } = await fleet.command(store.home, "shards", ({ shards }) => shards.controller().state());
   return placements.flatMap(({ shard, owner, to, phase }) =>
@@ -111,7 +117,9 @@ async function forgetBackup(fleet: Fleet, { shards }: KvClient, name: string): P
   }
 }
 
-/** Starts an abandoned group again, and waits until it serves nothing. A client with an old map could use it until then. */
+/**
+ * Starts an abandoned group again, and waits until it serves nothing. A client with an old map could use it until then.
+ */
 async function bringBack(fleet: Fleet, site: Site): Promise<void> {
   const { clock, pool } = fleet;
   while (clock.now() < fleet.calmAtMs) await clock.sleep(fleet.calmAtMs - clock.now());
@@ -134,6 +142,7 @@ async function bringBack(fleet: Fleet, site: Site): Promise<void> {
     });
     return problems[0] ?? null;
   });
-  // The map's leader logs this advice. Left running, the group would take a new node on one of its machines for its own, wiped one.
+  // The map's leader logs this advice. Left running, the group would take a new node on one of its machines for its
+  // own, wiped one.
   for (const member of site.members) pool.stop(member, false);
 }

@@ -73,7 +73,9 @@ export const backup: Step = {
 /** The number of clusters that a restore of the store may have to write. */
 const clustersOf = ({ sites, backup: taken }: Store): number => Math.max(sites.length, taken?.sites.length ?? 0);
 
-/** Stops a store, and restores it on its own and on other machines. Programs follow, if it keeps one of their addresses. */
+/**
+ * Stops a store, and restores it on its own and on other machines. Programs follow, if it keeps one of their addresses.
+ */
 export const restore: Step = {
   fits: (site, { pool }) => isHome(site) && site.store.sites.length + pool.free.length >= clustersOf(site.store),
   claims: wholeFleet,

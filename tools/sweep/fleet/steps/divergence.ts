@@ -1,5 +1,6 @@
-// The step in which a minority applies one write wrongly, under ordinary circumstances: a node is down and then needs a snapshot, a
-// node joins, the shard moves, a backup runs, or a program follows the key. The operator acts only on a conflict that involves a copy.
+// The step in which a minority applies one write wrongly, under ordinary circumstances: a node is down and then needs a
+// snapshot, a node joins, the shard moves, a backup runs, or a program follows the key. The operator acts only on a
+// conflict that involves a copy.
 
 import { poll } from "../../../../runtime/index.js";
 import { shardOf } from "../../../../shards/internal.js";

@@ -54,7 +54,10 @@ function doom({ fleet, random }: StepContext, member: Service): void {
   fleet.pool.stop(member, true);
 }
 
-/** Returns a former member's machine to the pool. Half of them are switched off at once, and the others find out by themselves. */
+/**
+ * Returns a former member's machine to the pool. Half of them are switched off at once, and the others find out by
+ * themselves.
+ */
 function retire({ fleet, random }: StepContext, member: Service): void {
   if (chance(random, 0.5)) fleet.pool.stop(member, true);
   fleet.pool.retire(member);
@@ -145,7 +148,10 @@ export const replace: Step = {
   },
 };
 
-/** Below cluster version 3 no change waits for the shard map. If that has no leader, the manual says to repeat the group's join. */
+/**
+ * Below cluster version 3 no change waits for the shard map. If that has no leader, the manual says to repeat the
+ * group's join.
+ */
 function mapMayHaveMissed(site: Site, { pool }: Fleet): boolean {
   const { home } = site.store;
   const statuses = home.members.flatMap((member) => pool.machineOf(member).node?.status() ?? []);
@@ -190,7 +196,10 @@ export const moveMachine: Step = {
   },
 };
 
-/** Asks a cluster to add a node that serves another cluster. It must refuse, and its advice must not take that node away. */
+/**
+ * Asks a cluster to add a node that serves another cluster. It must refuse, and its advice must not take that node
+ * away.
+ */
 export const mistake: Step = {
   fits: (site, fleet) => site.members.length < MAX_MEMBERS && fleet.sites.length > 1,
   claims: (_, fleet) => fleet.stores.flatMap(({ whole }) => whole),

@@ -43,7 +43,9 @@ function hasLoggedAddresses({ pool }: Fleet, { members }: Site): boolean {
   });
 }
 
-/** Waits until the programs and the shard map can do without a member's address, as the manual asks between two moves. */
+/**
+ * Waits until the programs and the shard map can do without a member's address, as the manual asks between two moves.
+ */
 async function untilOthersAreKnown({ fleet, programs }: StepContext, member: Service): Promise<void> {
   const { name, store, members, isGroup } = member.site;
   const others = members.filter((each) => each !== member).map(({ address }) => textOf(address));
@@ -57,7 +59,9 @@ async function untilOthersAreKnown({ fleet, programs }: StepContext, member: Ser
   );
 }
 
-/** Moves one node with its data to another machine, or all nodes at once, which may take over each other's addresses. */
+/**
+ * Moves one node with its data to another machine, or all nodes at once, which may take over each other's addresses.
+ */
 export const readdress: Step = {
   fits: (_, { pool }) => pool.free.length > 0,
   claims: wholeStore,
@@ -71,7 +75,8 @@ export const readdress: Step = {
     // Each node takes the machine at its place in this list, and the last machine returns to the pool.
     const isSwap = own.length > 1 && chance(random, 0.4);
     const machines = isSwap ? [...own.slice(1), ...own.slice(0, 1), spare] : [spare, ...own];
-    // Running programs would know no address any more, so they get new ones. Without an identity they cannot verify a new learner.
+    // Running programs would know no address any more, so they get new ones. Without an identity they cannot verify a
+    // new learner.
     const leavesOnlyLearners = site.isHeld && site.voters.every((voter) => moving.includes(voter));
     const restartsPrograms = (isAll || leavesOnlyLearners) && isHome(site);
     if (restartsPrograms) await programs.served(site.store).then(() => programs.stop(site.store));
@@ -129,7 +134,8 @@ export const loseData: Step = {
       machine.disk.lose(path);
       member.hasLostData = true;
     }
-    // An empty node needs the address of a present member. With `join` it would wait for a command, unless it may replace itself.
+    // An empty node needs the address of a present member. With `join` it would wait for a command, unless it may
+    // replace itself.
     member.settings = { ...member.settings, nodes: site.nodes, replaceLostData: member.settings.join === true };
     pool.start(member);
     await fleet.until("membersReached", () => membersProblem(fleet, site));
@@ -140,7 +146,10 @@ export const loseData: Step = {
 const oldNodesOf = ({ store }: Site, { pool }: Fleet): Service[] =>
   pool.free.flatMap(({ retired, service }) => retired.filter((old) => old.site.store === store && old !== service));
 
-/** Starts retired nodes again with their old data: removed members, groups that have left, and the nodes from before a restore. */
+/**
+ * Starts retired nodes again with their old data: removed members, groups that have left, and the nodes from before a
+ * restore.
+ */
 export const oldNode: Step = {
   fits: (site, fleet) => isHome(site) && oldNodesOf(site, fleet).length > 0,
   claims: wholeStore,

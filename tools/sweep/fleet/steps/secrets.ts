@@ -27,7 +27,10 @@ function rollOut({ fleet, random }: StepContext, secrets: Secrets): Promise<void
   });
 }
 
-/** Rolls the secrets out while a shard group is down. The map's cluster must not call the previous secret removable meanwhile. */
+/**
+ * Rolls the secrets out while a shard group is down. The map's cluster must not call the previous secret removable
+ * meanwhile.
+ */
 async function rollOutWithout(context: StepContext, secrets: Secrets, { name, members, store }: Site): Promise<void> {
   const { fleet } = context;
   fleet.note(`group ${name} is down during the rollout`);

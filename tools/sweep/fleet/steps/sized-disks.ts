@@ -57,7 +57,9 @@ export function onSizedDisks(steps: readonly Step[]): Step {
   };
 }
 
-/** The target must stay writable while the move lacks room, and the move must finish once the operator has made room. */
+/**
+ * The target must stay writable while the move lacks room, and the move must finish once the operator has made room.
+ */
 async function moveToSmallDisks(site: Site, { fleet }: StepContext, disks: SizedDisks, shard: number): Promise<void> {
   const { store, name } = site;
   const { placements } = await fleet.command(store.home, "shards", ({ shards }) => shards.controller().state());
@@ -77,7 +79,10 @@ async function moveToSmallDisks(site: Site, { fleet }: StepContext, disks: Sized
   });
 }
 
-/** Returns the size of the state with the values. Any shard group may get all shards, and a shard arrives with its history. */
+/**
+ * Returns the size of the state with the values. Any shard group may get all shards, and a shard arrives with its
+ * history.
+ */
 function stateBytesOf({ pool }: Fleet, { store }: Site): number {
   const bytesOf = (member: Service): number => {
     const { bytes = 0, historyBytes = 0 } = pool.machineOf(member).node?.status().groups["kv"]?.store ?? {};
@@ -108,7 +113,10 @@ async function withClerk(fleet: Fleet, { store }: Site, use: (clerk: Clerk) => P
   void client.close();
 }
 
-/** Limits the disks of members. As the manual asks, the operator makes room for the files that only an operator may delete. */
+/**
+ * Limits the disks of members. As the manual asks, the operator makes room for the files that only an operator may
+ * delete.
+ */
 class SizedDisks {
   readonly #fleet: Fleet;
   readonly #limited = new Set<Service>();

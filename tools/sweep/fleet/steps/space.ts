@@ -1,4 +1,5 @@
-// The step in which disks run full, and the operator frees nothing. Only the nodes' own compaction and a client's deletes make room.
+// The step in which disks run full, and the operator frees nothing. Only the nodes' own compaction and a client's
+// deletes make room.
 
 import { Internal } from "../../../../runtime/index.js";
 import type { Clerk } from "../../../../kvraft/internal.js";

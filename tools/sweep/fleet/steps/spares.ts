@@ -47,7 +47,10 @@ export const killSpares: Step = {
   },
 };
 
-/** Waits until every group of the cluster has a leader, and a new client of the store has logged in and written to every shard. */
+/**
+ * Waits until every group of the cluster has a leader, and a new client of the store has logged in and written to every
+ * shard.
+ */
 async function awaitService(fleet: Fleet, site: Site, cause: string): Promise<void> {
   const { store } = site;
   await fleet.until("spareVoters", () => {

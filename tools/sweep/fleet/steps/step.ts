@@ -11,7 +11,10 @@ export interface StepContext {
   readonly faults: StepFaults;
   /** The step's own random numbers. */
   readonly random: Random;
-  /** The clusters that the step's faults hit. A step adds those that it makes or changes, beside the one that it runs on. */
+  /**
+   * The clusters that the step's faults hit. A step adds those that it makes or changes, beside the one that it runs
+   * on.
+   */
   readonly involved: Site[];
 }
 

@@ -9,7 +9,9 @@ import { isHome, wholeStore, type Step, type StepContext } from "./step.js";
 const NAMES = ["ann", "bob"];
 const guestsOf = ({ store }: Site): object[] => [store.guests];
 
-/** Gives a user a new secret and the right to write under one prefix, and checks that it has that right and no other. */
+/**
+ * Gives a user a new secret and the right to write under one prefix, and checks that it has that right and no other.
+ */
 async function setGuest({ fleet, random, involved }: StepContext, store: Store, name: string): Promise<void> {
   involved.push(...store.sites);
   const [prefix, other] = chance(random, 0.5) ? (["x", "y"] as const) : (["y", "x"] as const);

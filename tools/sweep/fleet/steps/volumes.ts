@@ -9,7 +9,10 @@ import { itself, type Step } from "./step.js";
 /** A replacement takes up to about this long. */
 const REPLACEMENT_MS = 1500;
 
-/** The node replaces itself on its empty mount point, or begins to. It must then rejoin from its outdated directory without help. */
+/**
+ * The node replaces itself on its empty mount point, or begins to. It must then rejoin from its outdated directory
+ * without help.
+ */
 export const returnVolume: Step = {
   fits: ({ voters, members }, { pool }) =>
     voters.length > 2 && members.every((member) => pool.machineOf(member).node?.status().clusterIdentity),

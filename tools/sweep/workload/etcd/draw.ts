@@ -1,5 +1,5 @@
-// Draws the arguments of etcd calls. Revisions, leases and operands come from the reference model's present state, so that
-// comparisons go both ways, and most calls succeed although every kind of failure occurs.
+// Draws the arguments of etcd calls. Revisions, leases and operands come from the reference model's present state, so
+// that comparisons go both ways, and most calls succeed although every kind of failure occurs.
 
 import type { Random } from "../../../../runtime/index.js";
 import { branchesOf, CompareTarget, OpKind, PutFlag, RangeFlag, StepKind } from "../../../../kvraft/internal.js";

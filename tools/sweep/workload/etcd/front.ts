@@ -28,7 +28,9 @@ import { Memory } from "../../../../transport/index.js";
 import type { SimulatedCluster } from "../../cluster/simulated-cluster.js";
 import { requestOf, resultOf } from "./requests.js";
 
-/** This budget is so small that a watch reads the history in several pages. The largest revision still fits into one. */
+/**
+ * This budget is so small that a watch reads the history in several pages. The largest revision still fits into one.
+ */
 const MEMORY_BYTES = 64 << 10;
 
 /** The call of a client that has every right, and never cancels. */
@@ -50,8 +52,8 @@ export const CALL: Call = {
 };
 
 /**
- * The etcd API of one boot of a server, without the wire protocols. Its client has a network host of its own, so it may reach the
- * leader while the replica is cut off.
+ * The etcd API of one boot of a server, without the wire protocols. Its client has a network host of its own, so it may
+ * reach the leader while the replica is cut off.
  */
 export class Front {
   readonly replica: Replica;

@@ -50,8 +50,8 @@ export class Judge {
   }
 
   /**
-   * Whether the services would submit this command unchanged. They refuse a transaction that may write a key twice, and replace a
-   * revision that their replica lacks.
+   * Whether the services would submit this command unchanged. They refuse a transaction that may write a key twice, and
+   * replace a revision that their replica lacks.
    */
   isServable(op: EtcdOp): boolean {
     if (op[0] !== OpKind.etcdTxn) return true;
@@ -72,7 +72,10 @@ export class Judge {
     });
   }
 
-  /** Call this before a write. It returns the check of the reply, which must be that of an equal command applied in between. */
+  /**
+   * Call this before a write. It returns the check of the reply, which must be that of an equal command applied in
+   * between.
+   */
   expectWrite(op: EtcdOp, isServed: boolean): (reply: Reply) => void {
     const from = this.#applied.length;
     const shown = showData(op);
@@ -117,7 +120,9 @@ export class Judge {
     if (shown !== show(reply)) fail(`and not ${shown}`);
   }
 
-  /** Returns a result as the KV service reports it: with the ranges at earlier revisions, and without nested revisions. */
+  /**
+   * Returns a result as the KV service reports it: with the ranges at earlier revisions, and without nested revisions.
+   */
   #asServed([, success, failure]: Branches, [revision, succeeded, results]: EtcdTxnResult): EtcdTxnResult {
     const served = (succeeded ? success : failure).map((step, i): StepResult => {
       const result = results[i] as StepResult;

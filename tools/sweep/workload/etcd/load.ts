@@ -1,7 +1,7 @@
 // Clients of etcd's API, on the real `Replica` and services of every server, beside a Clerk that uses the same keys.
 //
-// The plan gives each call a time, a kind and a seed, from which draw.ts makes its arguments. A call that times out, or whose server
-// crashes, has an unknown outcome. The reference model still judges its command if that reaches the log.
+// The plan gives each call a time, a kind and a seed, from which draw.ts makes its arguments. A call that times out, or
+// whose server crashes, has an unknown outcome. The reference model still judges its command if that reaches the log.
 
 import { KvraftError, SeededRandom, type Random } from "../../../../runtime/index.js";
 import { EtcdError, Status } from "../../../../etcd/errors.js";
@@ -52,7 +52,10 @@ export class EtcdLoad implements ScaleLoad, ClusterObserver {
     return null;
   }
 
-  /** Whether the cluster version allows etcd's commands. It stays at 1 if a server has failed for good before its upgrade. */
+  /**
+   * Whether the cluster version allows etcd's commands. It stays at 1 if a server has failed for good before its
+   * upgrade.
+   */
   get #isUpgraded(): boolean {
     return supports(this.#all.model.store.rules, "etcdApi");
   }

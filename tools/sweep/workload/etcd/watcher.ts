@@ -1,5 +1,6 @@
-// A client of etcd's watch API. During the chaos phase it keeps moving to another server, and resumes after the last revision that
-// it has heard of. Each response must hold exactly the events that the reference model has between that revision and its own.
+// A client of etcd's watch API. During the chaos phase it keeps moving to another server, and resumes after the last
+// revision that it has heard of. Each response must hold exactly the events that the reference model has between that
+// revision and its own.
 
 import type { Random } from "../../../../runtime/index.js";
 import { EtcdError, Status } from "../../../../etcd/errors.js";
@@ -73,7 +74,10 @@ export class EtcdWatcher {
     this.#close();
   }
 
-  /** Resolves when the stream has ended. The watcher stays on a healed server, so that moving cannot hide a stalled watch. */
+  /**
+   * Resolves when the stream has ended. The watcher stays on a healed server, so that moving cannot hide a stalled
+   * watch.
+   */
   async #watch(front: Front): Promise<void> {
     const random = this.#random;
     const closed = new Promise<void>((resolve) => (this.#close = resolve));
@@ -162,7 +166,9 @@ export class EtcdWatcher {
     );
   }
 
-  /** Formats events like `#expected`. It sorts only within runs of one revision, so the order of revisions is checked. */
+  /**
+   * Formats events like `#expected`. It sorts only within runs of one revision, so the order of revisions is checked.
+   */
   #shown(events: readonly WatchEvent[]): string[] {
     const runs: string[][] = [];
     for (const [i, { type, kv, prevKv }] of events.entries()) {
