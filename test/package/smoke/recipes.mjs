@@ -31,7 +31,7 @@ const makeSaveNote = await load("save-note", `${saveNote}return saveNote;`);
 const register = await load("register", leases);
 const campaign = await load("campaign", keepRunning + printedUnder("locks-and-jobs", "Elect a leader"));
 
-test("a write to a leader that is cut off is reported as in doubt", () =>
+await test("a write to a leader that is cut off is reported as in doubt", () =>
   simulateStore({ seeds: 3 }, async (cluster) => {
     const kv = cluster.clerk();
     const save = await makeSaveNote({ kv });
@@ -40,7 +40,7 @@ test("a write to a leader that is cut off is reported as in doubt", () =>
     assert.equal(await save("second"), "perhaps saved");
   }));
 
-test("a service registers again after it has lost its lease, and ends with its Clerk", () =>
+await test("a service registers again after it has lost its lease, and ends with its Clerk", () =>
   simulateStore({ seeds: 3 }, async (cluster) => {
     const [kv, observer] = [cluster.clerk(), cluster.clerk()];
     const errors = [];
@@ -56,7 +56,7 @@ test("a service registers again after it has lost its lease, and ends with its C
     assert.deepEqual(errors, []);
   }));
 
-test("a leader that is cut off stops before its successor begins, and campaigns again", () =>
+await test("a leader that is cut off stops before its successor begins, and campaigns again", () =>
   simulateStore({ seeds: 3 }, async (cluster) => {
     const clerks = { a: cluster.clerk(), b: cluster.clerk() };
     const events = [];

@@ -4,9 +4,7 @@
 
 import { describe, expect, test } from "vitest";
 
-import { simulate } from "../../../../sim/index.js";
 import { socketsOf } from "../../../../sim/internal.js";
-import { NodeCluster } from "../../../../tools/sweep/nodes/index.js";
 import { seedsOf } from "../../../harness/runner/depth.js";
 import { kvOf, withNodes } from "../../../harness/sim/node-story.js";
 
