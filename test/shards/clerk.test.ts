@@ -248,7 +248,7 @@ describe("the clerk of a sharded store", () => {
       const clerk = scene.clerk();
       const controller = scene.controller();
       const keys = ["k0", "k1", "k2", "k3"];
-      const calls = [];
+      const calls: Promise<void>[] = [];
       let isMoving = true;
       const moving = (async () => {
         for (const name of ["b", "c"])
