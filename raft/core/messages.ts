@@ -1,3 +1,7 @@
+// Raft's four RPCs (RequestVote, AppendEntries, InstallSnapshot and TimeoutNow) with their replies: the types, and the
+// codecs that send each message as an array and validate it on arrival. Beyond the paper's fields, each request has a
+// sequence number `seq`, which tells the sender which request a reply belongs to.
+
 import {
   bytes,
   count,
