@@ -1,4 +1,4 @@
-// applyCh, the way from the log up to the service. It delivers only committed commands, each once and in order, or a
+// applyCh, the channel from the log to the service. It delivers only committed commands, each once and in order, or a
 // snapshot in place of some. The consumer pulls, so a slow service never blocks Raft, as a full Go channel would.
 //
 // The store's consumer is `#applyLoop` in service/server/rsm.ts.
@@ -15,7 +15,7 @@ import type { ApplyMessages, ApplyMsg } from "./types.js";
 const BATCH = 64;
 /** A batch of decoded commands also ends at this many bytes, because they take heap space. */
 const BATCH_BYTES = 1 << 20;
-/** Paged entries are read ahead up to `BATCH_BYTES`, or up to this many. */
+/** Entries whose data is only on disk (paged entries) are read ahead up to `BATCH_BYTES`, or up to this many. */
 const READ_ENTRIES = 8192;
 /**
  * The consumer's time slice, after which the channel yields to the event loop. Promises alone never yield, so a long

@@ -1,3 +1,6 @@
+// Reads log entries back from disk. To bound its memory, a log may drop the data of old entries ("page them out"). The
+// driver calls `readEntries` before it applies such entries or sends them to a follower.
+
 import { InvariantError, type Clock } from "../runtime/index.js";
 import { DiskFullError, type Paging } from "../storage/index.js";
 import { entryOf, isPaged, type Entry } from "./core/index.js";

@@ -1,9 +1,11 @@
 import { Queue, type Clock, type TimerHandle } from "../runtime/index.js";
 
-/** A closed gate checks its condition this often. Polling is simpler than hearing of each event that may make room. */
+/**
+ * A closed gate checks its condition this often. Polling is simpler than subscribing to each event that may make room.
+ */
 const POLL_MS = 5;
 
-/** Backpressure: holds work in FIFO order while a log is full. */
+/** Backpressure: queues work that would add to a replicated log, in FIFO order, while that log is full. */
 export class Gate {
   readonly #clock: Clock;
   readonly #isFull: () => boolean;

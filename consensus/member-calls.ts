@@ -1,3 +1,7 @@
+// The driver's side of membership changes: `members()`, `changeMembers()` and `onMembers()` of a `ReplicatedLog`. The
+// core decides on a change. This file keeps the caller's promise until the change commits or leadership is lost, and
+// notifies the listeners.
+
 import { CALL_OPTIONS, checkOptions, type CallOptions, type Clock } from "../runtime/index.js";
 import { isSameList, type MemberList, type MembersView, type ReplicaState } from "./core/index.js";
 import { Pending } from "./pending.js";
@@ -60,7 +64,10 @@ export class MemberCalls {
     return promise;
   }
 
-  /** Takes another server's word that `list` holds at its commit index `index`. */
+  /**
+   * Handles another server's report that `list` is in effect at its commit index `index`. The report may prove that
+   * this server was removed (removal.ts).
+   */
   hear(list: MemberList, index: number): void {
     const { commitIndex, memberHistory } = this.#state;
     if (!memberHistory.provesRemoval(list, index, commitIndex)) return;

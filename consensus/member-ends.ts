@@ -1,3 +1,5 @@
+// Maps the ids of a log's members to the RPC endpoints (`ClientEnd`) through which this server calls them.
+
 import { InvalidArgumentError } from "../runtime/index.js";
 import type { ClientEnd } from "../labrpc/internal.js";
 import type { Member, ReplicaState } from "./core/index.js";

@@ -1,3 +1,6 @@
+// Lets tests and tools watch a Raft or Multi-Paxos server. If a server has an observer, the driver wraps its core (the
+// algorithm's logic, without I/O) in an `ObservedCore`, which reports each input with the effects that it caused.
+
 import { Internal, type SnapshotBlob } from "../runtime/index.js";
 import type {
   LeaderCommit,
@@ -41,7 +44,7 @@ export interface ReplicaObserver<Q extends RequestMessage, A extends Message, S 
 export const OBSERVER_SOURCE = Symbol("observer source");
 
 /**
- * A runtime that records its servers, as a simulated process may. It observes those that have no observer of their own.
+ * A runtime that supplies an observer to each server that was started without one. A simulated process may do so.
  */
 export interface ObserverSource {
   readonly [OBSERVER_SOURCE]?: () => ReplicaObserver<RequestMessage, Message, ReplicaState> | undefined;

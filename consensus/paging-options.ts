@@ -2,7 +2,10 @@ import { isBytes } from "../runtime/index.js";
 import type { PagingOptions } from "../storage/index.js";
 import { EntryType, HeadAt } from "./core/index.js";
 
-/** Returns the options with which the storage of either engine keeps only `memoryBytes` of its log in memory. */
+/**
+ * Returns the options with which the storage of either engine keeps only `memoryBytes` of its log in memory, and reads
+ * older commands back from disk on demand. A row is an entry's stored form, and the head holds the term and the vote.
+ */
 export function pagingOf(memoryBytes: number, streamsSnapshot: boolean): PagingOptions {
   return {
     memoryBytes,

@@ -1,3 +1,8 @@
+// The pending `readBarrier` calls of one server: ReadIndex (dissertation §6.4), which lets a Get bypass the log.
+// A call from service/server/queries.ts waits twice. First the core confirms that this server still leads, and names
+// the commit index (core/reads.ts, core/leader-reads.ts). Then the service must apply the log up to that index. After
+// that, the Get reads the state in kvraft/store/kv-store.ts.
+
 import type { Clock } from "../runtime/index.js";
 import type { ApplyChannel } from "./apply-channel.js";
 import { Pending } from "./pending.js";
@@ -17,7 +22,7 @@ export class ReadCalls extends Pending<void> {
     channel.onApplied = this.#release;
   }
 
-  /** Opens a read that needs only the confirmation of leadership. */
+  /** Opens a read that resolves once leadership is confirmed, without waiting for the service to apply anything. */
   openUnapplied(): ReturnType<Pending<void>["open"]> {
     const call = this.open({});
     const forget = (): void => void this.#unapplied.delete(call.id);

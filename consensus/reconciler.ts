@@ -1,3 +1,6 @@
+// Carries out a membership change on the leader, like a Kubernetes controller: it compares the group's members with the
+// desired ones, and takes the next step that membership-steps.ts plans.
+
 import { checkOptions, type Clock, type TimerHandle } from "../runtime/index.js";
 import { defaultReplicaConfig, MembersBusyError } from "./core/index.js";
 import { KilledError, NotLeaderError, TransferError } from "./errors.js";
@@ -100,7 +103,7 @@ export class Reconciler {
     if (this.#target() === null) {
       if (this.#timer !== null) clock.clearTimeout(this.#timer);
       this.#timer = null;
-      // An old sample would let a learner pass that lacks everything committed since.
+      // An old sample would make a learner count as caught up although it lacks everything committed since.
       this.#samples = [];
     } else if (this.#timer === null && !this.#isStepping) {
       this.#timer = clock.setTimeout(() => void this.#poll(), delayMs);

@@ -1,5 +1,6 @@
-// How a server learns that it was removed. The leader drops it at once, so it does not find that in its own log, and
-// notices only that no leader calls. While that lasts, it asks the members that it knows for their committed list.
+// How a server learns that it was removed from the cluster. The leader stops replicating to it at once, so the removal
+// never reaches its own log. While a server knows no leader, it therefore asks the members that it knows for their
+// committed list.
 import { isCount } from "../runtime/index.js";
 import { packMembers, unpackMembers, type MemberList, type ReplicaState } from "./core/index.js";
 import type { MemberCalls } from "./member-calls.js";

@@ -1,3 +1,7 @@
+// The driver's side of `transferLeadership` (dissertation §3.10): the promises of the callers, which settle when the
+// core reports the outcome (core/transfer.ts). A wish (`TransferWish`) holds the internal options of a transfer: which
+// successors to prefer, and how long to wait.
+
 import type { CallOptions, Clock } from "../runtime/index.js";
 import type { TransferWish } from "./core/index.js";
 import { TransferError } from "./errors.js";

@@ -1,3 +1,7 @@
+// `ReplicatedLog`, the interface through which a service uses Raft or Multi-Paxos, and the types that it returns.
+// driver.ts implements it. "The labs" are those of MIT's course 6.824, from which `start` and `applyCh` have their
+// names.
+
 import { Internal, type SnapshotBlob, type CallOptions } from "../runtime/index.js";
 import type { Service } from "../labrpc/internal.js";
 import type { MemberList, MembersView, ServerStatus } from "./core/index.js";

@@ -1,3 +1,6 @@
+// The settings of one Raft or Multi-Paxos server (the `config` option of `makeRaft` and `makePaxos`), with their
+// defaults and checks.
+
 import {
   InvalidArgumentError,
   positive,

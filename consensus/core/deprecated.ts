@@ -1,4 +1,7 @@
-/** Deprecated member names of `ServerState`, which observers reach through `RaftState` and `PaxosState`. */
+/**
+ * Deprecated member names of `ServerState`, which programs that observe a server reach through `RaftState` and
+ * `PaxosState`.
+ */
 export abstract class DeprecatedStateNames<P> {
   abstract nextBatchAt: number;
   abstract voteRetryAt: number;

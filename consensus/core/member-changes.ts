@@ -1,6 +1,6 @@
 // Single-server membership changes (dissertation §4.1). Any majority of one list overlaps any majority of the next, so
-// the two cannot decide apart. That holds only while the voters differ by one at most, and only between neighboring
-// lists.
+// the two lists cannot make conflicting decisions. That holds only while the voters differ by one at most, and only
+// between neighboring lists.
 import { InvalidArgumentError } from "../../runtime/index.js";
 import { MembersBusyError } from "./errors.js";
 import { faultOf, isSameServer, type Member, type MemberList } from "./member-list.js";
@@ -22,8 +22,8 @@ interface Leader {
 export function checkChange(leader: Leader, next: MemberList): void {
   const fault = faultOf(next);
   if (fault !== null) throw new InvalidArgumentError(fault);
-  // An earlier leader's change may be on a few servers. An entry of this term ensures that it can never win an election
-  // again.
+  // An earlier leader's uncommitted change may be on a few servers. Once an entry of this term is committed, those
+  // servers can no longer win an election with that change.
   if (!leader.hasCommittedInTerm()) throw new MembersBusyError("the leader has not committed an entry of its term");
   if (leader.isChangingMembers()) throw new MembersBusyError("the last change is not committed");
   if (leader.transferTarget !== null) throw new MembersBusyError("leadership is being transferred");
@@ -58,8 +58,8 @@ function votersOnlyIn(list: MemberList, other: MemberList): readonly Member[] {
 }
 
 /**
- * Whether `after` has the id of `before` but other storage. A voter of unknown incarnation is demoted only for that
- * reason.
+ * Whether `after` is a new server that reuses the id of `before` with other storage (another incarnation). If a voter
+ * of unknown incarnation becomes a learner with a known one, that counts as a new server too.
  */
 function isNewStay(before: Member, after: Member): boolean {
   const isDemoted = before.isVoter && !after.isVoter;

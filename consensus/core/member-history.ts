@@ -1,3 +1,8 @@
+// Tracks the cluster configurations (member lists) in one server's snapshot and log, so that the server can look up the
+// list at any index, and falls back to the previous list if an entry is overwritten.
+// A list's generation is 0 until the members first change. An incarnation identifies a server's storage, so a server
+// with a new disk is a new member (member-list.ts).
+
 import { decodeMembers, firstMemberList, isSameList, isSameServer, voterIds, type MemberList } from "./member-list.js";
 import { EntryType, type CoreOptions, type Entry, type ServerLog, type Snapshot } from "./types.js";
 
@@ -49,8 +54,8 @@ export class MemberHistory {
   }
 
   /**
-   * Notes a snapshot. One without members is from a joining server and precedes every change, so the first list still
-   * holds.
+   * Notes a snapshot. A snapshot without members is from a joining server and precedes every change, so the first list
+   * still holds.
    */
   noteSnapshot({ index, members, memberList, membersIndex = index }: Snapshot): void {
     this.#snapshotIndex = index;

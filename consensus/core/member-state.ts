@@ -7,7 +7,8 @@ import type { Progress } from "./progress.js";
 import type { CoreOptions, ServerLog, Snapshot } from "./types.js";
 
 /**
- * The part of `ServerState` that follows the members (dissertation §4): the list in effect, and a leader's followers.
+ * The base class of `ServerState` that tracks cluster membership (dissertation §4): the member list in effect and, on a
+ * leader, the progress of each follower.
  */
 export abstract class MemberState<P extends Progress> extends DeprecatedStateNames<P> {
   abstract readonly me: number;

@@ -1,3 +1,7 @@
+// The building blocks with which Raft and Multi-Paxos declare their RPC messages (see raft/core/messages.ts). A message
+// is sent as an array of its fields, and each field is validated on arrival. For example, `message("timeoutNowReply", {
+// term: count })` is sent as `[term]`.
+
 import { BadMessageError } from "./errors.js";
 import { checkMembers, decodeMembers, packMembers, unpackMembers, type MemberList } from "./member-list.js";
 import { makeEntry, type Entry, EntryType, type Message, type RequestMessage } from "./types.js";

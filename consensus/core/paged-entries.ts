@@ -1,5 +1,6 @@
-// With a storage that pages, a log keeps only the term, type and size of its older commands in memory. The core handles
-// such an entry like any other. The driver reads its data back before it sends or applies it (../entry-reader.ts).
+// Paging of log entries, which bounds a log's memory. If the storage can read entries back, the log keeps only the
+// term, type and size of its older commands in memory. The core handles such an entry like any other. The driver reads
+// its data back before it sends or applies it (../entry-reader.ts).
 
 import { InvariantError } from "../../runtime/index.js";
 import { PagedBytes, sizeOf, type Row } from "../../storage/index.js";

@@ -1,7 +1,10 @@
 import type { Progress } from "./progress.js";
 import { EntryType, type Message, type RequestMessage } from "./types.js";
 
-/** The functions that differ between Raft and Paxos: how a leader is elected, and how it replicates. */
+/**
+ * The functions that differ between Raft and Paxos: how a leader is elected, and how it replicates. `ServerCore` calls
+ * them. `Q` is the type of the requests, `A` of the replies, `P` of a follower's progress and `S` of the state.
+ */
 export interface Protocol<Q extends RequestMessage, A extends Message, P extends Progress, S> {
   /** The handlers by message type. A request handler must emit exactly one `reply` effect. */
   readonly requests: { readonly [T in Q["type"]]: (state: S, request: number, message: Q & { type: T }) => void };

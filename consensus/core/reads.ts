@@ -1,3 +1,6 @@
+// The leader's record of the reads that wait for a majority to confirm its leadership. A Get arrives from
+// ../read-calls.ts, through `read` in server-core.ts. leader-reads.ts begins and confirms the rounds.
+
 const NO_READS: readonly number[] = [];
 
 interface Round {

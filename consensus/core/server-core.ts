@@ -1,6 +1,6 @@
-// The part of a core that does not depend on the protocol. Time and randomness are among its inputs, so the same inputs
-// give the same effects. Raft's own rules are plugged in by raft/core/core.ts; for a command, read raft/core/leader.ts
-// next.
+// The part of a core (a consensus algorithm's logic, without I/O) that Raft and Multi-Paxos share. Time and randomness
+// are among its inputs, so the same inputs give the same effects. Raft's own rules are plugged in by raft/core/core.ts;
+// for a command, read raft/core/leader.ts next.
 
 import { assert, Internal, InvalidArgumentError, type SnapshotBlob } from "../../runtime/index.js";
 import { confirmReads, openReadRound } from "./leader-reads.js";

@@ -1,3 +1,8 @@
+// The state of one Raft or Multi-Paxos server: term, vote, role, log and timers. The handlers in raft/core/ and
+// paxos/core/ change it through these methods, which queue effects (writes and messages) for the driver to perform.
+// Disk writes are numbered, and complete in order. The hard state, stored as the log's `head`, is the term and the
+// vote. `Q` is the type of the engine's requests, `A` of its replies, and `P` of a follower's progress.
+
 import { assert, type Random, type SnapshotBlob } from "../../runtime/index.js";
 import { NO_CHANGE, type ChunkWrite, type Row, type StorageWrite, type StoredSnapshot } from "../../storage/index.js";
 import { CommitNotices } from "./commit-notices.js";
@@ -199,8 +204,9 @@ export abstract class ServerState<
   }
 
   /**
-   * @internal Call it if the timer fires while `isSyncingVote`. After a refusal the server waits only for that sync. If
-   * it drew a whole timeout, the terms of a candidate that cannot win could keep it from ever campaigning.
+   * @internal Call it if the timer fires while `isSyncingVote`. A server that has refused its vote waits only for that
+   * sync. If it waited a whole timeout, the rising terms of a candidate that cannot win could keep it from ever
+   * campaigning.
    */
   postponeElection(): void {
     if (this.votedFor === null) this.electionDeadline = this.now + this.config.heartbeatMs;
@@ -425,8 +431,8 @@ export abstract class ServerState<
   }
 
   /**
-   * Ends a transfer whose last chunk has arrived from server `from`. Returns null if the snapshot was damaged on its
-   * way.
+   * Completes a snapshot transfer whose last chunk has arrived from server `from`. Returns null if the snapshot was
+   * damaged on its way.
    */
   takeIncoming(from: number, checksum: number | undefined): SnapshotBlob | null {
     const incoming = this.incomingSnapshot as IncomingSnapshot;

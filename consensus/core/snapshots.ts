@@ -1,3 +1,6 @@
+// Snapshot transfer and log compaction (§7), for Raft and Multi-Paxos alike: how a sender cuts a snapshot into chunks,
+// how the receiver reassembles them, and how much of the compacted log a server retains for followers that lag.
+
 import { bytesIn, SnapshotBlob } from "../../runtime/index.js";
 import { extendChecksum, type IncomingChunk } from "../../storage/index.js";
 import type { ReplicaConfig } from "./config.js";
@@ -58,7 +61,10 @@ export class IncomingSnapshot {
     return durableWrite >= this.#firstWrite && this.spool?.isGone === true;
   }
 
-  /** Passes the chunks in memory to `persist`, if the snapshot is spooled. That returns the number of its write. */
+  /**
+   * Passes the chunks in memory to `persist`, if the snapshot is spooled. `persist` returns the number of its disk
+   * write.
+   */
   spill(persist: (chunk: IncomingChunk) => number): void {
     const { index, parts, spool: data } = this;
     if (data === null) return;

@@ -1,3 +1,7 @@
+// The contract between a core and its driver. A core is the logic of Raft or Multi-Paxos as a deterministic state
+// machine without I/O. The driver (../driver.ts) passes it events, and performs the effects that it returns. Begin with
+// `ReplicaCore`, near the end. `Q` is the type of an engine's requests, `A` of its replies, and `S` of its state.
+
 import { type Internal, type Random, type SnapshotBlob } from "../../runtime/index.js";
 import { sizeOf, type Packed, type Row, type StorageWrite, type StoredState } from "../../storage/index.js";
 import type { ReplicaConfig } from "./config.js";
