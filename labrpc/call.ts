@@ -1,3 +1,6 @@
+// One RPC on the simulated network of MIT's labs (network.ts): its random delays, and the loss of its request or reply.
+// An `End` is a caller's endpoint, and starts a `LabCall` for each call that can reach a server.
+
 import { decode, type Clock, type Random } from "../runtime/index.js";
 import { RemoteError } from "./errors.js";
 import { Refusals } from "./refusals.js";

@@ -1,4 +1,4 @@
-// Carries the labs' RPCs, from Clerks to servers and between servers.
+// The simulated network of MIT's 6.824 labs. It carries RPCs from Clerks to servers and between servers.
 //
 // A caller that gets null cannot know whether the handler has run, which is why the store needs dedup. Every loss and
 // delay is drawn from the runtime, so a seed repeats them. A call that arrives goes through server.ts to its handler:
@@ -26,12 +26,10 @@ import type { ClientEnd } from "./types.js";
  *
  * A call uses the modes that are set when it is made:
  * - Reliable: no delay. Unreliable: a delay of 0-26 ms, and a tenth of the requests and a tenth of the replies are
- *   dropped. The
- * caller then gets null at once.
+ *   dropped. The caller then gets null at once.
  * - If the end is disabled or not connected, or there is no server: null after 0-99 ms, or 0-6999 ms with longDelays.
  * - If the end is disabled, or the server deleted or replaced, while the handler runs: null within 100 ms or when the
- *   handler
- * returns, although the handler has taken effect.
+ *   handler returns, although the handler has taken effect.
  * - With longReordering, two thirds of the replies take another 200-2199 ms, and then arrive whatever has happened
  *   meanwhile.
  *

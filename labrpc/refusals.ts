@@ -5,7 +5,10 @@ const MAX_KEPT = 5;
 /** A call that follows a longer pause than this is not taken for a retry. */
 const MAX_RETRY_PAUSE_MS = 120_000;
 
-/** The calls that a network could not serve. Raft and the Clerk retry them in silence, which hides a wiring mistake. */
+/**
+ * Records the last calls that a simulated network could not serve, so that a stuck simulation can list them. Raft and
+ * the Clerk retry such calls silently, which would hide a wiring mistake such as an endpoint that was never enabled.
+ */
 export class Refusals {
   readonly #clock: Clock;
   readonly #last: { end: string; method: string; why: string }[] = [];

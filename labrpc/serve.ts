@@ -1,3 +1,6 @@
+// Serves one RPC: runs its handler, and encodes the reply or turns a failure into a `RemoteError`. The simulated
+// network and the TCP transport share these functions and the checks of a request, so that both behave alike.
+
 import { checkOptions, encode } from "../runtime/index.js";
 import { RemoteError } from "./errors.js";
 import type { Server } from "./server.js";

@@ -1,3 +1,6 @@
+// The RPC contract that the simulated network (network.ts) and the TCP transport both implement. A caller holds one
+// `ClientEnd`, or "end", per server. A server offers `Service`s, which are named sets of handlers.
+
 /** A call that the server may hold for long. An end may queue it, so that it cannot starve other calls. */
 export interface LongPoll {
   /** True once the caller has stopped waiting. The end then need not send it. */
