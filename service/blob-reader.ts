@@ -4,8 +4,8 @@ import { InvariantError, Queue, type SnapshotBlob } from "../runtime/index.js";
 const READ_BYTES = 1 << 20;
 
 /**
- * Reads a snapshot's bytes in order, and keeps none that it has passed. Those in a file must be buffered before they
- * are taken.
+ * Reads a snapshot's bytes in order, and frees those that it has passed. If the snapshot is in a file, the caller must
+ * await `buffer` before it calls `peek` or `take`.
  */
 export class BlobReader {
   readonly length: number;
@@ -36,7 +36,7 @@ export class BlobReader {
     while (this.#end < end) {
       this.#add(await (this.#next ?? this.#read()));
       this.#next = this.isBuffered ? null : this.#read();
-      // The next call gets the error, and there may be none.
+      // The next call of `buffer` gets the error. There may be no such call, so mark the rejection as handled.
       this.#next?.catch(() => {});
     }
   }
@@ -55,7 +55,7 @@ export class BlobReader {
     return copy;
   }
 
-  /** Like `peek`, but passes the bytes. With `mayLend`, it copies them only if they lie in several buffers. */
+  /** Like `peek`, but consumes the bytes. With `mayLend`, it copies them only if they lie in several buffers. */
   take(length: number, mayLend = false): Uint8Array {
     const view = mayLend ? this.#buffers.at(0)?.subarray(this.#skipped, this.#skipped + length) : undefined;
     const bytes = view?.length === length ? view : this.peek(length);

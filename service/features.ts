@@ -1,6 +1,6 @@
 /**
- * The cluster version with which each feature takes effect. Code asks for a feature by name, and never compares a
- * number.
+ * Feature gates for rolling upgrades: the cluster version with which each feature takes effect. The cluster version
+ * rises only once all nodes support it (versions.ts). Code asks for a feature by name, and never compares a number.
  */
 export const SINCE = {
   /** The log records the cluster version. */
@@ -45,11 +45,14 @@ export const SINCE = {
   /** A restore derives its revisions from the clock on a scale that depends on the store's own. */
   scaledRestoreFloor: 3,
 
-  /** A copy and its source count once in a comparison, and an operator can settle a conflict. */
+  /**
+   * A replica that was copied from another counts as one with its source when replicas are compared, and an operator
+   * can settle a conflict.
+   */
   independentWitnesses: 4,
   /** The source's replicas confirm a shard's digest before its move is published. */
   confirmedMoves: 4,
-  /** A move or an abandon reserves disk space at its target. */
+  /** Moving a shard, or abandoning a lost shard group, reserves disk space at its target. */
   diskClaims: 4,
   /** A log entry ends the watches and paged reads that a diverged leader has served. */
   recalls: 4,

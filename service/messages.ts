@@ -1,3 +1,7 @@
+// The wire protocol between a replicated service and its clients: the RPC methods, and their replies.
+// server/handlers.ts serves them. A reply is an array that begins with its status, and each `...At` constant names the
+// positions of its fields.
+
 /** The RPC methods of every service. The full name of a method is "<service>.<method>". */
 export const Method = {
   /**
@@ -46,7 +50,7 @@ export const Status = {
 /**
  * The index of a denied command or query in its request, and the reason. `isVersion` means that it needs a higher
  * version. With `code`, the service takes no such call from any caller. `hasMap` means that it holds a shard map, by
- * which the client can route. A text in place of `isVersion` is the code of a condition that passes, so an earlier copy
+ * which the client can route. A text in place of `isVersion` is the code of a temporary condition, so an earlier copy
  * of the request may have been applied. Release 0.2.0 reports that as NOT_PERMITTED; with `code` it would claim that
  * nothing was applied.
  */

@@ -1,7 +1,8 @@
 import { chargeBytes, decode, encodeBriefly, EncodeError, isWellFormed, utf8Length } from "../runtime/index.js";
 import type { Field } from "../storage/index.js";
 
-// A state machine's result may alias its state and change with it, so every result is copied at once.
+// Copies and encodes the results of commands and queries, for replies and for a session's cache, and limits how many go
+// into one reply. A state machine's result may alias its state and change with it, so every result is copied at once.
 
 /**
  * A command's result as its session caches it: a number is stored as it is, and anything else is encoded. Null means

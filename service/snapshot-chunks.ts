@@ -1,3 +1,7 @@
+// The framing of a service's snapshots. A state machine returns its state as chunks of bytes. `joinChunks` and
+// `streamChunks` turn them into one stream, and `SnapshotChunks` reads them back for a restore. The stream is a magic
+// number, each chunk after its 4-byte length, and an end marker.
+
 import {
   concatBytes,
   Internal,
@@ -23,8 +27,8 @@ const END = 0xffff_ffff;
  */
 const WRITE_BYTES = 256 << 10;
 /**
- * A snapshot that is behind makes its writes this many times as large, because each one waits for a tick of a busy
- * event loop.
+ * A snapshot that the log's growth is outrunning makes its writes this many times as large, because each one waits for
+ * a tick of a busy event loop.
  */
 const CATCH_UP_FACTOR = 8;
 /** The snapshot's write buffer is flushed early if filling it has taken this long. */

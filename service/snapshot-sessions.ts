@@ -4,9 +4,9 @@ import type { SessionRow } from "./server/sessions.js";
 import { limitsIn, writtenLimits, type WrittenLimits } from "./state-machine.js";
 
 /**
- * Reads the part of a snapshot that `Sessions` puts before the state machine's chunks. Returns the ids of the sessions,
- * and the first chunk of a snapshot that has the same versions and limits, but no session and no reports of the
- * members' memory.
+ * Reads the start of a service's snapshot: the header and the client sessions, which `Sessions` (server/sessions.ts)
+ * puts before the state machine's chunks. Returns the ids of the sessions, and the first chunk of a snapshot that has
+ * the same versions and limits, but no session and no reports of the members' memory.
  */
 export function splitSessions(snapshot: Iterable<Uint8Array>): { readonly ids: number[]; readonly header: Uint8Array } {
   const chunks = snapshot[Symbol.iterator]();

@@ -1,3 +1,7 @@
+// `StateMachine`, the interface that a program implements to have its state replicated by `startService`, and the
+// context and size limits that it gets with each command. The key/value store (kvraft/store/kv-store.ts) is one such
+// state machine.
+
 import { Internal, type Steps } from "../runtime/index.js";
 import type { SnapshotChunks } from "./snapshot-chunks.js";
 

@@ -1,4 +1,4 @@
-// Versions of a replicated state, and how they rise.
+// Rolling upgrades: the cluster version and the state machine version (`rules`), and how the leader raises them.
 //
 // Replicas of different releases apply the same log during a rolling upgrade. So a change to entries, snapshots or
 // `apply` never takes effect with a release, but with a version entry in the log. The leader polls all members, and

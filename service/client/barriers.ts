@@ -1,5 +1,6 @@
-// Ordering barriers on keys and key prefixes, for key-order.ts. Two operations meet at a barrier only if their keys
-// overlap.
+// Ordering barriers on keys and key prefixes, with which key-order.ts keeps one client's overlapping calls in order. A
+// barrier works like a lock: an operation holds it while pending, and a call with a higher sequence number waits at it.
+// Two operations meet at a barrier only if their keys overlap. A `ticket` stands for one operation.
 
 import { getOrMake, KeyMap } from "../../runtime/index.js";
 import { SequenceQueue } from "./sequence-queue.js";

@@ -1,3 +1,6 @@
+// The options that a client's `BatcherPool` passes to its batchers (batcher.ts), which combine calls into requests and
+// retry them. "Rules" in a name means the state machine version.
+
 import { Internal, type Clock, type LastReply, type Random, type Runtime } from "../../runtime/index.js";
 import type { Call } from "./call.js";
 import type { Servers } from "./copy.js";

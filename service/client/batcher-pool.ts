@@ -1,5 +1,5 @@
-// Chooses the batcher for a call. A Clerk from `makeClerk` has just one for its commands, so a first reading can go on
-// to command-batcher.ts.
+// Chooses the batcher for a client's call. A batcher combines calls into requests, and retries them (batcher.ts). A
+// Clerk from `makeClerk` has just one batcher for its commands, so a first reading can go on to command-batcher.ts.
 //
 // The clients of one connection share a pool. Few batchers make large batches, and many keep one slow request from
 // delaying the others. A client's commands move to another batcher only together and unsent, because each batcher has

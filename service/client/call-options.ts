@@ -15,8 +15,8 @@ export interface ServiceCallOptions extends CallOptions {
   /** A small query without a key, such as a keep-alive, that overtakes this client's backlog of other calls. */
   readonly isUrgent?: boolean;
   /**
-   * Marks a query without a key whose result must not reflect this client's later commands. They wait until it has
-   * ended.
+   * Marks a query without a key whose result must not reflect this client's later commands. Those commands wait until
+   * the query has finished.
    */
   readonly goesFirst?: boolean;
   /**

@@ -1,3 +1,8 @@
+// `Call`, the record of one pending command or query in a client, and the functions that finish it. client.ts creates a
+// call, key-order.ts may hold it back, and a batcher (batcher.ts) sends it. To "end" a call is to resolve or reject it.
+// A batcher has other names too: it is a call's `carrier`, it implements `CallQueue`, and it is one of the `lanes`, as
+// `Client` calls its pool of batchers. In a sharded service, a `CallRouter` takes the batcher's place.
+
 import type { CallOptions, LastReply } from "../../runtime/index.js";
 
 /** A queue that sends calls of one kind to the servers. */
@@ -109,9 +114,11 @@ export interface Ending {
 
 /** One pending command or query of a client. */
 export interface Call {
+  /** The batcher or router that sends this call. */
   carrier: CallQueue;
   readonly owner: CallOwner;
   readonly isCommand: boolean;
+  /** The command or query itself. */
   what: unknown;
   /** The number of commands that the client had made when this call began, including this call. */
   readonly number: number;
@@ -121,7 +128,10 @@ export interface Call {
   readonly span: Span | undefined;
   /** @internal */
   readonly options: RoutingOptions;
-  /** @internal The call's position among all calls of its client. */
+  /**
+   * @internal The call's position among all calls of its client, for key-order.ts. It is never sent, and is not the
+   * sequence number by which the servers deduplicate a command: command-batcher.ts assigns that one.
+   */
   readonly sequence: number;
   /** @internal The call's bookkeeping in `KeyOrder`, which orders a client's calls on the same key. */
   ticket: object | undefined;

@@ -1,11 +1,15 @@
-// The life of one call of any replicated service: its deadline, its place among the client's calls, and its batcher.
+// `Client`, the client of any replicated service. It gives each call its deadline, its place among the client's calls,
+// and its batcher, which combines calls into requests and retries them.
 //
-// A call ends exactly once, by its reply, its timeout or its signal. All pending commands of a client use one batcher,
-// and so one session, because only a session's sequence numbers keep them in order. That includes a command that has
-// timed out: a copy may still be in the network, and must not be applied after a later command.
+// A call finishes exactly once, by its reply, its timeout or its signal. All pending commands of a client use one
+// batcher, and so one session, because only a session's sequence numbers keep them in order. That includes a command
+// that has timed out: a copy may still be in the network, and must not be applied after a later command.
 //
 // An Append passes `submit`, `#call` and `begin`. It waits in key-order.ts if an earlier read of its key is pending,
 // and then goes to command-batcher.ts.
+//
+// A Get passes `query`, `#call` and `begin`. Its query is a bare string, the key. It waits in key-order.ts if an
+// earlier write of its key is pending, and then goes to query-batcher.ts.
 
 import {
   allowShadowing,
@@ -60,7 +64,9 @@ export interface ClientOptions extends BatcherPoolOptions {
   readonly [Internal.readLocally]?: (query: never) => unknown;
   /** @internal Whether a query that the server holds still comes before later commands on its key. */
   readonly [Internal.keepsOrder]?: boolean;
-  /** @internal Creates the part of the client that answers held queries. */
+  /**
+   * @internal Creates the part of the client that answers queries which wait behind its own commands (key-order.ts).
+   */
   readonly [Internal.forwardReads]?: (control: OrderControl) => QueryForwarder;
   /** @internal Whether a closing client still accepts calls, because its owner decides which are too late. */
   readonly [Internal.isDraining]?: () => boolean;

@@ -1,3 +1,6 @@
+// The state of a request's attempts. A batcher (batcher.ts) retries a request at one server after another, and each
+// transmission is a `Copy`. An "end" is the RPC endpoint of one server.
+
 import type { Clock } from "../../runtime/index.js";
 import type { ClientEnd, LongPoll } from "../../labrpc/internal.js";
 import { Attempt, type Failover } from "./failover.js";

@@ -1,4 +1,5 @@
-// The order of one client's calls that touch the same keys.
+// Keeps one client's calls on the same key in the order in which the program made them. For example, a `get` that
+// follows a `put` of its key sees that write, even if the program has not awaited the `put`.
 //
 // Commands that are sent keep their order, but queries are sent separately. So a query waits until earlier commands
 // have ended, and a command until earlier queries have ended and earlier commands were sent. Each key has one barrier
@@ -14,7 +15,10 @@ import type { Call, Claim, Span } from "./call.js";
 const NONE: readonly Call[] = [];
 const NO_KEYS: readonly string[] = [];
 
-/** The part of a client that answers held queries itself, from the results of the commands before them. */
+/**
+ * The part of a client that answers held queries (those that wait for an earlier command) itself, from the results of
+ * the commands before them.
+ */
 export interface QueryForwarder {
   /** Sees each call as it takes its place in the order. It may set the call's `onEnd`. */
   add(call: Call): void;

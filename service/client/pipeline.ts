@@ -1,4 +1,5 @@
-// Go-back-N pipelining of one session's requests.
+// Go-back-N pipelining of one client session's write requests, for links with a long round trip. command-batcher.ts
+// uses it. An "early copy" is a request's transmission through the pipeline.
 //
 // The batcher still handles one request at a time, the head, with all its timeouts and retries. The pipeline only sends
 // the later requests early, so that their replies are there when each becomes the head. The leader keeps their order

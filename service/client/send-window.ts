@@ -13,9 +13,9 @@ const MAX_REQUESTS = 256;
 const PROBE_BYTES = 16 << 10;
 
 /**
- * A delay-based congestion window. It bounds what the sessions of one pool have in flight behind their oldest requests.
- * It doubles in each round trip while replies are timely, and halves while they queue, so that a thin link or a busy
- * leader gets no backlog for other calls to wait behind.
+ * A delay-based congestion window for a client's pipelined writes (pipeline.ts). It bounds what the sessions of one
+ * pool have in flight behind their oldest requests. It doubles in each round trip while replies are timely, and halves
+ * while they queue, so that a thin link or a busy leader gets no backlog for other calls to wait behind.
  */
 export class SendWindow {
   /**

@@ -6,8 +6,8 @@ import type { Batcher, BatcherOptions } from "./batcher.js";
 import { fail, type Call } from "./call.js";
 
 /**
- * Keeps a batcher from sending a call that the version in force does not allow. An older server would refuse its whole
- * batch.
+ * Keeps a client from sending a call that needs a newer state machine version (`rules`) than the cluster has in force,
+ * as during a rolling upgrade. An older server would refuse the whole batch that holds such a call.
  */
 export class VersionCheck {
   readonly #batcher: Pick<Batcher, "send">;

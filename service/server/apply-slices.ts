@@ -1,11 +1,13 @@
-// Bounds the work of the apply loop per turn of the event loop, across all entries and within each.
+// Time slicing for the loop that applies committed entries (rsm.ts). It bounds the loop's work per turn of the event
+// loop, across all entries and within each.
 //
 // An entry that outlasts its slice pauses, so that heartbeats, votes and disk writes go on. The state is then half
 // changed, and its readers wait for `applying`. They get the turn after that entry, so a series of large entries cannot
 // starve them.
 //
-// A keep-alive that overtakes a large write can succeed although another node has already applied the lease's
-// revocation. A lease's first keep-alive under a new leader does wait for the write.
+// A lease's keep-alive need not wait for a paused entry (`handleEarly` in queries.ts). If it overtakes a large write,
+// it can succeed although another node has already applied the lease's revocation. A lease's first keep-alive under a
+// new leader does wait for the write.
 
 import {
   Internal,

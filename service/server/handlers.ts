@@ -5,6 +5,9 @@
 // A write is acknowledged only after it is applied, because a leader may have been deposed without knowing. Rights are
 // checked before the log, because every replica must apply whatever is in it. If a step waits, leadership and rights
 // are checked again.
+//
+// An Append arrives as "Request", and goes on to proposal-batcher.ts. A Get arrives as "Ask", passes the steps of
+// `read`, and goes on to queries.ts.
 
 import { decode, encode, Internal, RingMap, timeOfDay, type Runtime } from "../../runtime/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
@@ -131,7 +134,10 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     return reply;
   };
 
-  /** It comes before `#annotate`, so that a TTL does not run while its write waits. */
+  /**
+   * Applies the host's backpressure. This step comes before `#annotate`, so that a TTL does not run while its write
+   * waits.
+   */
   readonly #throttle: Step<Write<C>> = (write, proceed) =>
     this.host.throttle?.(write.calls)?.then(async (permit) => {
       try {

@@ -1,3 +1,6 @@
+// The hooks through which a particular service, such as the key/value store, takes part in handling requests on the
+// leader. handlers.ts calls them for commands, and queries.ts for queries.
+
 import type { Caller } from "../../labrpc/internal.js";
 import type { Slot } from "../entries.js";
 import type { Denial } from "../messages.js";
@@ -24,11 +27,11 @@ export interface Host<C, Q, A> {
   hasSmallResult?(command: C): boolean;
   /** Runs after the read barrier. If it returns a promise, the queries are retried after that. */
   prepare?(queries: readonly Q[]): Promise<unknown> | null;
-  /** For `mayHold`, see `Read`. Default: true. */
+  /** Answers a query. `mayHold` says whether a plain read may wait for its result (see `Read`). Default: true. */
   answer(query: Q, caller: Caller | undefined, mayHold?: boolean): A | Promise<A>;
   /**
-   * Returns whether a long poll's result only ends its watches. It shows no data, so it need not wait for a readable
-   * state.
+   * Returns whether a long poll's result only cancels its watches, because this replica has diverged. Such a result
+   * shows no data, so it need not wait for a readable state.
    */
   isRecall?(result: A): boolean;
   /** See `StateMachine.isHistorical`. */

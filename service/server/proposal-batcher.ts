@@ -1,5 +1,5 @@
-// Group commit for the requests of different sessions. Each keeps its own sequence numbers and gets its own reply, so
-// sharing an entry changes no result. The entry goes to proposer.ts.
+// Group commit on the leader: write requests of different client sessions share one log entry. Each request keeps its
+// own sequence numbers and gets its own reply, so sharing an entry changes no result. The entry goes to proposer.ts.
 
 import type { Runtime } from "../../runtime/index.js";
 import { sizeOf } from "../../storage/index.js";

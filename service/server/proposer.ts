@@ -1,5 +1,5 @@
-// The leader's way into the log: it proposes entries, turns their outcomes into replies, and keeps the log's time and
-// size limits up to date.
+// The service's access to the log on the leader: it proposes entries, turns their outcomes into replies, and keeps the
+// log's time and size limits up to date.
 //
 // An entry whose outcome is unknown gives the reply "retry", never a failure, because the next leader may still commit
 // it. Read `submit` in rsm.ts next.

@@ -1,3 +1,10 @@
+// Answers reads (queries) on the leader, without a log entry. handlers.ts passes each read request to `handle`.
+// A deposed leader may not know it yet, and would return stale data. So the queries first wait for a read barrier
+// (ReadIndex): a majority confirms the leader, and the state catches up with the commit index. The queries of one
+// event-loop tick share a barrier. They are then answered in time slices (query-slices.ts).
+// A Get waits for its barrier in consensus/read-calls.ts. `#answerAll` then passes its key, a bare string, to `query`
+// in kvraft/store/kv-store.ts.
+
 import { MICROTASK, SLICE_WORK, workDone, type Runtime } from "../../runtime/index.js";
 import type { Field } from "../../storage/index.js";
 import { copyResult, firstResults } from "../results.js";
@@ -75,7 +82,7 @@ export class QueryHandler<Q, A> {
 
   /**
    * Answers urgent queries without waiting for a backlog of entries, which any writer can make long enough for leases
-   * to expire. Null means that they must take the ordinary way.
+   * to expire. Null means that they must go through `handle`.
    */
   handleEarly(read: Read<Q>): Promise<Reply | null> | null {
     const leader = this.#leader;
@@ -91,7 +98,9 @@ export class QueryHandler<Q, A> {
     return confirmed?.then(answer, () => null) ?? null;
   }
 
-  /** Answers now if the state is whole and the time slice has budget left, and otherwise as soon as that is so. */
+  /**
+   * Answers now if no entry is half applied and the time slice has budget left, and otherwise as soon as that is so.
+   */
   #answerInTurn(read: Read<Q>): Reply | Promise<Reply> {
     const leader = this.#leader;
     if (this.#slices.isOpen && leader.isReadable()) return this.#answer(read);

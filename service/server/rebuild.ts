@@ -1,3 +1,6 @@
+// The repair of a replica whose state has diverged from the others': `Rsm.rebuild` (rsm.ts) replaces the state by a
+// copy of another server's. This file has the types of that copy, and tells the apply loop which entries to skip.
+
 import type { SnapshotBlob } from "../../runtime/index.js";
 
 /** Another server's state after the entry `index`, in the format of a snapshot. */

@@ -1,3 +1,7 @@
+// The leader's handler of "Register", with which a client opens the session that deduplicates its writes. Sessions are
+// limited, so a client may have to queue (session-queue.ts). A small reserve beyond the limit keeps one user from
+// locking out the others (session-shares.ts).
+
 import type { Clock } from "../../runtime/index.js";
 import { EntryKind } from "../entries.js";
 import { LEAVE, OkReplyAt, Status, type Reply } from "../messages.js";

@@ -1,4 +1,5 @@
-// Puts a session's pipelined requests into the log in order, as ordinary batches that a replica of any release applies.
+// On the leader, puts a client session's pipelined requests (sent without awaiting earlier replies) into the log in
+// order, as ordinary batches that a replica of any release applies.
 //
 // A session caches only the results of its last batch. So a batch begins with a null slot for each earlier command
 // whose reply the client may still lack: as duplicates, those keep their results in the cache. But a null slot cancels

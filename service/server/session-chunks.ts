@@ -1,4 +1,5 @@
-// The client sessions in a snapshot. They are copied when it begins, and encoded lazily.
+// Writes the client sessions (sessions.ts) into a snapshot, between its header and the state machine's chunks. The
+// sessions are copied when the snapshot begins, and encoded lazily.
 
 import { encode } from "../../runtime/index.js";
 import type { Result } from "../results.js";

@@ -1,5 +1,6 @@
-// Each user's share of the sessions. The replicated state does not know the user of a session, so the leader notes it
-// when the session is opened or used.
+// Counts each user's client sessions, so that a user who has few can still open one, from a reserve beyond
+// `maxSessions`, when other users have taken them all. registrar.ts asks `mayUseReserve`. The replicated state does not
+// know the user of a session, so the leader notes it when the session is opened or used.
 
 import { fitsReserve, Shares, type Clock } from "../../runtime/index.js";
 
@@ -35,7 +36,9 @@ export class SessionShares {
     this.#counts.change(user, 1);
   }
 
-  /** Whether a user may open a session beyond the limit. That takes other users who have more. */
+  /**
+   * Whether a user may open a session beyond the limit. That requires other users to hold more sessions than this one.
+   */
   mayUseReserve(user: string): boolean {
     if (this.#clock.now() - this.#prunedAtMs >= PRUNE_INTERVAL_MS) this.#prune();
     const { limit, total } = this.#counts;

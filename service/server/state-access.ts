@@ -1,6 +1,6 @@
-// How code outside the apply loop reads a replica's state. The state is half changed while an entry has paused, empty
-// during a restore, and wrong until a rebuild has ended. A short read waits with `whenReadable`. A long read then calls
-// `freeze`.
+// How code outside the apply loop reads a replica's state. The state is half changed while a large entry is applied
+// over several event-loop turns, empty while a snapshot is restored, and wrong while a diverged replica is rebuilt. A
+// short read waits with `whenReadable`. A long read then calls `freeze`.
 
 export interface Frozen<T> {
   readonly view: T;

@@ -1,3 +1,6 @@
+// The parsed form of a client's request (`Write` or `Read`), and the middleware chain that it passes on the server.
+// handlers.ts builds the chains.
+
 import type { Caller } from "../../labrpc/internal.js";
 import {
   parseFields,

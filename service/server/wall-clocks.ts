@@ -1,4 +1,5 @@
-// The wall-clock time, as far as a majority of a group's voters confirms it.
+// The wall-clock time, as far as a majority of a group's voters confirms it. The leader polls their clocks, so that one
+// wrong clock cannot make a key's TTL expire early.
 //
 // A poll gives two bounds. A majority's clocks show at least the lower one, and a majority's clocks show at most the
 // upper one. If most clocks are right, every majority includes a right one, so the true time lies between the bounds.
