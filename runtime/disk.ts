@@ -1,3 +1,6 @@
+// The interfaces through which storage reaches a file system, real or simulated, and the error for a data directory
+// that is locked.
+
 import { KvraftError } from "./errors.js";
 
 /**

@@ -1,7 +1,7 @@
-// The keys of the undocumented members that kvraft uses on a user's object or subclass: `machine[Internal.stepsOf]`. A
-// string could collide with one of the user's own names. No entry point exports these symbols. They are in the global
-// registry only because a process may load this module twice, for example if an application's bundler includes the
-// package twice.
+// The symbols that name the undocumented members that kvraft uses on a user's object or subclass:
+// `machine[Internal.stepsOf]`. A string could collide with one of the user's own names. No entry point exports these
+// symbols. They are in the global registry only because a process may load this module twice, for example if an
+// application's bundler includes the package twice.
 
 // State machines
 export const stepsOf = Symbol.for("kvraft.key.stepsOf");

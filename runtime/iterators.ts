@@ -1,11 +1,13 @@
+// Wrappers that let a consumer cancel an async generator, such as a watch, while it waits.
+//
 // An async generator queues `return()` and `throw()` behind a pending `next()`, which may wait forever. A stream that
 // is destroyed calls one of them at just such a moment. So every public generator that can wait is wrapped here.
 
 import { onAbort, refusal, rejectAtCaller } from "./time/deadlines.js";
 
 /**
- * Makes `return` and `throw` call `interrupt` if a `next` is pending. That must make it fail, and it then resolves as
- * done.
+ * Makes `return` and `throw` call `interrupt` if a `next` is pending. `interrupt` must make that `next` fail, and the
+ * consumer then sees it resolve as done.
  */
 export function interruptible<T>(items: AsyncGenerator<T, void>, interrupt: () => void): AsyncGenerator<T, void> {
   const next = items.next.bind(items);
@@ -47,8 +49,8 @@ export function interruptible<T>(items: AsyncGenerator<T, void>, interrupt: () =
 }
 
 /**
- * Iterates over what `make` returns. That gets a signal which aborts with the caller's, and whenever the iteration
- * ends.
+ * Iterates over what `make` returns. `make` gets a signal that aborts with the caller's signal, and whenever the
+ * iteration ends.
  * @throws InvalidArgumentError or AbortError from the first `next`, if the caller's signal is invalid or aborted.
  */
 export function abortingOnReturn<T>(

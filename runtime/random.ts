@@ -1,3 +1,6 @@
+// Seeded random numbers, with which a simulation replays from its seed. Each component forks its own named stream, so
+// its draws do not change the numbers of another.
+
 import { InvalidArgumentError } from "./errors.js";
 import type { Random, Runtime } from "./types.js";
 

@@ -1,3 +1,7 @@
+// The production `Runtime` (types.ts): Node's clock, timers, entropy and memory limits. It keeps to real time even
+// while a test runner's fake timers or a simulation have replaced the global functions. The file also has the helpers
+// for process warnings and for process-wide values.
+
 import { randomFillSync, randomInt } from "node:crypto";
 import { tracingChannel } from "node:diagnostics_channel";
 import { readFileSync } from "node:fs";
@@ -14,8 +18,8 @@ import { SeededRandom } from "./random.js";
 import type { Clock, Runtime, TimerHandle } from "./types.js";
 
 /**
- * Test runners replace the methods of `scheduler` itself, but not these. They stand in for timer functions that are
- * fake.
+ * Returns the prototype of Node's `scheduler`. Test runners replace the methods of `scheduler` itself, but not those of
+ * its prototype, so these can stand in for timer functions that are fake.
  */
 const realScheduler = (): typeof scheduler => Object.getPrototypeOf(scheduler) as typeof scheduler;
 
@@ -25,7 +29,7 @@ export function realImmediate(fn: () => void): void {
   else realFunction(setImmediate)(fn);
 }
 
-/** A browser has only the global one. */
+/** A browser has only the global `performance`. */
 const realPerformance = performance ?? globalThis.performance;
 
 /** A test's spy replaces the method on the object, so it comes from the prototype. Bun has it only on the object. */
@@ -215,7 +219,10 @@ export function warnOutsideRun(message: string): void {
   else heldWarnings.queue.push(message);
 }
 
-/** The simulator fills this in. See `Runtime`. */
+/**
+ * Keeps simulated code from using the real runtime. The simulator sets `refusal`, which returns an error if simulated
+ * code is running.
+ */
 export const simulatorFence = processWide<{ refusal?: () => Error | undefined }>("simulatorFence", () => ({}));
 
 /**

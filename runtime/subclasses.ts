@@ -1,6 +1,6 @@
 /**
- * Lets a subclass assign its own properties under the names of internal getters. Without a setter, `this.name = value`
- * throws.
+ * Lets a user's subclass assign its own properties under the names of a kvraft class's internal getters. Without a
+ * setter, `this.name = value` throws.
  */
 export function allowShadowing<T extends object>(prototype: T, names: readonly (keyof T)[]): void {
   for (const name of names) {

@@ -1,3 +1,6 @@
+// `Runtime` and its parts: the clock, the randomness and the facts about the process that kvraft's code gets by
+// injection. real.ts implements them for production, and the simulator with virtual time and a seed.
+
 import * as Internal from "./internal-keys.js";
 
 /** A pending timer. Opaque: hand it back to the clock that made it. */

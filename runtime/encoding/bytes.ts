@@ -1,3 +1,5 @@
+// Helpers for Uint8Arrays, and a slab allocator for small copies.
+
 import { lastingBytes, lastingCopy } from "../memory/gc-pacing.js";
 
 /** Whether a value is a Uint8Array of any realm. Under a test runner's jsdom, even a Buffer fails `instanceof`. */

@@ -1,3 +1,6 @@
+// The MessagePack encoder for RPC messages, commands and results. It wraps msgpackr, and refuses any value that would
+// not come back unchanged from decode.ts.
+//
 // Importing "msgpackr" itself would load its native addon, which only speeds up decoding.
 import { addExtension, Packr, RESET_BUFFER_MODE } from "msgpackr/pack";
 import type { Packr as TypedPackr } from "msgpackr";

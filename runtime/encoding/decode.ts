@@ -1,3 +1,6 @@
+// A strict MessagePack decoder, the inverse of codec.ts. It accepts only the types that `encode` writes and bounds what
+// it allocates, so it is safe for bytes from the network.
+
 import { BytePool } from "./bytes.js";
 import { errorOf } from "../errors.js";
 

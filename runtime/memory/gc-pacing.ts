@@ -1,7 +1,7 @@
 // Paces full garbage collections by the size of the process, as Go's GOGC does.
 //
 // V8 starts one whenever ArrayBuffers have grown by 64 MB, however large the heap is. Each visits every key, so a put
-// gets dearer as a store grows. V8 does not count SharedArrayBuffers, but frees them in the same way. So a large
+// gets slower as a store grows. V8 does not count SharedArrayBuffers, but frees them in the same way. So a large
 // process keeps its values and log entries in those, counts them here, and requests a collection after allocating a
 // fraction of its own size. Nothing is shared with another thread, and no memory is reused while it is reachable.
 

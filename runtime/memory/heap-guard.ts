@@ -1,7 +1,9 @@
-// Ends the loading of a state with an error just before V8 would abort the process for lack of heap.
+// Fails the loading of a replica's state (a snapshot and its log) with a HeapTooSmallError just before V8 would abort
+// the process for lack of heap.
 //
-// The size of a file says little about the heap that it needs, so the guard measures. Garbage must not count, so it
-// collects that first. It does so only when the heap is about to overflow, and leaves any other process alone.
+// The size of a file says little about the heap that it needs, so the guard measures. Garbage must not count, so the
+// guard collects it first. It does so only when the heap is about to overflow, and never in a process with heap to
+// spare.
 //
 // If a load fills three quarters of the heap, kvraft turns off V8's early abort after futile collections, for the whole
 // process.

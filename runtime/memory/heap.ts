@@ -1,3 +1,6 @@
+// Works out how much of V8's heap can hold lasting data, from V8's reported limit and Node's flags, such as
+// --max-old-space-size. heap-guard.ts uses this to notice a state that does not fit.
+
 import { KvraftError } from "../errors.js";
 
 const MIB = 1 << 20;

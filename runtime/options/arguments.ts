@@ -1,6 +1,6 @@
-// The check of the required arguments in the lab contract, whose calls people wire together by hand.
-// It refuses nothing by itself, because a harness may pass a partial stand-in that is enough for its purpose. A call
-// with a wrong argument still runs: if it fails, its error names the argument, and otherwise a warning does.
+// Explains wrong arguments of the calls that people wire together by hand in MIT's labs, such as `makeRaft`.
+// The check refuses nothing by itself, because a harness may pass a partial stand-in that is enough for its purpose. A
+// call with a wrong argument still runs: if it fails, its error names the argument, and otherwise a warning does.
 
 import { InvalidArgumentError } from "../errors.js";
 import { warnOutsideRun } from "../real.js";

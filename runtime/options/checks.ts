@@ -1,3 +1,6 @@
+// Composable validators for settings and other untrusted values, with "did you mean" hints. For example, `integer(1)(0,
+// "limit")` throws "limit must be an integer, 1 or more, not 0". settings.ts builds tables of them.
+
 import { InvalidArgumentError } from "../errors.js";
 
 /** Validates an untrusted value and returns it. `field` names it in the error. @throws InvalidArgumentError */

@@ -1,3 +1,6 @@
+// Tables of settings. Each setting is declared once, with its validator (checks.ts), default and help text. Its flag
+// and its environment variable are derived from its path: "tls.caFile" is also --tls-ca-file and KVRAFT_TLS_CA_FILE.
+
 import { someOf, type Check, type Checks } from "./checks.js";
 import { InvalidArgumentError } from "../errors.js";
 import { QUANTITIES, withUnits } from "./units.js";

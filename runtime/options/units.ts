@@ -1,3 +1,6 @@
+// Parses settings that are written with a unit, such as "1h 30m" or "64MiB". settings.ts applies this to each setting
+// whose placeholder in --help is <ms>, <seconds> or <bytes>.
+
 import type { Check } from "./checks.js";
 import { InvalidArgumentError } from "../errors.js";
 

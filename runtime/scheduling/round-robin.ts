@@ -3,8 +3,8 @@ import { Queue } from "../collections/queue.js";
 import { TimeSlicer } from "./time-slicer.js";
 
 /**
- * A FIFO queue for each holder (see shares.ts). The holders take turns, so that one's backlog does not delay the
- * others.
+ * Round-robin fair queuing: a FIFO queue for each holder, which is a user's name (see shares.ts). The holders take
+ * turns, so that one holder's backlog does not delay the others.
  */
 export class RoundRobinQueue<T> {
   readonly #queues = new Map<string, Queue<T>>();

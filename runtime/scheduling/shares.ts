@@ -1,4 +1,5 @@
-// Limits that several users share. A *holder* is the name under which a user's part is counted.
+// Fair sharing of a limited resource, such as client sessions, among users. A *holder* is the name under which a user's
+// part is counted.
 //
 // A holder that is alone may use the whole limit. A reserve on top of the limit is open only to holders that hold
 // little, so a full limit stops the holder that has filled it, and no other. The reserve has a dynamic threshold

@@ -1,6 +1,7 @@
-// The work meter. The store's data structures charge it for each item that they visit, so the cost of any operation is
-// known without a formula for that operation. An operation whose size a caller controls is a generator, which yields
-// whenever `mustPause` says so.
+// The work meter: a counter of CPU work, by which long operations are cut into time slices without reading a clock. The
+// store's data structures charge it for each item that they visit, so the cost of any operation is known without a
+// formula for that operation. An operation whose size a caller controls is a generator, which yields whenever
+// `mustPause` says so.
 //
 // There is one meter, because there is one thread. Schedulers use only differences of it, and all charges are integers,
 // so a simulation does not depend on what the process has run before.

@@ -1,3 +1,7 @@
+// Implements the `timeoutMs` and `signal` options of asynchronous calls. `refusal` checks them before a call starts,
+// `watchDeadline` watches them, and `withDeadline` and `within` apply them to a promise and to a series of calls.
+// `what` is the call's name in the error, and a "limit" is its timeout or its signal.
+
 import * as Internal from "../internal-keys.js";
 import { AbortError, InvalidArgumentError, KvraftError, TimeoutError, type LastReply } from "../errors.js";
 import type { CallOptions, Clock } from "../types.js";

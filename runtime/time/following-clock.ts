@@ -1,4 +1,5 @@
-// The clock of a store in memory: real time, or the time of a test runner's fake timers while those are on.
+// The clock of an in-memory store, as tests open one. It shows real time, or the time of a test runner's fake timers
+// while those are on. So a test can advance its fake timers by an hour, and see a key with that TTL expire.
 //
 // The store's own timers never become fake ones, because a month of heartbeats would take hours, and a fake timer that
 // is dropped would hang the store. Instead the clock reads the fake time and skips ahead with it. A timer fires once
