@@ -118,7 +118,7 @@ export interface Call {
   carrier: CallQueue;
   readonly owner: CallOwner;
   readonly isCommand: boolean;
-  /** The command or query itself. */
+  /** The command or query itself, or null once the call has ended. */
   what: unknown;
   /** The number of commands that the client had made when this call began, including this call. */
   readonly number: number;

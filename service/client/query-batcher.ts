@@ -1,8 +1,8 @@
 // Sends a client's reads (queries) to the leader in batches. A query changes nothing, so unlike a command it needs no
 // session and no sequence number, and a retry is always safe.
-// A Get is encoded as a bare string, its key. So two Gets of one tick, for "a" and "b", become one "Ask" RPC with the
-// queries ["a", "b"]. A query that the reply lists as `open` is resent alone, as a long poll.
-// `attempt` makes one try, and the loop around it is in batcher.ts. The request arrives in service/server/handlers.ts.
+// A Get is encoded as a bare string, its key. So two Gets of one tick, for "a" and "b", can share one "Ask" RPC with
+// the queries ["a", "b"]. A query that the reply lists as `open` is resent alone, as a long poll. `attempt` makes one
+// try, and the loop around it is in batcher.ts. The request arrives in service/server/handlers.ts.
 
 import { RemoteError } from "../../labrpc/internal.js";
 import { decodeResult } from "../results.js";
