@@ -1,3 +1,6 @@
+// Checks the arguments and option names of the Clerk's calls. The Clerk validates them before it sends anything,
+// because one invalid call would fail its whole batch.
+
 import {
   CALL_OPTIONS,
   checkOptions,
@@ -9,8 +12,6 @@ import {
 } from "../../runtime/index.js";
 import { isText, MAX_TRANSACTION_BYTES, type WriteOp } from "../commands.js";
 import { checkSurplus } from "../surplus-arguments.js";
-
-// The clerk validates arguments before sending them, because one invalid call would fail its whole batch.
 
 /** Only strings of this length or more are worth measuring as UTF-8. */
 const LONG_TEXT = 1024;
@@ -88,8 +89,8 @@ export function isSignalName(argument: unknown): boolean {
 }
 
 /**
- * Checks the arguments of a `close`, and returns its options. It may serve as a process's signal handler, which gets a
- * name and a number.
+ * Checks the arguments of a `close`, and returns its options. A program may use `close` as a signal handler, to which
+ * Node passes a signal's name and number.
  */
 export function closeOptionsOf<T>(options: T | undefined, surplus: readonly unknown[]): T | undefined {
   if (isSignalName(options)) return undefined;

@@ -1,5 +1,5 @@
-// All facts about each method of the Clerk, apart from its effect (clerk.ts). A new method does not compile without its
-// row.
+// A table of the Clerk's methods, and the interceptors (middleware) that their calls pass. A row has all facts about a
+// method, apart from its effect (clerk.ts). A new method does not compile without its row.
 //
 // A call passes a chain of interceptors before its method runs. Every Clerk traces it and checks its options. Whatever
 // creates a Clerk may add more, such as a default timeout. An interceptor decides by this table, and keeps no list of
@@ -14,21 +14,24 @@ import { checkArguments, isSignalName, Known, refuseListener, refuseWork } from 
 import type { Clerk } from "./contract.js";
 
 export interface CallFacts {
-  /** The position of the options, which are the last parameter. If it is null, the method checks its own arguments. */
+  /**
+   * The position of the options, which are the last parameter. If the position is null, the method checks its own
+   * arguments.
+   */
   readonly optionsAt: number | null;
   /** The names of its options. */
   readonly known: readonly string[];
   /** Default: a promise. */
   readonly returns?: "iterable" | "job";
-  /** It waits for other programs, and so has no default timeout. */
+  /** The method waits for other programs, and so has no default timeout. */
   readonly waits?: true;
-  /** It can be pending while none of its requests is in flight. */
+  /** A call can be pending while none of its requests is in flight. */
   readonly isComposite?: true;
-  /** It returns a lock, or runs a function under one. */
+  /** The method returns a lock, or runs a function under one. */
   readonly lock?: "returns" | "runs";
-  /** If it reports changes of keys, the field of its items that programs usually read. */
+  /** If the method reports changes of keys, the field of its items that programs usually read. */
   readonly yields?: string;
-  /** Its arguments may hold bytes, which an interceptor must copy if it defers the call. */
+  /** The arguments may hold bytes, which an interceptor must copy if it defers the call. */
   readonly takesBytes?: true;
   readonly closes?: true;
 }

@@ -85,7 +85,7 @@ export function readOf(
   return callOf(name, options, key, undefined, undefined, reads);
 }
 
-/** Returns the limits for a further request of a call that began at `beganAt`. */
+/** Returns the signal and the remaining timeout for a further request of a call that began at `beganAt`. */
 export function remainingOf(clock: Clock, beganAt: number, { signal, timeoutMs }: CallOptions): CallOptions {
   const left = timeoutMs === undefined ? undefined : Math.max(0, Math.ceil(timeoutMs - (clock.now() - beganAt)));
   return { signal, timeoutMs: left } as CallOptions;

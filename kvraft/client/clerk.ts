@@ -1,12 +1,21 @@
-// The implementation of `Clerk` (contract.ts).
+// The implementation of `Clerk` (contract.ts), the client of the key/value store.
 //
 // It validates arguments, encodes each call as a command or query (commands.ts), and decodes the result. The service
 // `Client` does the batching, retries, sessions and leader discovery. Ranges, transactions, leases, locks, watches and
-// jobs have their own files. A program reaches these methods through the interceptors of call-table.ts, which have
-// checked the options.
+// jobs have their own files.
+//
+// `clerk.append` is not the `append` that you read below. The constructor shadows every method with an own property
+// (`methodsOf` in call-table.ts), for two reasons: a method then works without `this`, as in `const { get } = clerk`,
+// and every call passes the same interceptors, which trace it, check its options and may add a default timeout. The
+// dispatcher at the end of that chain (see `#intercepted`) finds the original method through the prototype. It does so
+// at each call, so that a test's spy on the prototype sees the call.
 //
 // Invariant: a call takes its place in the order of its key before its first await. So a program can overlap calls and
-// still rely on their order. To follow an Append, read `append` and `#write`, and then service/client/client.ts.
+// still rely on their order.
+//
+// To follow an Append, read `append` and `#write`. To follow a Get, read `get` and `#read`: a Get is encoded as a bare
+// string, its key, while every other query is a tuple. (A Get with `onRevision` is sent as an `entry` query instead.)
+// For both, read service/client/client.ts next.
 
 import type { ClientEnd } from "../../labrpc/internal.js";
 import {
@@ -93,7 +102,7 @@ export class KVClerk implements Clerk {
   #hasLocalLeases = false;
   #cachedInternal: Clerk | undefined;
   #defaultTimeoutMs = Infinity;
-  /** Runs a call that is checked. It looks the method up each time, so that a spy on the prototype sees the call. */
+  /** Runs a call whose options have been checked: the added interceptors, and then the method on the prototype. */
   #intercepted: Dispatch = (call) =>
     this.#shortcuts.refuse(call) ?? (call.run ?? this.#inherited(call.name)).apply(this, call.args);
 
@@ -136,8 +145,9 @@ export class KVClerk implements Clerk {
   }
 
   /**
-   * Returns a clerk's shortcuts, which stand in for `methods`. Returns undefined if the program has wrapped the clerk
-   * or replaced one of those methods, or if the clerk is closing. The caller must then use the public methods.
+   * Returns a clerk's shortcuts (shortcuts.ts), which the caller wants to use in place of `methods`. Returns undefined
+   * if the program has wrapped the clerk or replaced one of those methods, or if the clerk is closing. The caller must
+   * then use the public methods.
    */
   static shortcutsOf(clerk: object, ...methods: (keyof Clerk)[]): Shortcuts | undefined {
     if (!(#shortcuts in clerk) || clerk.#client[Internal.isClosing]) return undefined;

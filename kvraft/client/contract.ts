@@ -1,3 +1,5 @@
+// The public interface of the key/value client, which is named `Clerk` as in MIT's 6.824 labs. clerk.ts implements it.
+
 import type { CallOptions } from "../../runtime/index.js";
 import type { Value } from "../commands.js";
 import type { Changes, Entry } from "../entry.js";

@@ -1,3 +1,6 @@
+// Lets a store of `openStore` keep up with a test's fake timers. When the test advances them, the store needs real time
+// to expire keys and run jobs. This interceptor (call-table.ts) delays the test's next calls until that is done.
+
 import type { FakeTime } from "../../runtime/index.js";
 import type { Interceptor, Method } from "./call-table.js";
 import { ownOf } from "./values.js";
@@ -35,7 +38,7 @@ const JOB_AT = 2;
 class Gate {
   readonly #fake: FakeTime;
   #runningJobs = 0;
-  /** The promise that the last held call awaits. */
+  /** The promise that the last delayed call awaits. */
   #held: Promise<void> | undefined;
 
   constructor(fake: FakeTime) {

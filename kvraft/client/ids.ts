@@ -1,3 +1,5 @@
+// The random ids that a Clerk chooses: those of leases, and the names of lock waiters and of a job's processes.
+
 import { randomBytes, type Random, type Runtime } from "../../runtime/index.js";
 
 /** The random bytes in a lease id, which must fit into the 53 bits of a safe integer. */

@@ -1,7 +1,9 @@
-// The one way into a Clerk for the package's own code that a program hands a Clerk: `countKeys` and the adapters.
+// A Clerk's internal operations ("shortcuts"), for the package's own code that gets a Clerk from a program: `countKeys`
+// and the adapters. That code has no other way into the Clerk.
 //
-// A shortcut does what no public method can. It would bypass a program's wrapper, so `KVClerk.shortcutsOf` gives the
-// shortcuts only for a Clerk that has none. Each request still passes the Clerk's interceptors (call-table.ts).
+// A shortcut does what no public method can, such as counting keys on the server. It would bypass a program's wrapper
+// around the Clerk, so `KVClerk.shortcutsOf` gives the shortcuts only for a Clerk that is not wrapped. Each request
+// still passes the Clerk's interceptors (call-table.ts).
 
 import { ignoreExpected, Internal, withDeadline, type CallOptions, type Runtime } from "../../runtime/index.js";
 import { ClosedError } from "../../service/internal.js";

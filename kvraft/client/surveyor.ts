@@ -1,5 +1,5 @@
-// The client of the queries in survey.ts, for the commands that show what a store holds. It visits the shards one after
-// another.
+// Pages through the sizes of a store's keys and through its leases (the queries of kvraft/survey.ts), for the command
+// line's reports on what a store holds. It visits the shards one after another.
 
 import { Internal, type CallOptions } from "../../runtime/index.js";
 import { OpKind, QueryKind, type Query, type WriteOp } from "../commands.js";
@@ -28,8 +28,8 @@ export class Surveyor {
   }
 
   /**
-   * Yields the caller's leases without keys, in pages. `readable` is a prefix that it may read; with "" it gets those
-   * of all users.
+   * Yields the caller's leases without keys, in pages. `readable` is a prefix that the caller may read. With "", the
+   * caller gets the empty leases of all users.
    */
   emptyLeases(readable: string): AsyncIterable<readonly SharedLeaseRow[]> {
     return this.#pages("leases", FIRST_EMPTY_LEASE, (cursor) => [QueryKind.leases, readable, cursor]);

@@ -1,3 +1,6 @@
+// Step 3 of read forwarding (read-forwarding.ts), by which a Clerk answers a read from the results of its own earlier
+// writes. A key is *busy* from when a read has to wait for such writes until all its calls have their results.
+
 import { watchDeadline } from "../../../runtime/index.js";
 import { fail, SequenceQueue, SessionExpiredError, settle, type Call, type Ending } from "../../../service/internal.js";
 import { isRefusal, KeyValueAt, QueryKind, type Compacted, type EntryResult, type ResultOf } from "../../commands.js";
@@ -8,10 +11,10 @@ import { newerOf, stateAfter, stateOfRow, type KeyState, type KeyWrite } from ".
 import { isError, isInFlight, type Forwarded, type Host, type Step } from "./step.js";
 
 /**
- * Answers the forwarded reads of one busy key, and delivers the results of all its calls in order (step 3 in
- * read-forwarding.ts). A program that fills a cache after a read, and clears it after a write, depends on that order.
- * Each caller's microtasks finish before the next call resolves, but its timers and I/O are not awaited. A timeout or
- * abort ends a call's wait for its turn, but never replaces a result that is known.
+ * Answers the forwarded reads of one busy key, and delivers the results of all its calls in order. A program that fills
+ * a cache after a read, and clears it after a write, depends on that order. Each caller's microtasks finish before the
+ * next call resolves, but its timers and I/O are not awaited. A timeout or abort ends a call's wait for its turn, but
+ * never replaces a result that is known.
  */
 export class Answerer {
   readonly #host: Host;
@@ -21,7 +24,10 @@ export class Answerer {
   readonly #steps = new SequenceQueue<Step>();
   /** The newest state that the calls before `#steps` have revealed. */
   #state: KeyState = { revision: 0 };
-  /** Whether a later write has lost its result with its session. Only a logged get can then tell what it has left. */
+  /**
+   * Whether a write after `#state` has lost its result because the session expired. Only a logged get (logged-gets.ts)
+   * can then tell the key's state.
+   */
   #isStateInDoubt = false;
   #isAdvancing = false;
 
@@ -99,7 +105,10 @@ export class Answerer {
     }
   }
 
-  /** Reads the key at a revision. If the history lacks that revision, a key that has not changed since will do. */
+  /**
+   * Reads the key at a revision. If the history lacks that revision, it reads the latest state, which will do if the
+   * key has not changed since.
+   */
   #lookUp(read: Call, sources: Forwarded, revision: number, oldest?: number): void {
     const query = [QueryKind.entry, this.#key, oldest === undefined ? revision : 0];
     sources.lookup = this.#host.control.query(query, (outcome) => {

@@ -1,3 +1,7 @@
+// The state of read forwarding (read-forwarding.ts) for one *busy* key: a key on which a read has had to wait for
+// earlier calls of its Clerk. A Clerk answers such a read from the results of its writes, so that later writes need not
+// wait.
+
 import type { Call, Ending } from "../../../service/internal.js";
 import { Answerer } from "./answerer.js";
 import { LoggedGets } from "./logged-gets.js";

@@ -1,4 +1,5 @@
-// Derives a key's state from the result of one call, for read-forwarding.ts.
+// Derives a key's value and version from the result of one call. With that, a Clerk can answer a read that follows its
+// own write without sending the read (read-forwarding.ts).
 
 import { KeyValueAt, OpKind, PutAt } from "../../commands.js";
 import type { ResultOf, TimedKeyValue, Value, WriteOp } from "../../commands.js";

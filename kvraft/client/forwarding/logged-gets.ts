@@ -1,4 +1,7 @@
-// Logged gets, which reveal a value between two pending writes. The result of a logged get is lost if the session
+// Step 2 of read forwarding (read-forwarding.ts). A *logged get* is a read that goes through the log as a transaction,
+// and so reveals a key's value between two pending writes of one Clerk.
+//
+// The result of a logged get is lost if the session
 // expires during an outage, or if another client grows the value beyond 1 MiB meanwhile. If the history has dropped the
 // value too, the read fails with COMPACTED rather than show a later write. In a store without a history, the read can
 // also wait behind the Clerk's later writes of other keys.
@@ -24,14 +27,17 @@ export interface Need {
 }
 
 /**
- * Puts gets into the log between the writes of one busy key (step 2 in read-forwarding.ts). In the calls append, get,
+ * Puts gets into the log between the writes of one key. In the calls append, get,
  * get, append, one logged get between the appends answers both reads.
  */
 export class LoggedGets {
   readonly #host: Host;
   readonly #key: string;
   readonly #onResult: () => void;
-  /** The sequence numbers of the last covered write, and of the last one that does not reveal the value. */
+  /**
+   * The sequence numbers of the last write that a probe covers (prober.ts), and of the last one that does not reveal
+   * the value.
+   */
   #lastWrite = 0;
   #lastHidingWrite = 0;
   /** An estimate of the value's size after the covered writes. */

@@ -1,3 +1,7 @@
+// Step 1 of read forwarding (read-forwarding.ts). When writes of a key are queued behind reads that wait for earlier
+// writes, the Clerk sends one query, the *probe*, for all those reads. Once it has its result, the queued writes can be
+// sent. A *fence* is any other call on the key, such as a transaction's commit. No probe passes a pending fence.
+
 import { SequenceQueue, type Call } from "../../../service/internal.js";
 import { setsTtl } from "../../command-table.js";
 import { QueryKind, type EntryResult } from "../../commands.js";
@@ -9,12 +13,12 @@ import { abandon, isError, isInFlight, type Host, type Step, type TtlWrite } fro
 interface Probe {
   /** The pending reads that the probe serves. */
   readonly reads: Map<Step, Need>;
-  /** It is missing until the probe is sent. */
+  /** The probe's query, once it is sent. */
   call?: Call;
 }
 
 /**
- * Sends the probes of one busy key, one at a time (step 1 in read-forwarding.ts). Each probe *covers* the calls that
+ * Sends the probes of one key, one at a time. Each probe *covers* the calls that
  * have come since the last one, and hands them to the `Answerer`.
  */
 export class Prober {

@@ -14,9 +14,10 @@
 // For example, the calls are put "a", get, put "b", and the probe finds "x" at revision 7. If the first put makes
 // revision 8, the get returns "a". If that put fails, or made revision 6, it returns "x". The key had either value at a
 // moment after the probe was sent, so the get is linearizable. The probe also checks the right to read, and waits for
-// an overdue key.
+// the expiry of a key whose TTL has run out.
 //
-// This file finds the keys on which a read waits, and passes each call and each call's end on to them (busy-key.ts).
+// This file finds the *busy* keys, on which a read waits, and passes each call and each call's end on to them
+// (busy-key.ts).
 //
 // A read still costs a sync of its own if it is an `entry`, or if it follows a pending transaction, `compare` or range
 // delete of its key. If a write that sets the key's TTL is in flight, the read and the later writes wait for that sync.

@@ -1,4 +1,5 @@
-// The types that the parts of read forwarding share. read-forwarding.ts explains the whole.
+// The types that the parts of read forwarding share. With read forwarding, a Clerk answers a read from the results of
+// its own earlier writes. read-forwarding.ts explains that, and the terms *busy key*, *probe* and *logged get*.
 
 import { AbortError, TimeoutError, type Clock, type KeySet } from "../../../runtime/index.js";
 import { endEarly, type Call, type Ending, type OrderControl, type Sequenced } from "../../../service/internal.js";

@@ -1,4 +1,4 @@
-// The time of day for a job, which survives a wrong wall clock on one machine.
+// The time of day for a periodic job (`Clerk.every`), which stays right if one machine's wall clock is wrong.
 //
 // Each process keeps a filtered clock (`steady`): its wall clock without the jumps, which it detects with the monotonic
 // clock. The process that runs the job polls the filtered clocks of the others (poll.ts), and follows the majority. All

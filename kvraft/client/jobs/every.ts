@@ -1,3 +1,6 @@
+// `Clerk.every`: a periodic job that several processes share, like a distributed cron. The processes queue on a lock,
+// and its holder runs the job and stores its progress in the key `every/NAME/.last`. `JobRunner` is one process's part.
+
 import { formatTimeOfDay, AbortError, Backoff, Internal, isCount, mustBe, onAbort } from "../../../runtime/index.js";
 import { alarmIn, refusal, withDeadline, type CallOptions } from "../../../runtime/index.js";
 import { checkCallback, closeOptionsOf } from "../arguments.js";

@@ -1,4 +1,4 @@
-// The wait before a job catches up.
+// The wait before a periodic job (`Clerk.every`) runs the periods that it seems to have missed.
 //
 // Overdue periods can mean an outage, a clock that is ahead, or a job that was created by a clock that was behind. Only
 // other processes can tell these apart, so the holder of the job's lock polls their clocks for a while. It counts its

@@ -1,4 +1,5 @@
-// How the processes of a job compare their clocks.
+// How the processes that share a periodic job (`Clerk.every`) compare their clocks, through keys under the job's
+// prefix.
 //
 // The process that runs the job writes a new poll id to `.poll`. The others watch that key, and reply in `.clock.ID`.
 // The poll's result goes to `.poll` again, so that the next process to run the job knows the time too. Replies and

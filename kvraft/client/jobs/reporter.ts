@@ -1,4 +1,4 @@
-// Reports a job's errors and delays to the program, through `onError` or in warnings.
+// Reports the errors and delays of a periodic job (`Clerk.every`) to the program, through `onError` or in warnings.
 
 import { emitWarning, KvraftError, realClockOf } from "../../../runtime/index.js";
 import { ClockSkewError, describeMs } from "./clock.js";

@@ -1,4 +1,5 @@
-// The stored progress of a job.
+// The stored progress of a periodic job (`Clerk.every`), and the choice of its next period. The progress is in two keys
+// under the job's prefix.
 //
 // `.last` holds the start of the last period that is done, as a decimal number. Clients of earlier releases read and
 // write only that key. `.schedule` adds the period and the offset, and repeats that number, which shows whether such a

@@ -1,3 +1,5 @@
+// What the parts of a periodic job (`Clerk.every`) share: their access to the store, and helpers for the job's keys.
+
 import { Internal, KvraftError, type CallOptions, type Runtime } from "../../../runtime/index.js";
 import type { Changes, Entry } from "../../entry.js";
 import type { Comparison, TxnResult, TxnOp } from "../transactions/compare.js";

@@ -1,3 +1,6 @@
+// The client's side of a lease: `Clerk.lease`, and the keep-alive loop that leases and locks (locks/lock.ts) share. The
+// client counts the TTL on its own clock, and aborts the lease's signal shortly before the leader could expire it.
+
 import {
   InvalidArgumentError,
   KvraftError,

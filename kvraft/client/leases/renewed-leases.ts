@@ -1,3 +1,6 @@
+// The set of leases that one Clerk keeps alive, including those of its locks. The Clerk uses it to release them all
+// when it closes, and to tell them when the machine resumes from a suspend.
+
 import { Internal, realClockOf, refusal, watchDeadline } from "../../../runtime/index.js";
 import type { CallOptions, Clock, Runtime, TimerHandle } from "../../../runtime/index.js";
 
@@ -99,7 +102,7 @@ export class RenewedLeases {
     for (const lease of this.#leases) void lease.release();
   }
 
-  /** Gives up all leases, or those whose route passes `isLost`. One that an owner takes in response is kept. */
+  /** Gives up all leases, or those whose route passes `isLost`. A lease that an owner opens in response is kept. */
   loseAll(isLost: (route: string) => boolean = () => true): void {
     for (const lease of Array.from(this.#live)) if (isLost(lease.route ?? "")) lease.lose();
   }

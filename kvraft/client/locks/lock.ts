@@ -1,3 +1,6 @@
+// The client's side of locks, semaphores and elections. All three are a FIFO wait queue of leased keys under one prefix
+// (`LockQueue`). A `Waiter` is one key in that queue, and becomes the `Lock` that the program gets.
+
 import { KvraftError, onAbort, within, type CallOptions } from "../../../runtime/index.js";
 import { ClosedError } from "../../../service/internal.js";
 import { isInQueue } from "../../commands.js";
@@ -83,7 +86,10 @@ export interface LockStore extends KeepAliveStore {
   unique(permits: number): string;
 }
 
-/** The denial of a read advises only the right to read. The join is denied next, and advises all that a lock needs. */
+/**
+ * Ignores a denied read of the queue, whose error would name only the right to read. Joining the queue is denied next,
+ * with an error that names all rights that a lock needs.
+ */
 function ignoreDenial(error: unknown): false {
   if (error instanceof KvraftError && error.code === "NOT_PERMITTED") return false;
   throw error;

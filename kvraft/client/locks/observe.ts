@@ -1,3 +1,5 @@
+// `Clerk.observe`: follows who holds a lock or leads an election, by listing and watching the lock's wait queue.
+
 import { abortingOnReturn, KeyMap } from "../../../runtime/index.js";
 import type { Changes, Entry } from "../../entry.js";
 import { isInQueue } from "../../commands.js";

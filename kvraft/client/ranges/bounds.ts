@@ -1,4 +1,4 @@
-// The one meaning of a range's bounds, for every call that reads or deletes one.
+// Converts the options `from`, `after` and `before` to a range of keys, for every call that reads or deletes a range.
 //
 // Bounds are whole keys, and follow the direction of the call: it begins at `from` or behind `after`, and ends ahead of
 // `before`. Among the keys 1 to 5, `{ from: "2", before: "4" }` selects 2 and 3. With `reverse`, `{ from: "4", before:
@@ -49,8 +49,8 @@ export function boundsOfRead({ from, after, before }: RangeOptions): ReadBounds 
 }
 
 /**
- * A bound that is null is none, as a missing cursor often is. Of `from` and `after`, the narrower counts. @throws
- * InvalidArgumentError
+ * A null bound is ignored, because a missing cursor is often null. Of `from` and `after`, the narrower counts.
+ * @throws InvalidArgumentError
  */
 export function spanOfBounds(prefix: string, bounds: ReadBounds, isReverse = false): Span {
   const from = bounds.from ?? "";

@@ -1,4 +1,5 @@
-// Counts a range by the `total` of its first page.
+// Counts the keys of a range for `countKeys`, without fetching them: the server reports the range's `total` with the
+// first page of a list. In a sharded store, a range that spans folders is counted in every shard.
 
 import { Internal, type CallOptions, type Clock } from "../../../runtime/index.js";
 import type { ServiceCallOptions } from "../../../service/internal.js";

@@ -211,7 +211,7 @@ export class PageReader {
     if (ahead.more) this.#lastKey = page.at(-1)?.[KeyValueAt.key];
   }
 
-  /** Throws if the read's revision has been recalled since the previous page. */
+  /** Throws if, since the previous page, a diverged replica has recalled (declared suspect) the read's revision. */
   #checkRecall(page: ListResult): void {
     if (this.#previous === undefined) return;
     const [known = 0] = this.#previous[ListResultAt.recall] ?? [];

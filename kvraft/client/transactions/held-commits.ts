@@ -1,3 +1,6 @@
+// Spares `Clerk.transaction` commits that are bound to fail. A commit is *held* while the Clerk has not sent it,
+// because it must wait for earlier calls on its keys (service/client/key-order.ts).
+
 import { getOrMake, KeyMap } from "../../../runtime/index.js";
 import { endEarly, type Call } from "../../../service/internal.js";
 import type { Condition, RangeCondition, SimpleOp } from "../../commands.js";

@@ -1,8 +1,9 @@
 import { KeyMap } from "../../../runtime/index.js";
 
 /**
- * Detects that an attempt of a transaction has fixed its revision before an earlier write of its own clerk ended, and
- * has read that write's key. Its commit would take a log entry and a sync only to fail.
+ * Detects an attempt of `Clerk.transaction` that is bound to conflict with its own clerk. An attempt reads all keys at
+ * one revision. It is stale if it chose that revision while an earlier write of the clerk was pending, and has read
+ * that write's key. Its commit would take a log entry and a sync only to fail.
  */
 export class StaleReads {
   isStale = false;

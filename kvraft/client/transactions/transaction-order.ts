@@ -1,3 +1,6 @@
+// Orders a `Clerk.transaction` among the other calls of its Clerk. The transaction has a *claim*: a reserved position
+// in the Clerk's call order, to which it adds each key that it uses.
+
 import type { Clock, TimerHandle } from "../../../runtime/index.js";
 import type { Claim } from "../../../service/internal.js";
 

@@ -1,3 +1,7 @@
+// `Clerk.transaction`: optimistic concurrency control on the client. Each `Attempt` runs the program's function, reads
+// at one revision and buffers the writes. It commits them with one command, on the condition that nothing that it has
+// read has changed. Otherwise the function runs again. transactor.ts connects the attempts to the Clerk.
+
 import { InvalidArgumentError, KeyMap, onAbort, realClockOf, type Runtime } from "../../../runtime/index.js";
 import {
   Field,

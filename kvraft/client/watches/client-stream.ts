@@ -1,4 +1,5 @@
-// The client's side of a watch stream; see stream-protocol.ts. All clerks that share sessions share one stream.
+// The client's side of a watch stream, which multiplexes watches and lock waiters over one long poll
+// (kvraft/stream-protocol.ts). All clerks that share sessions share one stream.
 //
 // The stream exists on the leader only while there are subscriptions. When the leader changes or has dropped it, every
 // subscription is sent again from its current position, a limited number at a time, so that other calls are not held

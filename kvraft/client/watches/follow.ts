@@ -184,7 +184,8 @@ export async function* listAndWatch(
   for (;;) {
     try {
       const { entries, revision } = await store.entries(prefix, options);
-      // The watch begins before the caller gets the list, so that a recall reaches it however long the caller takes.
+      // The watch begins before the caller gets the list, so that the notice of a diverged replica (a recall) reaches
+      // the watch however long the caller takes.
       const watch = store.watch(prefix, { from: revision + 1, ...options })[Symbol.asyncIterator]();
       try {
         yield remember({ revision, changes: differenceOf(known, entries) }, watch);

@@ -147,7 +147,10 @@ class Watch implements StreamListener {
   /** The watch's id in the stream, or 0 while it is not subscribed. */
   #id = 0;
   #isSynced = false;
-  /** The last recall that is known to precede the watch, or 0. */
+  /**
+   * The last recall that is known to precede the watch, or 0. A recall is the notice that a replica has diverged, which
+   * ends the watches that it may have served.
+   */
   #recall = 0;
   /** Whether the watch has had no item since the last progress notification. */
   #isQuiet = false;
@@ -217,8 +220,7 @@ class Watch implements StreamListener {
     if (!this.#hasReturned) await rejectAtCaller(this.#error);
   }
 
-  // ---- the buffer
-  // ---------------------------------------------------------------------------------------------------------
+  // ---- the buffer ---------------------------------------------------------------------------------------------------
 
   /** Buffers the changes of a revision that the watch reports, if there are any. */
   #receive(row: RevisionRow): void {
@@ -262,8 +264,7 @@ class Watch implements StreamListener {
     else this.#longPoll();
   }
 
-  // ---- probes and long polls
-  // ----------------------------------------------------------------------------------------------
+  // ---- probes and long polls ----------------------------------------------------------------------------------------
 
   #probe(): void {
     const options = { name: this.name, isExact: this.isExact, goesFirst: this.#next === 0, onBegin: this.#onBegin() };
@@ -324,8 +325,7 @@ class Watch implements StreamListener {
     );
   }
 
-  // ---- the stream
-  // ---------------------------------------------------------------------------------------------------------
+  // ---- the stream ---------------------------------------------------------------------------------------------------
 
   /**
    * The next revision that the watch needs. The stream advances all synced watches at once while their keys do not
@@ -387,8 +387,7 @@ class Watch implements StreamListener {
     this.#id = 0;
   }
 
-  // ---- the end
-  // ------------------------------------------------------------------------------------------------------------
+  // ---- the end ------------------------------------------------------------------------------------------------------
 
   /** Ends the watch with an error, which the iterator throws after it has yielded the buffered changes. */
   onError(error: Error): void {
