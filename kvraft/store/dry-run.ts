@@ -1,4 +1,6 @@
-// Undoing a large deleteRange costs a step for each key. So a transaction with one first has a cheap dry run, which is
+// The dry run of a transaction that deletes a large range, for transactions.ts.
+//
+// Undoing a large deleteRange costs a step for each key. So such a transaction first has a cheap dry run, which is
 // rolled back, to find out whether the store would refuse it.
 //
 // In the dry run each deleteRange deletes only the keys that the transaction names. The other operations cannot tell

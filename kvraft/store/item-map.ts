@@ -1,4 +1,5 @@
-// The items of a store by key, with lazy deletion for the keys of a large lease.
+// The items of a store (its keys with their values and metadata) in a B+tree, with lazy deletion for the keys of a
+// large lease.
 //
 // Those keys lie anywhere between the others, so they cannot be cut out as a range is. Instead the lease's sorted list
 // of them becomes a list of tombstones: its items stay in the tree, every read skips them, and `purgeHidden` removes

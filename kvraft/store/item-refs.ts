@@ -1,4 +1,5 @@
-// References to items, for readers that hold many.
+// References to the store's items (keys with their values), for reads that find many, such as a large range of etcd's
+// API. Most items are stored as packed records in the pages of a B+tree (tree/page.ts).
 //
 // Decoding an item copies its key and value to V8's heap, which may be much smaller than the store. A lazy item leaves
 // its value in the page or in the history until it is read, and `ItemRefs` keeps only the place of each lazy item. A

@@ -1,4 +1,6 @@
-// The long keys of a lease that is an object. In place of a copy, the lease holds a pointer to the item's own record.
+// Saves memory for long keys that are attached to a lease. A lease must know its keys. In place of a copy of a long
+// key, it holds a pointer to the key's record in the store's B+tree (tree/leaf.ts). This file serves the leases that
+// are objects (leases/granted.ts), and key-refs.ts those that are packed records.
 //
 // A record keeps its key until the tree rebuilds its leaf and reuses the buffer. So each buffer knows the pointers into
 // it. At a rebuild they follow their records, and one whose record is gone takes a copy of its key. A pointer is

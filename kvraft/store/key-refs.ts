@@ -1,4 +1,5 @@
-// The way from a TTL to its key, if that key is too long to copy.
+// Finds the key that belongs to a TTL, if that key is too long to copy. Each TTL is a lease that is dedicated to one
+// key (leases/ttl-leases.ts), and the key is a record in a leaf of the store's B+tree.
 //
 // An expiry names only leases, so each TTL must know its key. The store counts at most 200 bytes for that. In place of
 // a long key, a TTL therefore has a pointer to the item's own record. The tree reuses a buffer only when it rebuilds a

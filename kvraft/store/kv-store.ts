@@ -1,9 +1,14 @@
-// The replicated state machine. `Keyspace` holds the current keys and leases, and `Writer` applies commands to it. Each
-// revision's undo log feeds the `History` (old revisions) and the `Fanout` (watches). Replicas must agree, so behaviour
-// that differs between cluster versions depends on `context.rules`. Keys are stored as bytes (keys.ts): the Clerk's
-// commands and queries are converted as they enter, and their results as they leave.
+// The replicated state machine of the key/value store. `Keyspace` holds the current keys and leases, and `Writer`
+// applies commands to it. Each revision's undo log feeds the `History` (old revisions) and the `Fanout` (watches).
+// Replicas must agree, so behaviour that differs between cluster versions depends on `context.rules`, the cluster
+// version. Keys are stored as bytes (keys.ts): the Clerk's commands and queries are converted as they enter, and their
+// results as they leave.
 //
 // An Append passes `apply`, and takes effect in writer.ts.
+//
+// A Get ends in `query`, where it arrives as a bare string, its key. By then service/server/queries.ts has confirmed
+// that this server still leads, and the server has applied all that was committed before the Get. So a plain lookup is
+// linearizable. The reply carries the value and version, or null, and resolves the Clerk's promise.
 
 import { allowShadowing, Internal, mustPause, runToEnd, type Steps } from "../../runtime/index.js";
 import { SnapshotChunks, supports, type StateMachine } from "../../service/internal.js";
@@ -59,8 +64,9 @@ interface StoreHooks {
   onDamagedCopy?: ((key: string) => void) | undefined;
   listener?: StoreListener | undefined;
   /**
-   * The last recall, which found the store at `revision`. A diverged replica may have served wrong data up to `served`,
-   * which is higher if it has applied writes that the others refused. A later recall has a higher `index`.
+   * The last recall: a diverged replica's notice that ends the watches and scans which it has served. The store was
+   * then at `revision`. A diverged replica may have served wrong data up to `served`, which is higher if it has applied
+   * writes that the others refused. A later recall has a higher `index`.
    */
   recall?: { readonly index: number; readonly revision: number; readonly served: number; readonly atMs: number };
   /** Set it before the first restore. */
@@ -241,8 +247,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     yield* this.#history.upgrade();
   }
 
-  // ---- queries
-  // ------------------------------------------------------------------------------------------------------------
+  // ---- queries ------------------------------------------------------------------------------------------------------
 
   query(query: string): ReadResult;
   query(query: Query): QueryResult | Promise<QueryResult>;
@@ -307,8 +312,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     return page[ChangesResultAt.changes]?.length === 0 ? this.#watchers.wait(prefix, page[0]) : page;
   }
 
-  // ---- commands
-  // -----------------------------------------------------------------------------------------------------------
+  // ---- commands -----------------------------------------------------------------------------------------------------
 
   /** Applies one write or `LeaderOp`. See `WriteResult` for the meaning of the result. */
   apply(op: WriteOp, context: WriteContext): WriteResult {
@@ -401,8 +405,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     if (this.#hooks.onWork === undefined) this.#keys.collect(1);
   }
 
-  // ---- snapshots
-  // ----------------------------------------------------------------------------------------------------------
+  // ---- snapshots ----------------------------------------------------------------------------------------------------
 
   /**
    * Returns a copy-on-write snapshot of the current state. Chunks are encoded lazily, and writes may be applied in

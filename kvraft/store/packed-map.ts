@@ -2,7 +2,7 @@ import type { MapItem } from "./tree/leaf.js";
 import type { RecordFormat } from "./tree/records.js";
 import { SortedList } from "./tree/sorted-list.js";
 
-/** The tree expects a version and a time in every record. The time holds the entry's value. */
+/** The B+tree expects `version` and `modified` in every record. Here `modified` holds the entry's value. */
 const ENTRY_RECORD: RecordFormat<MapItem> = {
   fits: () => true,
   write({ modified }, output): void {

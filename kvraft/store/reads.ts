@@ -1,3 +1,6 @@
+// Answers the Clerk's queries `entry`, `list` and `changes` from one replica, for kv-store.ts. A read at an earlier
+// revision combines the present keys with the history's undo log. Lists and changes come in pages of bounded size.
+
 import { SLICE_WORK, utf8Length, workDone } from "../../runtime/index.js";
 import { supports } from "../../service/internal.js";
 import { KeyValueAt, ListFlag, ListQueryAt } from "../commands.js";

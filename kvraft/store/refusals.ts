@@ -1,3 +1,6 @@
+// Decides whether the store must refuse a write, because it would exceed a limit or is an invalid increment. A refusal
+// is a result and not an exception, because it arises in `apply`, where every replica must decide alike.
+
 import { supports, type ApplyContext } from "../../service/internal.js";
 import { Refused, type Refusal } from "../commands.js";
 import { bytesOf, countsTheSame, heapBytesOf, LEASE_OBJECT_BYTES, type Sized } from "./items/footprint.js";

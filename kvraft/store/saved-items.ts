@@ -1,5 +1,5 @@
-// Validates a snapshot's page of items, and decodes as few of them as it can, because that would take most of a
-// restore's time.
+// Validates a page of packed items (tree/saved-pages.ts) when a snapshot is restored. Decoding every item would take
+// most of the restore's time. So items of the same sizes are counted together, and only one sample of them is decoded.
 
 import { utf8Length } from "../../runtime/index.js";
 import type { Int64 } from "../etcd-commands.js";

@@ -1,5 +1,5 @@
-// Applies a transaction: evaluates its conditions, runs one branch, and rolls that branch back if the store refuses a
-// step.
+// Applies a Clerk's transaction to the store, for writer.ts: evaluates its conditions, runs one branch, and rolls that
+// branch back if the store refuses a step. The generators yield where the server may pause a long command.
 
 import { mustPause, someInSteps, type Steps } from "../../runtime/index.js";
 import { supports } from "../../service/internal.js";

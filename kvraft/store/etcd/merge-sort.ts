@@ -1,5 +1,6 @@
-// Bottom-up merge sort, which can pause unlike `Array.sort`. It sorts indexes outside V8's heap, and yields its work as
-// ranges.ts does. Replicas refuse transactions by that work, so its amounts must not change.
+// Bottom-up merge sort for etcd's sorted ranges. Unlike `Array.sort` it can pause: it is a generator that yields the
+// amount of work that it has done, as those in ranges.ts do. It sorts indexes outside V8's heap. Replicas refuse
+// transactions by that work, so its amounts must not change.
 
 import type { ItemRefs } from "../item-refs.js";
 import type { NumberList } from "../number-list.js";

@@ -76,8 +76,7 @@ function compareValues(a: StoredValue, b: StoredValue): number {
   return isSameOrder ? compareOrdered(a, b) : Buffer.compare(bytesOf(a), bytesOf(b));
 }
 
-// ---- comparisons
-// ------------------------------------------------------------------------------------------------------------------
+// ---- comparisons ----------------------------------------------------------------------------------------------------
 
 /**
  * Evaluates the comparisons of a transaction and of those nested in its chosen branch. Appends the outcomes in
@@ -129,8 +128,7 @@ function satisfies(order: number, result: number): boolean {
   return (order === 0) === (result === CompareResult.equal);
 }
 
-// ---- ranges
-// -----------------------------------------------------------------------------------------------------------------------
+// ---- ranges ---------------------------------------------------------------------------------------------------------
 
 export const isKeysOnly = (step: RangeStep): boolean => (step[RangeStepAt.flags] & RangeFlag.keysOnly) !== 0;
 

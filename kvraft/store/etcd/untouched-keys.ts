@@ -1,5 +1,5 @@
-// A view of the keys that the earlier steps of a transaction have neither put nor deleted. It predicts what later steps
-// will read, without changing the store.
+// A view of the keys that the earlier steps of an etcd transaction have neither put nor deleted. With it, the dry run
+// in writes.ts predicts what later steps will read, without changing the store.
 
 import { bisect } from "../../../runtime/index.js";
 import type { ByteString } from "../../etcd-commands.js";

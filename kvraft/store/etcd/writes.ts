@@ -1,4 +1,4 @@
-// Applies the commands of etcd-commands.ts.
+// Applies the commands of etcd's API (kvraft/etcd-commands.ts) to the store: transactions, compaction and leases.
 //
 // A transaction first evaluates all comparisons, including nested ones, on the state before its first step. It then
 // checks the chosen steps, puts before ranges as etcd does, and runs them. A failure undoes everything. Its reads have

@@ -1,5 +1,6 @@
-// The changes of the history by position. They lie in segments, each of which can become a byte page once all its
-// changes are there.
+// The storage of the store's history (history.ts): a sequence of undo records, each a key's state before a change,
+// addressed by position. The records lie in segments of 128. A full segment can be packed into one buffer
+// (tree/page.ts), so that a long history does not burden the garbage collector.
 
 import { ChunkedArray } from "../../../runtime/index.js";
 import { utf16LengthOf } from "../../keys.js";

@@ -1,3 +1,6 @@
+// What one revision of the store has changed. A command leaves an undo log, in which a key may appear several times. A
+// `Changeset` reduces that log to each key's state before the revision, for the history and the watches.
+
 import { chargeBytes, KeyMap, mustPause, type Steps } from "../../../runtime/index.js";
 import { pastOf, type Past } from "./change-log.js";
 import type { RemovedItems } from "../item-map.js";

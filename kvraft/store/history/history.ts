@@ -1,8 +1,9 @@
 // The recent changes of a store, so that watches can resume and reads can see an earlier revision.
 //
-// It is an undo log: it holds each key's state before a change. The state after is in the key's next change or in the
-// store. It is in the order of revisions, and a second index lists the changes of each key. That index is built only
-// when a read needs it, so plain writes do not pay for it; reads of the last few changes scan the log instead.
+// The history is an undo log: it holds each key's state before a change. The state after is in the key's next change or
+// in the store. The log is in the order of revisions, and a second index lists the changes of each key. That index is
+// built only when a read needs it, so plain writes do not pay for it; reads of the last few changes scan the log
+// instead.
 
 import { bisect, charge, KeyMap, KeySet, mustPause, type Steps } from "../../../runtime/index.js";
 import { isVersion1Key, prefixEnd, upgradedKey } from "../../keys.js";
@@ -287,8 +288,7 @@ export class History {
     return position;
   }
 
-  // ---- the index by key
-  // ---------------------------------------------------------------------------------------------------
+  // ---- the index by key ---------------------------------------------------------------------------------------------
 
   #dropIndex(): void {
     if (this.#index.size > 0) this.#index = new SortedList(KEY_CHANGES_RECORD);
@@ -358,8 +358,7 @@ export class History {
     return itemBeforeAppend(before, appendedAt, text.value);
   }
 
-  // ---- reads: no revision may be compacted
-  // --------------------------------------------------------------------------------
+  // ---- reads: no revision may be compacted --------------------------------------------------------------------------
 
   /** Returns a key as it was at `revision`. */
   itemAt(key: string, revision: number, now: Lookup): Item | null {

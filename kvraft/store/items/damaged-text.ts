@@ -1,6 +1,9 @@
+// Detects that the replay of an old log may have lost writes, so that the node can warn (server/space/replay-check.ts).
+//
 // On Node 25.4 and later, releases 0.3.0 to 0.5.0 may store zero bytes in place of the end of a put or an append. Their
 // logs have the whole text. So if a client has read damaged text and then compared it, the comparison held for the old
-// release, and fails in a replay. No decision may change, because 0.6.0 has decided such comparisons as this code does.
+// release, and fails in a replay. The outcome of the comparison must stay as it is, because 0.6.0 has decided such
+// comparisons as this code does.
 
 import type { Value } from "../../values.js";
 import type { Item } from "./items.js";

@@ -1,4 +1,5 @@
-// The estimated memory of a store's items, by which writes are refused.
+// Estimates the memory of a store's items (its keys with their values). The store refuses a write that would take this
+// estimate beyond its limits.
 //
 // Replicas must agree on it, so it depends only on the items and the cluster version, never on the layout of pages. Up
 // to version 3 it counts every item as objects on V8's heap, because a peer may hold it so. From version 4 on, a short

@@ -1,3 +1,6 @@
+// The `Item`, in which the store holds a key with its value and metadata. This file also has the constants by which an
+// item counts against the memory limit, and evaluates a transaction's condition on an item.
+
 import { chargeBytes, InvariantError, utf8Length } from "../../../runtime/index.js";
 import { Field, type Condition, type KeyValue, type Value } from "../../commands.js";
 import type { Int64 } from "../../etcd-commands.js";

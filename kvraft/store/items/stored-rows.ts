@@ -1,5 +1,6 @@
-// Changes on their way to the Clerk's watches. Their long text is decoded only when it is sent, because each watch
-// would otherwise queue a copy of its own on the heap.
+// The form in which the server queues changes for the Clerk's watches. Long text stays in its stored form, UTF-8
+// outside the heap (stored-value.ts), and is decoded only when it is sent, because each watch would otherwise queue a
+// copy of its own on the heap.
 
 import { KeyValueAt, type ChangeRow, type RevisionRow } from "../../commands.js";
 import { fromByteString } from "../../keys.js";

@@ -1,3 +1,6 @@
+// One lease as the store holds it (`Granted`): its TTL, its owner and the sorted set of its keys. leases.ts has the
+// table of all leases. The keys are in an array while they are few, and otherwise in a B+tree.
+
 import type { Int64 } from "../../etcd-commands.js";
 import { fromByteString } from "../../keys.js";
 import type { Item, Lookup } from "../items/items.js";
@@ -46,7 +49,8 @@ export class Granted {
   readonly owner: string | undefined;
   readonly epoch: Epoch;
   /**
-   * The lease's indexes in the lease table and in the leader's deadline heap, or -1. One of `TtlLeases` is in neither.
+   * The lease's indexes in the lease table and in the leader's deadline heap, or -1. A lease in `TtlLeases` is in
+   * neither.
    */
   slot = -1;
   heapIndex = -1;

@@ -294,8 +294,7 @@ export class Leases {
     if (ttlStartOf(epoch) !== undefined) this.ttlClock.leases += change;
   }
 
-  // ---- transactions
-  // -------------------------------------------------------------------------------------------------------
+  // ---- transactions -------------------------------------------------------------------------------------------------
 
   /**
    * Starts keeping the leases that end during a transaction, so that a rollback can revive them with their deadlines.
@@ -334,8 +333,7 @@ export class Leases {
     this.#held = null;
   }
 
-  // ---- the lease clock
-  // ----------------------------------------------------------------------------------------------------
+  // ---- the lease clock ----------------------------------------------------------------------------------------------
 
   /**
    * Returns how much of its TTL a lease had left when the lease clock showed `clockMs`, and the TTL clock `ttlClockMs`.
@@ -392,8 +390,7 @@ export class Leases {
     }
   }
 
-  // ---- snapshots
-  // ----------------------------------------------------------------------------------------------------------
+  // ---- snapshots ----------------------------------------------------------------------------------------------------
 
   /** Returns a snapshot of the current leases. The rows are built lazily. */
   snapshot(): Iterable<TimedLeaseRow> {

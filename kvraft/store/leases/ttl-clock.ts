@@ -1,9 +1,10 @@
 // The replicated clock of keys with a TTL. Unlike the lease clock (leases.ts), it also counts the time without a
 // leader.
 //
-// A leader advances it by its monotonic clock, through the stamps on its checkpoints and on the writes that set a TTL.
-// Each stamp also holds the wall-clock time, so the next leader can add what has passed since the last one. A TTL
-// starts at the stamp of its own write, and so runs even if the cluster stops right after that write.
+// A leader advances it by its monotonic clock, through the timestamps (*stamps*, kvraft/stamps.ts) on its checkpoint
+// entries and on the writes that set a TTL. Each stamp also holds the wall-clock time, so the next leader can add what
+// has passed since the last one. A TTL starts at the stamp of its own write, and so runs even if the cluster stops
+// right after that write.
 //
 // For example, a put with a TTL of 60 s has the stamp (100 s, 12:00:00), so its key ends at 160 s. The cluster stops at
 // once. The next leader begins at 12:00:45 and sets the clock to 145 s, which leaves the key 15 s.

@@ -1,8 +1,9 @@
-// The leases of keys with a TTL, as records in a tree by id. There may be one for every key, so none has an object.
+// The leases behind keys with a TTL: each such key has a dedicated lease. There may be one for every key of the store,
+// so they are packed records in a B+tree by id, and not objects.
 //
 // The same tree is the priority queue from which the leader takes the leases that are due. A lease's weight is its
-// negated end on the TTL clock, so the heaviest one ends first. Every replica maintains that queue, and a new leader
-// need not build one.
+// negated end on the TTL clock (ttl-clock.ts), so the heaviest one ends first. Every replica maintains that queue, and
+// a new leader need not build one.
 //
 // For example, a TTL of 60 s that starts at 100 s weighs -160,000. One of 5 s that starts at 120 s weighs -125,000. The
 // second is heavier, so `nextEndMs` is 125,000.
@@ -153,8 +154,7 @@ export class TtlLeases {
     for (const record of records) yield this.leaseOf(record);
   }
 
-  // ---- the queue: all times are on the TTL clock
-  // --------------------------------------------------------------------------
+  // ---- the queue: all times are on the TTL clock --------------------------------------------------------------------
 
   /** No lease in the queue ends before this. */
   get nextEndMs(): number {
@@ -184,8 +184,7 @@ export class TtlLeases {
     for (let key = this.#records.reweigh(""); key !== undefined; key = this.#records.reweigh(key)) yield;
   }
 
-  // ---- snapshots
-  // ----------------------------------------------------------------------------------------------------------
+  // ---- snapshots ----------------------------------------------------------------------------------------------------
 
   /** Returns the leaves as they are now, or null if a lease has several keys, which its record cannot name. */
   leaves(): Iterable<Leaf<TtlRecord>> | null {

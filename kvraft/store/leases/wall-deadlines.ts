@@ -1,10 +1,10 @@
 // The wall-clock deadlines of keys with a TTL, from cluster version 4 on.
 //
-// A key's deadline is its end on the TTL clock plus an offset: how far the wall clock was ahead of the TTL clock at its
-// write. That offset rarely changes, so it is run-length encoded: consecutive writes with about the same offset form a
-// cohort. A key therefore needs no memory for its deadline, and counting downtime costs the same for any number of
-// keys. The cohorts travel at the end of a snapshot's header, which release 0.3.0 ignores, so a shard can still move to
-// a group of that release.
+// A key's deadline is its end on the replicated TTL clock (ttl-clock.ts) plus an offset: how far the wall clock was
+// ahead of the TTL clock at its write. That offset rarely changes, so it is run-length encoded: consecutive writes with
+// about the same offset form a cohort. A key therefore needs no memory for its deadline, and counting downtime costs
+// the same for any number of keys. The cohorts travel at the end of a snapshot's header, which release 0.3.0 ignores,
+// so a shard can still move to a group of that release.
 //
 // For example, key A is put at 100 s on the TTL clock, at 12:00:00. The wall clocks are then set back an hour, and key
 // B is put at 110 s, at 11:00:10. Its offset differs, so it begins a new cohort. The cluster stops, and starts at

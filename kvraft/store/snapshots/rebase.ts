@@ -1,5 +1,6 @@
-// Rebases a store that comes from a backup. The cluster that the backup was taken from went on, and gave out revisions,
-// versions and fencing tokens that the backup does not know. So the new cluster begins at a floor above all of them.
+// Raises the revision and all key versions of a store that is restored from a backup. The cluster that the backup was
+// taken from went on, and gave out revisions, versions and fencing tokens that the backup does not know. So the new
+// cluster begins at a *floor*, a number above all of them.
 //
 // For example, a backup has a key at version 7, and the old cluster later wrote version 8, which a client has read.
 // Without a floor, the new cluster's next write would also be version 8, and that client's compare-and-swap would

@@ -1,4 +1,5 @@
-// Reads the snapshots of all cluster versions. store-snapshot.ts describes their format.
+// Builds a store's state from the chunks of a snapshot of any cluster version, for `KvStore.restore`. store-snapshot.ts
+// describes the format.
 //
 // To start sooner from its own snapshot, a node decodes the first 16 MiB of the history only afterwards. It defers
 // nothing if the history lasts until etcd's Compact.

@@ -1,3 +1,6 @@
+// A checksum of a store's snapshot, with which the copies of a moving shard are compared
+// (shards/server/move-digest.ts).
+
 import { decode, encodeBriefly } from "../../../runtime/index.js";
 import { extendChecksum } from "../../../service/internal.js";
 import { ChunkKind, FORMAT, ITEM_CELLS, TIMED_LEASE_CELLS } from "./store-snapshot.js";

@@ -1,4 +1,6 @@
-// The inner nodes of the B+tree, and the walk over the leaves below one.
+// The inner nodes of the store's copy-on-write B+tree (sorted-list.ts), and the iteration over the leaves below a node.
+// Each node also knows the number of items below it, their latest change, and their highest weight (`Schema` in
+// leaf.ts).
 
 import { charge } from "../../../runtime/index.js";
 import { Leaf, type MapItem } from "./leaf.js";

@@ -1,4 +1,5 @@
-// The buffers of leaves: their sizes, and a free list that spares the garbage collector most of them.
+// Allocates the buffers in which the B+tree's leaves (leaf.ts) keep their records. A free list reuses buffers, to spare
+// the garbage collector. A leaf's *load* is about the bytes of its records (`loadOf` in leaf.ts).
 
 import { allocate, MAX_RECORD_BYTES, NO_BYTES, type PageBytes } from "./records.js";
 

@@ -1,5 +1,6 @@
-// A fingerprint is a one-byte hash of a key, held as one character. A leaf keeps those of its keys side by side, as in
-// the FPTree (Oukid et al., 2016), so that a lookup usually reads a single record. They are never stored or sent.
+// A fingerprint is a one-byte hash of a key, held as one character. A leaf of the B+tree keeps the fingerprints of its
+// keys side by side, as in the FPTree (Oukid et al., 2016), so that a lookup usually reads a single record. They are
+// never stored or sent.
 
 import type { Page } from "./page.js";
 import { HEADER_BYTES, keyLengthAt, type Keyed } from "./records.js";

@@ -1,8 +1,8 @@
-// A leaf of the B+tree: a sorted page that can change.
+// A leaf of the store's copy-on-write B+tree (sorted-list.ts): a sorted page (page.ts) that can change.
 //
 // A copy of a leaf shares its buffer with the original. It only appends to that buffer, beyond all that the original
-// reads, so a write under a held view copies the slots but no records. When the buffer is full, the tree replaces the
-// leaf.
+// reads, so while a reader holds a frozen view of the tree, a write copies the slots but no records. When the buffer is
+// full, the tree replaces the leaf.
 
 import { FILL, isOversized, PAGE_BYTES, takeBuffer } from "./buffers.js";
 import { fingerprintOf, fingerprintsOf } from "./fingerprints.js";

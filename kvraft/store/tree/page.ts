@@ -1,4 +1,5 @@
-// A slotted page: a list of items, most of which are records in one buffer.
+// A slotted page, as in a database: a list of items, most of which are packed as records (records.ts) in one buffer.
+// The leaves of the store's B+tree and the segments of its history are such pages.
 //
 // The slots are in the order of the list, and the records in any order, with gaps where deleted ones were. Only
 // `Packer` copies records out of a page, and it leaves the gaps behind, so no deleted value reaches a file or a peer.

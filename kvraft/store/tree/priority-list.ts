@@ -1,6 +1,6 @@
-// A sorted list that is also a priority queue, as in a tournament tree: each node knows the highest weight below it, so
-// the queue takes no memory for an item. These methods change only the weights of nodes, which no view reads, so they
-// copy nothing.
+// A B+tree (sorted-list.ts) that is also a priority queue, with which the store finds the next TTL to expire. It works
+// as in a tournament tree: each node knows the highest weight below it, so the queue takes no memory for an item. These
+// methods change only the weights of nodes, which no view reads, so they copy nothing.
 
 import { Branch, type TreeNode } from "./branch.js";
 import type { Leaf, MapItem, Schema } from "./leaf.js";

@@ -1,4 +1,4 @@
-// The encoding of one item as a record in a page.
+// The binary encoding of one item as a record in a page (page.ts) of the store's B+tree or history.
 //
 // A record begins with its own size and the length of its key, as two little-endian bytes each. The key follows, one
 // byte for each character, and then the fields that a `RecordFormat` writes. Snapshots of cluster version 4 hold

@@ -1,5 +1,5 @@
-// Pages on their way to and from a snapshot. A saved page is a sequence of records in the order of their keys, without
-// gaps.
+// Writes the leaves of the store's B+tree to a snapshot as pages, and validates the pages that a restore reads. A saved
+// page is a sequence of records (records.ts) in the order of their keys, without gaps.
 
 import { isBytes } from "../../../runtime/index.js";
 import type { Leaf, MapItem } from "./leaf.js";

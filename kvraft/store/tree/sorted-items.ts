@@ -1,5 +1,6 @@
-// The reads of a B+tree. Ranges are half-open, and an empty upper bound means unbounded. Every method charges the work
-// meter.
+// The read-only half of the store's B+tree, which is also the type of its frozen views. sorted-list.ts adds the writes.
+// Ranges are half-open, and an empty upper bound means unbounded. Every method reports its work with `charge`
+// (runtime/scheduling/work.ts), so that a long operation knows when to pause.
 
 import { charge } from "../../../runtime/index.js";
 import { Branch, leavesOf, type TreeNode } from "./branch.js";

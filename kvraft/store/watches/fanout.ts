@@ -1,4 +1,5 @@
-// The dispatcher of the Clerk's watches, each of which watches a prefix.
+// Hands each revision's changes to the Clerk's watches, each of which watches a prefix. dispatcher.ts has the part that
+// this shares with etcd's watches.
 //
 // Revisions are dispatched at once until a budget of steps is used up. After that they wait in order, and `work`
 // continues in slices. Prefixes and rows are the Clerk's text. The dispatcher matches their bytes, which do not depend
