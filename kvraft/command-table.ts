@@ -1,5 +1,6 @@
-// All facts about each kind of command, apart from its effect (store/writer.ts). A new kind does not compile without
-// its row.
+// A table of the store's commands (commands.ts), from which validation, permissions and version checks read. A row has
+// all facts about one kind of command, apart from its effect (store/writer.ts). A new kind does not compile without its
+// row.
 
 import { isCount } from "../runtime/index.js";
 import { SINCE } from "../service/internal.js";
@@ -16,10 +17,11 @@ type Command = WriteOp | LeaderOp | TransactionOp;
 type CommandOf<Kind> = Extract<Command, readonly [Kind, ...unknown[]]>;
 
 interface Facts<Op> {
-  /** Where a client may send it: alone, as a step of a transaction, or alone to a shard. */
+  /** Where a client may send the command: alone, as a step of a transaction, or alone to a shard. */
   readonly places: readonly Place[];
   /**
-   * Checks its length, and the fields other than keys. The store must be able to apply and snapshot all that passes.
+   * Checks the tuple's length, and the fields other than keys. The store must be able to apply and snapshot all that
+   * passes.
    */
   readonly isValid: (op: readonly unknown[]) => boolean;
   /** The positions of its keys, prefixes and bounds, which are text on the wire and bytes in the store. */

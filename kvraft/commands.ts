@@ -1,14 +1,14 @@
-import { EtcdKind, type EtcdOp, type EtcdTxnResult, type Failed, type Int64 } from "./etcd-commands.js";
-import type { SharedLeaseRow, SizeRow, SurveyPage } from "./survey.js";
-import type { Value } from "./values.js";
-
-export { isText, isTtl, MAX_TTL_MS, type Value } from "./values.js";
-
 // The store's commands, queries and results. command-table.ts has the facts about each kind of command.
 //
 // They are sent and stored as positional tuples of numbers and strings, because a small cluster may limit its log to a
 // few thousand bytes. The numeric kinds are part of the log format and never change their meaning. The constant beside
 // each type, such as `PutAt`, names its positions: `op[PutAt.value]`.
+
+import { EtcdKind, type EtcdOp, type EtcdTxnResult, type Failed, type Int64 } from "./etcd-commands.js";
+import type { SharedLeaseRow, SizeRow, SurveyPage } from "./survey.js";
+import type { Value } from "./values.js";
+
+export { isText, isTtl, MAX_TTL_MS, type Value } from "./values.js";
 
 /** The kinds of writes. The kind is the first element of a write's tuple. */
 export const OpKind = {
@@ -247,8 +247,7 @@ export type KeyValue = readonly [key: string, value: Value | null, version: numb
 export type TimedKeyValue = readonly [...KeyValue, remainingMs?: number, ttlMs?: number, lease?: number];
 export const KeyValueAt = { key: 0, value: 1, version: 2, created: 3, modified: 4 } as const;
 
-// ---- queries
-// ----------------------------------------------------------------------------------------------------------------
+// ---- queries --------------------------------------------------------------------------------------------------------
 
 /** The kinds of queries. The numbers from 5 to 8 belong to watch streams; see stream-protocol.ts. */
 export const QueryKind = {
@@ -326,7 +325,10 @@ export type ListResult = readonly [
   hasMore: boolean,
   total?: number,
   isByteOrder?: true,
-  /** The last recall of what a diverged replica has served, and the last revision that it covers. */
+  /**
+   * The last recall (a notice that a diverged replica may have served wrong data), and the last revision that it
+   * covers.
+   */
   recall?: readonly [index: number, revision: number],
 ];
 export const ListResultAt = { revision: 0, rows: 1, hasMore: 2, total: 3, isByteOrder: 4, recall: 5 } as const;
@@ -369,8 +371,7 @@ export type QueryResultOf<Q extends Query> = Q extends readonly [keyof LatestRes
     ? QueryResults[Q[0]]
     : ReadResult;
 
-// ---- limits and properties
-// ----------------------------------------------------------------------------------------------------
+// ---- limits and properties ------------------------------------------------------------------------------------------
 
 export const MAX_TRANSACTION_OPS = 1024;
 /** Maximum range conditions in one transaction. Each costs a step per block of keys in its range. */

@@ -1,3 +1,6 @@
+// The keys and changes that a Clerk returns to programs, and their conversion from the tuples on the wire
+// (commands.ts).
+
 import type { ChangeRow, EntryResult, RevisionRow, TimedKeyValue, Value } from "./commands.js";
 
 /** A key with its value and metadata. */

@@ -1,3 +1,5 @@
+// The errors of the key/value store, and the conversion of a write that the store has refused into its error.
+
 import { errorOf, KvraftError } from "../runtime/index.js";
 import { Refused, type Refusal } from "./commands.js";
 

@@ -1,4 +1,4 @@
-// Validates the fields that several kinds of command have.
+// Validates the fields that several kinds of the store's commands share, for the rows of command-table.ts.
 
 import { isCount } from "../runtime/index.js";
 import { ConditionAt, Field, isRange, KEEP_LEASE, MAX_TRANSACTION_OPS, MAX_TRANSACTION_RANGES } from "./commands.js";

@@ -1,6 +1,6 @@
-// The leader's timestamps on log entries, from cluster version 3 on. With them a TTL also counts the time without a
-// leader (store/ttl-clock.ts). A stamp follows the last element of its command, where command-table.ts lets no client
-// put one.
+// Stamps: the leader's timestamps on log entries, from cluster version 3 on. With them a TTL also counts the time
+// without a leader (store/leases/ttl-clock.ts). A stamp follows the last element of its command, where command-table.ts
+// lets no client put one.
 
 import { factsOf } from "./command-table.js";
 import { OpKind, type LeaderOp, type WriteOp } from "./commands.js";

@@ -1,6 +1,6 @@
-// The results of the queries that survey a store: `sizes` and `leases`. Each page shows the latest revision, so no
-// compaction can interrupt a survey. A key or lease that stays unchanged meanwhile appears exactly once, except that an
-// empty lease may repeat.
+// The results of the queries `sizes` and `leases`, with which the command line surveys a store: it pages through the
+// sizes of the keys, or through the leases. Each page shows the latest revision, so no compaction can interrupt a
+// survey. A key or lease that stays unchanged meanwhile appears exactly once, except that an empty lease may repeat.
 
 import type { Int64 } from "./etcd-commands.js";
 

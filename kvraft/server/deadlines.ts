@@ -1,7 +1,9 @@
 // When each lease expires on one leader's monotonic clock.
 //
-// The leader sets the deadline of a lease that is an object, and keeps it in a heap. That of a key's TTL follows from
-// its stamp, and the store has those in order already (ttl-leases.ts).
+// There are two kinds of lease. The lease behind a key's TTL is usually a packed record: its deadline follows from the
+// leader's timestamp on its write, and the store keeps those records in order already (store/leases/ttl-leases.ts). Any
+// other lease is an object, whose deadline the leader sets and keeps in a heap. term-expiry.ts takes the due leases of
+// both kinds from here.
 
 import type { Int64 } from "../etcd-commands.js";
 import type { Granted } from "../store/leases/leases.js";

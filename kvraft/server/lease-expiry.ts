@@ -1,5 +1,6 @@
-// Connects a store's leases to the `TermExpiry` of the term that this server leads, and tells calls when they must wait
-// for it.
+// Lease expiry on one server, across changes of leadership. While the server leads, a `TermExpiry` (term-expiry.ts)
+// holds that term's deadlines and timer. This file starts and stops it, passes it the store's lease events, and tells
+// requests when they must wait, as for a new leader to delete the keys whose TTL has run out.
 
 import { supports } from "../../service/internal.js";
 import { setsTtl } from "../command-table.js";
@@ -79,7 +80,10 @@ export class LeaseExpiry implements LeaseListener {
     return (this.#expiry ??= new TermExpiry(this.#options, term)).catchUp();
   }
 
-  /** Returns a write with a stamp if it sets a TTL. `untilCaughtUp` must have just returned null for it. */
+  /**
+   * Returns a write with the leader's timestamp (stamps.ts) if it sets a TTL. `untilCaughtUp` must have just returned
+   * null for it.
+   */
   stamped<T extends WriteOp | null>(op: T): T {
     const stamp = setsTtl(op) && this.#countsDowntime ? this.#expiry?.stamp() : undefined;
     return stamp === undefined ? op : (withStamp(op as WriteOp, stamp) as T);

@@ -1,9 +1,9 @@
 // Notifies the waiters of a lock or semaphore when they get a permit, at a constant cost for any length of the wait
 // queue.
 //
-// The leader reads a queue once, when its first waiter subscribes, and then follows it through the fan-out. New keys
-// always have the highest creation revision, so insertion order is queue order. A long queue is read in slices from a
-// copy-on-write view, and its changes wait until that is done.
+// The leader reads a queue once, when its first waiter subscribes, and then follows it through the store's dispatcher
+// of watches (store/watches/fanout.ts). New keys always have the highest creation revision, so insertion order is queue
+// order. A long queue is read in slices from a copy-on-write view, and its changes wait until that is done.
 
 import {
   charge,

@@ -1,9 +1,9 @@
-// Ends the leases of users that were removed, or may no longer write, as soon as those leases have no keys.
+// Revokes the leases of users that were removed, or may no longer write, as soon as those leases have no keys.
 //
-// Such a lease can never get a key again, but would take space until its TTL ends, which may be in 100 years. One that
-// has keys keeps its TTL, because its holder may still rely on a lock. Users and leases are in different logs, so this
-// is a reconciler in the store's leader, which also finds what an earlier leader has missed and what has arrived with a
-// shard.
+// Such a lease can never get a key again, but would take space until its TTL ends, which may be in 100 years. A lease
+// that has keys keeps its TTL, because its holder may still rely on a lock. Users and leases are in different logs, so
+// this is a reconciler in the store's leader, which also finds what an earlier leader has missed and what has arrived
+// with a shard.
 
 import { KvraftError, type Clock } from "../../runtime/index.js";
 import { supports, type ReadableState } from "../../service/internal.js";

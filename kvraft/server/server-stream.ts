@@ -1,9 +1,10 @@
 // One client's watch stream on the leader: its subscriptions, and the events that the client has not acknowledged.
 //
-// A synced watch gets its changes from the fan-out as they are applied. When the client falls behind, the watch stops
-// queuing and catches up from the history later, at the client's pace. That backpressure applies per watch, so a busy
-// watch cannot push a quiet one on the same stream out of the history. A new subscription gets its first step at once,
-// however full the stream is.
+// A stream multiplexes a client's watches and lock waiters over one long poll (kvraft/stream-protocol.ts). A *synced*
+// watch has caught up with the store, and gets its changes as they are applied (store/watches/fanout.ts). When the
+// client falls behind, the watch stops queuing and catches up from the history later, at the client's pace. That
+// backpressure applies per watch, so a busy watch cannot push a quiet one on the same stream out of the history. A new
+// subscription gets its first step at once, however full the stream is.
 
 import { Internal } from "../../runtime/index.js";
 import { ChangesResultAt } from "../commands.js";

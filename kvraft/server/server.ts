@@ -1,8 +1,7 @@
 // The key/value server of lab 3: a replicated service (service/server/) whose state machine is `KvStore`.
 //
-//   Put, Append RPC "Request" → the steps in handlers.ts → Raft → applyCh (rsm.ts) → dedup (sessions.ts) →
-//   `KvStore.apply` Get RPC "Ask" → the steps in handlers.ts → read barrier (queries.ts) → `StoreHost.answer` →
-//   `KvStore.query`
+//     Put, Append: RPC "Request" → handlers.ts → Raft → applyCh (rsm.ts) → dedup (sessions.ts) → `KvStore.apply`
+//     Get:         RPC "Ask" → handlers.ts → read barrier (queries.ts) → `StoreHost.answer` → `KvStore.query`
 //
 // Only applied entries change the store, so all replicas agree. What depends on one server's clock or connections, such
 // as expiry timers and watches, lies outside it in store-host.ts. Read service/server/handlers.ts next.

@@ -1,6 +1,8 @@
 // The parts of a server that belong to one store and are not replicated: lease expiry, watch streams, long polls and
 // deferred work. A key/value server has one `StoreHost`, and a shard server one more for each shard that it serves.
 //
+// A Get passes `answer` on its way from service/server/queries.ts to store/kv-store.ts.
+//
 // A query can wait in two places. If `prepare` returns a promise, the whole request waits. If `answer` does, only that
 // query waits, because the client resends it as a long poll. For example, a request gets "config" and "session", whose
 // expiry is stuck on a stalled disk. The reply has the value of "config", and the poll for "session" ends when that key
@@ -52,7 +54,10 @@ import { HAS_STREAMS, isForStream, type StreamQuery } from "../stream-protocol.j
 const IDLE_POLL_MS = 2000;
 /** The saved history is decoded this long after a start, by when a short program has ended. */
 const DECODE_DELAY_MS = 100;
-/** After a recall, the long polls of the diverged leader have this long to arrive. */
+/**
+ * After a recall (a diverged replica's notice that it may have served wrong data), the long polls of the diverged
+ * leader have this long to arrive.
+ */
 const RECALL_MS = 3000;
 
 type SurveyQuery = Extract<Query, readonly [typeof QueryKind.sizes | typeof QueryKind.leases, ...unknown[]]>;

@@ -1,4 +1,5 @@
-// The leader's side of all watch streams of a store; see stream-protocol.ts.
+// The leader's side of all watch streams of a store. A stream multiplexes one client's watches and lock waiters over
+// one long poll (kvraft/stream-protocol.ts).
 //
 // Queries only change bookkeeping. Catching up, building replies and detaching closed streams happen in `#work`, which
 // yields to the event loop after each slice. One timer answers idle polls and closes the streams that no client polls
@@ -259,7 +260,8 @@ export class StreamHub implements StreamHost {
   }
 
   /**
-   * A new watch may begin right after the recalled revisions, because that is where a new list of an idle store leads.
+   * Ends a watch that a diverged replica may have fed, as the store's last recall says. A new watch may begin right
+   * after the recalled revisions, because that is where a new list of an idle store leads.
    */
   #endIfRecalled(stream: ServerStream, watch: Subscription, from: number, isResumed: boolean): void {
     const { recall } = this.store[Internal.hooks];

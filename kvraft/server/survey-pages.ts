@@ -1,4 +1,5 @@
-// Answers the queries of survey.ts, one bounded page at a time.
+// Answers the queries `sizes` and `leases` (kvraft/survey.ts), with which the command line shows what a store holds.
+// Each page is bounded in bytes and in work.
 
 import type { Caller } from "../../labrpc/internal.js";
 import { charge, SLICE_WORK, workDone } from "../../runtime/index.js";

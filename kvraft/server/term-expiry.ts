@@ -1,4 +1,6 @@
-// Expires leases by the leader's monotonic clock.
+// Expires leases and keys with a TTL during one term of leadership. The leader keeps their deadlines on its monotonic
+// clock, and proposes a log entry that deletes those that are due. lease-expiry.ts creates a `TermExpiry` for each
+// term.
 //
 // Due leases are proposed in batches, with a pause between batches and a bound on those in flight, so a
 // million equal TTLs delay neither heartbeats nor clients. If that makes expiry late, new TTLs are throttled
