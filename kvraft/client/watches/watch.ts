@@ -232,14 +232,14 @@ class Watch implements StreamListener {
 
   #put(changes: RevisionRow): void {
     this.#unread.push(changes);
-    this.#count(bytesOf(changes));
+    this.#count(memoryOf(changes));
     this.#isQuiet = false;
     this.#wake?.();
   }
 
   #take(): RevisionRow {
     const changes = this.#unread.shift() as RevisionRow;
-    this.#count(-bytesOf(changes));
+    this.#count(-memoryOf(changes));
     return changes;
   }
 
@@ -411,7 +411,7 @@ class Watch implements StreamListener {
 }
 
 /** Estimates the memory of a revision's changes. */
-function bytesOf(changes: RevisionRow): number {
+function memoryOf(changes: RevisionRow): number {
   let bytes = 0;
   for (const row of changes)
     bytes += CHANGE_BYTES + (typeof row === "number" ? 0 : row[0].length + (row[KeyValueAt.value]?.length ?? 0));

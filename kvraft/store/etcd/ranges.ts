@@ -63,7 +63,7 @@ function* upTo(items: Iterable<Item | null>, rangeEnd: ByteString): Generator<It
   }
 }
 
-const bytesOf = (value: StoredValue): Uint8Array =>
+const toBytes = (value: StoredValue): Uint8Array =>
   typeof value === "string" ? Buffer.from(value) : (undecoded(value) as Uint8Array);
 const compareOrdered = <T>(a: T, b: T): number => (a < b ? -1 : a > b ? 1 : 0);
 
@@ -73,7 +73,7 @@ const compareOrdered = <T>(a: T, b: T): number => (a < b ? -1 : a > b ? 1 : 0);
  */
 function compareValues(a: StoredValue, b: StoredValue): number {
   const isSameOrder = typeof a === "string" && typeof b === "string" && !(dependsOnOrder(a) && dependsOnOrder(b));
-  return isSameOrder ? compareOrdered(a, b) : Buffer.compare(bytesOf(a), bytesOf(b));
+  return isSameOrder ? compareOrdered(a, b) : Buffer.compare(toBytes(a), toBytes(b));
 }
 
 // ---- comparisons ----------------------------------------------------------------------------------------------------
