@@ -1,3 +1,6 @@
+// The state that a series of storage writes adds up to, and its encoded size. The in-memory Persister keeps whole
+// entries here, recovery rebuilds the log here, and the storage on disk keeps only each entry's size.
+
 import { assert, ChunkedArray, isBytes } from "../runtime/index.js";
 import { PagedBytes } from "./paging.js";
 import { type Packed, type Row, type StorageWrite } from "./types.js";

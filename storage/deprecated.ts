@@ -1,3 +1,6 @@
+// Keeps the fields that the result of `inspect` (recovery/inspect.ts) had in release 0.1.0, so that programs which read
+// them still work.
+
 import type { StoredState } from "./types.js";
 
 /** The fields that an inspection had in 0.1.0 (format 1). */

@@ -1,4 +1,5 @@
-// The contract of durable storage. storage.ts implements it.
+// The interface of the storage on disk, which `openStorage` returns. It extends the `Storage` that a consensus engine
+// writes to (types.ts) with health, statistics and maintenance for the node. storage.ts implements it.
 
 import type { CorruptLogError, DiskFailedError, DiskFullError } from "./errors.js";
 import type { Storage } from "./types.js";
@@ -78,7 +79,7 @@ export interface DurableStorage extends Storage, AsyncDisposable {
   readonly health: StorageHealth;
   stats(): StorageStats;
   /**
-   * @internal Reads all files back, and reports damage to `onDamage`. It awaits `pace` after each read, and ends if
+   * @internal Reads all files back, and reports damage to `onDamage`. It awaits `pace` after each read, and stops if
    * that rejects.
    */
   scrub?(pace: (bytes: number) => Promise<void>): Promise<void>;
@@ -88,7 +89,7 @@ export interface DurableStorage extends Storage, AsyncDisposable {
   shrink?(): void;
   /** @internal Closes each segment once it has this size, if that is below `segmentBytes`. */
   limitSegments?(bytes: number): void;
-  /** @internal Whether there is a snapshot that has failed no read. A rebuild may have condemned it. */
+  /** @internal Whether there is a snapshot that has failed no read. It counts even after `condemn`. */
   readonly hasIntactSnapshot?: boolean;
   /** @internal Frees the space of removed snapshots that are still open because a follower has read them. */
   closeSuperseded?(): Promise<void>;

@@ -1,3 +1,6 @@
+// The errors of the storage on disk, with their advice for the operator, and the tests that classify the file system's
+// errors: a shortage is retried, an unreadable sector is damage, and any other failed write is fatal.
+
 import { KvraftError } from "../runtime/index.js";
 
 const LOST = "This server has lost entries and votes that it may have acknowledged, so it must neither vote nor serve";

@@ -1,3 +1,6 @@
+// The file operations on which the log and the snapshots are built: atomic creation, durable removal, and moving
+// damaged files aside. A shortage, such as a full disk, becomes a DiskFullError, after which the caller can retry.
+
 import type { Disk, DiskFile } from "../runtime/index.js";
 import { DiskFullError, isDiskFull, isOutOfFiles, type CorruptLogError } from "./errors.js";
 import { TEMPORARY } from "./format.js";
@@ -24,7 +27,7 @@ export class Directory {
    * kept under.
    */
   readonly damaged = new Map<string, string>();
-  /** The names of those that have failed a read. The others are readable, but a rebuild has condemned them. */
+  /** The damaged files that have failed a read. The rest are readable, but hold the state of a diverged replica. */
   readonly corrupt = new Set<string>();
   /** Called once for each damaged file. */
   onDamage: (error: CorruptLogError) => void = () => {};

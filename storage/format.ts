@@ -1,3 +1,6 @@
+// The on-disk format of a log's directory: the names of the WAL segments and snapshots, the header of each file, and
+// the checksummed frame around each record. log/records.ts defines the payload of a frame.
+
 import { crc32 } from "../runtime/index.js";
 import type { Checksum } from "./types.js";
 
@@ -8,8 +11,7 @@ export const FORMAT_VERSION = 2;
 
 export const checksum: Checksum = crc32;
 
-// ---- names
-// ------------------------------------------------------------------------------------------------------------
+// ---- names ----------------------------------------------------------------------------------------------------------
 
 const numbered = (number: number): string => String(number).padStart(16, "0");
 export const TEMPORARY = ".tmp";
@@ -42,8 +44,7 @@ export function parseNames(names: readonly string[]): Names {
   };
 }
 
-// ---- file headers
-// -------------------------------------------------------------------------------------------------------
+// ---- file headers ---------------------------------------------------------------------------------------------------
 //
 //   magic 8 | version 4 | salt 4 | number 6 | 0 6 | crc 4
 //
@@ -101,8 +102,7 @@ export function decodeHeader(
   return { version, salt: bytes.readUInt32LE(12) };
 }
 
-// ---- frames
-// ---------------------------------------------------------------------------------------------------------------
+// ---- frames ---------------------------------------------------------------------------------------------------------
 //
 //   length 4 | crc of the payload 4 | syncedEnd 4 | crc of these twelve bytes 4 | payload | zeros up to a multiple of 8
 //

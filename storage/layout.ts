@@ -1,4 +1,5 @@
-// Tells a fault injector which bytes of a file a checksum or a later record vouches for.
+// Describes the byte layout of log segments and snapshots to the simulator's fault injection, which must know where
+// recovery can detect a corrupted byte. It cannot in padding, and it takes damage in the last write for a torn tail.
 
 import { CorruptLogError } from "./errors.js";
 import { ALIGNMENT, checksum, FRAME_HEADER_BYTES, frameBytes } from "./format.js";

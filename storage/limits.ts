@@ -1,3 +1,6 @@
+// The sizes and intervals that tune the write-ahead log (WAL), each with its range and default. They are options of
+// `openStorage`.
+
 import { setting, integer, type Resolved } from "../runtime/index.js";
 
 const KIB = 1024;

@@ -1,3 +1,6 @@
+// The `Disk` interface on Node's real file system; the simulator has its own implementation. This file holds the
+// differences between operating systems, and the preallocation that makes synced appends fast.
+
 import * as fs from "node:fs";
 import { dirname } from "node:path";
 
@@ -100,7 +103,7 @@ class NodeFile implements DiskFile {
     }
   }
 
-  /** While this file is open, no other can get its inode. */
+  /** Whether `path` still names this file. The inode shows that, because it is not reused while the file is open. */
   async isAt(path: string): Promise<boolean> {
     const [own, named] = await Promise.all([
       call<fs.BigIntStats>((callback) => fs.fstat(this.#fd, { bigint: true }, callback)),
@@ -288,6 +291,7 @@ class NodeDisk implements Disk {
 /** The real file system. */
 export const nodeDisk: Disk = new NodeDisk();
 
+/** The disk for root in another user's directory. It gives each new file and directory to that user. */
 class InheritingDisk extends NodeDisk {
   readonly #extraFlags: number;
 

@@ -22,7 +22,10 @@ export interface IncomingChunk {
   readonly bytes: Uint8Array;
 }
 
-/** A write for a storage that pages. A later write with the chunk's blob as its snapshot commits the file. */
+/**
+ * A write that carries a chunk of an incoming snapshot. A later write with the chunk's blob as its snapshot commits the
+ * file.
+ */
 export interface ChunkWrite extends StorageWrite {
   readonly chunk: IncomingChunk;
 }

@@ -1,7 +1,7 @@
-// The state that a student's Raft has saved. Such a Raft saves its whole log for each new entry, and encoding the log
-// each time takes most of a lab's time. So the elements of long arrays are encoded one by one, and only if they differ
-// from the last save. Elements are compared by value, because the caller may change them in place. Sizes and errors are
-// those of `encode`.
+// The copy that `Persister.save` keeps of the state of a student's Raft in the MIT labs. Such a Raft saves its whole
+// log for each new entry, and encoding the log each time takes most of a lab's time. So the elements of long arrays are
+// encoded one by one, and only if they differ from the last save. Elements are compared by value, because the caller
+// may change them in place. Sizes and errors are those of `encode`.
 import { decode, encode, isBytes } from "../runtime/index.js";
 
 /** A shorter array is encoded with the rest of the state. MessagePack's header of a longer one has 3 or 5 bytes. */

@@ -11,7 +11,7 @@ import { readAt } from "./snapshots/snapshot-file.js";
 import { checkSnapshot, type Snapshots } from "./snapshots/snapshots.js";
 import type { Segment, Wal } from "./log/wal.js";
 
-/** Is awaited after each read, with its size. It limits the rate of a scrub, and ends it by rejecting. */
+/** Is awaited after each read, with its size. It limits the rate of a scrub, and cancels it by rejecting. */
 export type Pace = (bytes: number) => Promise<void>;
 
 /**

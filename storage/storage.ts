@@ -1,3 +1,8 @@
+// Durable storage: a write-ahead log (WAL) with group commit, and snapshot files beside it. Writes are queued, and one
+// loop appends them in groups, with one sync per group. A local snapshot is saved in the background, and then the
+// segments that it covers are removed. A snapshot from another server is installed atomically, in order with the other
+// writes. A full disk delays writes, which are retried; any other I/O error fails the storage for good.
+
 import { assert, concatBytes, Internal, type SnapshotBlob, type DiskLock, type Runtime } from "../runtime/index.js";
 import { Contents, sizeOfRow } from "./contents.js";
 import type { DurableStorage, RecoveryReport, StorageHealth, StorageStats } from "./durable-storage.js";
@@ -23,11 +28,6 @@ import {
   hasTwoInstallations,
   type PendingWrite,
 } from "./log/write-queue.js";
-
-// Durable storage: a write-ahead log (WAL) with group commit, and snapshot files beside it. Writes are queued, and one
-// loop appends them in groups, with one sync per group. A local snapshot is saved in the background, and then the
-// segments that it covers are removed. A snapshot from another server is installed atomically, in order with the other
-// writes. A full disk delays writes, which are retried; any other I/O error fails the storage for good.
 
 /**
  * After a snapshot, a segment of at least this fraction of `segmentBytes` is rotated, so that compaction can remove it.
@@ -212,8 +212,7 @@ export class WalStorage implements DurableStorage {
     return this.close();
   }
 
-  // ---- the log
-  // ------------------------------------------------------------------------------------------------------------
+  // ---- the log ------------------------------------------------------------------------------------------------------
 
   /**
    * Waits for the end of the event-loop tick, so that its writes share one group commit. This also lets a leader send
@@ -310,8 +309,7 @@ export class WalStorage implements DurableStorage {
     this.#wal.reader?.note(extent, writes);
   }
 
-  // ---- snapshots
-  // ----------------------------------------------------------------------------------------------------------
+  // ---- snapshots ----------------------------------------------------------------------------------------------------
 
   /**
    * Installs a snapshot from another server atomically, in three steps: log an intent record, save the snapshot, log a
@@ -430,8 +428,7 @@ export class WalStorage implements DurableStorage {
     }
   }
 
-  // ---- errors and shutdown
-  // ------------------------------------------------------------------------------------------------
+  // ---- errors and shutdown ------------------------------------------------------------------------------------------
 
   /**
    * Waits for one retry interval. Returns false if the storage is closing or has failed, so that a retry is pointless.

@@ -1,4 +1,4 @@
-// The timers of the durable storage.
+// The two timers of storage.ts: one seals a log that has become idle, and the other paces the retries on a full disk.
 
 import type { Clock, TimerHandle } from "../runtime/index.js";
 
@@ -40,7 +40,7 @@ export class IdleTimer {
   }
 }
 
-/** Pauses that can be ended early. */
+/** Sleeps from which `endAll` wakes all callers early. */
 export class Pauses {
   readonly #clock: Clock;
   readonly #ends = new Set<() => void>();

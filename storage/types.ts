@@ -1,3 +1,7 @@
+// The interface between a consensus engine (Raft or Paxos) and its stable storage, in memory (persister.ts) or on disk
+// (storage.ts). In the names here, `head` is the hard state, a row is a stored log entry, a cut is a truncation, and a
+// foreign snapshot is one from another server.
+
 import { Internal, type SnapshotBlob } from "../runtime/index.js";
 
 /** A stored entry, hard state or snapshot metadata: a tuple of plain data (see `encode`) that is opaque to storage. */
@@ -98,7 +102,7 @@ export interface Storage {
 export interface PagingOptions {
   /** The most bytes of entries, and the largest snapshot, to keep in memory. */
   readonly memoryBytes: number;
-  /** @internal Called at intervals while the log is read. Its error ends the opening, and changes no file. */
+  /** @internal Called at intervals while the log is read. Its error fails the opening, and changes no file. */
   readonly checkHeap?: (() => void) | undefined;
   /** Whether `load` may return a larger snapshot that is only in its file. */
   readonly streamsSnapshot: boolean;

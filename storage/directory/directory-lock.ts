@@ -1,3 +1,6 @@
+// The lock that keeps two processes from opening the same data directory. The real disk (node-disk.ts) takes it with
+// `lockDirectory`, and a reader of a stopped node's files only probes it.
+
 import { randomBytes } from "node:crypto";
 import * as fs from "node:fs/promises";
 import type { Server } from "node:net";

@@ -73,7 +73,7 @@ export class FileWatch {
   readonly #probe: FileProbe;
   readonly #realDirectories = new Map<string, string>();
   readonly #open = new Set<OpenFile>();
-  /** The operations that wait for the files to return. */
+  /** Resumes each operation that waits for the files to return. */
   readonly #held: (() => void)[] = [];
   readonly #locks = new Set<WatchedLock>();
   /** The operations in flight, and the number of those that have ever begun. */
@@ -240,7 +240,7 @@ export class FileWatch {
     return this.#findMissingName().then(() => this.#whileLocked(open, write));
   }
 
-  /** Holds a write while another process may own the file. @throws FilesGoneError if the node closes first */
+  /** Delays a write while another process may own the file. @throws FilesGoneError if the node closes first */
   #whileLocked<T>(open: OpenFile, write: () => Promise<T>): Promise<T> {
     const lost = this.#lostLock();
     if (lost === undefined || open.isDetached) return this.#track(write());

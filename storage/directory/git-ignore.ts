@@ -17,7 +17,7 @@ import { emitWarning } from "../../runtime/index.js";
 import { inheritOwner } from "./file-owner.js";
 import { parseNames } from "../format.js";
 
-/** A directory that has only this file counts as empty. */
+/** A data directory that has only this file counts as empty. */
 export const IGNORE_FILE = ".gitignore";
 
 const LOCK = "lock-[0-9]*-*.sock*";

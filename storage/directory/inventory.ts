@@ -1,5 +1,7 @@
-// The metadata of the files that a start needs, as this node has left them. A difference is only a suspicion, because
-// `touch` causes one too. A scrub then decides whether the file is damaged.
+// Lets file-watch.ts notice that another program has changed a file that the node needs to restart: a log segment, a
+// snapshot or node.json. It records each file's stamp (inode, size and modification time) as this node has left it. A
+// different stamp is only a suspicion, because `touch` causes one too. A scrub, which reads the file back, then decides
+// whether the file is damaged.
 
 import { basename, dirname } from "node:path";
 
@@ -19,7 +21,7 @@ export interface ChangedFile {
   readonly path: string;
   /** False once this node has replaced or removed the file. */
   isCurrent(): boolean;
-  /** Takes the change for known, so that it is not reported again. */
+  /** Records the new stamp, so that the change is not reported again. */
   accept(): void;
 }
 

@@ -153,7 +153,7 @@ export class Reserve {
     const bytes = Math.min(Math.max(wanted, MIN_DRAW_BYTES), this.bytes - floor);
     if (bytes <= 0 || this.#file === undefined) return false;
     await this.#truncate(this.bytes - bytes);
-    // This ends the fills that began meanwhile. They would take the space back before the write gets it.
+    // This stops the fills that began meanwhile. They would take the space back before the write gets it.
     this.#draws++;
     return true;
   }

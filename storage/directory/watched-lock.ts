@@ -1,3 +1,6 @@
+// A running node's lock is a file in its data directory. If another program deletes that file, a second process could
+// open the directory. So file-watch.ts checks the lock periodically, and delays all writes while it is lost.
+
 import { DirectoryLockedError, type Disk, type DiskLock, type FileInspector } from "../../runtime/index.js";
 import { joinPath } from "../paths.js";
 

@@ -1,5 +1,6 @@
-// An older copy of an open segment often has the same length, because segments are preallocated, and `cp` keeps the
-// inode. So the file check reads a few bytes of recent writes back.
+// Lets file-watch.ts notice that an open log segment was overwritten with an older copy of itself. The file's metadata
+// would not show that: the copy often has the same length, because segments are preallocated, and `cp` keeps the inode.
+// So each check reads a few bytes of recent writes back.
 //
 // If a busy log is overwritten with a copy that is less than a second old, only the next scrub may notice.
 

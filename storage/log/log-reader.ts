@@ -1,5 +1,6 @@
-// Reads entries back from the log's segments. It remembers for each entry the extent in which it was last written: a
-// run of whole records, so that each read is checked against their checksums.
+// Reads log entries that are no longer in memory (see paging.ts) back from the WAL's segments, for example for a
+// follower that lags. It remembers for each entry the extent in which it was last written. An extent is a run of whole
+// records, so each read can be checked against their checksums.
 
 import { ChunkedArray } from "../../runtime/index.js";
 import { CorruptLogError, isUnreadable } from "../errors.js";
@@ -37,7 +38,8 @@ export class LogReader {
   readonly #extents: ChunkedArray<Extent>;
   #newest: Extent | null = null;
   /**
-   * An LRU cache, newest first, of the extents in which reads have ended. Each lagging follower continues in its own.
+   * An LRU cache, newest first, of the extents in which recent reads stopped. The next read for each lagging follower
+   * continues there.
    */
   #cache: Loaded[] = [];
 

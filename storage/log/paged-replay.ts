@@ -1,3 +1,6 @@
+// Bounds the memory that recovery needs for a long log. Once the replayed entries (rows) exceed `memoryBytes`, each
+// further payload is replaced by a `PagedBytes` placeholder, and is read from disk when needed. See paging.ts.
+
 import { sizeOf } from "../contents.js";
 import type { LogReader } from "./log-reader.js";
 import { PagedBytes } from "../paging.js";

@@ -1,10 +1,11 @@
+// Encodes and decodes the records of the write-ahead log (WAL), which are the payloads of the frames in format.ts. A
+// segment starts with a base record: [last index, size of the previous segment, hard state]. Each later record is
+// [needs, change, change, ...], and a change is a write without its snapshot: [hard state, truncate from, first index,
+// entries]. `needs` is the index of a snapshot that is being installed, or 0; see replay.ts.
+
 import { decodePooled, encode, isCount } from "../../runtime/index.js";
 import { sizeOfRow } from "../contents.js";
 import { fieldsOf, NO_CHANGE, type Row, type StorageWrite } from "../types.js";
-
-// The payloads of WAL frames. A segment starts with a base record: [last index, size of the previous segment, hard
-// state]. Each later record is [needs, change, change, ...], and a change is a write without its snapshot: [hard state,
-// truncate from, first index, entries].
 
 /** The hard state and highest index at some point of the log. */
 export interface LogEnd {

@@ -1,3 +1,7 @@
+// The files of the write-ahead log (WAL). It appends checksummed records to the newest segment, rotates to a new
+// segment, and removes the segments that a snapshot covers. storage.ts decides when, and replay.ts reads the log at a
+// start.
+
 import type { DiskFile } from "../../runtime/index.js";
 import { DiskFullError, isDiskFull } from "../errors.js";
 import { writeAll, type Directory } from "../files.js";
@@ -30,12 +34,12 @@ export interface WalTools {
 /** The write-ahead log: a list of segments, the newest open for appending. The caller must not overlap operations. */
 export class Wal {
   readonly segments: Segment[];
-  /** Reads entries back, if the storage pages. */
+  /** Reads entries back from disk. It exists only with paging (paging.ts). */
   readonly reader: LogReader | undefined;
   /** Compaction keeps the entries after this index, for a follower that lags. See `endRetention`. */
   retainedAfter = Infinity;
   syncs = 0;
-  /** Whether damage in any record that holds data would be told from a torn tail. */
+  /** Whether a later record follows the last write, so that damage in that write cannot pass for a torn tail. */
   isSealed = false;
   /** The duration of the last sync. It includes the write if the file is opened with O_DSYNC. */
   lastSyncMs = 0;

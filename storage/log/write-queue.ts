@@ -1,3 +1,7 @@
+// Functions on the queue of writes that wait for the disk (storage.ts). They choose the next group commit, and
+// rearrange the queue around a snapshot if the disk is full or slow. An installation is a write whose snapshot replaces
+// entries that are not stored, as after Raft's InstallSnapshot.
+
 import { chunkOf, joinIncoming, type IncomingChunk } from "../paging.js";
 import { NO_CHANGE, type StorageWrite } from "../types.js";
 

@@ -1,4 +1,5 @@
-// Reads files in spite of unreadable sectors, for a salvage. Such a sector reads as bytes that fail every checksum.
+// Reads files in spite of unreadable sectors, so that salvage.ts can save the rest of a damaged log. Such a sector
+// reads as bytes that fail every checksum.
 
 import type { Disk, DiskFile } from "../../runtime/index.js";
 import { isUnreadable } from "../errors.js";

@@ -1,3 +1,6 @@
+// A placeholder for the storage of a node that has started with damaged files. It lets the node run as an empty one
+// while the files stay untouched, and passes all calls on to a real storage once that has been opened.
+
 import { assert, Internal, SnapshotBlob, type DiskLock } from "../../runtime/index.js";
 import type { DurableStorage, RecoveryReport, StorageHealth, StorageStats } from "../durable-storage.js";
 import { StorageClosedError, type CorruptLogError } from "../errors.js";

@@ -1,3 +1,6 @@
+// The report of `kvraft inspect` on one log's directory: its segments, its snapshots, and what a start would recover or
+// fail on. It runs the read-only half of recovery (survey.ts), and formats the result as text.
+
 import { InvalidArgumentError, type Disk, type KvraftError } from "../../runtime/index.js";
 import { withDeprecatedFields, type DeprecatedInspection } from "../deprecated.js";
 import { Directory } from "../files.js";

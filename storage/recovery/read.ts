@@ -1,3 +1,6 @@
+// Reads the snapshot and the log of a stopped server without changing its directory, for `kvraft backup --from-dir`.
+// `readStored` loads everything into memory, and can salvage a damaged log. `openStored` leaves large data on disk.
+
 import { KvraftError } from "../../runtime/index.js";
 import { skippingBadSectors } from "./bad-sectors.js";
 import { checkUnlocked } from "../directory/directory-lock.js";
@@ -24,7 +27,7 @@ export interface OpenedState {
   close(): Promise<void>;
 }
 
-/** Like `readStored` without salvaging, but it pages. Close the result. @throws the same errors */
+/** Like `readStored` without salvaging, but large data stay on disk. Close the result. @throws the same errors */
 export async function openStored(
   dir: string,
   upgrade: (old: StoredState) => StoredState,

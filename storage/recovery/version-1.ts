@@ -1,3 +1,6 @@
+// Reads the log and the snapshot of data format 1, which release 0.1.0 wrote. open.ts converts the result to the
+// current format.
+
 import { SnapshotBlob, decode } from "../../runtime/index.js";
 import { CorruptLogError } from "../errors.js";
 import type { Directory } from "../files.js";

@@ -1,3 +1,14 @@
+// Writes, verifies and removes the snapshot files beside a log. A snapshot is streamed to a temporary file, from this
+// server's state machine (`take`) or from another server (`receive`). `save` then commits it with a rename.
+//
+// The layout of a snapshot file:
+//
+//   header | data | frame: [metadata, checksum of the data] | length of the frame 4
+//
+// The frame is a trailer because the data is streamed to disk before its length is known.
+//
+// The temporary file of an interrupted transfer is removed by the next transfer, a later snapshot or the next start.
+
 import { assert, SnapshotBlob, decode, encode, type DiskFile } from "../../runtime/index.js";
 import { CorruptLogError } from "../errors.js";
 import { NewFile, CHUNK_BYTES, type Directory } from "../files.js";
@@ -13,14 +24,6 @@ import {
 import type { IncomingChunk } from "../paging.js";
 import { BlockChecksums, DataFile, readAt } from "./snapshot-file.js";
 import type { Row, StoredSnapshot } from "../types.js";
-
-// The layout of a snapshot file:
-//
-//   header | data | frame: [metadata, checksum of the data] | length of the frame 4
-//
-// The frame is a trailer because the data is streamed to disk before its length is known.
-//
-// The temporary file of an interrupted transfer is removed by the next transfer, a later snapshot or the next start.
 
 const TRAILER_LOCATION = { position: 0, syncedEnd: 0, salt: 0 };
 const LENGTH_BYTES = 4;
@@ -96,7 +99,7 @@ export class Snapshots {
   #files: DataFile[];
   /** Snapshots that `take` has streamed to temporary files, and that `save` has not committed yet. */
   #taken: NewSnapshot[] = [];
-  /** The one of those that `receive` writes, and whether it is doing so now. */
+  /** The temporary snapshot that `receive` writes, and whether it is doing so now. */
   #incoming: NewSnapshot | null = null;
   #isReceiving = false;
   /**
@@ -146,7 +149,7 @@ export class Snapshots {
   }
 
   /**
-   * Appends a chunk of another server's snapshot to a temporary file for `save` to commit. A first chunk ends the
+   * Appends a chunk of another server's snapshot to a temporary file for `save` to commit. A first chunk cancels the
    * previous transfer.
    * @throws DiskFullError after removing the file. The later chunks of that snapshot are ignored.
    */
