@@ -1,3 +1,7 @@
+// One of the connections that a caller keeps to a server (end.ts has several per server). It matches replies to
+// requests by id, times calls out, and reconnects. Each attempt to connect is a `Dial` (dial.ts). A call that gets no
+// reply resolves with null, as in labrpc, and is never resent here.
+
 import { Backoff, EncodeError, forkRandom, RingMap, type Clock, type TimerHandle } from "../runtime/index.js";
 import { RemoteError, type RemoteErrorCode } from "../labrpc/internal.js";
 import type { Channel } from "./framing/channel.js";
@@ -189,8 +193,7 @@ export class Connection implements DialOwner {
     );
   }
 
-  // ---- the connection
-  // -----------------------------------------------------------------------------------------------------
+  // ---- the connection -----------------------------------------------------------------------------------------------
 
   #connect([credential, ...untried] = this.#target.keyring.credentials()): void {
     this.status = "connecting";
@@ -288,8 +291,7 @@ export class Connection implements DialOwner {
     return unsent;
   }
 
-  // ---- the calls
-  // ----------------------------------------------------------------------------------------------------------
+  // ---- the calls ----------------------------------------------------------------------------------------------------
 
   #transmit(channel: Channel, call: SentRequest): void {
     const id = this.#nextId;

@@ -1,3 +1,6 @@
+// The caller's side of the handshake (handshake.ts), over TCP or TLS. connection.ts makes a new `Dial` for each attempt
+// to connect, and session.ts is the server's side.
+
 import type { Socket } from "../runtime/index.js";
 import { chainOf, type Chain } from "./auth/authorities.js";
 import { Channel, type ChannelOwner } from "./framing/channel.js";

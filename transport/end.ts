@@ -1,3 +1,7 @@
+// The calling side of the transport. `connectTo` returns an end, which is the MIT labs' name (`ClientEnd`) for an RPC
+// stub of one server. Nodes call their peers through it, and clients call nodes. An end spreads its calls over up to
+// four connections (connection.ts), so that heartbeats never wait behind large requests.
+
 import { encode, InvalidArgumentError, refusal, TimeoutError, withDeadline, integer } from "../runtime/index.js";
 import type { CallOptions } from "../runtime/index.js";
 import { checkMethod, RemoteError, type CallHint, type ClientEnd } from "../labrpc/internal.js";
@@ -89,12 +93,13 @@ export interface NodeEnd extends TcpEnd {
   /** Whether the main connection is ready and the server answers its pings. */
   readonly isResponsive: boolean;
   /**
-   * The boot id in the last handshake of the main connection. It is "" before that, and for a node that cannot forward.
+   * The boot id, a random id of this run of the server's process, from the last handshake of the main connection. It is
+   * "" before that, and for a node that cannot forward.
    */
   readonly bootId: string;
   /**
-   * The server's instance in the last handshake of the main connection. It is undefined before that, and for an empty
-   * node.
+   * The server's instance id (instance.ts) in the last handshake of the main connection. It is undefined before that,
+   * and for an empty node.
    */
   readonly instanceId: InstanceId | undefined;
   /** The identity of the server's cluster in that handshake, or null if it showed none. */

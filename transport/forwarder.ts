@@ -30,7 +30,9 @@ export type PeerOf = (nodeId: string) => NodeEnd | undefined;
 type OnReply = (reply: Uint8Array | RemoteError | null) => void;
 
 interface ForwardedClient {
+  /** The client's identity, as this node reports it to the other node. */
   readonly claim: ClaimedCaller;
+  /** The name under which the client counts against the shared limits. */
   readonly holder: string;
   readonly mayUseReserve: boolean;
   /** Returns false while this node is unsure of the client's identity, in a way that the other node could not check. */
@@ -95,8 +97,8 @@ export class Forwarder {
   }
 
   /**
-   * Returns undefined if the budget has no room. It counts these apart from the clients, which could otherwise leave
-   * them none.
+   * Opens an upstream connection, or returns undefined if the budget has no room. The budget counts upstream
+   * connections apart from the clients' own, which could otherwise take all the room.
    */
   #open(peer: NodeEnd): Upstream | undefined {
     const { claim, holder, mayUseReserve } = this.#client;

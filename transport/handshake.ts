@@ -1,3 +1,9 @@
+// The messages that open a connection, and their encoding. dial.ts is the caller's side, and session.ts the server's.
+//
+// The caller sends a hello, with its cluster, role, name and a nonce. The server answers with a challenge, which has
+// its own nonce. The caller sends a proof of its secret over both messages, and the server's welcome has a proof too.
+// Either side can send a refusal instead.
+
 import { encode, isCount, randomBytes, type Runtime } from "../runtime/index.js";
 import { PROVINGS, type Proving } from "./auth/credentials.js";
 import { decodeSent, FrameError, RefusedError, type RefusalReason } from "./errors.js";
@@ -57,7 +63,7 @@ export interface Hello {
   readonly onBehalfOf?: ClaimedCaller | undefined;
   /** The public key with which a user will verify the node. Older callers omit it, and older nodes ignore it. */
   readonly nodesKey?: Uint8Array | undefined;
-  /** A peer's instance. */
+  /** A peer's instance id, which tells a restored cluster from the original; see instance.ts. */
   readonly instanceId?: InstanceId | undefined;
   /** The identity of the cluster that the caller belongs to, or that a client has chosen. Older nodes ignore it. */
   readonly clusterIdentity?: string | null | undefined;
@@ -116,8 +122,8 @@ export function transcript(hello: Uint8Array, challenge: Uint8Array): Uint8Array
 const CLAIM_FIELDS = 4;
 const PEER_FIELDS = 2;
 /**
- * The positions in a hello. From `extra` on come a user's key, or a node's claim, instance and address. The identity is
- * last.
+ * The positions in a hello. From `extra` on come a user's key, or a node's forwarded client (`ClaimedCaller`), instance
+ * and address. The identity is last.
  */
 const HelloAt = {
   minVersion: 1,

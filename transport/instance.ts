@@ -1,6 +1,7 @@
-// Two ids tell clusters apart that share a name, node ids and secrets. The identity is drawn when a cluster begins, and
-// a restore keeps it. The instance id tells a restored cluster from the one that was backed up. Nodes that differ in
-// either refuse each other.
+// The handshake's checks that both sides belong to the same cluster. Two ids tell clusters apart that share a name,
+// node ids and secrets. The identity is a random id from the cluster's first start, and a restore from a backup keeps
+// it. The instance id tells a restored cluster from the one that was backed up. Nodes that differ in either refuse each
+// other.
 
 import { RefusedError } from "./errors.js";
 
@@ -23,7 +24,7 @@ export function instanceRefusal(called: InstanceId, caller: InstanceId): Refused
   );
 }
 
-/** Ends the instance id of a cluster that was restored from a backup without an identity. */
+/** The suffix of the instance id of a cluster that was restored from a backup without an identity. */
 export const NAMED_RESTORE = "-by-name";
 
 /** Whether only the cluster's name can tell a client that this instance is a restore of its cluster. */
@@ -32,9 +33,9 @@ export function isNamedRestore(id: InstanceId | undefined): boolean {
 }
 
 /**
- * Returns the error with which a trial restore refuses a client that knows no identities, or null for any other
- * instance. Such a client sends its waiting calls before it looks at the instance, so the trial would answer calls that
- * are meant for the real cluster.
+ * Returns the error with which a trial restore (a copy for testing a backup) refuses a client that knows no identities,
+ * or null for any other instance. Such a client sends its waiting calls before it looks at the instance, so the trial
+ * would answer calls that are meant for the real cluster.
  */
 export function trialRefusal(id: InstanceId): RefusedError | null {
   if (id?.startsWith("-") !== true) return null;

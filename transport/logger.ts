@@ -1,3 +1,6 @@
+// The `Logger` interface that nodes and clients log through, and a rate-limited logger for the lines that remote
+// callers can trigger.
+
 import { getOrMake, type Clock, type TimerHandle } from "../runtime/index.js";
 import { clip, MAX_QUOTED_LENGTH } from "./text.js";
 

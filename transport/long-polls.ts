@@ -1,3 +1,6 @@
+// The client's queue of long polls to one server. A long poll is a request that the server answers only when something
+// happens, as for a watch or a lock. end.ts sends each call that is marked as one through this queue.
+
 import { Queue, TimeSlicer, turnsOf, type Clock } from "../runtime/index.js";
 import type { LongPoll } from "../labrpc/internal.js";
 import { SentRequest, type Connection } from "./connection.js";

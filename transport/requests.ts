@@ -1,3 +1,6 @@
+// The server's path of an RPC after the handshake (session.ts): check the limits, forward the request or find its
+// handler, wait in the fair queue, decode the arguments, run the handler, and send the reply.
+
 import { DecodeError, decodePooled, encode, valuesDecoded } from "../runtime/index.js";
 import { carryOut, RemoteError, type Caller, type Handler, type Services } from "../labrpc/internal.js";
 import type { Channel } from "./framing/channel.js";
@@ -238,7 +241,7 @@ export class Requests {
     this.#wait(request, args);
     if (this.#channel.isClosed) return false;
     reservation.wait(bytes, () => {
-      // While `close` ends one wait, the next one may get its memory.
+      // While `close` cancels one wait, the next one may get its memory.
       if (this.#channel.isClosed) return;
       this.#waitingForMemory.delete(request);
       request.begin?.();

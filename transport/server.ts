@@ -1,3 +1,7 @@
+// The serving side of the transport. `listen` opens a node's TCP or TLS port, for peers and clients alike. This file
+// keeps what all connections share: the limits, the credentials and the graceful shutdown. Each accepted connection
+// becomes a `Session` (session.ts).
+
 import type { AddressInfo } from "node:net";
 import type { Server as TlsServer, TLSSocket } from "node:tls";
 
@@ -250,8 +254,7 @@ class TcpServer implements TransportServer, SessionHost {
     this.#onIdle?.();
   }
 
-  // ---- connections
-  // --------------------------------------------------------------------------------------------------------
+  // ---- connections --------------------------------------------------------------------------------------------------
 
   #makeListener(): Listener {
     const { tls } = this.endpoint.keyring;
@@ -290,8 +293,8 @@ class TcpServer implements TransportServer, SessionHost {
   }
 
   /**
-   * Closes the connections that rest on a withdrawn credential. Their callers connect again, and repeat their open
-   * calls.
+   * Closes the connections that have authenticated with a withdrawn credential. Their callers connect again, and repeat
+   * their open calls.
    */
   #onKeysChanged(isSecretWithdrawn: boolean): void {
     const { keyring } = this.endpoint;

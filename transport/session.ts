@@ -1,3 +1,7 @@
+// One incoming connection of a server (server.ts). It runs the server's side of the handshake (handshake.ts), which
+// checks the caller's cluster and credentials, and then hands each request to requests.ts. It is unrelated to the
+// client sessions with which a service recognizes retries.
+
 import type { Socket, TimerHandle } from "../runtime/index.js";
 import type { Caller, Services } from "../labrpc/internal.js";
 import {
@@ -191,8 +195,7 @@ export class Session implements ChannelOwner, CountedConnection {
     return new Requests(this.#host, this.#channel, sender);
   }
 
-  // ---- the handshake
-  // ------------------------------------------------------------------------------------------------------
+  // ---- the handshake ------------------------------------------------------------------------------------------------
 
   #onHandshake(kind: number, id: number, body: Buffer): void {
     if (kind === FrameKind.hello && this.hello === null) {
@@ -218,7 +221,7 @@ export class Session implements ChannelOwner, CountedConnection {
       throw new RefusedError("cluster", message);
     }
     // To a client, another cluster's node ids and users mean nothing. A peer has to authenticate first, because this
-    // node asks it back.
+    // node then calls it back.
     const foreign = hello.role === "client" ? this.#identityRefusal(hello) : null;
     if (foreign !== null) throw foreign;
     if (hello.expectNodeId !== "" && hello.expectNodeId !== nodeId) {

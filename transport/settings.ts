@@ -1,3 +1,6 @@
+// The options that `connectTo` and `listen` have in common, and their validation. An endpoint is either side of a
+// connection.
+
 import { InvalidArgumentError, type Runtime, type Sockets } from "../runtime/index.js";
 import { UnsafeBindError } from "./errors.js";
 import { checkSecret, type Secret } from "./auth/credentials.js";

@@ -1,3 +1,5 @@
+// Helpers for background work that no caller awaits: one logs its errors, and one keeps attempts from overlapping.
+
 import { ignoreExpected, KvraftError } from "../runtime/index.js";
 import type { Logger } from "./logger.js";
 

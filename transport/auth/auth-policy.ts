@@ -1,3 +1,7 @@
+// Decides who the caller of an incoming connection is: a node, an operator or a client. The server's side of the
+// handshake (session.ts) passes in the caller's hello and certificate. It gets back the credentials that such a caller
+// may prove, each with the identity that it grants.
+
 import type { X509Certificate } from "node:crypto";
 
 import { Internal } from "../../runtime/index.js";

@@ -1,4 +1,4 @@
-// Bundles of certificates, and the chains that lead to an authority.
+// Parses PEM bundles, and checks that a TLS certificate's chain leads to a trusted certificate authority (CA).
 //
 // OpenSSL verifies a chain during the handshake, and only then. This file answers the later question of whether an open
 // connection still has an authority behind it. It compares signatures, because a new authority often has the name of
@@ -32,8 +32,8 @@ export function certificatesIn(pem: Pem): X509Certificate[] {
 }
 
 /**
- * Returns the certificates that the remote side has presented. Call it once for a socket, because Node 20 hands them
- * over.
+ * Returns the certificates that the remote side has presented. Call it once for a socket, because Node 20 returns them
+ * only once.
  */
 export function chainOf(socket: object): Chain {
   const chain: X509Certificate[] = [];

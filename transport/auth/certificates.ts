@@ -1,4 +1,5 @@
-// The names in a certificate, and which certificates count as nodes'.
+// Reads the names in a TLS certificate, and decides whether it belongs to a node of the cluster. Nodes and clients may
+// have the same certificate authority, so only the name tells them apart.
 
 import type { X509Certificate } from "node:crypto";
 

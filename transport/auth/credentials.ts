@@ -1,3 +1,7 @@
+// The cryptography with which the two sides of a handshake prove who they are. With a shared secret, each sends an HMAC
+// of the handshake. With a user's own secret, each sends an Ed25519 signature, so the nodes store only the user's
+// public key, called its verifier. This file also generates and parses users' secrets.
+
 import {
   createHmac,
   createPrivateKey,
@@ -68,8 +72,7 @@ function keyPair(own: () => KeyObject, theirs: KeyObject): Credential {
   };
 }
 
-// ---- users
-// ------------------------------------------------------------------------------------------------------------------
+// ---- users ----------------------------------------------------------------------------------------------------------
 
 const SEED_BYTES = 32;
 /**

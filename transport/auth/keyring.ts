@@ -2,8 +2,8 @@
 //
 // The nodes' secret changes in a rolling way. While a keyring has a previous secret, a server accepts both, and a
 // caller falls back to the previous one if a server refuses the new one. When a secret is withdrawn, the connections
-// that may rest on it are closed. The same holds for an authority, which changes through a bundle of the old and the
-// new one.
+// that may have authenticated with it are closed. The same holds for a certificate authority, which changes through a
+// bundle of the old and the new one.
 
 import type { X509Certificate } from "node:crypto";
 

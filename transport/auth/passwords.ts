@@ -1,3 +1,6 @@
+// Checks secrets that a caller sends as a password, as etcd's clients do. kvraft's own handshake never sends a secret
+// (credentials.ts). This file also derives further keys from the nodes' secret.
+
 import { createHash, createHmac, timingSafeEqual } from "node:crypto";
 
 import { lineOf, nodeSpellings, secretOfClients, secretOfNodes, spellingsOf, verifierOf } from "./credentials.js";

@@ -1,3 +1,6 @@
+// Connects to a host name that resolves to several IP addresses, by dialling them in a staggered race. named-dial.ts
+// supplies the addresses.
+
 import type { TimerHandle } from "../../runtime/index.js";
 import type { Credential } from "../auth/credentials.js";
 import { Dial, type DialOwner, type DialTarget } from "../dial.js";
@@ -7,9 +10,9 @@ import { DisconnectedError, RefusedError } from "../errors.js";
 const STAGGER_MS = 250;
 
 /**
- * One attempt to connect to any of a name's addresses: Happy Eyeballs (RFC 8305), but the race ends with the handshake.
- * A TCP connection proves nothing, because the kernel of a frozen node still accepts it, and an outdated address may be
- * another server's. The owner sees the events of a single `Dial`.
+ * One attempt to connect to any of a name's addresses: Happy Eyeballs (RFC 8305), but the winner is the first to finish
+ * kvraft's handshake. A TCP connection proves nothing, because the kernel of a frozen node still accepts it, and an
+ * outdated address may be another server's. The owner sees the events of a single `Dial`.
  */
 export class AddressRace {
   readonly #target: DialTarget;

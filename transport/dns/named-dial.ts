@@ -1,4 +1,5 @@
-// Connects to an address that has a host name.
+// Connects to a server by its host name, even while DNS is slow or down. connection.ts uses this in place of a plain
+// `Dial`. It takes the addresses from name-cache.ts, and dials them through address-race.ts.
 //
 // If a program passes its own `sockets` without TLS, they get the unresolved name.
 
@@ -85,7 +86,7 @@ export class NamedDial implements DialOwner {
     if (this.#dial === null) return;
     this.#dial = null;
     if (this.#isReady) return this.#owner.onLost(error);
-    // An old address may have gone to another machine. A refusal can end a client's calls, so the lookup must confirm
+    // An old address may have gone to another machine. A refusal can fail a client's calls, so the lookup must confirm
     // the address.
     const isRefusal = error instanceof RefusedError && error.reason !== "busy";
     if (isRefusal && !this.#hasAnswer && this.#name.error() === null) return;
@@ -141,7 +142,7 @@ export class NamedDial implements DialOwner {
   }
 
   /**
-   * A slow answer may be outdated when it arrives. So a wrong server there ends a new client's calls only if the next
+   * A slow answer may be outdated when it arrives. So a wrong server there fails a new client's calls only if the next
    * lookup leads to the same address.
    */
   #doubtIfSlow(error: Error): Error {

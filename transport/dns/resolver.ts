@@ -1,4 +1,5 @@
-// The system's resolver, and the choice of the cache through which an endpoint resolves a name.
+// Chooses the DNS cache (name-cache.ts) for an outgoing connection. Real sockets share one cache per process, on top of
+// `dns.lookup`. A simulated network has its own resolver, and so its own cache.
 
 import { getOrMake, Internal, isIP, monotonicMs, processWide, type Resolver } from "../../runtime/index.js";
 import { NameCache } from "./name-cache.js";

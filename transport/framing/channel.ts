@@ -1,3 +1,7 @@
+// The layer between a socket and the RPC code, on both sides of a connection: dial.ts and session.ts each own a
+// `Channel`. It joins the frame decoder (frames.ts) and the send queue (outbox.ts), and detects a dead connection with
+// pings. A client's unused connection becomes dormant, which means that it pings far less often.
+
 import type { Clock, Runtime, Socket, TimerHandle } from "../../runtime/index.js";
 import { DisconnectedError, FrameError } from "../errors.js";
 import { FrameDecoder, FrameKind } from "./frames.js";

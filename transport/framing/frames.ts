@@ -1,3 +1,6 @@
+// The wire format of a connection: length-prefixed frames, their kinds, and the decoder that splits a TCP stream into
+// them. outbox.ts encodes them.
+
 import { FrameError } from "../errors.js";
 
 /** The first four bytes of an HTTP response, "HTTP", read as the length of a frame. */

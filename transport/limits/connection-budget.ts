@@ -28,7 +28,10 @@ export interface ConnectionLimits {
   readonly handshakes: number;
 }
 
-/** Connections by holder. Those of one holder are in the order of their arrival. */
+/**
+ * Connections by holder: the user, or the host of a caller without one. Those of one holder are in the order of their
+ * arrival.
+ */
 class Holdings {
   readonly #byHolder = new Map<string, Set<CountedConnection>>();
   readonly #holders = new Map<CountedConnection, string>();

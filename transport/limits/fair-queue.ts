@@ -1,3 +1,6 @@
+// Keeps one busy client from starving the others on a node. Every request of a client passes this queue before its
+// handler runs (requests.ts); requests from other nodes bypass it. `FairQueue`, below, describes the algorithm.
+
 import { getOrMake, type Clock, type TimerHandle } from "../../runtime/index.js";
 
 /** The fixed cost of a request, in byte equivalents, on top of the bytes of the request and its reply. */
@@ -227,8 +230,7 @@ export class FairQueue {
     flow.peak = Math.max(flow.peak, flow.load.cost + flow.queuedCost);
   }
 
-  // ---- queued requests
-  // ----------------------------------------------------------------------------------------------------
+  // ---- queued requests ----------------------------------------------------------------------------------------------
 
   /** Marks a flow as backlogged. An idle flow earns no credit: its virtual time advances to the current one. */
   #beginWait(flow: Flow): void {
@@ -293,8 +295,7 @@ export class FairQueue {
     request.begin?.();
   }
 
-  // ---- the window
-  // ---------------------------------------------------------------------------------------------------------
+  // ---- the window ---------------------------------------------------------------------------------------------------
 
   readonly #onTimer = (): void => {
     this.#timer = undefined;

@@ -1,3 +1,6 @@
+// The table of the transport's size limits and timeouts, which users set with the option `limits`. It also derives a
+// server's memory budget and connection limits from them.
+
 import {
   InvalidArgumentError,
   positive,

@@ -1,4 +1,5 @@
-// The memory that callers take from a node, on either port.
+// Limits the memory that callers can take from a node, on kvraft's own port and the etcd port together. A holder is the
+// user or host to which memory is charged. A parked call is one that only waits for an event, such as a long poll.
 //
 // Buffers lie outside the heap and grow as bytes arrive, so they are counted afterwards, and an excess is evicted from
 // the user that holds the most. The objects of a call lie in the heap and cannot be evicted, so they are reserved
@@ -44,7 +45,7 @@ export class Memory {
   onFull: () => void = () => {};
   /**
    * The fixed heap bytes of open calls, streams and long polls, and all bytes of parked calls: those that may wait
-   * without an end.
+   * indefinitely.
    */
   readonly calls: Shares;
   /** The heap bytes of decoded requests. */
@@ -110,7 +111,7 @@ export class Reservation {
 
   /**
    * Moves the bytes to the memory for calls, until the next resize. Callers wait for requests and responses in FIFO
-   * order, so a call that keeps them without an end would block all later ones. Check `Memory.canPark` first.
+   * order, so a call that keeps them indefinitely would block all later ones. Check `Memory.canPark` first.
    */
   park({ calls }: Memory): void {
     const { bytes } = this;
@@ -163,7 +164,7 @@ export class Reservation {
     return bytes;
   }
 
-  /** Gives the memory back, or ends the wait for it. */
+  /** Gives the memory back, or cancels the wait for it. */
   release(): void {
     this.#endWait?.();
     this.#endWait = undefined;
