@@ -1,3 +1,7 @@
+// `connect` and `KvClient`, the client of a cluster that runs in other processes. Its `clerk` reads and writes keys,
+// and its other members serve operators. This file wires the parts together: client/discovery.ts finds the members, and
+// client/router.ts carries each call to one of them.
+
 import { Clerks, withDefaultTimeout, type Clerk } from "../kvraft/internal.js";
 import {
   CALL_OPTIONS,

@@ -1,14 +1,14 @@
-// Ends the leases that an earlier `openStore` of the same directory has granted. Their only holder was in that store's
-// process, and the directory's lock shows that the store is closed. Without this, each short run would give a dead
-// holder's lock its whole TTL.
+// Revokes the leases that an earlier `openStore` of the same directory has granted. Their only holder was in that
+// store's process, and the directory's lock shows that the store is closed. Without this, each short run would give a
+// dead holder's lock its whole TTL.
 
 import { isLocalLeaseId, type Granted, type KVServer } from "../kvraft/internal.js";
 import type { ClientEnd } from "../labrpc/internal.js";
 import { KvraftError } from "../runtime/index.js";
 
 /**
- * A lease of etcd's API has an owner, whatever its id. A shared store uses ordinary ids, because its holders outlive
- * it.
+ * Whether an earlier `openStore` has granted this lease. A lease of etcd's API has an owner, whatever its id. A shared
+ * store uses ordinary ids, because its holders outlive it.
  */
 export const isOfClosedStore = ({ id, owner }: Granted): boolean => isLocalLeaseId(id) && owner === undefined;
 
@@ -16,7 +16,8 @@ export const isOfClosedStore = ({ id, owner }: Granted): boolean => isLocalLease
 export type GatedEnd = ClientEnd & { readonly isOpen: () => boolean };
 
 /**
- * Returns an endpoint that passes no call on until those leases have ended. So it never ends a lease of its own clerk.
+ * Returns an endpoint that passes no call on until the earlier store's leases are revoked. So it never revokes a lease
+ * of its own clerk.
  */
 export function afterLocalLeases(end: ClientEnd, server: KVServer): GatedEnd {
   let isDone = false;

@@ -10,8 +10,8 @@ import type { Group } from "./group/group.js";
 
 /**
  * A loop of reads that are answered at once would starve the timers that renew locks and expire keys. So after this
- * long, one read is sent, which lets the event loop turn. The count bounds a slice under a clock that stands still
- * meanwhile, such as a virtual one.
+ * long, one read is sent, which lets the event loop turn. The count bounds such a time slice under a clock that stands
+ * still meanwhile, such as a virtual one.
  */
 const SLICE_MS = 1;
 const SLICE_READS = 1024;

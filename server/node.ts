@@ -1,4 +1,5 @@
-// `KvNode` is what a program sees of one server. Its parts are started and stopped in assembly.ts.
+// `KvNode`, which `startNode` returns, is the public API of one node of a cluster that runs in this process. It mostly
+// delegates to the node's parts, which assembly/assembly.ts starts and stops.
 
 import { EventEmitter } from "node:events";
 

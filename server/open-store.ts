@@ -1,4 +1,5 @@
-// `openStore` runs a cluster of one node without a port, and returns a Clerk that owns the node.
+// `openStore`, the embedded key/value store. It runs a cluster of one node without a port, and returns a Clerk (the
+// key/value client) that closes the node when it is closed. With `shared: true`, the folder shared/ takes over.
 
 import { fileURLToPath } from "node:url";
 
@@ -191,7 +192,7 @@ async function openSharedStore(options: WithUnits<StoreOptions>, timeoutMs: numb
   const runtime = realRuntime();
   refuseIfSimulated(runtime);
   const node = nodeOptionsOf(options, runtime);
-  // A guest checks its options now, and not only when it takes over.
+  // A process that finds the store owned by another checks its options now, and not only when it takes over.
   const { logger: _logger, runtime: _runtime, disk: _disk, ...settings } = node;
   const config = resolveNode({ ...settings, maxMemoryBytes: options.maxMemoryBytes });
   const limits = Object.fromEntries(LIMITS.map((name) => [name, String(Reflect.get(config, name) ?? DEFAULT_LIMIT)]));

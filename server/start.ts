@@ -1,3 +1,6 @@
+// `startNode`, which runs one node of a cluster in this process. This file validates the options and warns of unsafe
+// ones. It then creates the `KvNode` (node.ts), whose parts assembly/assembly.ts starts.
+
 import { checkOptions, checkSettingNames, mustBe, withDeprecatedNames } from "../runtime/index.js";
 import type { NodeOptions } from "./parts/node-options.js";
 import { auditingAtAnyLevel } from "./audit/any-level.js";

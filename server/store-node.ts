@@ -1,4 +1,5 @@
-// Every `openStore` uses these functions on its node, whether it shares the directory or not.
+// Helpers for the single node behind an embedded store: its options, its shutdown when the store's clerk closes, and
+// the errors of calls after it has failed. open-store.ts uses them, and so does a store that several processes share.
 
 import { KVClerk, remainingOf, StoppedError, type MethodCall, type Dispatch } from "../kvraft/internal.js";
 import type { ClientEnd } from "../labrpc/internal.js";
@@ -8,7 +9,7 @@ import { partOfMemory } from "./config/state-limits.js";
 import type { Group } from "./group/group.js";
 import { WrongDirectoryError } from "./identity/identity.js";
 
-/** The store takes one of so many parts of the machine's memory, and leaves the others to its application. */
+/** The store takes one of this many equal parts of the machine's memory, and leaves the others to its application. */
 const MEMORY_PARTS = 4;
 
 /** Returns the options of a store's only node. */

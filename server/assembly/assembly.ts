@@ -1,6 +1,7 @@
-// An `Assembly` owns the parts of one node. It starts the identity, peer connections, groups, listener, etcd port and
-// HTTP server, then seeks admission. It stops the etcd port first, while its calls can still finish, and the others in
-// the opposite order.
+// Builds, starts and stops everything inside one node; `KvNode` (node.ts) is its public face. It opens the data
+// directory, then starts the peer connections, the replicated groups, the listener, the etcd port and the HTTP server.
+// Last come the background tasks (tasks.ts), one of which asks the peers to admit the node. It stops the etcd port
+// first, while its calls can still finish, and the others in the opposite order.
 
 import type { EventEmitter } from "node:events";
 
@@ -96,6 +97,7 @@ export class Assembly implements NodeParts {
   readonly slowness: SlownessWatch;
   readonly startedAt: number;
   readonly groups = new Map<string, Group>();
+  /** The groups that a program sees: all but the system group of a cluster without authentication. */
   readonly listed = new Map<string, Group>();
   readonly clusterView: ClusterView = clusterViewOf(this.groups, () => this.#transport?.connections() ?? []);
   #peers: Peers | undefined;

@@ -1,3 +1,5 @@
+// Connects the authentication of a node's etcd port to that of its native port, which speaks kvraft's own protocol.
+
 import type { AuthHost } from "../../etcd/index.js";
 import { namesAnyNode } from "../../transport/index.js";
 import type { NodeParts } from "../parts/node-parts.js";

@@ -1,7 +1,8 @@
-// Learns the URLs at which the other members serve etcd's API.
+// Learns the URLs at which the other members serve etcd's API, for the reply to etcd's MemberList.
 //
-// A node's URL is in its status, and cannot change while it runs. So each peer is asked once per boot id. Its URL is
-// remembered while it is down, and a node that has restarted meanwhile learns that URL from the others.
+// A node's URL is in its status, and cannot change while it runs. So each peer is asked once per boot id, the random id
+// of one run of its process. Its URL is remembered while it is down, and a node that has restarted meanwhile learns
+// that URL from the others.
 
 import { getOrMake } from "../../runtime/index.js";
 import type { Peers } from "../peers/peers.js";
@@ -13,7 +14,8 @@ export class EtcdMembers {
   readonly #peers: Peers;
   readonly #group: string;
   /**
-   * Each peer's URL, or null if it does not serve this group, and the boot that said so. Hearsay has the boot id "".
+   * Each peer's URL, or null if it does not serve this group, and the boot id of the run that said so. A URL that
+   * another peer has reported has the boot id "".
    */
   readonly #known = new Map<number, { readonly bootId: string; readonly url: string | null }>();
   readonly #asking = new Map<number, Promise<void>>();

@@ -1,4 +1,5 @@
-// A node's port for etcd's API. It loads the module etcd/ only if the port is set.
+// Opens the port on which a node serves etcd's API. The module etcd/ implements that API, and is loaded only if
+// `etcdPort` is set. This file gives it what it needs from the node: the store, the members and the credentials.
 
 import type { Front, HostMember } from "../../etcd/index.js";
 import type { KVServer } from "../../kvraft/internal.js";

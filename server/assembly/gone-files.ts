@@ -1,5 +1,7 @@
-// While its files are gone (storage/directory/file-watch.ts), a node suspends its groups. It keeps running, because
-// its memory may be the last copy of the data. A change to any other data file starts a scrub, and so a repair.
+// A running node's reaction when another program deletes, moves or changes its data files, which
+// storage/directory/file-watch.ts detects. While its files are gone, the node suspends its groups. It keeps running,
+// because its memory may be the last copy of the data. A change to any other data file starts a scrub, which reads the
+// files back. The node then rewrites damaged ones from memory.
 //
 // A closing node tries such a repair once within its timeout, and warns if the repair fails.
 

@@ -1,3 +1,6 @@
+// Puts together the RPC services on a node's own port. Peers and clients each get their own set. A method's prefix
+// selects a replicated group, or the reserved group "node" for the admin, backup and membership services.
+
 import { Server } from "../../labrpc/internal.js";
 import { listen, type TransportServer } from "../../transport/index.js";
 import { NODE_GROUP } from "../config/settings.js";

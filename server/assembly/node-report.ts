@@ -1,4 +1,5 @@
-// Gathers what a node's dashboard shows.
+// Gathers the data for the dashboard on a node's HTTP port: the status of every member, and a diagnosis of the
+// cluster's health. For a sharded store, the diagnosis also asks the clusters that hold its shards.
 
 import { onAbort } from "../../runtime/index.js";
 import { ClosedError } from "../../service/internal.js";

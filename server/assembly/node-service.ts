@@ -1,3 +1,6 @@
+// The server's side of the admin RPCs behind `KvClient` and the command line: status, leadership transfer, snapshots,
+// verification, users and members. Most errors are sent as data, so that their code reaches the client.
+
 import { makeService, type Service } from "../../labrpc/internal.js";
 import { NotLeaderError } from "../../raft/internal.js";
 import { InvalidArgumentError, KvraftError } from "../../runtime/index.js";

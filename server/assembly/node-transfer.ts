@@ -22,7 +22,7 @@ export interface NodeTransfer {
   readonly ageMs?: number | undefined;
 }
 
-/** Resolves once this node has given way. @throws NotLeaderError, TransferError, TimeoutError, AbortError */
+/** Resolves once this node has given up leadership. @throws NotLeaderError, TransferError, TimeoutError, AbortError */
 export async function transferFrom(
   parts: Pick<NodeParts, "runtime" | "peers" | "group">,
   { group, target, options, leftMs, ageMs }: NodeTransfer,
@@ -36,8 +36,8 @@ export async function transferFrom(
     const what = isLearner ? `node ${target} is a learner; the voters` : `there is no node ${target}; known`;
     throw new InvalidArgumentError(`${what} are ${voters.join(", ")}`);
   }
-  // A retry must not undo a later transfer. Each operator's transfer pauses the preference on all nodes, which dates
-  // it.
+  // A retry must not undo a later transfer. Each operator's transfer pauses `preferredLeaders` on all nodes, so the
+  // time of that pause shows when the latest transfer began.
   if (ageMs !== undefined && preference.hasPausedWithin(ageMs))
     throw new TransferError("the transfer was superseded by a newer one");
   preference.pause();

@@ -1,4 +1,5 @@
-// Builds one group from a node's configuration and parts.
+// Starts this node's replica of one group, which is a replicated log with its state machine. assembly.ts calls it for
+// each group. It turns the node's settings, storage and peer connections into the options of `Group`.
 
 import { Internal } from "../../runtime/index.js";
 import type { Member } from "../../consensus/index.js";
@@ -21,7 +22,10 @@ interface GroupParts extends NodeParts {
   readonly clusterView: ClusterView;
 }
 
-/** Without users, the system group stays out of a program's sight: earlier releases have no such group then. */
+/**
+ * Whether a program sees this group. The system group, which holds the users and the desired members, is hidden in a
+ * cluster without authentication, because earlier releases have no such group then.
+ */
 export function isListed({ users }: Pick<NodeParts, "users">, group: string): boolean {
   return group !== USERS_GROUP || users !== null;
 }
@@ -94,7 +98,9 @@ function fromMembersVersion(view: ClusterView, end: ClientEnd): ClientEnd {
   return { ...end, call: (method, args, hint) => (isAwake() ? end.call(method, args, hint) : Promise.resolve(null)) };
 }
 
-/** A program hears of an unlisted group only if it fails, and no listed group has failed with the same error. */
+/**
+ * A program gets an event of an unlisted group only if it fails, and no listed group has failed with the same error.
+ */
 function unlistedListener({ events, listed }: GroupParts): GroupListener {
   return {
     onElection: () => {},

@@ -1,4 +1,5 @@
-// Lists and runs a node's background tasks.
+// Lists and runs a node's background tasks, such as watching its disk and joining its cluster. assembly.ts starts them
+// once the node's ports are open, and closing the node cancels them.
 
 import { onAbort } from "../../runtime/index.js";
 import { reportTo } from "../../transport/index.js";
@@ -31,7 +32,7 @@ export interface Task {
   readonly onFatal?: (error: unknown) => void;
 }
 
-/** Runs a task until it ends or the node closes. */
+/** Runs a task until it finishes or the node closes. */
 export function startTask(task: Task, node: Pick<NodeParts, "runtime" | "logger" | "shutdown">): void {
   // Node warns of a leak if more than ten sleeps share a signal.
   const stop = new AbortController();

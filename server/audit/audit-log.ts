@@ -1,3 +1,5 @@
+// The audit log: the lines of a node's ordinary log that say which operator did what, and which requests were denied.
+
 import type { Caller } from "../../labrpc/internal.js";
 import type { Clock } from "../../runtime/index.js";
 import { OkReplyAt, Status, type Reply } from "../../service/internal.js";
@@ -67,8 +69,8 @@ function detailsOf({ role, name, address }: Partial<Caller>): object {
 }
 
 /**
- * Passes a reply on, after calling `record` for each action that is not null. Its answer is undefined if the outcome is
- * unknown.
+ * Waits for the reply to a batch of calls, and passes it on. `actions` describes each call, or is null for one that
+ * needs no audit line. `record` gets each action with its call's result, which is undefined if the outcome is unknown.
  */
 export function withAnswers<T>(
   actions: readonly (T | null)[],

@@ -1,5 +1,5 @@
-// Revoking a lease is an ordinary write, which the audit log leaves out. It is an operator action only if an operator
-// ends the lease of another user, so those are recorded here, from each request and its reply.
+// Writes an audit line when an operator revokes another user's lease. Any other revocation is an ordinary write, which
+// the audit log leaves out. `auditLeases` is a middleware that sees each write request of a group, and its reply.
 
 import { OpKind, RevokeAt, type WriteOp } from "../../kvraft/internal.js";
 import type { Caller } from "../../labrpc/internal.js";
@@ -12,7 +12,7 @@ export function auditLeases(name: string, group: GroupStore, log: AuditLog): Ste
   return (write, next) => {
     const { calls, caller } = write;
     if (caller?.role !== "operator") return next(write);
-    // The owners are looked up first, because they end with their leases.
+    // The owners are looked up first, because a revoked lease no longer has one.
     const actions = calls.map((command) => command && foreignRevocation(command, group, caller));
     return withAnswers(actions, next(write), (action, answer) => {
       if (answer === undefined) log.recordOnce(caller, `${action} (in group ${name}): outcome unknown`);

@@ -1,3 +1,6 @@
+// Lets a `KvClient` take an online backup. It adapts the client's connections to the interfaces through which online.ts
+// calls the nodes: `BackupRoute` for one cluster, and `ShardRoutes` for the other clusters of a sharded store.
+
 import type { Runtime } from "../../runtime/index.js";
 import type { ShardController, ShardGroup } from "../../shards/internal.js";
 import type { Discovery } from "../client/discovery.js";

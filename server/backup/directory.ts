@@ -1,4 +1,5 @@
-// A backup from the directory of one stopped node: the way out of a lost majority.
+// Makes a backup from the data directory of one stopped node (`kvraft backup --from-dir`). An operator uses it when the
+// cluster has lost its majority for good, so that no online backup is possible.
 //
 // A node does not know which of its last entries were committed, so all of them are taken. That keeps every
 // acknowledged write that reached this node, and possibly writes whose clients got no reply.
@@ -260,8 +261,8 @@ async function readCluster(
 }
 
 /**
- * Ends a salvaged log at an entry of an earlier term or ballot than its snapshot. The record that truncated it may be
- * the lost one.
+ * Truncates a salvaged log at an entry of an earlier term or ballot than its snapshot. The record that truncated it may
+ * be the lost one.
  */
 function withoutStale(state: StoredState): StoredState {
   const term = Number(state.snapshot?.about[0] ?? 0);

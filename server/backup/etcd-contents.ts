@@ -1,4 +1,5 @@
-// Describes a file of etcd: what it holds, the node that it needs, and what does not carry over.
+// Describes an etcd snapshot or database file for the reports of `restore` and `inspectBackup`: what it holds, how much
+// memory a kvraft node needs for it, and what a restore does not carry over, such as etcd's users.
 
 import type { EtcdDatabase, nearestRights, NearestRights } from "../../etcd/index.js";
 import { DEFAULT_HISTORY_BYTES, fromByteString } from "../../kvraft/internal.js";
@@ -50,7 +51,7 @@ export interface EtcdContents {
 
 const ROOT = "root";
 const SHOWN_KEY_BYTES = 60;
-/** Needs begin at the size of a small node, and are rounded up to a step. */
+/** The reported memory needs are at least those of a small node, and are rounded up to a step. */
 const MIN_NEEDED_BYTES = 256 << 20;
 const STEP_BYTES = 64 << 20;
 

@@ -1,4 +1,5 @@
-// Opens a file of etcd for `restore` and `inspectBackup`, and loads etcd's code to read it.
+// Opens an etcd snapshot or database file for `restore` and `inspectBackup`, so that a cluster can migrate from etcd.
+// The reader of that format is in the module etcd/, which is loaded on demand.
 
 import type { EtcdDatabase, Rebase } from "../../etcd/index.js";
 import { DEFAULT_HISTORY_BYTES } from "../../kvraft/internal.js";
@@ -39,8 +40,8 @@ export function etcdHeader({ kind }: EtcdContents, group: string): BackupHeader 
 }
 
 /**
- * Copies a stream to the spool, because etcd's file is read by position. Returns the path instead if the source has
- * one.
+ * Copies a stream to a temporary file (spool.ts), because etcd's file is read by position. Returns the path instead if
+ * the source has one.
  */
 export async function locate(source: Source, spool: Spool): Promise<Positioned | string> {
   if (source.path === undefined) return spool.addBytes(source.chunks);

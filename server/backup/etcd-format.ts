@@ -1,5 +1,5 @@
-// Backups in etcd's format. Such a file holds one key/value group that is not sharded. The writer is in etcd/, which is
-// loaded only when one is asked for.
+// Writes a backup in the format of `etcdctl snapshot save`, from a running store or from a kvraft backup. Such a file
+// holds one key/value group that is not sharded. The writer is in etcd/, which is loaded only when one is asked for.
 
 import { InvalidArgumentError, realRuntime, refusal } from "../../runtime/index.js";
 import type { KvStore, Retention } from "../../kvraft/internal.js";

@@ -1,6 +1,10 @@
-// A restored cluster begins its revisions at a floor above all that the old cluster gave out. A fixed step above the
+// Computes the floor: the first revision of a cluster that is restored from a backup. It must be above all revisions
+// that the old cluster gave out, even after the backup, so that no fencing token repeats. A fixed step above the
 // backup's revision would repeat numbers at the second restore from one file. So the floor follows the time of day,
 // faster than any cluster writes.
+//
+// There are two scales. The small one counts 250 revisions per millisecond since 2026, and stays within 14 digits. The
+// large one counts microseconds since 1970. A store that has reached the large scale stays on it.
 
 import { supports } from "../../service/internal.js";
 

@@ -1,3 +1,6 @@
+// `inspectBackup` checks a backup file and reports what it holds, without restoring it. It replays the groups as a
+// restore does (replayed.ts).
+
 import { createHash } from "node:crypto";
 import { tmpdir } from "node:os";
 

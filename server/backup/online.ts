@@ -1,7 +1,7 @@
-// The receiving side of an online backup (protocol.ts). It finds each group's leader, pulls one piece whenever the
-// reader of the stream asks for more, and writes the file format. Remote clients and nodes differ only in their
-// `BackupRoute`. If the cluster holds a shard map, the clusters of the store's groups follow it in the same file
-// (sharded.ts).
+// The receiving side of an online backup (protocol.ts). It finds each group's leader, has it freeze the group's state
+// (a capture), pulls one piece whenever the reader of the stream asks for more, and writes the file format. Remote
+// clients and nodes differ only in their `BackupRoute`. If the cluster holds a shard map, the clusters of the store's
+// groups follow it in the same file (sharded.ts).
 
 import {
   AbortError,
@@ -35,7 +35,7 @@ import { BACKUP_SERVICE, type BackupReply, type Opened, type Piece, type Plan, t
 import { IDLE_MS } from "./sender.js";
 import { inGroup, PausedStore, type Closable } from "./sharded.js";
 
-/** The way to the nodes of a cluster. */
+/** The means by which a backup calls the nodes of one cluster. */
 export interface BackupRoute {
   readonly runtime: Runtime;
   /** Returns the ids of the members that are known now. */
@@ -247,7 +247,7 @@ class Download {
   }
 
   /**
-   * Cancels the backup if the reader stalls, which would otherwise keep the mover paused for as long as this process
+   * Cancels the backup if the reader stalls, which would otherwise keep shard moves paused for as long as this process
    * lives.
    */
   async *#unlessStalled(parts: AsyncIterable<BackupPart>): AsyncGenerator<BackupPart> {

@@ -1,3 +1,6 @@
+// The advice for a single node that cannot start because its files are damaged. The usual advice is to get a copy from
+// the peers. This node may have none, so the operator is told how to salvage the files as a backup.
+
 import { basename, dirname } from "node:path";
 
 import { shell } from "../../runtime/index.js";

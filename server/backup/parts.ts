@@ -1,4 +1,4 @@
-// Cuts a group into the parts of a backup.
+// Splits a group's snapshot and log entries into the parts of a backup file (format.ts), of about 1 MiB each.
 
 import { PIECE_BYTES } from "./capture.js";
 import type { BackupEntry, BackupGroup, BackupPart } from "./format.js";

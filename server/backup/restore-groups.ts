@@ -209,7 +209,8 @@ const NO_MACHINE: StateMachine<unknown, null> = {
 };
 
 /**
- * Keeps the snapshot and the commands of a program's group at their indexes, and adds entries that end its sessions.
+ * Keeps the snapshot and the commands of a program's group at their indexes, and adds entries that close its clients'
+ * sessions.
  */
 export async function keepCustom(group: BackupGroup): Promise<FirstState> {
   const { name, index, snapshot } = group;

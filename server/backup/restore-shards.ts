@@ -1,4 +1,5 @@
-// Places the clusters of a sharded store's backup at the addresses that the operator has given.
+// The step of `restore` that gives each cluster in a backup its data directory and its new addresses. The backup of a
+// sharded store has several clusters: the one with the shard map goes to `nodes`, and the others to `shardGroups`.
 //
 // After the restore, a pending `join` or `leave` continues, unless the joining shard group had not been admitted yet.
 

@@ -1,3 +1,7 @@
+// `restore` writes the data directories of a new cluster from a backup, while no node runs. It checks and replays the
+// backup (replayed.ts), chooses the first revision (floor.ts), builds each group's first state (restore-groups.ts), and
+// writes the directories (restore-directories.ts). It also takes an etcd snapshot (etcd-file.ts).
+
 import { rebasedSnapshot, type KvStore } from "../../kvraft/internal.js";
 import {
   AbortError,

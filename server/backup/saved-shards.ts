@@ -1,4 +1,6 @@
-// Finds the shards of a lost group in a backup. They may have been in any group when it was taken.
+// Finds shards in a backup, to refill a running sharded store that has lost one of its shard groups for good. A shard
+// may have been in any group when the backup was taken. If several groups have it, the copy with the highest epoch
+// counts, because a shard's epoch rises with each move.
 
 import type { SavedGroup, SavedShards, ShardMapState } from "../../shards/internal.js";
 import { ShardMemberAt, type Slot } from "../../shards/internal.js";

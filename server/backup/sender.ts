@@ -1,8 +1,9 @@
 // The sending side of an online backup (protocol.ts).
 //
-// Only `Open` needs the leader. A capture is independent of the log and of the snapshot files, so it outlives a leader
-// change and compaction. It is encoded only as the client pulls, which is the backpressure. Captures pin old values in
-// memory, so their number and their idle time are bounded.
+// `Open` freezes a group's state as a capture (capture.ts), and is the only call that needs the leader. A capture is
+// independent of the log and of the snapshot files, so it outlives a leader change and compaction. It is encoded only
+// as the client pulls, which is the backpressure. Captures pin old values in memory, so their number and their idle
+// time are bounded.
 
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
 import { InvalidArgumentError, isCount, KvraftError, onAbort } from "../../runtime/index.js";
@@ -291,7 +292,7 @@ function keyOf(token: unknown, caller: Caller | undefined): string {
   return `${caller?.name ?? ""}/${token}`;
 }
 
-/** Runs code of a state machine. Its failure ends the backup, and leaves the group running. */
+/** Runs code of a state machine. Its failure fails the backup, and leaves the group running. */
 function ofMachine<T>(group: string, act: () => T): T {
   try {
     return act();

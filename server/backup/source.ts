@@ -1,4 +1,5 @@
-// Tells a file of etcd from a backup by its first bytes, so that etcd's code is loaded only for the former.
+// Opens the input of `restore` and `inspectBackup`. Its first bytes tell an etcd snapshot or database from a kvraft
+// backup, so that the module etcd/ is loaded only when it is needed.
 
 import { concatBytes } from "../../runtime/index.js";
 import { chunksOf, type BackupBytes } from "./format.js";

@@ -1,5 +1,6 @@
-// Holds the groups of a backup between two passes. A stream can be read only once, and the first group cannot be
-// written before the last one is known: the first revision and the owner of each shard depend on all of them.
+// Temporary storage for the groups of a backup between the two passes of a restore, which first checks all groups and
+// then writes them. A stream can be read only once, and the first group cannot be written before the last one is known:
+// the first revision and the owner of each shard depend on all of them.
 //
 // Small groups stay in memory. The others go to a temporary file, each as a backup of its own, so that checksums cover
 // them there too. The file is unlinked as soon as it is open, so even a killed process leaves nothing behind.

@@ -1,3 +1,6 @@
+// Sends a `KvClient`'s admin RPC, such as Status or Snapshot, to one particular node. If the client has no connection
+// to that node, another node (a gateway) forwards the call. A read may be repeated, but a write is sent only once.
+
 import { TimeoutError, withDeadline, type Clock } from "../../runtime/index.js";
 import { RefusedError, type TcpEnd } from "../../transport/index.js";
 import { NODE_GROUP } from "../config/settings.js";

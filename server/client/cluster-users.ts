@@ -1,3 +1,7 @@
+// `KvClient.users`, which lists, adds, changes and removes users through admin RPCs. A user's secret is generated here,
+// in the client, and the nodes get only its public key, the verifier. store-users.ts repeats a change in the other
+// clusters of a sharded store.
+
 import { checkOptions, integer, InvalidArgumentError, KvraftError, poll, type Runtime } from "../../runtime/index.js";
 import { SINCE, supports, VersionError, versionTooLow } from "../../service/internal.js";
 import { parseUserSecret, randomUserSecret, type Secret } from "../../transport/index.js";

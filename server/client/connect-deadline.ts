@@ -1,3 +1,6 @@
+// Decides how long a new client waits for its first connection (`connectTimeoutMs`) before it reports the cluster as
+// unreachable. Seeds are the addresses that the program has passed to `connect`.
+
 import { TimeoutError, type Clock } from "../../runtime/index.js";
 import type { Discovery } from "./discovery.js";
 import type { Link } from "./link.js";

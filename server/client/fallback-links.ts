@@ -1,7 +1,9 @@
-// A link that expects a node id is refused if another node has taken over the address. That node may belong to the
-// client's cluster all the same: members can swap addresses, and a restore may give them other ids. A fallback is a
-// second link to such an address. It expects no id, and carries no request unless home.ts accepts what its handshake
-// shows.
+// Lets a client (discovery.ts) still reach its cluster after the node ids behind its addresses have changed.
+//
+// A link, the client's connections to one address, may expect a node id. It is then refused if another node has taken
+// over the address. That node may belong to the client's cluster all the same: members can swap addresses, and a
+// restore may give them other ids. A fallback is a second link to such an address. It expects no id, and carries no
+// request unless home.ts accepts what its handshake shows.
 
 import { isIdentityRefusal, RefusedError, type TcpEnd } from "../../transport/index.js";
 import { addressText } from "../config/address-text.js";

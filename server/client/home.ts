@@ -1,5 +1,7 @@
-// A client's home is the cluster that it first met. An address says little about that, because machines are reused, so
-// the client believes a node only by the identity and the instance that it shows.
+// Keeps a client from talking to the wrong cluster. A client's home is the cluster that it first met. An address says
+// little about that, because machines are reused, so the client believes a node only by two ids in its handshake: the
+// cluster's random identity, and the instance id, which changes with each restore from a backup. discovery.ts asks this
+// file about each link.
 //
 // - If the first addresses lead to several clusters, the home is that of most of them. A tie is an error.
 // - If the shard map names the identity, no other one counts, however many addresses lead to it.
@@ -63,7 +65,10 @@ export class Home {
     this.#isGiven = identity !== undefined;
   }
 
-  /** Gives each connected link its `objection`. Returns true if the home has moved to a restored cluster. */
+  /**
+   * Sets each connected link's `objection`, the reason not to use it. Returns true if the home has moved to a restored
+   * cluster.
+   */
   review(survey: Survey): boolean {
     const met = survey.links.filter(({ isReady }) => isReady);
     const hasMoved = this.#follow(met.filter((link) => link.isTrusted || survey.fallbacks.includes(link)));

@@ -1,3 +1,5 @@
+// Finds a group's leader from one round of status requests to all members, for `KvClient.transferLeadership`.
+
 import { newestLeader, termIn, type NodeStatus } from "../protocol/status.js";
 
 /**

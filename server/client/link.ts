@@ -1,3 +1,7 @@
+// A link is a remote client's connections to one address, with what the client has learned about the node there. The
+// address is a seed, which the program has given, or one from a list of members. discovery.ts keeps the links, home.ts
+// decides which lead to the right cluster, and router.ts picks one for each call.
+
 import { RemoteError, type CallHint, type ClientEnd } from "../../labrpc/internal.js";
 import { getOrMake, type Clock } from "../../runtime/index.js";
 import {

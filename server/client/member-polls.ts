@@ -1,3 +1,6 @@
+// Keeps a remote client's list of the cluster's members up to date, for discovery.ts. A node answers such a long poll
+// when its list differs from the client's.
+
 import { RemoteError, type LongPoll } from "../../labrpc/internal.js";
 import type { Clock, TimerHandle } from "../../runtime/index.js";
 import { digestOf, MEMBERS_POLL, POLL_MS, type Membership } from "../protocol/members.js";
@@ -58,8 +61,8 @@ export class MemberPolls {
   }
 
   /**
-   * Prefers a connection that is in use anyway. A node without a leader may be cut off and never hear of a change, so
-   * it is left.
+   * Prefers a connection that is in use anyway. A node without a leader may be cut off and never learn of a change, so
+   * the poll moves on to another node.
    */
   #choose(links: readonly Link[]): Link {
     const hasLeader = (link: Link): boolean => link.list?.cluster?.hasLeader === true;

@@ -1,3 +1,5 @@
+// The options of `connect`, and the helpers that derive them from the environment or from another client.
+
 import { checkSettingNames, getOrMake, processWide, type Runtime, type Sockets } from "../../runtime/index.js";
 import type { Waiting } from "../../service/internal.js";
 import type { ShardGroup } from "../../shards/internal.js";

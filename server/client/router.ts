@@ -1,6 +1,6 @@
-// A client's way to each member: a direct link if one answers, and otherwise a node that forwards the call. The choice
-// is made for each call, so the client returns to direct calls as soon as it can. Finding the leader and retrying stay
-// with the caller.
+// Routes a remote client's call to a given member: over a direct link if one answers, and otherwise through a gateway,
+// which is another node that forwards the call. The choice is made for each call, so the client returns to direct calls
+// as soon as it can. Finding the leader and retrying stay with the caller.
 
 import type { CallHint, ClientEnd } from "../../labrpc/internal.js";
 import { getOrMake, type Clock } from "../../runtime/index.js";

@@ -1,3 +1,6 @@
+// Repeats the change of a user in every cluster of a sharded store, because each cluster has its own table of users.
+// cluster-users.ts changes the cluster with the shard map itself, and calls `spreadUser` for the others.
+
 import { KvraftError, type CallOptions } from "../../runtime/index.js";
 import { NotShardedError, type ShardGroup } from "../../shards/internal.js";
 import type { UserRecord } from "../protocol/admin.js";

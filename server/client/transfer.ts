@@ -26,7 +26,7 @@ export interface TransferRoute {
 }
 
 /**
- * Resolves once the leader has given way.
+ * Resolves once the leader has given up leadership.
  * @throws the leader's first refusal, by `deadline` at the latest; TimeoutError if an attempt is in flight by then
  */
 export async function transfer(route: TransferRoute, deadline: number): Promise<void> {

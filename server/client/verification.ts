@@ -1,6 +1,6 @@
-// The client's side of `kvraft verify`. It has each group's leader log a comparison, and then polls the nodes' statuses
-// until every replica has a verdict. The replicas judge and repair themselves, so a client that gives up changes
-// nothing.
+// The client's side of `kvraft verify`. It has each group's leader log a comparison, an entry at which every replica
+// hashes its state, and then polls the nodes' statuses until every replica has a verdict. The replicas judge and repair
+// themselves, so a client that gives up changes nothing.
 
 import { checkOptions, CALL_OPTIONS, InvalidArgumentError, poll, withDeadline } from "../../runtime/index.js";
 import type { CallOptions, Clock } from "../../runtime/index.js";

@@ -1,3 +1,6 @@
+// Builds the flags with which a `kvraft` command can log in to this node, such as `--secret-file`. The node adds them
+// to the commands that it suggests to an operator, so that those can be pasted into a shell.
+
 import { resolve } from "node:path";
 
 import { resolveSettings, shellWord } from "../../runtime/index.js";

@@ -1,3 +1,6 @@
+// Turns the settings that a user has given (settings.ts) into the configuration that a node or client runs with. It
+// fills in defaults, reads the files with secrets and certificates, and checks the rules that involve several settings.
+
 import { DEFAULT_HISTORY_BYTES } from "../../kvraft/internal.js";
 import { mustBe, resolveSettings, shell, type Resolved } from "../../runtime/index.js";
 import { absolutePath, joinPath } from "../../storage/index.js";

@@ -1,4 +1,4 @@
-// Follows the files that hold secrets and certificates.
+// Watches the files that hold secrets and certificates, so that a node or client uses renewed ones without a restart.
 //
 // The files are polled. `fs.watch` would miss Kubernetes' renewal of a mounted secret, which replaces a symbolic link
 // above the file.
@@ -99,7 +99,8 @@ function stampOf(path: string): string {
 
 /**
  * Returns a client's keyring, which begins with `keys`. It takes up renewed files before each new connection. It also
- * polls the certificates while there are connections, which a withdrawn authority must end.
+ * polls the certificates while there are connections, because those must close if their certificate authority is
+ * withdrawn.
  */
 export function clientKeyring(keys: Keys, settings: CredentialSettings, clock: Clock, logger: Logger): Keyring {
   const { secretFile, tls } = credentialsIn(settings);

@@ -1,3 +1,6 @@
+// Finds the cluster that a client should talk to, from flags, `KVRAFT_*` variables or a configuration file. The command
+// line uses it, and so does `connect` if it gets no address.
+
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 

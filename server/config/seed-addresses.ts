@@ -1,3 +1,5 @@
+// Parses and validates a client's seeds: the addresses that it first contacts, and from which it learns the members.
+
 import { InvalidArgumentError, mustBe, nonEmpty, integer, someOf } from "../../runtime/index.js";
 import { configured } from "./error.js";
 import { nodeId } from "./settings.js";

@@ -1,3 +1,7 @@
+// Every setting of a node is declared here or in tls-settings.ts, once. The types, validation, defaults, flags and
+// environment variables derive from these tables. So does the configuration reference in the manual, which quotes the
+// doc comments below.
+
 import { MAX_SERVER_ID } from "../../consensus/index.js";
 import { MAX_TXN_STEPS } from "../../kvraft/internal.js";
 import {
@@ -19,10 +23,6 @@ import type { Check, Checked, Settings } from "../../runtime/index.js";
 import { DEFAULT_MAX_PENDING_BYTES, DEFAULT_MAX_SESSIONS } from "../../service/internal.js";
 import { clientUrl, ETCD_VERSION, etcdVersion } from "./etcd-config.js";
 import { etcdTlsSettings, tlsSettings } from "./tls-settings.js";
-
-// Every setting of a node is declared here or in tls-settings.ts, once. The types, validation, defaults, flags and
-// environment variables derive from these tables. So does the configuration reference in the manual, which quotes the
-// doc comments below.
 
 const LOG_LEVELS = ["debug", "info", "warn", "error", "silent"] as const;
 /** The lowest severity that `kvraft serve` logs, or "silent" for no log. */
@@ -48,8 +48,7 @@ export const MAX_CONNECTIONS = 1_000_000;
 const MIB = 1024 * 1024;
 const MAX_NAME_LENGTH = 64;
 
-// ---- validators
-// ---------------------------------------------------------------------------------------------------------
+// ---- validators -----------------------------------------------------------------------------------------------------
 
 /** Validates the name of a group or cluster. Names end up in paths, RPC routes and metric labels. */
 export const nameCheck: Check<string> = (value, field) => {
@@ -154,8 +153,7 @@ export function checkGroupName(group: string, field: string, others: readonly st
   }
 }
 
-// ---- the tables
-// -----------------------------------------------------------------------------------------------------------
+// ---- the tables -----------------------------------------------------------------------------------------------------
 
 /** The settings that both nodes and clients need in order to talk to a cluster. */
 export const clusterSettings = {

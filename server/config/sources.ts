@@ -1,3 +1,6 @@
+// Reads settings from their three sources, and merges them: a JSON configuration file, `KVRAFT_*` environment
+// variables, and command-line flags. config.ts then checks the result as a whole.
+
 import { readFileSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 

@@ -61,7 +61,7 @@ function stateByMemory(config: Config, heap: Heap, heapLimit: number): number {
 }
 
 /**
- * Returns `maxMemoryBytes` for a node that gets one of so many equal parts of the machine's memory, or undefined if
+ * Returns `maxMemoryBytes` for a node that gets one of `parts` equal parts of the machine's memory, or undefined if
  * that is not known. It is never too little for the state that the node's heap can hold.
  */
 export function partOfMemory({ heapBytes = 0, memoryBytes }: Heap, parts: number): number | undefined {
@@ -88,8 +88,8 @@ export function stateLimitsOf(config: Config, heap: Heap): StateLimits {
 }
 
 /**
- * Such a limit changes in steps of this fraction, and only in a store that is this full, because each change is a log
- * entry.
+ * `withRoomForUncounted` changes a limit in steps of this fraction, and only in a store that is this full, because each
+ * change is a log entry.
  */
 const LIMIT_STEP = 1 / 32;
 const MIN_FULLNESS = 1 / 8;

@@ -1,4 +1,5 @@
-// The parts of the settings `tls` and `etcdTls`.
+// The tables of the nested settings `tls` and `etcdTls`, which settings.ts includes. tls-config.ts reads the files that
+// they name.
 
 import { hidden, mustBe, nonEmpty, setting, type Check } from "../../runtime/index.js";
 

@@ -1,4 +1,4 @@
-// Files and paths as people save and type them.
+// Tolerates the ways in which people save configuration files and type paths: UTF-16, byte order marks, and `~`.
 
 import { existsSync } from "node:fs";
 import { homedir } from "node:os";
