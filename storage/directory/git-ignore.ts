@@ -30,13 +30,13 @@ const STORE_NAMES = [...SHORT_NAMES, `/${IGNORE_FILE}`, ...IN_NODE.map((name) =>
 const CLUSTER_NAMES = [...STORE_NAMES, "/cluster.json", "/members.json", "/node-[0-9]*.json", "/node-[0-9]*.log"];
 
 const HEADING = "# kvraft wrote this file. To commit the store, delete this file, and open the store once.";
-const MINIMAL_IGNORE_TEXT = textOf(
+const MINIMAL_IGNORE_TEXT = ignoreFileText(
   "# kvraft wrote this file. It hides no data, so commit it with the store.",
   SHORT_NAMES,
 );
-const OF_STORE = textOf(HEADING, STORE_NAMES);
-const OF_CLUSTER = textOf(HEADING, CLUSTER_NAMES);
-const OF_RELEASE_0_5 = textOf("# kvraft wrote this file, because its data does not belong in git.", ["*"]);
+const OF_STORE = ignoreFileText(HEADING, STORE_NAMES);
+const OF_CLUSTER = ignoreFileText(HEADING, CLUSTER_NAMES);
+const OF_RELEASE_0_5 = ignoreFileText("# kvraft wrote this file, because its data does not belong in git.", ["*"]);
 
 const NODE_DIRECTORY = /^node-\d+$/;
 const SHARD_GROUP_DIRECTORY = /^g\d$/;
@@ -99,7 +99,7 @@ function update(
 const hidesData = (text: string): boolean => text === OF_STORE || text === OF_CLUSTER;
 const isExposed = (directory: string): boolean => read(directory) !== OF_RELEASE_0_5;
 
-function textOf(heading: string, patterns: readonly string[]): string {
+function ignoreFileText(heading: string, patterns: readonly string[]): string {
   return `${[heading, ...patterns].join("\n")}\n`;
 }
 

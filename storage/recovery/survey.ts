@@ -81,7 +81,7 @@ export async function survey(
       files.push(newest.file);
       snapshots.push({ ...of, content: newest.snapshot, problem: null });
     } catch (error) {
-      snapshots.push({ ...of, content: null, problem: known(error, directory.pathOf(of.name)) });
+      snapshots.push({ ...of, content: null, problem: asProblem(error, directory.pathOf(of.name)) });
     }
   }
   const oldSegments: Found<ScannedSegment>[] = [];
@@ -126,7 +126,7 @@ export async function survey(
     const isNone = segments.length === 0 && (isUnused || oldSegments.length > 0);
     return { ...found, log: isNone ? null : await replay.finish(), problem: null };
   } catch (error) {
-    return { ...found, log: null, problem: known(error, directory.path) };
+    return { ...found, log: null, problem: asProblem(error, directory.path) };
   }
 }
 
@@ -212,11 +212,11 @@ async function examine<T>(
     bytes = Buffer.from(buffer, byteOffset, length);
     return { name, number, bytes, content: parse(directory.pathOf(name), bytes), problem: null };
   } catch (error) {
-    return { name, number, bytes, content: null, problem: known(error, directory.pathOf(name)) };
+    return { name, number, bytes, content: null, problem: asProblem(error, directory.pathOf(name)) };
   }
 }
 
-function known(error: unknown, path: string): KvraftError {
+function asProblem(error: unknown, path: string): KvraftError {
   if (error instanceof KvraftError) return error;
   const { code } = error as NodeJS.ErrnoException;
   if (isUnreadable(error)) return new CorruptLogError(path, 0, `it cannot be read (${code})`, { cause: error });
