@@ -16,8 +16,8 @@ const LINE = /^(\s*(?:\/\/|\*) )(.*)$/;
 /** A list item or a tag begins a paragraph. The further lines of an item are indented like its text. */
 const ITEM = /^\s*(?:[-*]|\d+\.) /;
 const TAG = /^@\w/;
-/** Tools read these lines, and the columns of tables must stay aligned. */
-const VERBATIM = /^\s*(?:(?:es|ox)lint-|@ts-|@module-tag|\||```)/;
+/** These lines stay as they are: directives for tools, dividers, and tables or drawings, whose columns are aligned. */
+const VERBATIM = /^\s*(?:(?:es|ox)lint-|@ts-|@module-tag|----|\||```)|\S {2,}\S/;
 /** An inline link stays on one line. */
 const WORD = /(?:\{@link [^}]*\}|\S)+/g;
 
