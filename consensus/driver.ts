@@ -158,8 +158,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     this.#loop.start();
   }
 
-  // ---- the service's side
-  // -----------------------------------------------------------------------------------------------
+  // ---- the service's side -------------------------------------------------------------------------------------------
 
   start(command: unknown): { index: number; term: number; isLeader: boolean } {
     const { state } = this.#core;
@@ -341,8 +340,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     this.#listeners.clear();
   }
 
-  // ---- the loop's side
-  // ------------------------------------------------------------------------------------------------------
+  // ---- the loop's side ----------------------------------------------------------------------------------------------
 
   #now(): number {
     return this.#runtime.clock.now();

@@ -37,8 +37,7 @@ export interface LazyKeyValues extends Iterable<KeyValue> {
   valueBytesAt(index: number): number;
 }
 
-// ---- KV
-// -------------------------------------------------------------------------------------------------------------------------
+// ---- KV -------------------------------------------------------------------------------------------------------------
 
 export interface RangeRequest {
   readonly key: ByteString;
@@ -130,8 +129,7 @@ export interface CompactionRequest {
   readonly physical: boolean;
 }
 
-// ---- Watch
-// ----------------------------------------------------------------------------------------------------------------------
+// ---- Watch ----------------------------------------------------------------------------------------------------------
 
 export const EventType = { put: 0, delete: 1 } as const;
 export const FilterType = { noPut: 0, noDelete: 1 } as const;
@@ -170,8 +168,7 @@ export interface WatchResponse extends Response {
   readonly events?: readonly WatchEvent[];
 }
 
-// ---- Lease: etcd spells these fields ID, TTL and grantedTTL
-// -----------------------------------------------------------------------
+// ---- Lease: etcd spells these fields ID, TTL and grantedTTL ---------------------------------------------------------
 
 /** The request of LeaseRevoke and LeaseKeepAlive. */
 export interface LeaseRequest {
@@ -201,8 +198,7 @@ export interface LeaseLeasesResponse extends Response {
   readonly leases: readonly LeaseRequest[];
 }
 
-// ---- Lock and Election
-// ------------------------------------------------------------------------------------------------------------
+// ---- Lock and Election ----------------------------------------------------------------------------------------------
 
 export interface LockRequest {
   readonly name: ByteString;
@@ -245,8 +241,7 @@ export interface LeaderResponse extends Response {
   readonly kv: KeyValue;
 }
 
-// ---- Cluster, Maintenance and Auth
-// ------------------------------------------------------------------------------------------------
+// ---- Cluster, Maintenance and Auth ----------------------------------------------------------------------------------
 
 export interface Member {
   readonly id: Int64;
@@ -320,8 +315,7 @@ export interface AuthenticateResponse extends Response {
   readonly token: string;
 }
 
-// ---- gRPC's health service
-// --------------------------------------------------------------------------------------------------------
+// ---- gRPC's health service ------------------------------------------------------------------------------------------
 
 export const ServingStatus = { serving: 1, notServing: 2, serviceUnknown: 3 } as const;
 

@@ -126,8 +126,7 @@ export function orNull<T>(field: Field<T>): Field<T | null> {
   return read;
 }
 
-// ---- values
-// -----------------------------------------------------------------------------------------------------------------
+// ---- values ---------------------------------------------------------------------------------------------------------
 
 /**
  * The highest term or index that a message may carry. The on-disk log stores each in six bytes. Half of that range is
@@ -194,8 +193,7 @@ function formatValue(value: unknown): string {
   return typeof value === "object" && value !== null ? "an object" : String(value);
 }
 
-// ---- entries
-// ----------------------------------------------------------------------------------------------------------------
+// ---- entries --------------------------------------------------------------------------------------------------------
 
 /**
  * Encodes entries as one flat array with three values each, which is cheaper to encode and decode than nested tuples.

@@ -155,8 +155,7 @@ export class ServerCore<
     }
   }
 
-  // ---- elections (§5.2)
-  // -------------------------------------------------------------------------------------------------
+  // ---- elections (§5.2) ---------------------------------------------------------------------------------------------
 
   [Internal.suspectLeader](now: number, leader: number, since: number): void {
     const state = this.#at(now);
@@ -209,8 +208,7 @@ export class ServerCore<
     }
   }
 
-  // ---- replication
-  // ------------------------------------------------------------------------------------------------------
+  // ---- replication --------------------------------------------------------------------------------------------------
 
   propose(now: number, commands: readonly Uint8Array[]): number {
     const state = this.#at(now);
@@ -378,8 +376,7 @@ export class ServerCore<
     this.state.withheldIndex = Math.max(this.state.withheldIndex, index);
   }
 
-  // ---- reads (dissertation §6.4)
-  // ------------------------------------------------------------------------------------------
+  // ---- reads (dissertation §6.4) ------------------------------------------------------------------------------------
 
   read(now: number, read: number): boolean {
     const state = this.#at(now);
@@ -389,8 +386,7 @@ export class ServerCore<
     return true;
   }
 
-  // ---- leadership transfer (dissertation §3.10)
-  // --------------------------------------------------------------------------
+  // ---- leadership transfer (dissertation §3.10) ---------------------------------------------------------------------
 
   /** Begins a leadership transfer, which replaces the one in progress. Without a target, the leader picks one. */
   transfer(now: number, target?: number, wish: TransferWish = {}): boolean {

@@ -71,8 +71,7 @@ export interface CoreOptions {
   readonly now: number;
 }
 
-// ---- events in
-// --------------------------------------------------------------------------------------------------------
+// ---- events in ------------------------------------------------------------------------------------------------------
 
 /**
  * A protocol message. Each request carries a `seq` that is unique until its sender restarts, which matches even a late
@@ -97,8 +96,7 @@ export type ReplicaEvent<Q extends RequestMessage, A extends Message> =
   /** Storage reports that all writes numbered up to `write` are durable. */
   | { readonly type: "persisted"; readonly write: number };
 
-// ---- effects out
-// --------------------------------------------------------------------------------------------------------
+// ---- effects out ----------------------------------------------------------------------------------------------------
 
 /**
  * A write to stable storage. `head` holds term and vote together, so that they persist atomically. `rows` are entries.
@@ -155,8 +153,7 @@ export type ReplicaEffect<Q extends RequestMessage, A extends Message> =
   /** A leadership transfer ended. */
   | { readonly type: "transfer"; readonly ok: boolean };
 
-// ---- the state of a server
-// -------------------------------------------------------------------------------------------------
+// ---- the state of a server ------------------------------------------------------------------------------------------
 
 /** The role of a server. A "precandidate" is collecting pre-votes and has not incremented its term yet. */
 export type Role = "follower" | "precandidate" | "candidate" | "leader";
@@ -212,8 +209,7 @@ export interface FollowerStatus {
   readonly isVoter?: boolean;
 }
 
-// ---- the core of an engine
-// ------------------------------------------------------------------------------------------------
+// ---- the core of an engine ------------------------------------------------------------------------------------------
 
 /** Read access to committed entries. The log itself serves as the apply queue. */
 export interface CommittedEntries {

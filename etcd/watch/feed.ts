@@ -117,8 +117,7 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
     for (const pending of this.backlog) this.#charge(pending, -pending.bytes);
   }
 
-  // ---- inside apply
-  // -------------------------------------------------------------------------------------------------------------
+  // ---- inside apply -------------------------------------------------------------------------------------------------
 
   *onChanges(changeset: Changeset): Steps {
     const { undoRecords, removals, revision } = changeset;
@@ -172,8 +171,7 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
     this.#memory.change(bytes);
   }
 
-  // ---- dispatch
-  // -----------------------------------------------------------------------------------------------------------------
+  // ---- dispatch -----------------------------------------------------------------------------------------------------
 
   /** Dispatches the backlog until the slice is over. */
   work(): void {

@@ -209,8 +209,7 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     }, RETRY_MS);
   }
 
-  // ---- requests
-  // -----------------------------------------------------------------------------------------------------------------
+  // ---- requests -----------------------------------------------------------------------------------------------------
 
   #handle({ cancelRequest, createRequest, progressRequest }: WatchRequest): void {
     const { replica, slice } = this.#host;
@@ -279,8 +278,7 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     host.slice.spend(WATCH_STEPS);
   }
 
-  // ---- events
-  // -------------------------------------------------------------------------------------------------------------------
+  // ---- events -------------------------------------------------------------------------------------------------------
 
   onEvents(watch: Watch, batch: Batch, header: ResponseHeader): void {
     if (this.#isClosed) return;
@@ -371,8 +369,7 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     if (batch.events.length > 0) this.#deliver(watch, batch, replica.header(revision));
   }
 
-  // ---- progress
-  // -----------------------------------------------------------------------------------------------------------------
+  // ---- progress -----------------------------------------------------------------------------------------------------
 
   #scheduleProgress(): void {
     if (this.#progressRequests === 0 || this.#isProgressScheduled) return;

@@ -155,8 +155,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     return this.#controller.signal;
   }
 
-  // ---- requests
-  // -------------------------------------------------------------------------------------------------------------------
+  // ---- requests -----------------------------------------------------------------------------------------------------
 
   #onData(chunk: Buffer): void {
     if (!this.#wantsRequests) return;
@@ -290,8 +289,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     queueMicrotask(() => this.#deliver());
   }
 
-  // ---- responses
-  // ------------------------------------------------------------------------------------------------------------------
+  // ---- responses ----------------------------------------------------------------------------------------------------
 
   send(message: object): boolean {
     if (this.#isOver) return false;
@@ -353,8 +351,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     });
   }
 
-  // ---- timeouts and memory
-  // --------------------------------------------------------------------------------------------------------
+  // ---- timeouts and memory ------------------------------------------------------------------------------------------
 
   /** Enforces the timeouts. */
   check(nowMs: number, isLeaderLost: boolean): void {

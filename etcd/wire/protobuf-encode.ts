@@ -164,8 +164,7 @@ function varintBytes(value: number): number {
   return bytes;
 }
 
-// ---- sizes
-// ------------------------------------------------------------------------------------------------------------------------
+// ---- sizes ----------------------------------------------------------------------------------------------------------
 
 function integerBytes(value: Int64): number {
   if (value < 0) return MAX_VARINT_BYTES;
@@ -187,8 +186,7 @@ function messageBytes(type: Type, message: Message): number {
   return bytes;
 }
 
-// ---- the keys of a large range
-// ----------------------------------------------------------------------------------------------------
+// ---- the keys of a large range --------------------------------------------------------------------------------------
 
 // These two functions know the fields of `KeyValue`, because going by the schema takes three times as long. Each tag
 // has one byte.
@@ -231,8 +229,7 @@ function writeTaggedInteger(tag: number, value: Int64): void {
   writeInteger(value);
 }
 
-// ---- large messages
-// ---------------------------------------------------------------------------------------------------------------
+// ---- large messages -------------------------------------------------------------------------------------------------
 
 interface Progress {
   /** The encoded sizes of the large nested messages. */

@@ -136,8 +136,7 @@ export class AcceptorStore {
     return version < trimmedBelow ? { trimmedBelow } : null;
   }
 
-  // ---- changes: applied to the acceptor, and journaled if its state changed
-  // -----------------------------------------------
+  // ---- changes: applied to the acceptor, and journaled if its state changed -----------------------------------------
 
   #prepare(register: Register, ballot: Ballot): AcceptorState {
     const acceptor = this.#find(register);
@@ -180,8 +179,7 @@ export class AcceptorStore {
     return getOrMake(this.#keys, key, () => new KeyRegisters());
   }
 
-  // ---- storage
-  // --------------------------------------------------------------------------------------------------------------
+  // ---- storage ------------------------------------------------------------------------------------------------------
 
   #write(record: JournalRecord): void {
     this.#store({ ...NO_CHANGE, firstIndex: ++this.#index, rows: [encodeRow(record)] });

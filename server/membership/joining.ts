@@ -151,8 +151,7 @@ export class Joining {
     return address !== "" && address !== addressText(config.address);
   }
 
-  // ---- becoming a member
-  // --------------------------------------------------------------------------------------------------
+  // ---- becoming a member --------------------------------------------------------------------------------------------
 
   /** Takes one step for a node that is not admitted; see `AdmissionOptions.consult`. */
   async #consult(founders: readonly AdmissionPeer[], tryPersist: Persist): Promise<Round> {
@@ -283,8 +282,7 @@ export class Joining {
     this.#logged.add(key);
   }
 
-  // ---- answering peers
-  // ----------------------------------------------------------------------------------------------------
+  // ---- answering peers ----------------------------------------------------------------------------------------------
 
   #answer(caller: number): Standing | Promise<Standing> {
     const { identity, measure, peers } = this.#options;

@@ -48,8 +48,10 @@ export interface HttpServer {
  *   /flags     the flags for the command that the page offers, as JSON; never a secret
  *   /healthz   200 while every group works, 503 with the reasons after one has stopped: restart or repair the node
  *   /livez     the same, under the name that etcd and Kubernetes use
- *   /readyz 200 while the node can serve and has caught up, 503 with the reasons if it cannot: send clients elsewhere
- *   /health /readyz in etcd's format; with ?serializable=true, /livez /status JSON /metrics for Prometheus
+ *   /readyz    200 while the node can serve and has caught up, or else 503 with the reasons: send clients elsewhere
+ *   /health    /readyz in etcd's format; with ?serializable=true, /livez
+ *   /status    JSON
+ *   /metrics   for Prometheus
  *
  * @throws ListenError
  */

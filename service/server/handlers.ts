@@ -98,8 +98,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     });
   }
 
-  // ---- steps
-  // --------------------------------------------------------------------------------------------------------------
+  // ---- steps --------------------------------------------------------------------------------------------------------
 
   /** A follower only redirects the client, because it may not have applied the caller's latest permissions. */
   readonly #checkAccess: SharedStep<C, Q> = (request, proceed) => {
@@ -191,8 +190,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     return this.#state.isOwner(session, token) ? null : token;
   }
 
-  // ---- sessions and versions
-  // ----------------------------------------------------------------------------------------------
+  // ---- sessions and versions ----------------------------------------------------------------------------------------
 
   #register(args: unknown, caller: Caller | undefined): Reply | Promise<Reply> {
     const [token] = parseFields(args, REGISTER) as [string];
@@ -235,8 +233,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     return this.#state.rules < FIRST_RULES ? this.#upgrader.begin().catch(() => {}) : null;
   }
 
-  // ---- the leader, as queries.ts needs it
-  // ---------------------------------------------------------------------------------
+  // ---- the leader, as queries.ts needs it ---------------------------------------------------------------------------
 
   readonly isReadable = (): boolean => this.#rsm[Internal.access].isReadable;
   readonly isReady = (): boolean => !this.#rsm.isRestoring && this.#rsm.failure === null;

@@ -144,8 +144,7 @@ export class Router implements CallRouter {
     await Promise.all([...this.#closing, this.#options.onClose?.()]);
   }
 
-  // ---- sending
-  // ------------------------------------------------------------------------------------------------------------
+  // ---- sending ------------------------------------------------------------------------------------------------------
 
   #shardAt(place: string | number): number {
     return typeof place === "number" ? place : (this.#options.shardOf ?? hashFolder)(place, this.shardCount as number);
@@ -221,8 +220,7 @@ export class Router implements CallRouter {
     }
   }
 
-  // ---- replies
-  // ------------------------------------------------------------------------------------------------------------
+  // ---- replies ------------------------------------------------------------------------------------------------------
 
   #onResult(relay: Relay, result: unknown): void {
     this.#leaveTarget(relay).silentTicks = 0;
@@ -278,8 +276,7 @@ export class Router implements CallRouter {
     this.#queues.get(relay.call.owner)?.delete(relay.shard);
   }
 
-  // ---- the map
-  // ------------------------------------------------------------------------------------------------------------
+  // ---- the map ------------------------------------------------------------------------------------------------------
 
   /** Acts on a map that has just been read. Returns whether calls are still waiting for an owner. */
   #onMap(): boolean {

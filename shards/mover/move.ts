@@ -170,8 +170,7 @@ export class Move {
     if (await this.#context.map.finish(this.#placement, undefined, this.#options)) this.emit("published", { bytes });
   }
 
-  // ---- live moves
-  // ---------------------------------------------------------------------------------------------------------
+  // ---- live moves ---------------------------------------------------------------------------------------------------
 
   async #runLive(source?: GroupReport, target?: GroupReport): Promise<void> {
     const { map } = this.#context;
@@ -281,8 +280,7 @@ export class Move {
     }
   }
 
-  // ---- steps of both kinds
-  // ------------------------------------------------------------------------------------------------
+  // ---- steps of both kinds ------------------------------------------------------------------------------------------
 
   emit(step: MoveEvent["step"], details?: Pick<MoveEvent, "bytes" | "problem">): void {
     const { shard, epoch, owner } = this.#placement;

@@ -184,8 +184,7 @@ export class Mover {
     if (timer !== undefined) clock.clearTimeout(timer);
   }
 
-  // ---- jobs
-  // ---------------------------------------------------------------------------------------------------------------
+  // ---- jobs ---------------------------------------------------------------------------------------------------------
 
   /** Starts and aborts jobs. Returns true if a mover with a goal has reached it. */
   #reconcile(state: ShardMapState): boolean {

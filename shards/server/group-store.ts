@@ -317,8 +317,7 @@ export class GroupStore extends KvStore {
     return store;
   }
 
-  // ---- snapshots
-  // ----------------------------------------------------------------------------------------------------------
+  // ---- snapshots ----------------------------------------------------------------------------------------------------
 
   override snapshot(): Iterable<Uint8Array> {
     return this.isSharded ? groupSnapshot(super.snapshot(), this.enrollment, this.#slots) : super.snapshot();

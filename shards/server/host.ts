@@ -182,8 +182,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     return this.#group.serving(shard, epoch) && this.hosted.get(shard);
   }
 
-  // ---- requests
-  // -----------------------------------------------------------------------------------------------------------
+  // ---- requests -----------------------------------------------------------------------------------------------------
 
   screen(list: readonly unknown[]): readonly Denial[] | null {
     if (!this.#group.isSharded || !list.some(isPlain)) return null;
@@ -293,8 +292,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     return hosted.host.answer(query[RoutedAt.inner], caller, mayHold);
   }
 
-  // ---- exports
-  // ------------------------------------------------------------------------------------------------------------
+  // ---- exports ------------------------------------------------------------------------------------------------------
 
   #exportable(shard: number, epoch: number): (Slot & { readonly store: KvStore }) | undefined {
     const slot = this.#group.slots.get(shard);

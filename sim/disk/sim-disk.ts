@@ -191,8 +191,7 @@ export class SimDisk {
     return Object.defineProperty(disk, Internal.probe, { value: probe });
   }
 
-  // ---- directories
-  // --------------------------------------------------------------------------------------------------------
+  // ---- directories --------------------------------------------------------------------------------------------------
 
   #makeDirectory(path: string): void {
     if (path === "" || this.#directories.has(path)) return;
@@ -278,8 +277,7 @@ export class SimDisk {
     return inode;
   }
 
-  // ---- files
-  // --------------------------------------------------------------------------------------------------------------
+  // ---- files --------------------------------------------------------------------------------------------------------
 
   #file(inode: Inode, boot: number): DiskFile {
     return {
@@ -368,8 +366,7 @@ export class SimDisk {
     };
   }
 
-  // ---- time and power
-  // -------------------------------------------------------------------------------------------------------
+  // ---- time and power -----------------------------------------------------------------------------------------------
 
   /**
    * Runs a disk operation. `begin` takes effect immediately, and `end` after the operation's latency, unless power was

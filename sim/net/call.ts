@@ -144,8 +144,7 @@ export class LinkCall implements Handled {
     this.resolve(reply);
   }
 
-  // ---- at the server
-  // ------------------------------------------------------------------------------------------------------
+  // ---- at the server ------------------------------------------------------------------------------------------------
 
   private arriveThere(message: NetMessage): void {
     const { to } = this;
@@ -193,8 +192,7 @@ export class LinkCall implements Handled {
     this.travel(message, this.to.linkTo(this.from));
   }
 
-  // ---- at the caller again
-  // ----------------------------------------------------------------------------------------------
+  // ---- at the caller again ------------------------------------------------------------------------------------------
 
   private arriveBack(message: NetMessage): void {
     const { from } = this;

@@ -244,8 +244,7 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
     else this.#stack.tell(() => this.emit("connect"));
   }
 
-  // ---- sending
-  // ------------------------------------------------------------------------------------------------------------
+  // ---- sending ------------------------------------------------------------------------------------------------------
 
   write(chunk: Uint8Array): boolean {
     if (this.#isClosed || this.#isEnding || chunk.length === 0) return true;
@@ -332,8 +331,7 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
     return parts.length === 1 ? Buffer.from(only.buffer, only.byteOffset, only.length) : Buffer.concat(parts, taken);
   }
 
-  // ---- receiving
-  // ----------------------------------------------------------------------------------------------------------
+  // ---- receiving ----------------------------------------------------------------------------------------------------
 
   pause(): void {
     this.#isPaused = true;
@@ -408,8 +406,7 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
     else this.#way.carry(confirmed);
   }
 
-  // ---- closing
-  // ------------------------------------------------------------------------------------------------------------
+  // ---- closing ------------------------------------------------------------------------------------------------------
 
   /** Closes the socket. Data that is already in the kernel's buffer is still sent. */
   destroy(): void {

@@ -145,8 +145,7 @@ export class RunRecorder {
     if (seq !== undefined) this.#nextSeq = seq;
   }
 
-  // ---- messages
-  // -------------------------------------------------------------------------------------------------------
+  // ---- messages -----------------------------------------------------------------------------------------------------
 
   /** Records that `from` sends a request, or the reply to the message `replyTo`. Returns the message's number. */
   send(from: number, to: number, method: string, payload: unknown, replyTo = -1): number {
@@ -176,8 +175,7 @@ export class RunRecorder {
     this.#add(EventKind.duplicate, message);
   }
 
-  // ---- servers
-  // --------------------------------------------------------------------------------------------------------
+  // ---- servers ------------------------------------------------------------------------------------------------------
 
   /** Records that a server starts with the given durable state. */
   start(server: number, { term, votedFor, snapshot, entries }: StoredLog = NO_LOG): void {
@@ -255,8 +253,7 @@ export class RunRecorder {
     this.#add(EventKind.restore, server, index, (this.#stores[server] as StoreReplica).restore(bytes));
   }
 
-  // ---- clients
-  // --------------------------------------------------------------------------------------------------------
+  // ---- clients ------------------------------------------------------------------------------------------------------
 
   invoke(client: number, process: number, f: HistoryFunction, key: string, value?: HistoryValue): number {
     const words = [f, key, describeValue(value, LONGEST_VALUE)].map((word) => this.#interner.text(word));
@@ -286,8 +283,7 @@ export class RunRecorder {
     this.#add(EventKind.yield, call, 0, this.#interner.text(text));
   }
 
-  // ---- programs
-  // -------------------------------------------------------------------------------------------------------
+  // ---- programs -----------------------------------------------------------------------------------------------------
 
   /** @internal Records the start of an HTTP request, such as "POST /orders". Returns its number for `callEnds`. */
   [Internal.request](actor: number, side: "sent" | "served", text: string): number {
@@ -312,8 +308,7 @@ export class RunRecorder {
     this.#add(EventKind.program, actor, PROGRAM_EVENTS.indexOf(kind), this.#interner.text(text));
   }
 
-  // ---- the simulation
-  // -------------------------------------------------------------------------------------------------
+  // ---- the simulation -----------------------------------------------------------------------------------------------
 
   faultBegins(number: number, kind: string, text: string, servers: readonly number[] = []): void {
     this.#add(EventKind.faultBegin, number, 0, [this.#interner.text(kind), this.#interner.text(text), ...servers]);

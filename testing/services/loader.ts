@@ -125,8 +125,7 @@ export class Loader {
     return fake === parent ? resolveId(specifier, parent, by) : fake;
   }
 
-  // ---- CommonJS
-  // -----------------------------------------------------------------------------------------------------------
+  // ---- CommonJS -----------------------------------------------------------------------------------------------------
 
   #require(id: string, parent?: string): unknown {
     const fake = this.#options.fakes.get(id);
@@ -172,8 +171,7 @@ export class Loader {
     return Object.create(null, { ...Object.getOwnPropertyDescriptors(namespace), __esModule: { value: true } });
   }
 
-  // ---- ES modules
-  // ---------------------------------------------------------------------------------------------------------
+  // ---- ES modules ---------------------------------------------------------------------------------------------------
 
   /** Returns what stands in for `import()` and `import.meta` in a file. */
   #importerFor(file: string, suffix = ""): object {

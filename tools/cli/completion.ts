@@ -80,8 +80,7 @@ function valuesOf(placeholder: string): Values {
 
 const SCRIPTS = { bash, zsh, fish };
 
-// ---- bash
-// ---------------------------------------------------------------------------------------------------------------
+// ---- bash -----------------------------------------------------------------------------------------------------------
 
 /**
  * The script runs on bash 3.2, which macOS ships. That version cannot switch the completion of file names for one
@@ -122,8 +121,7 @@ complete -o default -F _kvraft kvraft
 `;
 }
 
-// ---- zsh
-// ----------------------------------------------------------------------------------------------------------------
+// ---- zsh ------------------------------------------------------------------------------------------------------------
 
 /** Escapes text for single quotes in zsh, including the characters that are special to _arguments and _describe. */
 const zshText = (text: string): string => text.replace(/[[\]:\\]/g, "\\$&").replaceAll("'", "'\\''");
@@ -168,8 +166,7 @@ if [[ $funcstack[1] == _kvraft ]]; then _kvraft "$@"; else compdef _kvraft kvraf
 `;
 }
 
-// ---- fish
-// ---------------------------------------------------------------------------------------------------------------
+// ---- fish -----------------------------------------------------------------------------------------------------------
 
 const fishText = (text: string): string => `'${text.replace(/['\\]/g, "\\$&")}'`;
 

@@ -117,8 +117,7 @@ export class EventLog implements ClusterObserver {
     }
   }
 
-  // ---- servers
-  // ------------------------------------------------------------------------------------------------------------
+  // ---- servers ------------------------------------------------------------------------------------------------------
 
   started({ atMs, server, boot }: ClusterEventOf<"started">): void {
     if (boot > 1 && !this.#stopsOf(server)?.times) this.#add(atMs, "healed", `S${server} is back`);
@@ -169,8 +168,7 @@ export class EventLog implements ClusterObserver {
     this.#add(atMs, "note", `operator: ${describeChange(change)}`);
   }
 
-  // ---- faults
-  // -------------------------------------------------------------------------------------------------------------
+  // ---- faults -------------------------------------------------------------------------------------------------------
 
   faultBegan({ atMs, number, fault, servers }: ClusterEventOf<"faultBegan">): void {
     const text = this.isScripted && fault.kind === "partition" ? describeSides(fault) : describeFault(fault, servers);
@@ -250,8 +248,7 @@ export class EventLog implements ClusterObserver {
     return awake.some((a) => awake.filter((b) => reaches(a, b) && reaches(b, a)).length * 2 > servers.length);
   }
 
-  // ---- clients
-  // ------------------------------------------------------------------------------------------------------------
+  // ---- clients ------------------------------------------------------------------------------------------------------
 
   invoked({ atMs, id, operation }: ClusterEventOf<"invoked">): void {
     this.#begun.set(id, atMs);

@@ -85,8 +85,7 @@ export class ProcessCluster extends LocalCluster {
     return connect({ nodes: this.nodes.filter(({ id }) => ids.includes(id)), ...(secret !== undefined && { secret }) });
   }
 
-  // ---- processes
-  // ----------------------------------------------------------------------------------------------------------
+  // ---- processes ----------------------------------------------------------------------------------------------------
 
   protected override optionsOf(id: number): Partial<ProgramOptions> {
     return { starter: this.#options.starterFor?.(this.dataOf(id)), onErrorLine: (line) => this.#heard(id, line) };
@@ -102,8 +101,7 @@ export class ProcessCluster extends LocalCluster {
     await this.terminate(...this.runningIds);
   }
 
-  // ---- members
-  // ------------------------------------------------------------------------------------------------------------
+  // ---- members ------------------------------------------------------------------------------------------------------
 
   /** The generation of the last change of members that a leader has logged as accepted. */
   get generation(): number {
@@ -115,8 +113,7 @@ export class ProcessCluster extends LocalCluster {
     rmSync(this.dataOf(id), { recursive: true });
   }
 
-  // ---- leaders
-  // ------------------------------------------------------------------------------------------------------------
+  // ---- leaders ------------------------------------------------------------------------------------------------------
 
   /** The leader of a term above `above`, as soon as there is one. */
   leader(above = 0): Promise<Claim> {
@@ -148,8 +145,7 @@ export class ProcessCluster extends LocalCluster {
     this.#leader = { id, term };
   }
 
-  // ---- state
-  // --------------------------------------------------------------------------------------------------------------
+  // ---- state --------------------------------------------------------------------------------------------------------
 
   async #groups(client = this.#client): Promise<(GroupStatus | undefined)[]> {
     const answers = await client.status({ timeoutMs: STATUS_MS });
@@ -203,8 +199,7 @@ export class ProcessCluster extends LocalCluster {
     });
   }
 
-  // ---- failures
-  // -----------------------------------------------------------------------------------------------------------
+  // ---- failures -----------------------------------------------------------------------------------------------------
 
   /** Stops all nodes and keeps their files for debugging. Returns the directory and the nodes' last log lines. */
   keep(): string {

@@ -85,8 +85,7 @@ export class RecordedLoad {
     await Promise.all(this.#clients);
   }
 
-  // ---- operations, which tests may also call directly
-  // ---------------------------------------------------------------------
+  // ---- operations, which tests may also call directly ---------------------------------------------------------------
 
   /** Returns a new process number, with which an additional client can call `get` and `put`. */
   newProcess(): number {
@@ -162,8 +161,7 @@ export class RecordedLoad {
     }
   }
 
-  // ---- clients
-  // ------------------------------------------------------------------------------------------------------------
+  // ---- clients ------------------------------------------------------------------------------------------------------
 
   async #run(who: number, random: Random): Promise<void> {
     await using client = this.#connect();
@@ -191,8 +189,7 @@ export class RecordedLoad {
     }
   }
 
-  // ---- final checks
-  // -------------------------------------------------------------------------------------------------------
+  // ---- final checks -------------------------------------------------------------------------------------------------
 
   /** Reads everything, once all clients have ended, and checks it all. @throws Error that says what is wrong */
   async check(): Promise<void> {

@@ -84,8 +84,7 @@ export class FakeLog implements Partial<ReplicatedLog> {
     for (const listener of this.#listeners) listener();
   }
 
-  // ---- the test's side
-  // --------------------------------------------------------------------------------------------------
+  // ---- the test's side ----------------------------------------------------------------------------------------------
 
   deliver(message: ApplyMsg): void {
     this.#messages.push(message);

@@ -95,8 +95,7 @@ class RegisterWorld {
     if (this.#failure !== null) throw this.#failure;
   }
 
-  // ---- acceptors
-  // ------------------------------------------------------------------------------------------------------------
+  // ---- acceptors ----------------------------------------------------------------------------------------------------
 
   async #serve({ disk, me, ...process }: Process): Promise<void> {
     const limits = { segmentBytes: 1024, recordBytes: 200 };
@@ -166,8 +165,7 @@ class RegisterWorld {
     }
   }
 
-  // ---- callers
-  // --------------------------------------------------------------------------------------------------------------
+  // ---- callers ------------------------------------------------------------------------------------------------------
 
   async #caller(caller: number): Promise<void> {
     const random = forkRandom(this.#runtime.random, `caller ${caller}`);

@@ -87,8 +87,7 @@ test("a peer counts as known only after that is persisted", async () => {
   expect(await again.meet(2, "other", false)).toEqual({ incarnation: "abc", metFresh: true });
 });
 
-// ---- which peers are queried, and for how long, in virtual time
-// ---------------------------------------------------------
+// ---- which peers are queried, and for how long, in virtual time -----------------------------------------------------
 
 const IDS = [1, 2, 3];
 

@@ -68,8 +68,7 @@ export class BareOperator implements Operator, ClusterObserver {
     if (index > this.#committed.index) this.#committed = { index, members: committed.members };
   }
 
-  // ---- changes
-  // ------------------------------------------------------------------------------------------------------------
+  // ---- changes ------------------------------------------------------------------------------------------------------
 
   /** Makes a change as soon as that is safe, unless the chaos phase ends first. */
   #request(change: MemberChange): void {
@@ -133,8 +132,7 @@ export class BareOperator implements Operator, ClusterObserver {
     return memberOf(machine, isVoter);
   }
 
-  // ---- lost disks
-  // ---------------------------------------------------------------------------------------------------------
+  // ---- lost disks ---------------------------------------------------------------------------------------------------
 
   #canLose(member: Member): boolean {
     const voters = this.#target.members.filter(({ isVoter }) => isVoter);
@@ -195,8 +193,7 @@ export class BareOperator implements Operator, ClusterObserver {
     return logs.sort((a, b) => b.status().commitIndex - a.status().commitIndex)[0]?.members().committed;
   }
 
-  // ---- after the chaos phase
-  // ------------------------------------------------------------------------------------------------
+  // ---- after the chaos phase ----------------------------------------------------------------------------------------
 
   async finish(): Promise<CorePlan> {
     const { clock, cluster, plan } = this.#sim;

@@ -300,8 +300,7 @@ export class KvMachine extends Machine {
     }, RESTART_MS);
   }
 
-  // ---- files
-  // --------------------------------------------------------------------------------------------------------------
+  // ---- files --------------------------------------------------------------------------------------------------------
 
   get #directory(): string {
     return this.#context.program?.pathsOf(this.number).directory ?? DIRECTORY;
@@ -335,8 +334,7 @@ export class KvMachine extends Machine {
     return lostPaths(this.disk, this.#context.program?.pathsOf(this.number) ?? bare, what);
   }
 
-  // ---- instrumentation
-  // ----------------------------------------------------------------------------------------------------
+  // ---- instrumentation ----------------------------------------------------------------------------------------------
 
   #watchLog(boot: number): Watch {
     const { hub, onCore, runtime } = this.#context;

@@ -95,8 +95,7 @@ export abstract class LogOracle implements ClusterObserver {
     }
   }
 
-  // ---- the service
-  // --------------------------------------------------------------------------------------------------------
+  // ---- the service --------------------------------------------------------------------------------------------------
 
   protected beginService(server: number, snapshot: Snapshot | null): void {
     this.#applied[server] = snapshot?.index ?? 0;

@@ -40,8 +40,7 @@ export class MemberOracle {
     this.first = { generation: 0, members };
   }
 
-  // ---- incarnations and quorums
-  // ---------------------------------------------------------------------------------------------
+  // ---- incarnations and quorums -------------------------------------------------------------------------------------
 
   /** Ends an incarnation of a server, and gives the next one a new slot. */
   wipe(server: number, incarnation: string): void {
@@ -77,8 +76,7 @@ export class MemberOracle {
     return this.slot(server) < this.first.members.length ? this.first : NO_MEMBERS;
   }
 
-  // ---- committed lists
-  // ----------------------------------------------------------------------------------------------------
+  // ---- committed lists ----------------------------------------------------------------------------------------------
 
   /** Records that the entry at `index` is committed and holds `list`. A repeated call has no effect. */
   commit(index: number, list: MemberList): void {
@@ -96,8 +94,7 @@ export class MemberOracle {
     return first;
   }
 
-  // ---- rules
-  // --------------------------------------------------------------------------------------------------------------
+  // ---- rules --------------------------------------------------------------------------------------------------------
 
   /**
    * Checks a change that `leader` proposes. `isSettled` says that it has committed an entry of its term, and the last

@@ -76,8 +76,7 @@ export class Oracle extends LogOracle {
     return this.committed[index - 1];
   }
 
-  // ---- boots
-  // --------------------------------------------------------------------------------------------------------------
+  // ---- boots --------------------------------------------------------------------------------------------------------
 
   started({ server, stored }: ClusterEventOf<"started">): void {
     const snapshot = this.recover(server, stored, "termsGrow");
@@ -92,8 +91,7 @@ export class Oracle extends LogOracle {
     this.beginService(server, snapshot);
   }
 
-  // ---- disks
-  // --------------------------------------------------------------------------------------------------------------
+  // ---- disks --------------------------------------------------------------------------------------------------------
 
   writing({ server, write }: ClusterEventOf<"writing">): void {
     this.disk(server).pending.push(write);
@@ -174,8 +172,7 @@ export class Oracle extends LogOracle {
     return undefined;
   }
 
-  // ---- steps
-  // --------------------------------------------------------------------------------------------------------------
+  // ---- steps --------------------------------------------------------------------------------------------------------
 
   stepped({ server, seq, input, effects, state }: ClusterEventOf<"stepped">): void {
     const boot = this.#boot(server);
@@ -361,8 +358,7 @@ export class Oracle extends LogOracle {
     this.fail("committedDurable", `leader ${server} commits (${index}, term ${term}), ${where}`);
   }
 
-  // ---- outgoing messages
-  // --------------------------------------------------------------------------------------------------
+  // ---- outgoing messages --------------------------------------------------------------------------------------------
 
   released({ server, effect, state }: ClusterEventOf<"released">): void {
     // Requests and replies are checked separately, because V8's inline caches handle four object shapes but not eight.

@@ -66,8 +66,7 @@ export class PaxosOracle extends LogOracle {
     return this.chosen[instance]?.entry;
   }
 
-  // ---- boots and disks
-  // ----------------------------------------------------------------------------------------------------
+  // ---- boots and disks ----------------------------------------------------------------------------------------------
 
   started({ server, boot, stored }: ClusterEventOf<"started">): void {
     const snapshot = this.recover(server, stored, "promisesGrow");
@@ -230,8 +229,7 @@ export class PaxosOracle extends LogOracle {
     return (voters & this.members.bit(server)) !== 0;
   }
 
-  // ---- steps
-  // --------------------------------------------------------------------------------------------------------------
+  // ---- steps --------------------------------------------------------------------------------------------------------
 
   paxosStepped({ seq, server, input, effects, state }: ClusterEventOf<"paxosStepped">): void {
     const boot = this.#boot(server);
@@ -352,8 +350,7 @@ export class PaxosOracle extends LogOracle {
     );
   }
 
-  // ---- outgoing messages
-  // --------------------------------------------------------------------------------------------------
+  // ---- outgoing messages --------------------------------------------------------------------------------------------
 
   paxosReleased({ server, effect }: ClusterEventOf<"paxosReleased">): void {
     if (effect.type === "send") this.#checkRequest(server, effect.message);

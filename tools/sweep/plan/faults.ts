@@ -58,8 +58,7 @@ function declare<F extends Checks>(
   return { fields: { ...timed, ...fields }, isChained: false, ...limits, generate, words };
 }
 
-// ---- generation helpers
-// ---------------------------------------------------------------------------------------------------
+// ---- generation helpers ---------------------------------------------------------------------------------------------
 
 const anyServer = (random: Random, { servers }: FaultContext): number => random.int(0, servers - 1);
 
@@ -110,8 +109,7 @@ const ofOne = (random: Random, context: FaultContext): { readonly server: number
   server: anyServer(random, context),
 });
 
-// ---- description helpers
-// --------------------------------------------------------------------------------------------------
+// ---- description helpers --------------------------------------------------------------------------------------------
 
 const names = (servers: readonly number[]): string =>
   [...servers]
@@ -133,8 +131,7 @@ export function arrows(cut: readonly Link[]): string {
 const percent = (share: number): string => `${Math.round(share * 100)}%`;
 const powerLost = (power: boolean): string => (power ? ", power lost" : "");
 
-// ---- the table
-// ------------------------------------------------------------------------------------------------------------
+// ---- the table ------------------------------------------------------------------------------------------------------
 
 /** The points at which a crash hook can fire. */
 const hookName = oneOf([

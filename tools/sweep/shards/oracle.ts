@@ -158,8 +158,7 @@ export class ShardOracle {
     }
   }
 
-  // ---- commands
-  // -----------------------------------------------------------------------------------------------------------
+  // ---- commands -----------------------------------------------------------------------------------------------------
 
   #onWrite(
     group: number,
@@ -262,8 +261,7 @@ export class ShardOracle {
     return this.#groups.findIndex((_, number) => groupName(number) === name);
   }
 
-  // ---- owners
-  // -------------------------------------------------------------------------------------------------------------
+  // ---- owners -------------------------------------------------------------------------------------------------------
 
   #checkOwner(shard: number): void {
     const { epoch } = this.models[shard] as ShardModel;
@@ -309,8 +307,7 @@ export class ShardOracle {
     return this.#groups[group] as Ledger;
   }
 
-  // ---- coverage
-  // -----------------------------------------------------------------------------------------------------------
+  // ---- coverage -----------------------------------------------------------------------------------------------------
 
   #markRetries({ copies }: Ledger, entry: Entry<unknown>, results: Results): void {
     for (const [b, batch] of batchesIn(entry as Entry<ShardCommand>).entries()) {

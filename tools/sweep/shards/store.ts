@@ -134,8 +134,7 @@ export class ShardedStore {
     }
   }
 
-  // ---- clients
-  // ------------------------------------------------------------------------------------------------------------
+  // ---- clients ------------------------------------------------------------------------------------------------------
 
   /** Returns the options of a controller or a router, for the current boot of a client. */
   optionsOf(client: number, runtime: Runtime, tap?: Tap): ShardOptions {
@@ -184,8 +183,7 @@ export class ShardedStore {
     return true;
   }
 
-  // ---- servers
-  // ------------------------------------------------------------------------------------------------------------
+  // ---- servers ------------------------------------------------------------------------------------------------------
 
   #makeGroup(number: number, plan: Plan, parent: SimRuntime, { observers = [], oracles = true }: StoreOptions): Group {
     const name = groupName(number);

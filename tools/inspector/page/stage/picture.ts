@@ -117,8 +117,7 @@ export class Picture {
     );
   }
 
-  // ---- servers
-  // --------------------------------------------------------------------------------------------------------
+  // ---- servers ------------------------------------------------------------------------------------------------------
 
   #makeServer(server: number, isGroup: boolean): ServerFigure {
     const { radius, servers } = this.#places;
@@ -182,8 +181,7 @@ export class Picture {
     set(figure.timer, { "stroke-dasharray": `${(left * 100).toFixed(1)} 200`, opacity: left > 0 ? 1 : 0 });
   }
 
-  // ---- links
-  // ----------------------------------------------------------------------------------------------------------
+  // ---- links --------------------------------------------------------------------------------------------------------
 
   #makeLink(link: readonly [number, number]): LinkFigure {
     const [a, b] = link.map((server) => this.#places.servers[server]!) as [
@@ -225,8 +223,7 @@ export class Picture {
     set(group, { class: `link ${kind}`, "aria-label": `Link between S${a} and S${b}${words}` });
   }
 
-  // ---- clients
-  // --------------------------------------------------------------------------------------------------------
+  // ---- clients ------------------------------------------------------------------------------------------------------
 
   #makeClient(client: number, name: string): ClientFigure {
     const { width, height } = clientBox;

@@ -71,8 +71,7 @@ export class Stage {
     requestAnimationFrame(this.#frame);
   }
 
-  // ---- scenes
-  // ---------------------------------------------------------------------------------------------------------
+  // ---- scenes -------------------------------------------------------------------------------------------------------
 
   /** Opens the simulation that a URL describes, or the default one if the URL is invalid. */
   async openAddress(hash: string): Promise<void> {
@@ -141,8 +140,7 @@ export class Stage {
     document.title = `${source.type === "lesson" ? source.lesson.title : engine === "raft" ? "Raft" : "Multi-Paxos"} · kvraft`;
   }
 
-  // ---- what people do
-  // -------------------------------------------------------------------------------------------------
+  // ---- what people do -----------------------------------------------------------------------------------------------
 
   async #act(actions: readonly Action[], message: Message | null): Promise<void> {
     const moment = this.#moment();
@@ -272,8 +270,7 @@ export class Stage {
     this.#list.showModal();
   }
 
-  // ---- time
-  // -----------------------------------------------------------------------------------------------------------
+  // ---- time ---------------------------------------------------------------------------------------------------------
 
   #play(): void {
     this.#player.isPlaying = true;

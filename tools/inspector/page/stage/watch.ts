@@ -49,8 +49,7 @@ export class Watch implements ClusterObserver {
     return this.#slow.at(ms)?.has(server) ?? false;
   }
 
-  // ---- while the run is recorded
-  // --------------------------------------------------------------------------------------
+  // ---- while the run is recorded ------------------------------------------------------------------------------------
 
   begins(cluster: ClusterState): void {
     this.#cluster = cluster;
