@@ -3,14 +3,15 @@ import { MIN_PROTOCOL_VERSION, type ConnectionInfo } from "../../transport/index
 import type { Group } from "./group.js";
 
 /**
- * Keeps the groups of a node on one cluster version. Each log needs its own version entry, because replicas must switch
+ * Returns what each group needs to know of the node's other groups, so that all keep to one cluster version (the number
+ * that says which kinds of entry nodes may write). Each log needs its own version entry, because replicas must switch
  * at the same index. The first such entry is the cluster's decision, and the other groups follow it.
  */
 export function clusterViewOf(
   groups: ReadonlyMap<string, Group>,
   connections: () => readonly ConnectionInfo[],
 ): ClusterView {
-  // A group that has begun at any later version than 1 has seen no node of the releases that know no versions.
+  // A group above cluster version 1 counts as unused too, because no release without cluster versions has run it.
   const isUnused = ({ service }: Group): boolean =>
     service.lastApplied === 0 || supports(service.versions.cluster, "versionEntries");
   const isOldPeer = ({ role, protocol }: ConnectionInfo): boolean =>

@@ -1,8 +1,8 @@
-// Compares the replicas of one group.
+// Detects a replica whose state differs from that of the other replicas of its group. integrity.ts runs it.
 //
 // The leader logs an entry, periodically or for an operator. Each replica hashes a copy-on-write view of its state at
-// that entry, and then asks the other voters for their digests. Each judges only itself, so a wrong leader has no more
-// say than a follower. A copy and its source count once: see lineage.ts.
+// that entry, and then asks the other voters for their digests. Each replica judges only itself, so a wrong leader has
+// no more say than a follower. A replica that was copied from another counts as one with its source: see lineage.ts.
 //
 // Values that are overwritten during a comparison stay in memory until it ends.
 
@@ -76,7 +76,7 @@ export class Comparer {
   readonly #options: ComparerOptions;
   readonly #log: ReplicatedLog;
   #latest: Comparison | null = null;
-  /** Ends the work on the latest comparison. */
+  /** Cancels the work on the latest comparison. */
   #cancel = new AbortController();
   /** This replica's recent digests, by index. */
   readonly #digests = new Map<number, DigestReply>();

@@ -11,6 +11,6 @@ export function addsNoKeys(command: WriteOp | ShardCommand, shards: Shards): boo
   if (command[0] === ShardKind.install) return false;
   if (command[0] !== ShardKind.routed) return !addsData(command as WriteOp);
   const [, shard, epoch, inner] = command;
-  // The client of a shard that has moved must hear that, because the new owner may have room.
+  // The client of a shard that has moved must be told of the move, because the shard's new group may have room.
   return shard === MAP_SHARD || shards.serving(shard, epoch) === undefined || !addsData(inner);
 }

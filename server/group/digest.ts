@@ -1,3 +1,6 @@
+// Hashes a replica's state for a comparison with the other replicas (comparer.ts). It pauses between slices of work, so
+// that the node keeps serving.
+
 import type { Clock } from "../../runtime/index.js";
 import { extendChecksum } from "../../storage/index.js";
 

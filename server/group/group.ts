@@ -1,4 +1,8 @@
 // A `Group` wires up one replicated log on a node: storage, consensus engine, state machine and RPC services.
+//
+// A node runs one `Group` for each of its groups, and they share its port and its connections. The state machine is the
+// key/value store or a custom one. The group also has the parts that check its state (integrity.ts) and that move its
+// leadership (step-down.ts, leader-preference.ts).
 
 import type { ReplicatedLog } from "../../consensus/index.js";
 import type { WriteOp } from "../../kvraft/internal.js";
@@ -346,7 +350,10 @@ export class Group {
     });
   }
 
-  /** Offers the store to peers and clients, with the node's steps. service/server/handlers.ts has their order. */
+  /**
+   * Offers the store to peers and clients, with the node's middleware steps, in the order of
+   * service/server/handlers.ts.
+   */
   #serveStore({ group, [HANDLERS]: handlers }: NodeShardServer, audit: AuditLog | undefined): void {
     const { name, space, observer } = this.#options;
     const checkSpace = space.stepFor(name, (command: WriteOp) => addsNoKeys(command, group));

@@ -1,4 +1,5 @@
-// How much of a key/value group's history a node keeps in memory and in its snapshots.
+// Decides how much of a key/value group's history a node keeps in memory and in its snapshots. The history is the list
+// of recent changes, which serves watches and reads at an earlier revision.
 //
 // A node that is short of disk space, or has no etcd port, puts at most 16 MiB of history into its snapshots.
 

@@ -1,5 +1,6 @@
-// Keeps one replica free of wrong bytes. The scrubber checks its files against their checksums, the comparer checks its
-// state against the other replicas, and the rebuilder replaces a state that a majority contradicts.
+// Detects and repairs corruption in one replica. Each `Group` has one `Integrity`, which connects three parts. The
+// scrubber checks its files against their checksums, the comparer checks its state against the other replicas, and the
+// rebuilder replaces a state that a majority contradicts.
 
 import { snapshotSenders } from "../../consensus/index.js";
 import type { Service } from "../../labrpc/internal.js";
@@ -18,8 +19,8 @@ import type { GroupStorage } from "./storage.js";
 const LEADER_WAIT = { intervalMs: 50, timeoutMs: 2500 };
 const SOURCES_WAIT = { intervalMs: 1000, timeoutMs: 10_000 };
 /**
- * The comparison that confirms a rebuild waits this long, so that `kvraft verify` still sees the one that has caused
- * it.
+ * The comparison that confirms a rebuild waits this long, so that `kvraft verify` still sees the comparison that caused
+ * the rebuild.
  */
 const CONFIRM_AFTER_MS = 3000;
 
@@ -160,7 +161,10 @@ export class Integrity {
     resolve().catch(reportTo(this.#options, "asking for the sources of a copy has failed", signal));
   }
 
-  /** A failure only leaves an older and more cautious record, and the next snapshot tries again. */
+  /**
+   * Stores from which replicas the state was copied. A failure only leaves an older and more cautious record, and the
+   * next snapshot tries again.
+   */
   #saveLineage(): void {
     const { signal } = this.#stopped;
     if (signal.aborted) return;

@@ -1,9 +1,10 @@
 // Moves a group's leadership to one of the setting `preferredLeaders`.
 //
-// A leader that its own setting does not name hands over to a preferred voter that has been healthy for a while. It
-// skips a node whose own setting would pass the leadership on, so different settings cause no cycle. A node that gives
-// up leadership for a reason pauses the preference, and tells its peers, because it may be stopped next. A successor
-// that has missed that learns of the pause from the others' statuses.
+// If the leader's own setting does not name it, the leader transfers leadership to a preferred voter that has been
+// healthy for a while. It skips a node whose own setting would pass the leadership on, so different settings cause no
+// cycle. A node that gives up leadership for an operator or over its disk pauses the preference, and tells its peers,
+// because it may be stopped next. A successor that has missed that message learns of the pause from the others'
+// statuses.
 //
 // A preferred leader keeps its leadership, wherever it stands in the list. A transfer to the present leader pauses the
 // preference too.

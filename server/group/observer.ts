@@ -1,3 +1,6 @@
+// Measures a group's latencies for the node's metrics (../monitoring/metrics.ts). Wrappers around the disk, the storage
+// and the state machine take the times, and report them to a `GroupObserver`.
+
 import type { KVServer } from "../../kvraft/internal.js";
 import { Internal, runToEnd, type Clock, type Disk, type DiskFile, type Steps } from "../../runtime/index.js";
 import { stepsOfEntry, type LogPosition, type MakeLog, type Replicated } from "../../service/internal.js";

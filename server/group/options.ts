@@ -1,3 +1,6 @@
+// The options from which a `Group` (group.ts) is built. A program passes only `GroupSettings`, and the node supplies
+// the rest.
+
 import type { MemberOptions } from "../../consensus/index.js";
 import type { Query, WriteOp } from "../../kvraft/internal.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
@@ -67,7 +70,7 @@ export interface GroupPeerOptions {
   readonly members: MemberOptions;
   /** Filters the consensus messages between this node and its peers. */
   readonly admission: AdmissionFilter;
-  /** Whether the group must not begin with `ids`; see group-starts.ts. */
+  /** Whether the group must not begin with `ids` as its members; see ../membership/group-starts.ts. */
   readonly isFenced: () => boolean;
   /** @internal Tells the peers that this leader has paused the preference for other leaders. */
   readonly announcePause?: () => void;

@@ -1,8 +1,8 @@
-// Replaces the state of a replica that a majority has contradicted.
+// Replaces the state of a replica after a comparison (comparer.ts) has shown that it differs from the majority's.
 //
 // The replica stops serving at once, but goes on voting and storing entries, so the group keeps its majority. It copies
-// the state from a leader that a majority agrees with, as a backup does. A marker file lasts until its own snapshot of
-// that copy is durable, because a restart would otherwise serve the wrong state again.
+// the state from a leader that a majority agrees with, as a backup does. A marker file lasts until the replica's
+// snapshot of the copied state is durable, because a restart would otherwise serve the wrong state again.
 
 import { withWish } from "../../consensus/index.js";
 import { Internal, poll, SnapshotBlob, type Clock } from "../../runtime/index.js";
@@ -140,7 +140,7 @@ export class Rebuilder {
 
   /**
    * A large copy waits in a temporary file, because memory may not hold it beside the wrong state. The next snapshot
-   * removes that.
+   * removes the file.
    */
   readonly #store: CopyStore = async (index, bytes) => {
     const durable = this.#options.storage?.durable;

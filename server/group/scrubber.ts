@@ -1,3 +1,6 @@
+// Scrubbing reads a group's log and snapshot files back and verifies their checksums, so that damage is found while the
+// node still has its state in memory. integrity.ts runs it, periodically and for `kvraft verify`.
+
 import { MICROTASK, poll, type Clock } from "../../runtime/index.js";
 import type { CorruptLogError, DurableStorage } from "../../storage/index.js";
 import { reportTo, type Logger } from "../../transport/index.js";

@@ -1,3 +1,6 @@
+// Builds the parts of a `GroupStatus` (../protocol/status.ts) from a group's log, disk, store and shards.
+// `Group.status` combines them.
+
 import { maxBytesOf, type KVServer, type KVServerStatus } from "../../kvraft/internal.js";
 import { Internal } from "../../runtime/index.js";
 import { ShardMemberAt, type NodeShardServer } from "../../shards/internal.js";

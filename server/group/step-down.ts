@@ -1,5 +1,5 @@
-// A leader with a bad disk keeps sending heartbeats, so it gives up leadership when its disk is full, hangs or falls
-// far behind. It also does so before a shutdown.
+// Makes a group's leader give up leadership when its disk is full, hangs or falls far behind, and before a shutdown. A
+// leader with a bad disk keeps sending heartbeats, so no follower would replace it.
 
 import type { ReplicatedLog } from "../../consensus/index.js";
 import type { StorageWrite } from "../../raft/internal.js";

@@ -1,3 +1,9 @@
+// Opens one group's directory for the node (../parts/node-files.ts). Beside the log and the snapshots, the directory
+// records whether the replica has diverged (rebuilder.ts), and from which replicas it was copied (lineage.ts).
+//
+// If the files are damaged, the group starts on a deferred storage, which leaves them alone until the cluster has
+// agreed to replace the node's data.
+
 import { Internal, poll, type Disk, type Runtime } from "../../runtime/index.js";
 import { DeferredStorage, Directory, DiskFullError, openStorage } from "../../storage/index.js";
 import type { DurableStorage, LogWitness, PagingOptions, StorageHealth, StoredState } from "../../storage/index.js";

@@ -3,7 +3,10 @@ import { makeService, type Caller, type Service } from "../../labrpc/internal.js
 import { Internal, KvraftError } from "../../runtime/index.js";
 import { Status, type Reply } from "../../service/internal.js";
 
-/** Takes a replica out of its group for a while. It keeps its state, but does not lead, vote, store or serve. */
+/**
+ * Takes a replica out of its group for a while, as when its files have been deleted or moved under the running node. It
+ * keeps its state, but does not lead, vote, store or serve.
+ */
 export class Suspension {
   /** Why the replica is suspended, or null if it is not. */
   cause: Error | null = null;
