@@ -281,8 +281,7 @@ export function diskFullGuard({
  *
  * - All peers have replied. This is a node that starts for the first time.
  * - It forms a majority with peers that were new themselves when they met it and have not been refused, and all other
- *   peers are
- * absent. This is a new cluster, some of whose nodes may never have started.
+ *   peers are absent. This is a new cluster, some of whose nodes may never have started.
  *
  * An absent peer may know another incarnation; `introduce` detects that when the peer returns. Resolves when the node
  * is admitted or the signal is aborted.

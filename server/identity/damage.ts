@@ -1,13 +1,13 @@
-// Moves the files of a node that has started with damaged data aside. They keep their directory, and get a name that no
-// release reads.
+// Sets damaged files aside, so that a node can replace its data without deleting anything (identity.ts calls this). The
+// files stay in their directory, under a name that begins with "damaged-", which no release reads.
 
 import type { Disk } from "../../runtime/index.js";
 import { Directory, DiskFailedError, DiskFullError, isDiskFull, joinPath } from "../../storage/index.js";
 import { FILE, isLogFile } from "./identity-file.js";
 
 /**
- * Moves the logs and snapshots of these groups aside. A call after a crash goes on. @throws DiskFullError,
- * DiskFailedError
+ * Moves the logs and snapshots of these groups aside. After a crash, another call finishes the job. @throws
+ * DiskFullError, DiskFailedError
  */
 export async function moveLogsAside(directory: string, groups: readonly string[], disk: Disk): Promise<void> {
   for (const group of groups) await moveAside(joinPath(directory, group), isLogFile, disk);

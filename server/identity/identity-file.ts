@@ -1,5 +1,5 @@
-// The format of node.json, and how it and the directory around it are read and written. identity.ts says what the file
-// is for.
+// Reads, writes and checks node.json, the file that says which cluster and node a data directory belongs to. It is JSON
+// with a checksum in its first line. identity.ts decides what goes into it.
 
 import { crc32, errorOf, ignoreExpected, shell, type Disk } from "../../runtime/index.js";
 import {
@@ -32,8 +32,8 @@ export interface Content extends StoredState {
   readonly addresses?: Readonly<Record<string, string>>;
   readonly myid: number;
   /**
-   * The ids of the nodes that began the cluster, in ascending order. Data of version 0.1 refer to a node by its index
-   * in this list.
+   * The ids of the founders, which are the nodes that began the cluster, in ascending order. Data of version 0.1 refer
+   * to a node by its index in this list.
    */
   readonly nodes: readonly number[];
   /** The engine that wrote the logs. If it is absent, the engine is Raft. */

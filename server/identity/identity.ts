@@ -232,7 +232,7 @@ export class Identity {
 
   /**
    * Persists, once, which groups this founder has or has had, and returns them; see group-starts.ts. Resolves to null
-   * if the node is no founder.
+   * if the node is not one of the cluster's first members.
    * @throws as `advance`
    */
   async seal(running: readonly string[]): Promise<readonly string[] | null> {
@@ -368,7 +368,10 @@ export class Identity {
     this.#isTentative = false;
   }
 
-  /** Each step can be repeated. Until the last one has ended, a restart finds the node damaged. */
+  /**
+   * Sets the damaged files aside. Each step can be repeated. Until the last one has finished, a restart finds the node
+   * damaged.
+   */
   async #moveAside(): Promise<void> {
     if (this.#ownDamage !== null) await moveIdentityAside(this.directory, this.#disk);
     this.#ownDamage = null;

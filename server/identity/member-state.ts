@@ -1,6 +1,10 @@
 // A node's membership state decides whether it may vote. `firstState` finds the state at a start, and `nextState` is
 // the only way to another one. Both are pure. `Identity` holds the state and persists it; ../membership/README.md has
 // the tables.
+//
+// A founder is one of the nodes that began the cluster, and an incarnation is the random id of a data directory. For
+// example, a node of a new cluster goes from `founding` to `founder`. A node that is added later goes from `waiting`
+// through `catching-up` to `member`.
 
 type Phase =
   | { readonly name: "founding" | "waiting" | "rejoining" | "founder" }
@@ -13,8 +17,8 @@ type Phase =
 
 export type MemberState = Phase & {
   /**
-   * The groups that this node had when it was sealed as a founder. The seal holds in all later states; see
-   * ../membership/group-starts.ts.
+   * The groups that this founder had when it was sealed, that is, when it promised to begin no other group with the
+   * founders. The seal holds in all later states; see ../membership/group-starts.ts.
    */
   readonly firstGroups: readonly string[] | null;
 };

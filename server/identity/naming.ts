@@ -1,6 +1,7 @@
-// Gives a cluster its identity. The leader of the system group commits a random one as soon as the cluster version
-// allows it, and every node then copies it into node.json, so that the node can show it in handshakes before it has
-// replayed any log.
+// Gives a cluster its identity: a random id by which nodes and clients tell it from another cluster at the same
+// addresses. The leader of the system group (the internal group with the users and members) commits the id as soon as
+// the cluster version allows it, and every node then copies it into node.json, so that the node can show it in
+// handshakes before it has replayed any log.
 
 import { ignoreExpected, poll, type Clock } from "../../runtime/index.js";
 import type { Logger } from "../../transport/index.js";
@@ -27,7 +28,7 @@ export interface NamingOptions {
 /** Resolves once node.json has the identity that the system group has committed. @throws the signal's reason */
 export async function nameCluster(options: NamingOptions): Promise<void> {
   const { clock, signal } = options;
-  // A lost leadership and a full disk pass, and other parts of the node report them.
+  // A lost leadership and a full disk are temporary, and other parts of the node report them.
   const attempt = (): Promise<unknown> => step(options).catch(ignoreExpected);
   const isNamed = await poll(clock, { intervalMs: POLL_MS, timeoutMs: FAST_POLL_FOR_MS, signal }, attempt);
   if (isNamed === undefined) await poll(clock, { intervalMs: SLOW_POLL_MS, signal }, attempt);

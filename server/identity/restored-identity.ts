@@ -1,3 +1,6 @@
+// Writes the node.json (identity.ts) of a data directory that is restored from a backup. The restore
+// chooses the incarnation (the random id) of every node's directory, so the nodes know each other from the start.
+
 import type { Disk } from "../../runtime/index.js";
 import { SINCE } from "../../service/internal.js";
 import type { KnownPeer } from "../protocol/admin.js";
