@@ -1,3 +1,6 @@
+// Delays the steps of a change of members until clients, and the shard map of a sharded store, know the new addresses.
+// A group's leader asks here (through system.ts) before it promotes a learner or removes a voter.
+//
 // A learner gets its vote only once the shard map and the connected clients know its address. Voters are removed only
 // after their successors vote, so every machine that a change has dropped may be switched off at once, however many
 // changes follow each other.
@@ -6,7 +9,7 @@
 //   client that hangs must not block the cluster, so the wait for clients is limited.
 // - The map's leader stores a group's new addresses, and then has the system group log an acknowledgement. The wait for
 //   that has no limit, because a group whose addresses the map has missed cannot be found again. A group without shards
-//   may have left while it was down, and then gets no acknowledgement any more, so its wait is limited.
+//   may have left the store while it was down, and then gets no acknowledgement any more, so its wait is limited.
 // - The removal of a living voter waits too, because the others may have moved, and it may have the last address that a
 //   client knows. This wait is limited for the map as well, so that a machine can be retired while the map is down.
 
@@ -34,9 +37,11 @@ export type AnnouncementParts = Pick<
   "id" | "access" | "clients" | "config" | "groups" | "logger" | "peers" | "runtime" | "transport"
 >;
 
-/** One node's answer to the question of who has yet to learn of a member. */
+/** One node's reply to the RPC `Unaware`: which maps and clients have yet to learn a member's address. */
 interface Unaware {
-  /** The map of a store of which this cluster has shards, and that of a store of which it has none. */
+  /**
+   * Whether a shard map lacks the address: `map` if this cluster has shards of that store, `idleMap` if it has none.
+   */
   readonly map: boolean;
   readonly idleMap?: boolean;
   /**

@@ -1,5 +1,6 @@
-// Whether a node that waits to be added can hold the cluster's state. A node that cannot would run out of memory or
-// disk while it copies the state, again after each restart, and the change would never finish.
+// Checks, for member-change.ts, whether a node that waits to be added (the joiner) can hold the cluster's state. A node
+// that cannot would run out of memory or disk while it copies the state, again after each restart, and the change would
+// never finish.
 //
 // The heap, the memory and the disk are checked in that order. For example, if the leader's snapshots take 300 MB and
 // its logs 100 MB, an empty joiner needs 700 MB of disk space: the logs, and two snapshots of each group.

@@ -1,3 +1,7 @@
+// The `members` API of a client and of a node, which `kvraft member` calls too. A change is sent to the leader of the
+// system group, the internal group that stores the desired members (system.ts). The caller then polls the nodes'
+// statuses until every group has reached those members.
+
 import type { DesiredMembers } from "../../consensus/index.js";
 import {
   CALL_OPTIONS,
@@ -48,10 +52,11 @@ export interface MemberAccess {
   readonly clock: Clock;
   /** Sends an admin RPC to node `id`. */
   readonly call: (id: number, method: string, args: unknown, timeoutMs: number) => Promise<AdminReply>;
-  /** Returns the statuses of all members. It throws once its owner is closed. */
+  /** Returns the statuses of all members. It throws once the client or node that makes the calls is closed. */
   readonly statuses: (timeoutMs: number) => Promise<readonly Sample[]>;
   /**
-   * Whether the owner is node `id`, and has learned that it was removed. It cannot watch the cluster any longer then.
+   * Whether the calls are made by node `id`, which has learned that it was removed. It cannot watch the cluster any
+   * longer then.
    */
   readonly isRemoved?: (id: number) => boolean;
 }

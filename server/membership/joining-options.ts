@@ -1,3 +1,6 @@
+// The options and helpers that joining.ts, staying.ts and moves.ts share. Those files make a node a member of its
+// cluster, notice when it is removed, and follow members whose address has changed.
+
 import type { MemberList, ReplicatedLog } from "../../consensus/index.js";
 import type { Clock } from "../../runtime/index.js";
 import type { Logger } from "../../transport/index.js";
@@ -25,9 +28,11 @@ export interface JoiningCluster {
   desired(): MemberList | null;
   /** Passes on the desired members that a peer has applied. */
   hear(desired: MemberList): void;
-  /** Fetches the standing of a joining `node` on behalf of the leader, which cannot dial a node that has its own id. */
+  /**
+   * Asks a joining `node` to describe itself, on behalf of the leader, which cannot dial a node that has its own id.
+   */
   probe(node: NodeAddress): Promise<unknown>;
-  /** Makes the present incarnation of `node` a desired member, in place of the one with the same id. */
+  /** Makes `node`, with its present data directory, a desired member, in place of the one with the same id. */
   replace(node: NodeAddress): Promise<unknown>;
 }
 

@@ -1,7 +1,9 @@
-// `Joining` takes a node through the states in which it has no vote (README.md). In each round it asks its peers for
-// their standing. A `founding` node then seeks admission from the other founders (admission.ts). A `waiting` one waits
-// until a list names its incarnation, and with `replaceLostData` it requests that change itself. staying.ts takes over
-// once the node is a member.
+// Makes a starting node a member of its cluster, and answers the peers that do the same. README.md has the states.
+// Until the node may vote, it polls its peers for their standing: their report on themselves and on the members. A
+// `founding` node, which is one of the cluster's first members, then has the other founders confirm that it has lost no
+// data (../identity/admission.ts). A `waiting` node waits until a member list names its incarnation (the random id of
+// its data directory), and with `replaceLostData` it requests that change itself. staying.ts takes over once the node
+// is a member.
 
 import { Members, type Member, type MemberList } from "../../consensus/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
@@ -218,7 +220,7 @@ export class Joining {
     return { peers: newest.generation > 0 ? others : founders, instanceId: source.instanceId };
   }
 
-  /** Ends a founding node for which the cluster has no place. @throws DataLostError, NotAMemberError */
+  /** Stops a founding node for which the cluster has no place. @throws DataLostError, NotAMemberError */
   async #giveUp({ listed, source }: View, tryPersist: Persist): Promise<never> {
     const { identity, config } = this.#options;
     const by = source.node.id;

@@ -1,5 +1,5 @@
-// While a node leads a key/value group, it asks its peers for their memory, and keeps the group's limits in step with
-// the answers.
+// Keeps the size limits of a key/value group in step with the memory of its members. While a node leads such a group,
+// it polls its peers for their memory, and logs the limits that shared-limits.ts derives from the replies.
 
 import { Internal } from "../../runtime/index.js";
 import { HANDLERS, supports, type MemoryReport, type StateLimits } from "../../service/internal.js";
@@ -17,8 +17,8 @@ type Parts = Pick<NodeParts, "id" | "config" | "groups" | "identity" | "logger" 
 export class MemoryReports {
   readonly #parts: Parts;
   /**
-   * The groups that this node leads, with the reports since its election. An earlier one may be older than the logged
-   * one.
+   * The groups that this node leads, with the reports since its election. A report from before the election may be
+   * older than the one in the log.
    */
   readonly #led = new Map<NodeShardServer, Map<number, MemoryReport>>();
   readonly #inBackground: SingleFlight<number | NodeShardServer>;

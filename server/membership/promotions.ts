@@ -3,8 +3,8 @@ import type { NodeParts } from "../parts/node-parts.js";
 import { allGroups } from "../protocol/status.js";
 
 /**
- * Returns how long the answers of other nodes allow a step. A reconciler polls ten times per election timeout, and must
- * see them.
+ * Returns how long another node's consent to a step of a change of members stays valid. The reconciler, which takes
+ * those steps, polls ten times per election timeout, and must see the consent before it expires.
  */
 export const validityMs = (electionTimeoutMs: number): number => Math.max(1000, electionTimeoutMs);
 

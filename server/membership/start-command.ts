@@ -1,3 +1,6 @@
+// Builds the command that starts a new node for this cluster. The errors of a refused change of members quote it
+// (member-change.ts).
+
 import { shell } from "../../runtime/index.js";
 import { addressText } from "../config/address-text.js";
 import { LOOPBACK, type ResolvedCluster } from "../config/config.js";

@@ -1,10 +1,11 @@
-// Detects that this node is no longer a member. A removed node never gets the entry that removes it, so a member asks
-// the other nodes whenever no leader calls it. An address may lead to another cluster by now, so the node trusts only
-// reports from its own cluster, except in `#checkLoss` and `#checkConfigured`.
+// Detects that this node is no longer a member. It runs from the moment that the node has joined (joining.ts). A
+// removed node never gets the entry that removes it, so a member asks the other nodes whenever no leader calls it. An
+// address may lead to another cluster by now, so the node trusts only reports from its own cluster, except in
+// `#checkLoss` and `#checkConfigured`.
 //
 // For example, node 3 is removed while it is down. It restarts with a log that still lists it. After a second without a
 // leader's message it asks its peers, finds a newer member list that lacks it, and stops with REMOVED. If that list has
-// another incarnation of node 3 at the same address, it stops with DATA_LOST instead.
+// another incarnation (data directory) of node 3 at the same address, it stops with DATA_LOST instead.
 //
 // If an operator undoes a removal just as it finishes, the node may still stop with REMOVED. It can be started again
 // with its data.

@@ -1,5 +1,6 @@
-// A node's part in changing the members. The leader of the system group checks a request and stores the new target. In
-// every group, a reconciler then takes the steps while this node leads.
+// A node's part in changing the members. The system group is the internal group that stores the target, which is the
+// list of desired members. Its leader checks an operator's request (member-change.ts), and logs the new target. In
+// every group that this node leads, a reconciler then adds, promotes and removes members until they match the target.
 
 import { hasReached, Reconciler, type DesiredMembers, type Member, type MemberStep } from "../../consensus/index.js";
 import { getOrMake, ignoreExpected, onAbort, poll, withDeadline } from "../../runtime/index.js";
@@ -270,7 +271,10 @@ export class System {
     return "trouble" in probe && !probe.isStranger ? probe.trouble : probe;
   }
 
-  /** Asks another node what it is. A leader has a follower do so for a node that has the leader's id. */
+  /**
+   * Asks another node for its description and status. A leader has a follower do so for a node that has the leader's
+   * id.
+   */
   async #call(node: NodeAddress): Promise<Probe | NoProbe> {
     const { peers } = this.#parts;
     const standing = await peers.standingOf(node);
