@@ -1,5 +1,5 @@
-// etcd's names for the figures of the group that the etcd port serves, so that etcd's alert rules and dashboards work
-// unchanged.
+// Exports Prometheus metrics under etcd's names, for the group that a node serves through etcd's API, so that etcd's
+// alert rules and dashboards work unchanged.
 
 import type { EtcdStatus, GroupStatus, NodeStatus } from "../protocol/status.js";
 import { fullness, type StoreStatus } from "../protocol/store-status.js";

@@ -1,5 +1,5 @@
-// Says what is wrong with one cluster, and what to do about it. `kvraft status` and the dashboard only present these
-// findings.
+// Turns the statuses of a cluster's nodes into findings, each of which says what is wrong and what to do about it.
+// `kvraft status` and the dashboard only present these findings.
 
 import { DEFAULT_HISTORY_BYTES } from "../../kvraft/internal.js";
 import { getOrMake } from "../../runtime/index.js";
@@ -74,7 +74,7 @@ export function isMemoryLastCopy(health: Health): boolean {
   return !health.electorates.every(hasMajority) || (isWhole(health) && !overviewOf(health).hasMajority);
 }
 
-/** All other advice is left out, because most of it needs a restart. */
+/** Returns the findings if memory may hold the last copy. They omit all other advice, which mostly needs a restart. */
 function rescueFindings(health: Health): Finding[] {
   const advice = `move the same files back, or run "kvraft backup FILE" with the nodes' secret or certificate; see "Files that are gone" in docs/operate/recovery.md`;
   const effects = [...outageOf(health), ...nodeErrors(health, true)].map(({ severity, text, node }) => ({
@@ -218,7 +218,7 @@ export function historyFindings(samples: readonly Sample[], group: string): Find
     : [{ severity: "note", text: `${taken}, and was last compacted at revision ${count(compacted)}`, advice }];
 }
 
-/** The advice for a node follows the last of its problems. */
+/** Returns an error for each problem of each node. A node's last error carries the advice. */
 function nodeErrors({ nodes, samples }: Health, isOutage: boolean): Finding[] {
   return nodes.flatMap((node, i) => {
     const lines = problemLines([node]);

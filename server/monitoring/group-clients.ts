@@ -1,3 +1,6 @@
+// The connections with which the dashboard and `kvraft status` poll the shard groups of a sharded store, which are the
+// clusters that hold its shards.
+
 import { getOrMake, type Clock, type TimerHandle } from "../../runtime/index.js";
 import type { ShardGroup } from "../../shards/internal.js";
 import type { Sample } from "../protocol/status.js";

@@ -1,7 +1,7 @@
-// The one measure of a cluster's health. `healthOf` is a pure function of the nodes' statuses, and `member list`,
-// `status`, `status --can-stop`, the dashboard and the metrics only present its result. It judges each node by
-// `notReady`, which also answers that node's /readyz. It needs only fields that every release reports, because it
-// matters most in the middle of an upgrade.
+// Computes a cluster's health: which nodes are ready, and how many voters may fail. `healthOf` is a pure function of
+// the nodes' statuses, and `member list`, `status`, `status --can-stop`, the dashboard and the metrics only present its
+// result. It judges each node by `notReady`, which also answers that node's /readyz. It needs only fields that every
+// release reports, because it matters most in the middle of an upgrade.
 //
 // The promise: if n voters may fail, then the cluster goes on serving after any n of them have stopped.
 //
@@ -85,7 +85,8 @@ function whyNoStatus({ id, error }: Sample & { readonly status: null }, samples:
 }
 
 function problemsOf(status: NodeStatus, targets: Targets | undefined): string[] {
-  // Such a node is ready, because it serves reads and deletes. But a majority that depends on it takes no other writes.
+  // A node with a full disk is ready, because it serves reads and deletes. But a majority that depends on it takes no
+  // other writes.
   const full = status.diskSpace === "full" ? [DISK_IS_FULL] : [];
   if (targets === undefined) return [...new Set([...notReady(status), ...full])];
   const judged = (name: string, group: GroupStatus): GroupStatus => {

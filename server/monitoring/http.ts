@@ -1,3 +1,5 @@
+// A node's HTTP port (`httpPort`), for the dashboard, health probes and Prometheus. `serveHttp` lists the paths.
+
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 

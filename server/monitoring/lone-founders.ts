@@ -1,3 +1,5 @@
+// Warns of lone founders: nodes that began a cluster alone, and whose settings still name no other node.
+//
 // A node whose `nodes` lists only itself begins a cluster whenever its disk is empty, because it has no peer to ask.
 // Once its cluster has grown, a lost disk would thus give new clients a second, empty cluster. The node cannot detect
 // that in time, so the operator is warned beforehand. The dashboard shares this module, so it must not use Node.js

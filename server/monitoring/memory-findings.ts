@@ -1,4 +1,5 @@
-// The findings about nodes whose memory differs.
+// The warnings of `kvraft status` and the dashboard about nodes that have too little memory for their store.
+// findings.ts adds them to the other findings.
 
 import type { NodeStatus } from "../protocol/status.js";
 import { isTooSmall, type MemoryKind, type StoreStatus } from "../protocol/store-status.js";

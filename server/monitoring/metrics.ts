@@ -1,3 +1,6 @@
+// Defines a node's Prometheus metrics, which /metrics serves. At each scrape, the gauges are read from one
+// `NodeStatus`, by the tables below. The groups update the counters and histograms as events happen.
+
 import { getHeapStatistics } from "node:v8";
 
 import type { Services } from "../../labrpc/internal.js";

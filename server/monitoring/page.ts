@@ -1,3 +1,5 @@
+// Supplies the dashboard's HTML to the HTTP port (http.ts).
+//
 // The build replaces this module with one that holds the page as a string, so that an application's bundler includes
 // the page. This version runs only from the sources.
 

@@ -1,9 +1,9 @@
+// Computes throughput and latency from two samples of the nodes' statuses. The dashboard shares this module with
+// `kvraft status --watch`, so it must not use Node.js APIs.
+
 import { shell } from "../../runtime/index.js";
 import { LATENCY_STEPS_MS } from "../protocol/latency.js";
 import type { GroupStatus, Sample } from "../protocol/status.js";
-
-// Computes throughput and latency from two samples of the nodes' statuses. The dashboard shares this module with
-// `kvraft status --watch`, so it must not use Node.js APIs.
 
 export interface Load {
   readonly perSecond: number;

@@ -1,4 +1,5 @@
-// Samples a cluster until its health is known, and says whether a node can be stopped.
+// Polls the nodes' statuses until the cluster's health (health.ts) is known, and says whether a node can be stopped
+// without an outage. `kvraft status --can-stop` and `members.list` use it.
 
 import { poll, type Clock } from "../../runtime/index.js";
 import { ConfigError } from "../config/error.js";

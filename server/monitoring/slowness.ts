@@ -1,4 +1,5 @@
-// Finds a disk or a link that stays slow. Several samples must be slow, so a single stall reports nothing.
+// Detects that this node's disk, or its link to a peer, stays slow, for the node's log and status. Several samples must
+// be slow, so a single stall reports nothing.
 
 import { getOrMake } from "../../runtime/index.js";
 import type { StorageStats } from "../../storage/index.js";
