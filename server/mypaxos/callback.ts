@@ -1,3 +1,7 @@
+// Runs a program's callback as the state machine of a group, as the MyPaxos library's API does (see README.md). A
+// client submits byte strings, called items, and every node passes them to the callback in log order. The end of the
+// file reads the logs and snapshots that version 0.1 wrote.
+
 import { decode, encode, EncodeError, InvalidArgumentError, InvariantError, isBytes } from "../../runtime/index.js";
 import {
   EntryKind,

@@ -1,3 +1,6 @@
+// The client of the MyPaxos-style API (see README.md). It submits byte strings, called items, to the numbered groups of
+// a cluster of `PaxosNode`s, which pass them to the program's callback in log order.
+
 import { RemoteError, type ClientEnd } from "../../labrpc/internal.js";
 import {
   CALL_OPTIONS,

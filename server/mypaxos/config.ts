@@ -1,3 +1,6 @@
+// Reads a configuration in the format of MyPaxos, a Multi-Paxos library whose API this folder offers, and converts it
+// into the settings of a kvraft node.
+
 import { mustBe, setting, resolveSettings } from "../../runtime/index.js";
 import { resolveNode, type ResolvedNode } from "../config/config.js";
 import { configured } from "../config/error.js";

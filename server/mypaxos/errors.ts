@@ -1,3 +1,5 @@
+// The errors of `PaxosNode` and `PaxosClient`, the API in which a callback receives each committed item.
+
 import { errorOf, KvraftError } from "../../runtime/index.js";
 
 /** The node has no such group; the message lists the groups that it has. Nothing was proposed. Code `UNKNOWN_GROUP`. */

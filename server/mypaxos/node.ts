@@ -1,3 +1,6 @@
+// The server of the MyPaxos-style API (see README.md). A `PaxosNode` wraps an ordinary kvraft node, whose groups are
+// numbered, and pass each committed item to a callback of the program (callback.ts).
+
 import { EventEmitter } from "node:events";
 
 import { checkIsOptions, checkOptions, InvalidArgumentError } from "../../runtime/index.js";

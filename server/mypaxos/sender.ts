@@ -1,3 +1,5 @@
+// The send buffer of a `PaxosClient` (client.ts), which has one for each group.
+
 import type { ClientEnd } from "../../labrpc/internal.js";
 import type { Clock, TimerHandle } from "../../runtime/index.js";
 import { Client, type Call, type ClientOptions } from "../../service/internal.js";
