@@ -1,9 +1,11 @@
-// Opens a node's files, guards their space (../space/), and repairs them with `replaceLostData`.
+// Manages all files of one node: it opens node.json and each group's storage, guards their disk space (../space/), and
+// replaces damaged files if `replaceLostData` is set.
 //
 // A node that finds damage replaces itself in three steps:
 //
-// 1. It takes a new incarnation in memory, and starts the affected groups empty, on a storage that leaves their files
-//    alone. It does not answer founders, so it cannot help to begin a cluster.
+// 1. It takes a new incarnation (the random id of its data directory) in memory, and starts the affected groups empty,
+//    on a storage that leaves their files alone. It does not answer nodes that are founding a cluster, so it cannot
+//    help them.
 // 2. Once a majority with data has answered, it stores the incarnation and asks to be replaced (joining.ts). Until
 //    then, a passing fault of most disks does no harm.
 // 3. When a member list names that incarnation, `Identity` moves the files aside, and the groups get new logs and catch
@@ -114,8 +116,8 @@ export class NodeFiles {
   }
 
   /**
-   * A lone node has no peer that would notice that it has returned under another id, or one directory too deep or too
-   * high.
+   * Warns if a single node starts empty near existing data. It has no peer that would notice that it has returned under
+   * another id, or one directory too deep or too high.
    */
   #warnOfOtherId(): void {
     const { dataDir, join, myid, nodes } = this.#options.config;
@@ -307,8 +309,8 @@ export class NodeFiles {
   }
 
   /**
-   * An idle node writes nothing, so no failed write would show that its disk is full. An operator may delete kept files
-   * at any time.
+   * Polls the free space and the files that repairs have kept. An idle node writes nothing, so no failed write would
+   * show that its disk is full. An operator may delete kept files at any time.
    */
   sampleFreeSpace(signal: AbortSignal): Promise<unknown> {
     return poll(this.#options.runtime.clock, { intervalMs: SAMPLE_MS, signal }, async () => {

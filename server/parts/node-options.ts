@@ -1,3 +1,5 @@
+// The public options and events of a node, as `startNode` and `KvNode` have them.
+
 import type { Front, FrontOptions } from "../../etcd/index.js";
 import type { Disk, Runtime, Sockets } from "../../runtime/index.js";
 import type { Waiting } from "../../service/internal.js";

@@ -1,3 +1,6 @@
+// The interface through which the code of a running node reaches the node's other parts. ../assembly/ builds and
+// implements it. A user of it names what it needs, as in `Pick<NodeParts, "peers" | "logger">`.
+
 import type { DesiredMembers } from "../../consensus/index.js";
 import type { Front } from "../../etcd/index.js";
 import type { Runtime } from "../../runtime/index.js";
@@ -28,7 +31,7 @@ export interface EtcdPort extends Pick<Front, "address" | "warmUp" | "compactPer
   refreshMembers(): Promise<void>;
 }
 
-/** The parts of a started node, which `Assembly` owns. Code outside assembly/ picks the ones that it uses. */
+/** The parts of a started node, which `Assembly` starts and closes. */
 export interface NodeParts {
   readonly id: number;
   readonly config: ResolvedNode;

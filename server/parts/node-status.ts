@@ -1,3 +1,6 @@
+// Builds a node's `NodeStatus` from its parts. `node.status()`, the admin RPC `Status`, the health probes and the
+// metrics all use it.
+
 import { CLUSTER_VERSION, supports } from "../../service/internal.js";
 import { addressText } from "../config/address-text.js";
 import { RELEASE } from "../config/release.js";

@@ -1,3 +1,6 @@
+// The clients with which a node calls its own cluster: for the program that embeds it, for etcd's API, and for its own
+// writes to the system group. Each client is created at its first use, and closed with the node.
+
 import { KV_SERVICE, KVClerk, type Clerk } from "../../kvraft/internal.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { closeWithin, getOrMake, InvalidArgumentError, type Runtime } from "../../runtime/index.js";

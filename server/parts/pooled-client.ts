@@ -1,8 +1,8 @@
 // A client of a key/value group for many independent callers, as etcd's API has them.
 //
 // A `Client` keeps its commands in order, so it has one request in flight at a time. These callers need no order. Each
-// command therefore borrows a client of its own, and all of those share one batcher pool, as the clerks of a process
-// do.
+// command therefore borrows a client of its own, and all of those share one pool of batchers, as the clerks of a
+// process do. A batcher combines the calls of several clients into one request.
 
 import { KV_SERVICE, sizeOf, VERSION_GATE, type StoreClient } from "../../kvraft/internal.js";
 import type { Query, QueryResult, WriteOp, WriteResult } from "../../kvraft/internal.js";
@@ -20,7 +20,8 @@ const BATCHERS = 1;
  */
 const SLOW_WRITE_BATCHERS = 32;
 /**
- * If more commands than that are pending, large batches are faster. The pool then keeps to `BATCHERS` for this long.
+ * If more than `SLOW_WRITE_BATCHERS` commands are pending, large batches are faster. The pool then keeps to `BATCHERS`
+ * for this long.
  */
 const HEAVY_LOAD_MS = 1000;
 const MAX_IDLE_CLIENTS = 1024;
