@@ -13,7 +13,7 @@ export class CrashHints {
   readonly #onHint: (id: number, closedAt: number) => void;
   /** For each peer, when its last connection to this node closed. */
   readonly #closedAt = new Map<number, number>();
-  /** For each peer, the boot id that was last seen. Each start of a node has its own. */
+  /** For each peer, the boot id that was last seen. A node draws a random one at each start. */
   readonly #bootIds = new Map<number, string>();
 
   /** `onHint` may be called repeatedly. The hint is void if the peer has sent a message since `closedAt`. */

@@ -1,3 +1,6 @@
+// Helpers for the RPC endpoints ("ends") that clients call: an endpoint for a server in the same process, and wrappers
+// that make a call fail if retrying cannot help. A plain endpoint resolves to null then, which its client retries.
+
 import { RemoteError, type CallHint, type ClientEnd, type Server } from "../../labrpc/internal.js";
 import { copyResult, decodeResult, StoppedError } from "../../service/internal.js";
 import { RefusedError, type TcpEnd } from "../../transport/index.js";
@@ -47,7 +50,10 @@ export function withFailFast(end: ClientEnd, fatalError: () => Error | null): Cl
   };
 }
 
-/** Wraps an end so that its calls fail once its owner is closed, instead of being retried forever. */
+/**
+ * Wraps an end so that its calls fail once `owner`, the node or store that it belongs to, is closed, instead of being
+ * retried forever.
+ */
 export function untilClosed(end: ClientEnd, owner: { readonly name: string; readonly isClosed: boolean }): ClientEnd {
   return {
     ...end,

@@ -1,5 +1,5 @@
-// Debian's /etc/hosts maps a machine's own name to 127.0.1.1. A node that listens on that name starts, but no peer can
-// reach it.
+// Warns if a node listens on loopback by accident. For example, Debian's /etc/hosts maps a machine's own name to
+// 127.0.1.1. A node that listens on that name starts, but no peer can reach it.
 
 import { isIP } from "../../runtime/index.js";
 import type { Logger, TransportServer } from "../../transport/index.js";

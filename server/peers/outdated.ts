@@ -18,7 +18,9 @@ import { intendedOf, mayBe, newestOf, type Standing } from "../protocol/standing
 import { addedAt, takesPart } from "../identity/member-state.js";
 import { askContacts } from "./reports.js";
 
-/** Whether a majority of the voters, all with their data, has a later directory for this node's id and address. */
+/**
+ * Whether a majority of the voters, all with their data, knows a later data directory for this node's id and address.
+ */
 export async function isOutdated(identity: Identity, address: NodeAddress, peers: Peers): Promise<boolean> {
   if (!identity.isPersistent || !takesPart(identity.state)) return false;
   const self = { id: address.id, incarnation: identity.incarnation };

@@ -1,3 +1,10 @@
+// A node's address book, and its way to call the other nodes. `Peers` follows the member lists in the logs of all
+// groups, keeps a connection to each member (connections.ts), and gives each group its RPC endpoints.
+//
+// A member's address comes from its member list, or else from the configuration, or else from a hint: an address that
+// the member has announced, or that a peer has reported. Two terms recur: a node's standing is its report on itself and
+// on the members (../protocol/standing.ts), and a stranger is a node of another cluster.
+
 import type { Member, MemberList, ReplicatedLog } from "../../consensus/index.js";
 import { RemoteError, type ClientEnd } from "../../labrpc/internal.js";
 import { Internal, isIP, withDeadline, type Clock } from "../../runtime/index.js";

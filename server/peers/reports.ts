@@ -1,3 +1,7 @@
+// Collects the other nodes' reports on themselves and on the members (their standing), and picks those of the right
+// cluster. From them a node learns whether it has been added, replaced or removed (../membership/). A node is admitted
+// if it may take part in consensus.
+
 import { addressText } from "../config/address-text.js";
 import type { NodeAddress } from "../config/settings.js";
 import { keyOf } from "./connections.js";
@@ -23,7 +27,7 @@ export async function askContacts(peers: Peers): Promise<{ reports: Report[]; si
 
 /**
  * Keeps the reports of the cluster that a node without a vote is meant to be in: the one in its data directory, or else
- * that of most of its configured nodes. A reused machine is also called by its former cluster. So if none of those
+ * that of most of its configured nodes. A reused machine is also called by its former cluster. So if no configured node
  * answers, another node counts only if it has this one as a member, by its id and address.
  */
 export function reportsOfIntended(
