@@ -1,3 +1,6 @@
+// The messages of a node's admin service (status, users, members and the like), and of the RPC `Meet`, with which nodes
+// exchange the ids of their data directories (../identity/admission.ts). Nodes and clients share these types.
+
 import type { DesiredMembers } from "../../consensus/index.js";
 import { makeService, type Service } from "../../labrpc/internal.js";
 import { InvalidArgumentError } from "../../runtime/index.js";
@@ -90,8 +93,8 @@ export function makePeerService(
 }
 
 /**
- * The limit for a write that a node makes while a remote caller waits. Its first takes two commits, and each may wait
- * for two syncs of a slow disk. Background work writes to the node's own groups without a timeout.
+ * The limit for a write that a node makes while a remote caller waits. The node's first write takes two commits, and
+ * each may wait for two syncs of a slow disk. Background work writes to the node's own groups without a timeout.
  */
 export const WRITE_DEADLINE = { timeoutMs: 18_000 };
 

@@ -1,9 +1,10 @@
+// Routes RPCs to a node's groups. All groups of a node share its port and its connections. The transport knows nothing
+// of groups, so the group is a prefix of the method name: "KVServer.Request" in the group "kv" is sent as
+// "kv/KVServer.Request".
+
 import { RemoteError, type ClientEnd, type Handler, type Server, type Services } from "../../labrpc/internal.js";
 import { getOrMake } from "../../runtime/index.js";
 import type { Role, TcpEnd } from "../../transport/index.js";
-
-// All groups of a node share its port and its connections. The transport knows nothing of groups, so the group is a
-// prefix of the method name: "KVServer.Request" in the group "kv" is sent as "kv/KVServer.Request".
 
 /** Calls the services of one group on another node, over the connections that all groups share. */
 export function groupEnd(node: TcpEnd, group: string): ClientEnd {

@@ -1,4 +1,5 @@
-// The RPC with which a client learns the members of a cluster from any node.
+// The RPC with which a client learns the members of a cluster from any node. The client keeps a long poll open, so that
+// it learns of a change at once, and can still find the cluster after all its machines have been replaced.
 
 import { crc32, type Clock } from "../../runtime/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
@@ -48,7 +49,8 @@ export interface Membership {
 }
 
 /**
- * Sums up a list, so that a client can say which one it has. It leaves out `hasLeader`, because an election is no news.
+ * Returns a checksum of a member list, so that a client can say which one it has. It leaves out `hasLeader`, because an
+ * election is no news.
  */
 export function digestOf({ generation, members, cluster }: Membership): number {
   return crc32(JSON.stringify([generation, members, cluster?.identity, cluster?.instanceId]));

@@ -1,3 +1,6 @@
+// Holds the clients' long polls for the member list (members.ts) until the list changes. Each poll names the digest, a
+// checksum, of the list that its client has.
+
 import { onAbort, type Clock, type TimerHandle } from "../../runtime/index.js";
 
 /**

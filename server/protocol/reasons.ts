@@ -1,7 +1,8 @@
-// The only place where a node or a client decides by the text of a reason.
+// Classifies an error message by its wording. This is the only place where a node or a client does so.
 //
-// Decisions read codes. The reasons below have none on the wire, because released nodes send only their text. Released
-// clients match that text too, so its wording is a part of the protocol: keep it, and give any new reason a code.
+// All other decisions read error codes. The reasons below have none on the wire, because released nodes send only their
+// text. Released clients match that text too, so its wording is a part of the protocol: keep it, and give any new
+// reason a code.
 
 import { FILES_ARE_GONE } from "../../storage/index.js";
 import { LAST_COPY } from "./status.js";

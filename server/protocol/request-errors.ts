@@ -1,3 +1,5 @@
+// Classifies the client requests that a node does not serve, for the metric `kvraft_request_errors_total`.
+
 import type { Services } from "../../labrpc/internal.js";
 import { Status, type Reply } from "../../service/internal.js";
 

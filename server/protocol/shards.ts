@@ -1,3 +1,6 @@
+// The messages of the join check: before a cluster joins a sharded store as a shard group, a node of the cluster with
+// the shard map checks and prepares it (../shard-duties/admission.ts).
+
 import type { ShardGroup } from "../../shards/internal.js";
 
 /** The arguments of the admin RPC `AdmitGroup`. `mapGroup` is the key/value group that holds the shard map. */

@@ -1,5 +1,9 @@
-// A node's report about itself and the members, and a peer's conclusions from it about its own place. A node that
-// waits to be added has no log to read, and a removed node never gets the entry that removes it, so both have to ask.
+// A node's standing is its report about itself and the members, which peers request by RPC. This file has that type,
+// and the functions with which the asking node concludes whether it is a member itself. A node that waits to be added
+// has no log to read, and a removed node never gets the entry that removes it, so both have to ask.
+//
+// A member list names each node by its id and its incarnation, the random id of its data directory. The list's
+// generation counts the changes of members.
 
 import type { Member, MemberList } from "../../consensus/index.js";
 

@@ -1,3 +1,7 @@
+// The status that a node reports about itself and its groups, and the checks behind /readyz and /healthz (`notReady`
+// and `notHealthy`). `kvraft status`, the dashboard and the metrics all read it. A status may come from a node of an
+// older release, so the fields that were added later are optional.
+
 import type { DesiredMembers, MemberList } from "../../consensus/index.js";
 import type { FollowerStatus, Role } from "../../raft/internal.js";
 import type { ShardReport } from "../../shards/internal.js";

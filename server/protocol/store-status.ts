@@ -1,4 +1,5 @@
-// The dashboard shares this module with the nodes, so it must not use Node.js APIs.
+// The part of a node's status that says how large and how full a key/value store is. The dashboard shares this module
+// with the nodes, so it must not use Node.js APIs.
 
 /**
  * The size and limits of a key/value store. `bytes` counts keys, values and an overhead per key. A null limit means
