@@ -1,3 +1,7 @@
+// A background task of the node that leads a shard map (node-mover.ts starts it). The map lists each shard group, a
+// cluster that holds shards, with its addresses and its identity, the cluster's random id. This task updates both, and
+// then sends the group an acknowledgement, which its promotions wait for (../membership/announcements.ts).
+
 import { ignoreExpected, onAbort, type CallOptions, type Clock } from "../../runtime/index.js";
 import { groupsOf, type ShardGroup, type ShardMapState } from "../../shards/internal.js";
 import { reportTo, singleFlight, type Logger, type SingleFlight } from "../../transport/index.js";
@@ -12,7 +16,7 @@ import type { StoreRoutes } from "../shards/store-routes.js";
 const POLL_MS = 5000;
 /**
  * A group that leaves a read unanswered for this long counts as down. Calls to the map have no timeout: this node leads
- * the map, and the keeper is aborted when that ends.
+ * the map, and the keeper is aborted when the node loses that leadership.
  */
 const READ_TIMEOUT_MS = 3000;
 /** The pause after an acknowledgement that a group could not log. */
@@ -200,8 +204,8 @@ function summaryOf(connection: GroupConnection): string {
 
 /**
  * Returns the groups of a configuration with the addresses in `moved`. No two may share an address, and a group that is
- * down still lists the machines that it has given up. It loses such an address to the new user, unless that is its last
- * one.
+ * down still lists the machines that it has given up. It loses such an address to the group that now uses it, unless
+ * that is its last one.
  */
 function readdressed(groups: readonly ShardGroup[], moved: readonly ShardGroup[]): ShardGroup[] {
   const result = new Map(groups.map((group) => [group.name, group]));

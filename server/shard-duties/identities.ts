@@ -1,5 +1,5 @@
-// Records in the shard map which cluster each group is. From then on movers, keepers and clients connect to that
-// identity alone.
+// Records in the shard map the identity, a random id, of each shard group's cluster. From then on, nodes and clients
+// accept only that cluster at the group's addresses, and not another one that has taken over its machines.
 
 import type { CallOptions } from "../../runtime/index.js";
 import type { GroupReport, ShardController, ShardGroup, ShardMapState } from "../../shards/internal.js";
@@ -28,9 +28,9 @@ export function missingShard(
 }
 
 /**
- * Records the identity of a group that has passed the admission. Returns false if the map has changed since `state`. If
- * the configuration has the name at other addresses, the record waits for the admission that follows the new
- * configuration.
+ * Records the identity of a group that has passed the join check (admission.ts). Returns false if the map has changed
+ * since `state`. If the configuration has the name at other addresses, the record waits for the admission that follows
+ * the new configuration.
  */
 export async function identifyAdmitted(
   controller: ShardController,

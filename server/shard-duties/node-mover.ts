@@ -1,3 +1,7 @@
+// Runs the background work of a sharded store on the node that leads its shard map. The mover carries shards between
+// the shard groups. Beside it, three tasks keep the groups' addresses (address-keeper.ts) and users (user-keeper.ts) up
+// to date, and freeze a group that returns after an operator has given it up as lost (abandoned it).
+
 import { Internal, type Clock, type TimerHandle } from "../../runtime/index.js";
 import type { MoveEvent, ShardMapState } from "../../shards/internal.js";
 import { reportTo, type Logger } from "../../transport/index.js";

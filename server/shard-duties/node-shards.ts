@@ -1,4 +1,5 @@
-// Connects a node's parts to its duties in a sharded store: the mover, and the admission of groups.
+// Connects a node's parts to its duties in a sharded store: moving shards between clusters (node-mover.ts), and
+// checking a cluster that is to join the store (admission.ts).
 
 import type { ShardGroup } from "../../shards/internal.js";
 import type { NodeParts } from "../parts/node-parts.js";

@@ -1,4 +1,6 @@
-// The shard groups' part in a change of the nodes' secret; see ../users/rotation.ts.
+// One step of changing the nodes' secret in a sharded store (../users/rotation.ts). A user recognizes the nodes by a
+// signing key that derives from their secret at the time when the user was added. So every cluster of the store needs
+// the keys of the earlier secrets, which are called retired keys.
 
 import { ignoreExpected } from "../../runtime/index.js";
 import { groupsOf, NotShardedError, type ShardGroup } from "../../shards/internal.js";

@@ -1,3 +1,6 @@
+// Keeps the users the same in all clusters of a sharded store. The node that leads the shard map (node-mover.ts)
+// compares each shard group's users with its own cluster's once a second, and repairs a difference that lasts.
+
 import { ignoreExpected, onAbort, poll, type Clock } from "../../runtime/index.js";
 import { groupsOf, type ShardGroup } from "../../shards/internal.js";
 import type { Logger } from "../../transport/index.js";
@@ -105,8 +108,8 @@ export class UserKeeper {
 }
 
 /**
- * An address may lead to another cluster by now. And if a cluster serves two stores, neither can decide its users
- * alone.
+ * Whether a node's cluster is this shard group, and serves no other store. An address may lead to another cluster by
+ * now. And if a cluster serves two stores, neither can decide its users alone.
  */
 function servesOnly(store: string, { name, group = DEFAULT_GROUP }: ShardGroup, { groups }: NodeStatus): boolean {
   const stores = Object.values(groups).flatMap(({ sharding }) => sharding?.store ?? []);
