@@ -1,13 +1,15 @@
-// Runs `shards.leave` with `abandon`, which gives the shards of a lost group to the other groups.
+// Runs `shards.leave` with `abandon`, which gives up a shard group that is lost for good. The other groups get its
+// shards, either empty or refilled from a backup.
 //
 // It checks that the group is down, reads the backup, and chooses the floor: a revision above any that the lost group
 // can have given out. It then stores its flags in the shard map, as the intent record. Finally
-// shards/abandon/abandoner.ts fences the shards, by raising their epochs to the floor, and installs them elsewhere. The
-// fence cannot be undone, so an interrupted command must be repeated.
+// shards/abandon/abandoner.ts fences the shards: it raises their epochs (their counters of moves) to the floor, so that
+// the lost group's copies are outdated. It then installs them elsewhere. The fence cannot be undone, so an interrupted
+// command must be repeated.
 //
 // For example, a lost group owns shards 3 and 7. The command fences both, refills shard 3 from the backup, and dies.
-// Shard 7 now has no owner. A repeat that forgets the backup is refused, because the intent record shows that the
-// backup has shard 7. A repeat with the backup refills shard 7, and leaves shard 3 alone.
+// Shard 7 now belongs to no group. A repeat that forgets the backup is refused, because the intent record shows that
+// the backup has shard 7. A repeat with the backup refills shard 7, and leaves shard 3 alone.
 //
 // In a repeated command, a new flag applies only to the remaining shards, and an earlier `--above` still holds.
 
@@ -44,7 +46,7 @@ const REPORT_MS = 5000;
 const RECHECK_MS = 10_000;
 
 export class Abandoning {
-  /** Whether the group's shards have been given up, so that only repeating the call gets them an owner. */
+  /** Whether the group's shards have been given up, so that only repeating the call assigns them to other groups. */
   isFenced = false;
   readonly #access: ShardsAccess<unknown>;
   readonly #request: AbandonRequest;
@@ -269,7 +271,7 @@ async function* fileBytes(file: string, signal: AbortSignal | undefined): AsyncG
   }
 }
 
-/** Adds the advice to repeat the command to an error that has ended the call after the fence. */
+/** Adds the advice to repeat the command to an error that has interrupted the call after the group was given up. */
 export function withRepeatAdvice(error: unknown, name: string): unknown {
   if (!(error instanceof KvraftError) || error.code === "BUSY") return error;
   error.message += `. Group ${name} is given up, and some of its shards may have no owner until you repeat the command`;

@@ -1,17 +1,23 @@
+// The interfaces through which `client.shards` (cluster-shards.ts) reaches a sharded store. Such a store has one
+// cluster that holds the shard map, and shard groups, the clusters that hold the shards. The client is connected to the
+// map's cluster, and ../connect.ts builds a `ShardsAccess` from it. The interface exists because connect.ts imports
+// this folder, which therefore cannot import the client's class.
+
 import type { Clock, Runtime } from "../../runtime/index.js";
 import type { ShardGroup } from "../../shards/internal.js";
 import type { NodeStatus } from "../protocol/status.js";
 import type { Admission, AdmitRequest } from "../protocol/shards.js";
 import type { StoreRoutes } from "./store-routes.js";
 
-/** The parts of a client of a group's cluster that show whether it is lost. */
+/** A client of one shard group, as far as lost-group.ts needs it to find out whether the group's nodes still run. */
 export interface GroupProbe {
   statusOfAll(timeoutMs: number): Promise<readonly { readonly status: NodeStatus | null }[]>;
   close(): Promise<void>;
 }
 
-/** @internal The parts of a client that `ClusterShards` needs. */
+/** @internal The parts of a client that `ClusterShards` needs. `Client` is the type that `connectTo` returns. */
 export interface ShardsAccess<Client> {
+  /** The connections to the shard map and to the shard groups. */
   readonly routes: StoreRoutes;
   readonly clock: Clock;
   readonly runtime: Runtime;
@@ -19,12 +25,17 @@ export interface ShardsAccess<Client> {
   readonly group: string;
   /** Returns the addresses of the client's cluster. */
   readonly addresses: () => readonly string[];
+  /** Asks a node of the map's cluster to check, and unless it is a dry run to prepare, a group that is to join. */
   readonly admit: (request: AdmitRequest, timeoutMs: number) => Promise<Admission>;
+  /** Returns a new client of a shard group, with the same credentials. The caller must close it. */
   readonly connectTo: (group: ShardGroup) => Client & GroupProbe;
   /** Returns the status of any node of the client's cluster. */
   readonly status: (timeoutMs: number) => Promise<NodeStatus>;
 }
 
-/** @internal Only an abandonment needs these two parts, which release 0.2.0 did not ask for. */
+/**
+ * @internal A `ShardsAccess` in which `runtime` and `status` are optional, because release 0.2.0 did not ask for them.
+ * Only `shards.leave` with `abandon`, which gives up a lost group, needs them.
+ */
 export type BasicAccess<Client> = Omit<ShardsAccess<Client>, "runtime" | "status"> &
   Partial<Pick<ShardsAccess<Client>, "runtime" | "status">>;

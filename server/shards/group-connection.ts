@@ -1,3 +1,7 @@
+// Connects a client or a node to one shard group, a cluster that holds shards of a sharded store. store-routes.ts opens
+// a `GroupConnection` for an entry of the shard map. The node that leads the map also uses it to learn the group's
+// current addresses, and to confirm that the map has them (../shard-duties/address-keeper.ts).
+
 import { Internal, withDeadline } from "../../runtime/index.js";
 import { StoppedError, supports } from "../../service/internal.js";
 import { ifLost, type GroupEnds, type ShardGroup, type ShardMapState } from "../../shards/internal.js";
@@ -163,8 +167,8 @@ export class GroupConnection {
   #fatalError(hasJoined: boolean): Error | null {
     if (this.#owner.isClosed()) return new StoppedError("the client was closed before this call completed");
     if (this.#closing !== undefined) return null;
-    // A stranger at the address of a known cluster counts as a dead node: the map may be about to get the new
-    // addresses.
+    // Another cluster's node at the address of a known cluster counts as a dead node: the map may be about to get the
+    // new addresses.
     const found = this.discovery.refusal();
     const isKnown = hasJoined || this.group.clusterIdentity !== undefined || this.discovery.home.isKnown;
     const refusal = isKnown && found?.reason === "cluster" ? null : found;

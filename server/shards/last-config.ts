@@ -1,3 +1,6 @@
+// Searches the configurations of a sharded store, which are its numbered assignments of shards to groups.
+// `shards.leave` uses this to tell a group that has already left from a mistyped name.
+
 import type { CallOptions } from "../../runtime/index.js";
 import type { ShardConfig, ShardController } from "../../shards/internal.js";
 

@@ -1,5 +1,6 @@
-// Decides whether a group counts as lost. Both the caller and a node of the map's cluster ask it, because either may be
-// cut off.
+// Checks that a shard group is really down, before `shards.leave` with `abandon` gives up its data (abandon.ts). Both
+// the operator's client and a node of the cluster with the shard map try to reach the group, because either may be cut
+// off from it.
 
 import { ignoreExpected, KvraftError, withDeadline, type CallOptions } from "../../runtime/index.js";
 import { GroupInUseError, ShardMemberAt } from "../../shards/internal.js";
@@ -86,7 +87,10 @@ function isMajority(statuses: readonly NodeStatus[], { group = DEFAULT_GROUP }: 
   });
 }
 
-/** The check of a join passes only if the group has its shards. The node also checks that the caller is an operator. */
+/**
+ * Has a node of the map's cluster run the join check as a dry run. That passes only if the group has its shards. The
+ * node also checks that the caller is an operator.
+ */
 async function isReachedByMap({ admit, group: mapGroup }: ShardsAccess<unknown>, group: ShardGroup): Promise<boolean> {
   try {
     await admit([mapGroup, group, true], ADMIT_MS);

@@ -1,4 +1,6 @@
 // Pure functions that turn the shard map into what an operator sees of a change: its moves, and its progress.
+//
+// A shard's owner is the group that the map assigns it to.
 
 import { targetOf, type GroupSample, type ShardConfig, type ShardMapState } from "../../shards/internal.js";
 import type { BackupHeader } from "../backup/format.js";

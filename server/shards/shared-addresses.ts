@@ -1,6 +1,6 @@
-// No two groups of a configuration may share an address. But a group still lists a machine that it has given up until
-// the map has learned its new members, which never happens while the group is down. Another group may be using that
-// machine by then.
+// Resolves conflicts of addresses when a cluster joins a sharded store (`shards.join`). No two groups of the store's
+// configuration may share an address. But a group still lists a machine that it has given up until the map has learned
+// its new members, which never happens while the group is down. Another group may be using that machine by then.
 
 import { groupsOf, type ShardConfig, type ShardGroup, type ShardMapState } from "../../shards/internal.js";
 import { DEFAULT_GROUP } from "../config/settings.js";

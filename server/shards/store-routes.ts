@@ -1,3 +1,7 @@
+// The entry to a sharded store, for a client or a node. `StoreRoutes` holds a clerk of the shard map and the
+// connections to the shard groups (group-connection.ts). On them it builds the objects of the top-level shards/ module:
+// the router for clerks' calls, the controller for the map, and those that give up (abandon) a lost group.
+
 import type { Clerk } from "../../kvraft/internal.js";
 import { closeWithin, Internal, type CallOptions } from "../../runtime/index.js";
 import { ClosedError, type CallRouter } from "../../service/internal.js";
@@ -50,7 +54,7 @@ export class StoreRoutes {
     return new ShardController(this.#shardOptions());
   }
 
-  /** The caller must close it. */
+  /** Returns the object that gives a lost group's shards to other groups. The caller must close it. */
   abandoner(call: CallOptions): Abandoner {
     return new Abandoner(this.#shardOptions(), call);
   }

@@ -1,4 +1,7 @@
 // Pure functions that combine the shard map and two rounds of the groups' reports into the status of a sharded store.
+//
+// `shards.status` returns it. The rates of reads and writes come from the difference between the rounds. A shard's
+// `owner` is the group that the map assigns it to.
 
 import { countedBy, ifLost, isHalfAbandoned, targetOf } from "../../shards/internal.js";
 import type { GroupSample, ShardMapState, ShardReport } from "../../shards/internal.js";
