@@ -1,5 +1,7 @@
-// The owner answers a guest's small requests as it does its own reads: without a read barrier. Such a read needs no
-// disk, so it cannot keep the process alive, and does not wait for an exit window.
+// A fast path for the reads of a shared store. One process (the owner) runs the store's only node, and the others (the
+// guests) call it over a local socket. The owner answers a guest's small read as it does its own: without a read
+// barrier. Such a read needs no disk, so it cannot keep the owner's process alive, and is exempt from the pauses in
+// which that process may exit (exit-window.ts).
 
 import { isQuery, KV_SERVICE, type Query } from "../../kvraft/internal.js";
 import { RemoteError, type Handler, type Services } from "../../labrpc/internal.js";
@@ -8,7 +10,7 @@ import { DEFAULT_GROUP } from "../config/settings.js";
 import type { LocalReads } from "../local-reads.js";
 
 const ASK = `${DEFAULT_GROUP}/${KV_SERVICE}.${Method.ask}`;
-/** So many gets fit well into one time slice of `LocalReads`. */
+/** This many gets fit well into one time slice of `LocalReads`. */
 export const MAX_DIRECT_GETS = 128;
 
 /** Passes every request that `reads` does not answer on to `services`. */

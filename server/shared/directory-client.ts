@@ -1,4 +1,5 @@
-// How a command reaches the store in a directory: it joins the processes that share it, or opens it for the moment.
+// Lets a `kvraft` command reach an embedded store by its data directory. If processes share the store, the command
+// connects to the one that runs it (the owner). Otherwise the command runs the store itself until it has finished.
 
 import { existsSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";

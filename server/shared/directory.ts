@@ -1,3 +1,6 @@
+// The data directory of a store that several processes share. One process (the owner) holds the directory's lock and
+// runs the node. It writes an announcement there, from which the other processes (the guests) learn its socket.
+
 import { existsSync } from "node:fs";
 import * as fs from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
@@ -59,7 +62,9 @@ export class SharedDirectory {
     return new SharedDirectory(await fs.realpath(dirname(path)));
   }
 
-  /** The directory's user must not be able to lead a command of root to another file. */
+  /**
+   * The disk for the store's files. The directory's user must not be able to redirect root's writes to another file.
+   */
   get disk(): Disk {
     // In another user's shared store, root refuses a log or snapshot that is a symbolic link.
     return realDiskFor(this.path, { noFollow: true });

@@ -1,6 +1,9 @@
-// Node does not exit while a write to the disk is in flight, and busy guests may always have one. So the owner holds
-// their requests back for a moment at intervals, until its disk is idle. If nothing else is left to do, the process
-// ends.
+// Lets the process that runs a shared store (the owner) exit when its own program has finished, although other
+// processes (the guests) keep sending it writes. A guest then takes the store over.
+//
+// Node.js does not exit while a write to the disk is in flight, and busy guests may always have one. So every 500 ms
+// the owner opens an exit window: it holds new requests back until its disk is idle, and for 2 ms more. If nothing else
+// keeps the event loop alive, the process exits in that window. Otherwise the requests go on.
 
 import { RemoteError, type Services } from "../../labrpc/internal.js";
 import { poll, type Clock } from "../../runtime/index.js";
@@ -15,11 +18,12 @@ const PAUSE_MS = 100;
 export interface ExitWindowOptions {
   /** Its timers must not keep the process alive. */
   readonly clock: Clock;
-  /** Whether the process stays anyway, for a call of its own. */
+  /** Whether the owner's own program has a call in flight. The process cannot exit then, so it needs no window. */
   readonly isBusy: () => boolean;
   readonly isDiskIdle: () => boolean;
 }
 
+/** Wraps the services for guests, so that a request waits while an exit window is open. */
 export function withExitWindows(services: Services, { clock, isBusy, isDiskIdle }: ExitWindowOptions): Services {
   let dueAtMs = 0;
   let lastRequestMs = -Infinity;

@@ -1,3 +1,6 @@
+// The guest's side of a shared store. One process (the owner) runs the store's node, and each other process (a guest)
+// connects to the owner's local socket here. participant.ts decides which of the two roles a process takes.
+
 import { MAX_TIMEOUT_MS } from "../../runtime/index.js";
 import { socketAddressesIn } from "../../storage/index.js";
 import { connectTo, RefusedError } from "../../transport/index.js";
@@ -11,8 +14,8 @@ import { localSockets } from "./sockets.js";
 const LIMITS = { handshakeMs: MAX_TIMEOUT_MS, idleMs: MAX_TIMEOUT_MS, pingMs: 10_000 };
 
 /**
- * Connects to an owner. Resolves to undefined if it has ended, or `signal` is aborted. It asks the owner to hand
- * over the directory if `wantsHandOver` says so.
+ * Connects to an owner. Resolves to undefined if the owner has exited or closed its socket, or if `signal` is aborted.
+ * It asks the owner to hand over the directory if `wantsHandOver` says so.
  * @throws RefusedError if the two releases have no protocol in common
  */
 export async function joinOwner(

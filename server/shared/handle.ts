@@ -1,4 +1,6 @@
-// A handle of a shared store is a Clerk with a session of its own. It has no socket, and no timer while it is idle.
+// Opens a store that several processes share, for `openStore({ shared: true })`. Each call returns a handle: a Clerk
+// with a session of its own, which has no socket, and no timer while it is idle. All handles of a thread use one
+// `Participant`, which leads their calls to the process that currently runs the store (the owner).
 
 import { KV_SERVICE, KVClerk, StoppedError, StoreFullError, type Clerk, type Query } from "../../kvraft/internal.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
@@ -38,7 +40,7 @@ export interface SharedHandle {
   readonly backup: (options?: BackupOptions) => AsyncIterable<Uint8Array>;
 }
 
-/** All copies of one release in a thread share these, by directory. Another release is a guest like another process. */
+/** The participants by directory. All copies of one release in a thread share them, and another release has its own. */
 const participants = (): Map<string, Participant> =>
   processWide(`sharedStores.${RELEASE}`, () => {
     const all = new Map<string, Participant>();
@@ -123,7 +125,7 @@ function warnOfLimits({ dataDir, limits, isCommand }: SharedOptions, { owner }: 
   warn(`${what}. Pass the same options wherever you open this store`, Infinity);
 }
 
-/** Adds the owner to STORE_FULL, because the caller's own options and heap may be ample. */
+/** Names the owner's process in a STORE_FULL error, because the caller's own options and heap may be ample. */
 function namingOwnerOfLimits(participant: Participant, error: unknown): never {
   if (!(error instanceof StoreFullError) || error.message.includes(WHOSE_LIMITS)) throw error;
   const message = `${error.message}${WHOSE_LIMITS}${participant.endOf("store").about?.().name}`;

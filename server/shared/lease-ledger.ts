@@ -1,6 +1,7 @@
-// Keep-alives are not in the log, so a new leader must give each lease its whole TTL. With owners that live for a
-// moment, a dead holder's lock would then never end. The owner therefore notes the time of each grant and renewal in a
-// file, before it replies, and the next owner counts from there.
+// Lets the leases of a shared store expire on time, although the process that runs the store (the owner) changes.
+// Keep-alives are not in the log, so a new leader must give each lease its whole TTL. With short-lived owners, a dead
+// holder's lock would then never expire. The owner therefore notes the time of each grant and renewal in a file, before
+// it replies, and the next owner counts from there.
 //
 // The file is never synced. It survives a killed process, and no holder survives a crash of the machine. A lease that
 // the file lacks gets its whole TTL, so the file may be deleted at any time.
@@ -105,7 +106,7 @@ export class LeaseLedger implements RenewalRecord {
     return this.#lastMoment;
   }
 
-  /** A file that misses a renewal would end a lease early, so it is given up after any error. */
+  /** A file that misses a renewal would let a lease expire early, so it is given up after any error. */
   #write(write: () => void): void {
     try {
       write();

@@ -1,3 +1,6 @@
+// The types and names that both sides of a shared store use. One process (the owner) runs the store's node, and the
+// others (the guests) call it over a local socket. A `Link` hides from participant.ts which of the two this process is.
+
 import type { ClientEnd } from "../../labrpc/internal.js";
 import type { Runtime } from "../../runtime/index.js";
 import type { NodeOptions } from "../parts/node-options.js";
@@ -29,11 +32,14 @@ export interface Sharing {
   readonly node: NodeOptions;
   /** The settings that only the owner applies, by name. */
   readonly limits: Readonly<Record<string, string>>;
-  /** A command keeps the store's limits and version, and owns it only while no application does. */
+  /**
+   * Whether the process is a `kvraft` command. A command keeps the store's limits and version, and owns it only while
+   * no application does.
+   */
   readonly isCommand: boolean;
 }
 
-/** The way to one owner, in this process or another. */
+/** A connection to the current owner, which may be this process or another. */
 export interface Link {
   readonly owner: OwnerFacts;
   /** The services of the store, and those of its node. */

@@ -1,3 +1,7 @@
+// Makes this process the owner of a shared store: the one process that runs its node. The owner replays the log,
+// revokes the leases that have run out, and then serves the other processes (the guests) on a local socket.
+// participant.ts calls `becomeOwner` once it holds the directory's lock.
+
 import { maxBytesOf, type KVServer } from "../../kvraft/internal.js";
 import { makeService, Server } from "../../labrpc/internal.js";
 import { roundOf } from "../../paxos/internal.js";
@@ -131,7 +135,10 @@ function keepLimits(server: KVServer): void {
   proposer.limitPolicy = () => (server.limits.valueBytes === Infinity ? defaults : server.limits);
 }
 
-/** It uses this process's limits, because those in the log may still be the previous owner's. */
+/**
+ * Whether the store nearly fills a default limit. It uses this process's limits, because those in the log may still be
+ * the previous owner's.
+ */
 function needsLargerHeap(server: KVServer, given: Sharing["limits"]): boolean {
   if (given["maxStateBytes"] !== DEFAULT_LIMIT) return false;
   const { limits } = server[HANDLERS].proposer;
@@ -163,7 +170,10 @@ function servicesOf({ runtime, limits }: Sharing, node: KvNode, resign: () => vo
   return services;
 }
 
-/** It asks the log, because the service never sees the no-op entry with which a term begins. */
+/**
+ * Whether the node has applied its whole log. It asks the log, because the service never sees the no-op entry with
+ * which a term begins.
+ */
 export function hasAppliedAll({ raft }: Group): boolean {
   const { appliedIndex, lastIndex } = raft.status();
   return appliedIndex >= lastIndex;

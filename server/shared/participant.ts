@@ -1,9 +1,11 @@
-// A participant is one thread's part in a shared store, which all its handles use.
+// Decides whether this thread runs a shared store or connects to it. One process (the owner) runs the store's node, and
+// the others call it over a local socket. Each thread has one participant for each store, which all of its open `Store`
+// objects (its handles) use.
 //
-// It runs one loop: join the announced owner, or else take the directory and become the owner; use that link until it
-// ends; begin again. The closed socket of an owner wakes the loop. While there is no link, requests wait, and then
-// count as lost, so the Clerks repeat them in their sessions. They also wait through an attempt that fails, unless its
-// error is a lasting one.
+// The participant runs one loop: connect to the owner that the directory announces, or else lock the directory and
+// become the owner; use that link until it closes; begin again. The closed socket of an owner wakes the loop. While
+// there is no link, requests wait, and then count as lost, so the Clerks repeat them in their sessions. They also wait
+// through an attempt that fails, unless its error is a lasting one.
 //
 // The store's default limit follows the owner's heap. So if the store is nearly full, a joining process with twice that
 // heap asks once to become the owner.
@@ -36,7 +38,7 @@ const MAX_BACKOFF_MS = 80;
 const RELUCTANCE_MS = 300;
 /** The same for a command that has handed over, and for a process that has failed as the owner. */
 const ABSTENTION_MS = 2000;
-/** The two locks of a killed owner do not end at the same instant. A holder that does not share outlasts this. */
+/** The two locks of a killed owner are not released at the same instant. A holder that does not share outlasts this. */
 const UNSHARED_MS = 200;
 /** The bounds of the backoff after an attempt that has failed. */
 const MIN_RETRY_MS = 50;
@@ -297,7 +299,7 @@ export class Participant {
     }
   }
 
-  /** A store that is open waits for a holder that does not share, but one that is opening does not. */
+  /** Throws if another process has the directory without `shared`, unless this process has opened the store before. */
   #failIfUnshared(): undefined {
     const { directory } = this.sharing;
     const isLasting = this.#clock.now() - (this.#unsharedSinceMs ?? Infinity) >= UNSHARED_MS;

@@ -1,6 +1,7 @@
-// Other processes find an owner by three files: the lock that elected it, its socket, and its announcement. A cleaner
-// of temporary files may remove them, so the owner checks them periodically, and makes them anew. It does so only while
-// its node holds the lock of the log, because another process may be the owner otherwise.
+// Keeps the process that runs a shared store (the owner) reachable. Other processes find it by three files: the lock
+// that elected it, its socket, and its announcement. A cleaner of temporary files may remove them, so the owner checks
+// them periodically, and makes them anew. It does so only while its node holds the lock of the log, because another
+// process may be the owner otherwise.
 
 import { randomBytes } from "node:crypto";
 import { readdir } from "node:fs/promises";
@@ -18,7 +19,7 @@ const CHECK_MS = 1000;
 interface Host {
   readonly owner: OwnerFacts;
   readonly files: Pick<NodeFiles, "reserve" | "watch">;
-  /** Serves guests on the announced socket. Resolves to a function that ends this. */
+  /** Serves the other processes (the guests) on the announced socket. Resolves to a function that closes it. */
   serve(announcement: Announcement): Promise<() => Promise<void>>;
 }
 
