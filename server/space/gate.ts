@@ -1,9 +1,10 @@
 // Admission control by disk space. The leader lets a write that adds data into the log only if it and a majority have
 // room for it. Otherwise the write would block their logs, and with them the deletes that could make room.
 //
-// A node that is short of space ("freeing" or "full", see keeper.ts) tells its peers so at every tick, and hands its
-// groups to a node that has room. Release 0.2.0 ignores those reports, and counts as having room. A node that has room,
-// on a disk of a fixed size, reports it in bytes, for the shards that may move there. Release 0.3.0 reads that as "ok".
+// A node that is short of space ("freeing" or "full", see keeper.ts) tells its peers so at every tick, and transfers
+// the leadership of its groups to a node that has room. Release 0.2.0 ignores those reports, and counts as having room.
+// A node that has room, on a disk of a fixed size, reports it in bytes, for the shards that may move there. Release
+// 0.3.0 reads that as "ok".
 //
 // For example, node 1 leads and node 3 is full. Puts go on, because nodes 1 and 2 are a majority. While node 2 is
 // freeing, puts wait, and after 5 s their clients are told to retry. If node 2 becomes full too, puts fail with

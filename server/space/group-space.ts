@@ -1,4 +1,6 @@
-// The disk space that one group needs, and the snapshot that frees its log.
+// Estimates the disk space that one group's next snapshot needs and would free, and compacts the group's log on
+// request. A compaction closes the current log segment, waits until it is applied, and takes the snapshot that lets the
+// segment be deleted. keeper.ts, shrinker.ts, early-snapshots.ts and closing-snapshot.ts decide when.
 //
 // On a nearly full disk, a due snapshot waits until it can free 64 KiB, or about 3 % of the state if that is more.
 //
@@ -143,7 +145,7 @@ export class GroupSpace {
     const last = this.#last;
     const { failure, kv, service } = this.group;
     if (!this.takesSnapshots || failure !== null || this.#storage.health.state === "failed") return false;
-    // After a snapshot that was no compaction's, the figures are stale.
+    // After a snapshot that this class has not taken, the figures are stale.
     if (last === undefined || this.#snapshotIndex !== this.#compactedIndex) return true;
     const isLean = !this.#holdsHistory || this.#storage.stats().snapshotIndex === this.#leanIndex;
     if ((last.outcome !== "freed" || !isLean) && this.#clock.now() >= last.retryAtMs) return true;

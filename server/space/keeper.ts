@@ -1,11 +1,11 @@
 // Keeps a node out of the dead end of a full disk, where the log can be freed only by a snapshot for which there is no
 // space.
 //
-// The node holds a reserve (storage/directory/reserve.ts) for the next snapshot of each group, plus a margin for the
-// log. While space is ample, the reserve follows the state in the background. While it is tight, a write is admitted
-// only once the reserve covers it (gate.ts). If the reserve cannot be filled, the node is "freeing": it deletes the
-// files that repairs have kept (kept-files.ts), and replaces its logs with snapshots. If that is not enough, it is
-// "full".
+// The node holds a reserve of preallocated disk space (storage/directory/reserve.ts) for the next snapshot of each
+// group, plus a margin for the log. While space is ample, the reserve follows the state in the background. While it is
+// tight, a write is admitted only once the reserve covers it (gate.ts). If the reserve cannot be filled, the node is
+// "freeing": it deletes the files that repairs have kept (kept-files.ts), and replaces its logs with snapshots. If that
+// is not enough, it is "full".
 //
 // For example, a state of 80 MB has a margin of 10 MB, and so a reserve of 100 MB. When the disk fills up, the log may
 // take 20 MB of that. After the first 10 MB the node writes a snapshot into the reserve's space, deletes the old

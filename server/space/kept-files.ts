@@ -1,4 +1,6 @@
-// The files that repairs have set aside. A file's name says which repair that was, so a restart forgets nothing.
+// Tracks the old files that repairs have set aside, and deletes them if the disk runs short (keeper.ts). A scrub sets
+// aside files with a wrong checksum, and a rebuild those of a replica that differed from the majority. A file's name
+// says which repair that was, so a restart forgets nothing.
 //
 // The node deletes the files of a scrub or a rebuild when it is short of space, but only after it has read their
 // replacement back. After a rebuild, the other replicas must also have confirmed the new state. Any other kept file may

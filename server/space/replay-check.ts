@@ -1,5 +1,7 @@
-// Keeps a group's log if its replay may have lost writes (kvraft/store/items/damaged-text.ts). Only the release that
-// has written that log can still get them out of it, and a snapshot would delete it.
+// Warns, and holds back optional snapshots, if replaying a group's log may have lost writes. Releases 0.3.0 to 0.5.0
+// could damage stored text (kvraft/store/items/damaged-text.ts), so a logged transaction that compares such text may be
+// decided differently now. Only the release that wrote the log can still recover those writes, and a snapshot would
+// delete the log.
 
 import { Internal } from "../../runtime/index.js";
 import type { Group } from "../group/group.js";

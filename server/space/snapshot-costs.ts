@@ -1,4 +1,6 @@
-// Estimates of what a key/value group's log and snapshot cost. Only their ratios and the order of magnitude matter.
+// Estimates how long a key/value group needs to replay its log or to load a snapshot, and how large that snapshot is.
+// early-snapshots.ts and closing-snapshot.ts decide by them whether a snapshot pays off. Only their ratios and the
+// order of magnitude matter.
 
 import { ITEM_BYTES, type KVServerStatus } from "../../kvraft/internal.js";
 
