@@ -1,3 +1,7 @@
+// Authorization on a node, after the transport has authenticated the caller. A user may read and write only the keys
+// under its prefixes, and only an operator may run admin commands, such as a change of members. Those commands also
+// pass through a rate-limited queue here.
+
 import { OpKind, touchedByQuery, touchedByWrite, type KvGuard, type Touched } from "../../kvraft/internal.js";
 import type { Caller } from "../../labrpc/internal.js";
 import { errorOf, Internal, KvraftError, poll, type Clock } from "../../runtime/index.js";

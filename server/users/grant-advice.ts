@@ -1,4 +1,5 @@
-// The remedy in a NOT_PERMITTED error: a command that keeps the user's rights, and adds only what the call needs.
+// Writes the remedy in a NOT_PERMITTED error (access.ts): a `kvraft user add --grant` command that keeps the user's
+// rights, and adds only what the call needs.
 
 import { JOBS, LOCKS, type Touched } from "../../kvraft/internal.js";
 import { flagWords, shell } from "../../runtime/index.js";

@@ -1,6 +1,7 @@
-// The users, as the native port sees them.
+// Connects the replicated users to a node's native port, which serves kvraft's own protocol and not etcd's. The users
+// are "current" while this node's replica of them has caught up.
 //
-// A node that has confirmed its users once accepts logins by them, also without a majority, so that users can ask for
+// Once the users have been current, the node accepts their logins, even without a majority, so that users can ask for
 // its status and members. Everything else needs current users: `Access` checks that for stores and operator commands,
 // and this file for custom groups.
 

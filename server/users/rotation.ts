@@ -1,6 +1,8 @@
 // A node's part in changing credentials while it runs: it reloads them, stores the signing keys of a previous secret in
 // the system group (see transport/auth/signing-keys.ts), has them copied to the shard groups, and ends the overlap of a
 // user's two secrets.
+//
+// The overlap is the time in which a user's old secret still works beside its new one.
 
 import { ignoreExpected, poll, timeOfDay, type Runtime } from "../../runtime/index.js";
 import { reportTo, type Keyring, type Logger, type SigningKeys } from "../../transport/index.js";

@@ -1,5 +1,6 @@
-// The state machine of the system group: the users, the identity of the cluster, and the members that the cluster
-// should have.
+// The state machine of the system group, the internal group that every node runs. It holds the users (users.ts), the
+// cluster's identity (a random id), and the target: the members that the cluster should have. For changes of members
+// (../membership/), it also records each group's first members, and which addresses a shard map has acknowledged.
 
 import type { MemberList } from "../../consensus/index.js";
 import { decode, encode } from "../../runtime/index.js";

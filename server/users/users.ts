@@ -1,3 +1,8 @@
+// A cluster's users as replicated state: the commands that change them, their validation, and the state machine
+// `UserStore`, which system-state.ts extends. A user has a role, the key prefixes that it may read and write, and a
+// verifier: the public key with which nodes check its secret. After a change of secret, the `previous` one may stay
+// valid for a while, which is called the overlap.
+
 import { decode, encode, formatTimeOfDay, InvariantError, isBytes } from "../../runtime/index.js";
 import { SINCE, type StateMachine } from "../../service/internal.js";
 import { DEFAULT_USER, type User, type Users } from "../../transport/index.js";
