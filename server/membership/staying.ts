@@ -154,8 +154,8 @@ export class Staying {
    */
   #flagsToReach({ node }: Report): string[] {
     const { nodes, address } = this.#options.config;
-    const textOf = (each: Report["node"]): string => `${each.id}=${addressText(each)}`;
-    return nodes.map(textOf).includes(textOf(node)) ? [] : ["--nodes", [address, node].map(textOf).join(",")];
+    const nodeEntry = (each: Report["node"]): string => `${each.id}=${addressText(each)}`;
+    return nodes.map(nodeEntry).includes(nodeEntry(node)) ? [] : ["--nodes", [address, node].map(nodeEntry).join(",")];
   }
 
   #hasSuccessorHere(standing: Standing): boolean {

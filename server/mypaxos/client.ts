@@ -129,7 +129,7 @@ export class PaxosClient implements AsyncDisposable {
    */
   async submit(item: Uint8Array | string, group: number, options: CallOptions = {}): Promise<unknown> {
     checkOptions("submit", options, CALL_OPTIONS);
-    return this.#add(bytesOf(item), group, options);
+    return this.#add(copyOfItem(item), group, options);
   }
 
   /**
@@ -146,7 +146,7 @@ export class PaxosClient implements AsyncDisposable {
     if (items.length > MAX_BATCH_ITEMS) {
       throw new EncodeError(`submitAll: ${items.length} items exceed the limit of ${MAX_BATCH_ITEMS}; split the batch`);
     }
-    const results = await this.#add((items as readonly unknown[]).map(bytesOf), group, options);
+    const results = await this.#add((items as readonly unknown[]).map(copyOfItem), group, options);
     return (results as BatchResults).map((result) => result?.[0]);
   }
 
@@ -260,7 +260,7 @@ const ANY_NODE: NodeAddress = { id: 1, host: "127.0.0.1", port: 1 };
 
 const keyOf = (host: string, port: number): string => `${host}:${port}`;
 
-function bytesOf(item: unknown): Uint8Array {
+function copyOfItem(item: unknown): Uint8Array {
   if (typeof item === "string") return Uint8Array.from(Buffer.from(item));
   if (isBytes(item)) return Uint8Array.from(item);
   throw new InvalidArgumentError(

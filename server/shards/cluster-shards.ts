@@ -151,7 +151,7 @@ export class ClusterShards<Client = unknown> {
       const configWith = (joining: ShardGroup): ShardConfig => {
         const freed = withoutTakenOver(state, joining, checked);
         if (known === undefined) return joinGroups(freed, [joining]);
-        if (textOf(known) === textOf(joining)) return config;
+        if (comparisonKey(known) === comparisonKey(joining)) return config;
         const groups = freed.groups.map((each) => (each === known ? joining : each));
         return { ...config, number: config.number + 1, groups };
       };
@@ -420,7 +420,7 @@ function checkChangeOptions({ dryRun = false, wait = true, onProgress }: ShardCh
 }
 
 /** Returns a text that is equal for groups that differ only in the order of their addresses. */
-const textOf = ({ servers, group, clusterId }: ShardGroup): string =>
+const comparisonKey = ({ servers, group, clusterId }: ShardGroup): string =>
   JSON.stringify([servers.toSorted(), group, clusterId]);
 
 /** Returns the addresses without node ids, because another node may take over an address. */

@@ -86,8 +86,8 @@ export function withoutDetails(command: UserCommand): UserCommand | null {
 
 /** Whether two records give the same rights to the same secret. */
 export function isSameUser(user: UserRecord, other: UserRecord | undefined): boolean {
-  const bytesOf = (each: UserRecord): Uint8Array => encode(setUser(each).slice(0, UserCommandAt.details));
-  return other !== undefined && Buffer.compare(bytesOf(user), bytesOf(other)) === 0;
+  const encodeUser = (each: UserRecord): Uint8Array => encode(setUser(each).slice(0, UserCommandAt.details));
+  return other !== undefined && Buffer.compare(encodeUser(user), encodeUser(other)) === 0;
 }
 
 export const isSameOverlap = (user: User | undefined, other: User | undefined): boolean =>
