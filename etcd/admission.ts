@@ -1,8 +1,8 @@
 // Admission control for expensive etcd calls.
 //
 // The store bounds the work of one transaction, but the node's client batches many into one log entry, and all other
-// calls wait for that entry. So a node keeps only about one transaction's maximum of estimated work in flight, and
-// users take turns. Cheap calls never wait here.
+// calls wait for that entry. So a node keeps only about one transaction's maximum of estimated work in flight, with
+// fair queuing across users (see `Replica.write`). Cheap calls never wait here.
 
 import {
   boundsOfRange,

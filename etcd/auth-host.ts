@@ -1,3 +1,6 @@
+// The interfaces through which the etcd port's authentication (auth.ts) and permission checks (rights.ts) reach the
+// node's users, secrets and audit log.
+
 import type { X509Certificate } from "node:crypto";
 
 import type { Caller } from "../labrpc/internal.js";

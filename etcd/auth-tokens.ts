@@ -1,9 +1,10 @@
-// Stateless tokens, which are valid on every node and after a restart. They do not expire with time.
+// The tokens that etcd's Authenticate call returns, and that clients send with later calls (see auth.ts). They are
+// stateless, so they are valid on every node and after a restart. They do not expire with time.
 //
 // A user's token is the user's own signature of its name and role, made at the login. It does not depend on the nodes'
 // secret, so it outlives a change of that secret, and a holder of that secret cannot forge it. The other tokens are an
-// HMAC of name, role and verifier, under a key derived from the nodes' secret. Users get such a token too while a node
-// of release 0.2.0 may have to check it.
+// HMAC of name, role and verifier (the public key of the user's secret), under a key derived from the nodes' secret.
+// Users get such a token too while a node of release 0.2.0 may have to check it.
 
 import { createHmac, timingSafeEqual } from "node:crypto";
 
@@ -29,7 +30,7 @@ export function isToken(token: string, expected: Buffer): boolean {
   return bytes.length === expected.length && timingSafeEqual(bytes, expected);
 }
 
-/** The tokens that rest on one secret of the nodes. */
+/** The HMAC tokens that derive from one secret of the nodes. */
 export class Tokens {
   readonly ofOwner: Buffer;
   readonly #keys: Readonly<Record<UserKind, Buffer>>;
@@ -50,8 +51,8 @@ export class Tokens {
 }
 
 /**
- * The tokens that users have signed. Ed25519 is deterministic, so each secret and role has one, and it is verified
- * once.
+ * The tokens that users have signed. Ed25519 is deterministic, so each secret and role has one token, which is verified
+ * only once.
  */
 export class SignedTokens {
   readonly #clusterId: string;

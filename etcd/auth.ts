@@ -6,8 +6,8 @@
 // precedence. The settings can make either of the two enough (see `AuthHost`). A token then takes precedence over the
 // certificate.
 //
-// While the node is confirming its users, it accepts a caller by those that it last confirmed, and waits before it
-// refuses one.
+// The node's replica of the users may be stale until it is *confirmed* (confirmation.ts). Meanwhile the node accepts a
+// caller whom the last confirmed users allow, and waits before it refuses a caller.
 
 import type { X509Certificate } from "node:crypto";
 
@@ -30,8 +30,8 @@ export type { AuthHost };
 const ROOT_USER = "root";
 
 /**
- * A user's secret takes up to a millisecond to verify for the first time. One is verified per interval, and addresses
- * take turns.
+ * A user's secret takes up to a millisecond to verify for the first time. The node verifies one secret per interval,
+ * with fair queuing across addresses.
  */
 const VERIFY_INTERVAL_MS = 10;
 const MAX_WAITING_LOGINS = 256;
@@ -53,7 +53,8 @@ interface Accepted {
 class Refusal {
   readonly reason: string;
   /**
-   * The user that the caller has tried to be, if the cluster knows that name. Any other may be a misplaced password.
+   * The user that the caller has tried to be, if the cluster knows that name. An unknown name is left out, because it
+   * may be a misplaced password.
    */
   readonly name: string | undefined;
 
@@ -229,7 +230,7 @@ class Authenticator {
     );
   }
 
-  /** Makes an attempt by the present users, and a second one if its verdict has to wait for a confirmation. */
+  /** Tries a login against the node's present users. If they are unconfirmed and refuse it, waits and tries again. */
   async #decide(call: Call, attempt: () => Grant | Refusal | Promise<Grant | Refusal>): Promise<Grant | Refusal> {
     const { confirmation } = this;
     const wasConfirmed = confirmation.isConfirmed();

@@ -1,4 +1,4 @@
-// Retention by time, like etcd's periodic compactor.
+// Compacts the store's history by age, like etcd's periodic compactor.
 //
 // Revisions carry no time, so the node samples its revision at intervals, and compacts up to the newest sample that is
 // old enough. The samples are not stored, so a restart only delays compaction. Each node with the setting compacts,

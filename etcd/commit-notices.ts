@@ -1,3 +1,5 @@
+// Keeps the watches on a follower prompt, by asking the leader to announce its commits.
+//
 // A follower normally hears of a commit with the next append or heartbeat, which is too late for its watchers. A
 // ReadIndex query makes the leader announce each commit at once for the next five seconds. So a follower repeats that
 // query while it has clients.

@@ -99,7 +99,10 @@ function leaderOf({ leader }: M.ResignRequest): M.LeaderKey {
   return leader;
 }
 
-/** The revision alone will not do, because a diverged replica may have served another value under it. */
+/**
+ * Whether two versions of a key are the same. The revision alone does not decide that, because a diverged replica may
+ * have served another value under it.
+ */
 function isSameWrite(kv: M.KeyValue, other: M.KeyValue | undefined): boolean {
   const bytesOf = ({ value = "" }: M.KeyValue): Buffer => Buffer.from(value);
   return other !== undefined && kv.modRevision === other.modRevision && bytesOf(kv).equals(bytesOf(other));
@@ -207,7 +210,7 @@ class Queues {
     return [header, own, predecessor];
   }
 
-  /** Deletes a key unless it has been written since `revision`. If that fails, the key ends with its lease. */
+  /** Deletes a key unless it has been written since `revision`. If that fails, the key expires with its lease. */
   async #remove(key: ByteString, revision: number): Promise<void> {
     const isUnchanged: EtcdCompare = [key, "", CompareTarget.modified, CompareResult.equal, revision];
     for (let attempt = 0; attempt < CLEANUP_ATTEMPTS; attempt++) {
@@ -234,7 +237,8 @@ class Queues {
       if (leader !== undefined && !isSameWrite(leader, last)) yield { header, kv: leader };
       // Follow the leader's key, or the first key to appear, until it is deleted or the watch has been compacted.
       for (let revision = header.revision as number, isCurrent = true; isCurrent;) {
-        // A watch of the key alone would count as a lock waiter's, and would outlast a wrong value.
+        // This watches a range, because a watch of a single key would count as a lock waiter's, which stays open when
+        // the replica turns out to have diverged (see watch/stream.ts).
         const watched = leader ? { key: leader.key, rangeEnd: `${leader.key}\0` } : queue;
         const events = await this.#nextEvents([watched], revision, call, signal);
         isCurrent = events.length > 0;

@@ -1,9 +1,9 @@
 // Tracks whether this node's replica of the users is confirmed, which means known to be current, and lets calls wait
 // for that.
 //
-// The users are a group of their own, with its own elections. So a node may apply keys while it cannot tell whether a
-// user has been removed. Calls wait then. The few that work without a majority use the last confirmed rights, and read
-// at most `revision`.
+// The users are replicated in a separate consensus group, with its own elections. So a node may apply keys while it
+// cannot tell whether a user has been removed. Calls wait then (confirmed-calls.ts). The few that work without a
+// majority use the last confirmed rights, and read the keys at `Confirmation.revision` at the latest.
 
 import { onAbort, type TimerHandle } from "../runtime/index.js";
 import { cancelledError, etcdError } from "./errors.js";
@@ -28,7 +28,7 @@ export class Confirmation {
   readonly #users: { isCurrent(): boolean };
   readonly #waiters = new Set<Waiter>();
   #revision = -1;
-  /** It runs only while calls wait, or the store has a revision that no confirmation covers. */
+  /** The polling timer. It runs only while calls wait, or the store has a revision that no confirmation covers. */
   #timer: TimerHandle | undefined;
   #isClosed = false;
 
@@ -52,8 +52,8 @@ export class Confirmation {
   }
 
   /**
-   * Whether a verdict by the present users needs no wait: they are confirmed, or the last confirmed rights allow the
-   * call.
+   * Whether a decision to allow or refuse a call needs no wait: the users are confirmed, or the last confirmed rights
+   * allow the call.
    */
   isFinal(isAllowed: boolean): boolean {
     return this.isConfirmed() || (isAllowed && this.#revision >= 0);
@@ -65,8 +65,8 @@ export class Confirmation {
   }
 
   /**
-   * Waits until any verdict by the present users may stand. @throws EtcdError if the node has never confirmed its
-   * users.
+   * Waits until a refusal is final: the users are confirmed, or `REFUSAL_DELAY_MS` has passed. @throws EtcdError if the
+   * node has never confirmed its users.
    */
   async awaitFinal(signal: AbortSignal): Promise<void> {
     await (this.#revision < 0 ? this.wait(signal) : this.#wait(signal, REFUSAL_DELAY_MS));

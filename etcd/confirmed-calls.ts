@@ -1,13 +1,18 @@
-// How the services wait until the node has confirmed its users (confirmation.ts). A caller with every right never
-// waits.
+// Keeps the etcd services from serving a call on stale permissions.
 //
-// Status, MemberList, Authenticate and serializable reads use the rights that the node last confirmed. If those rights
-// refuse the caller, the node waits up to 3 s for newer ones. If it has confirmed none since its start, these calls
-// wait too.
+// Users and their rights are replicated in a different consensus group than the keys, so a node can have the newest
+// keys and still not know that a user has been removed. Its copy of the users is *confirmed* while it is known to be
+// current (confirmation.ts). Most calls wait for that, and `confirmed` wraps their methods. The cluster's owner has
+// every right and never waits; its calls have no `rights.login`.
 //
-// A serializable read returns the keys as of the last confirmation. If the store has changed since, the read waits for
-// a new confirmation in three cases: it has compares or nested transactions, the history lacks that revision, or the
-// node has answered a later write.
+// Status, MemberList, Authenticate and serializable reads must work without a majority, so they use the rights that the
+// node last confirmed. If those rights refuse the caller, the node waits up to 3 s for newer ones. If it has confirmed
+// none since its start, these calls wait too.
+//
+// Old rights must not reveal newer data, so a serializable read (`readAs`) returns the keys as of the last
+// confirmation. For example, if the users were last confirmed at revision 40 and the store is now at 42, it reads
+// at 40. It waits for a new confirmation instead if it has compares or nested transactions, if the history lacks
+// revision 40, or if this node has already answered a later write.
 
 import { BranchesAt, EtcdTxnResultAt, RangeStepAt, StepKind } from "../kvraft/internal.js";
 import type { Branches, ByteString, EtcdTxnResult, RangeStep } from "../kvraft/internal.js";
@@ -22,7 +27,7 @@ export function untilConfirmed(call: Pick<Call, "rights" | "signal">, timeoutMs?
   return confirmation?.isConfirmed() === false ? confirmation.wait(call.signal, timeoutMs) : undefined;
 }
 
-/** Runs `act` as soon as the caller's rights are confirmed, if its login still holds. */
+/** Runs `act` as soon as the caller's rights are confirmed, unless its user or credential has been revoked. */
 export async function whenConfirmed<T>(call: Call, act: () => Promise<T>): Promise<T> {
   const waiting = untilConfirmed(call);
   if (waiting !== undefined) await waiting;
@@ -39,7 +44,7 @@ export function confirmed<T extends Record<string, Unary<never, unknown>>>(metho
   return Object.fromEntries(Object.entries(methods).map(([name, method]) => [name, wrap(method)])) as T;
 }
 
-/** A read-only transaction of a caller. */
+/** A Range or a read-only Txn, in the store's form. */
 export interface Read {
   readonly branches: Branches;
   readonly isSerializable: boolean;
@@ -73,13 +78,14 @@ export async function readAs(replica: Replica, read: Read, call: Call): Promise<
   }
 }
 
+/** Waits for a confirmation, unless the read is serializable and the last confirmed rights allow it. */
 async function awaitVerdict({ confirmation, mayRead }: UserLogin, read: Read, { signal }: Call): Promise<void> {
   if (!read.isSerializable) await confirmation.wait(signal);
   else if (!confirmation.isFinal(read.ranges.every(([key, rangeEnd]) => mayRead(key, rangeEnd))))
     await confirmation.awaitFinal(signal);
 }
 
-/** Returns undefined if the read needs data that the store has applied after the last confirmation. */
+/** Runs a read. Returns undefined if it needs data that the store has applied after the last confirmation. */
 async function readIfCovered(
   replica: Replica,
   { confirmation }: UserLogin,
@@ -97,8 +103,8 @@ async function readIfCovered(
 }
 
 /**
- * Reads ranges as of an earlier revision. Returns undefined for other steps, and if the history no longer has that
- * revision.
+ * Reads ranges as of an earlier revision. Returns undefined if the transaction has anything but ranges, if one of them
+ * asks for a later revision, or if the history no longer has `revision`.
  */
 async function readAt(
   replica: Replica,

@@ -1,3 +1,6 @@
+// The errors that the etcd port sends to its clients: gRPC's status codes, etcd's own messages, and the conversion of
+// the store's failures to them.
+
 import { KvraftError } from "../runtime/index.js";
 import { Failure } from "../kvraft/internal.js";
 

@@ -1,4 +1,5 @@
-// The front end of a node: it composes the services on one `Replica`, bounds their calls in flight, and opens the port.
+// The etcd front end of a node, which serves etcd's v3 API from one key/value group. `openFront` builds the services
+// (KV, Watch, Lease and others) on the node's `Replica`, bounds their calls in flight, and opens the port (wire/).
 
 import { Shares, type Runtime } from "../runtime/index.js";
 import type { KVServer, KvStore, StoreClient } from "../kvraft/internal.js";
@@ -103,7 +104,8 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
   const { lock, campaign, observe, ...concurrency } = concurrencyService(replica, watches);
   const maintenance = { ...cluster, ...hashService(replica), authStatus: auth.authStatus };
   const maxInFlight = Math.min(MAX_CALLS_IN_FLIGHT, Math.floor((0.75 * memory.calls.limit) / CALL_BYTES));
-  // These may work by the last confirmed rights. Range and Txn decide that for each request.
+  // These methods may run on the caller's last confirmed rights (confirmed-calls.ts). Range and Txn decide that for
+  // each request.
   const withoutMajority = { range, txn, status, memberList };
   let isSharded = false;
   const accept = (rights: Rights): Rights => {

@@ -1,7 +1,8 @@
 // Hash and HashKV of etcd's Maintenance service.
 //
 // etcd hashes the revisions that a member stores. Replicas of kvraft keep different amounts of history, so this hashes
-// the keys as they were at one revision instead. The read and the checksum both run in slices.
+// the keys as they were at one revision instead. The read and the checksum both run in time slices, so that they do not
+// block the event loop.
 
 import { EtcdTxnResultAt, SLICE_WORK, type RangeResult } from "../kvraft/internal.js";
 import { extendChecksum } from "../service/internal.js";

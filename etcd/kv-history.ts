@@ -1,9 +1,9 @@
-// Transactions that write and also read at an earlier revision.
+// Runs the etcd transactions that write and also read at an earlier revision. kv.ts calls it for those.
 //
-// Servers may differ in their history, so `apply` checks such a revision only against the replicated compaction mark,
-// and this node reads the range afterwards from its own history. By then the write has happened, so no error may say
-// "compacted", which tells the client that nothing was applied. A revision that is already missing here must therefore
-// fail in `apply`, if its branch is chosen.
+// Replicas keep different amounts of history, so the state machine's `apply` checks such a revision only against the
+// replicated compaction mark (the revision of the last Compact), and this node reads the range afterwards from its own
+// history. By then the write has happened, so no error may say "compacted", which tells the client that nothing was
+// applied. A revision that is already missing here must therefore fail in `apply`, if its branch is chosen.
 
 import { branchesOf, EtcdTxnResultAt, OpKind, RangeStepAt, StepKind } from "../kvraft/internal.js";
 import type { Branches, EtcdStep, EtcdTxnResult, RangeResult, RangeStep } from "../kvraft/internal.js";
@@ -30,7 +30,8 @@ export async function writeWithOldRanges(
   const steps = chosenRanges(txn, result).filter((step) => step[RangeStepAt.revision] > 0);
   if (steps.length === 0) return [result, new Map()];
   await replica.catchUp();
-  // The mark frees nothing, and a compaction that has followed the transaction does not apply to it.
+  // A compaction only moves the mark and frees no history, and a compaction that has followed the transaction does not
+  // apply to it.
   const read = await replica.read([[], steps, []], call, true).catch((error: unknown) => {
     if (!isEtcdError(error, "compacted")) throw error;
     const what = `the transaction was applied at revision ${result[EtcdTxnResultAt.revision]}, but its ranges at earlier revisions have left the history`;
@@ -41,8 +42,8 @@ export async function writeWithOldRanges(
 }
 
 /**
- * Submits the transaction with a future revision in place of each that only this replica lacks, which makes its branch
- * fail.
+ * Submits the transaction with a future revision in place of each revision that is not compacted but is missing from
+ * this replica's history. The transaction then fails if it takes that branch.
  */
 async function submit(
   replica: Replica,

@@ -24,7 +24,7 @@ export function keyValueOf(row: EtcdRow): M.KeyValue {
   };
 }
 
-/** An item for the encoder, whose first pass does not read the value. */
+/** A key for the encoder. Its value is fetched on demand, because the encoder's first pass does not read it. */
 class BorrowedKeyValue implements M.KeyValue {
   readonly key: string;
   readonly createRevision: number;
@@ -65,7 +65,7 @@ class FoundKeyValues implements M.LazyKeyValues {
     return this.#items.length;
   }
 
-  /** The value may be a view of a page, so only an encoder may call this. The iterator returns copies. */
+  /** The value may be a view of the store's memory, so only an encoder may call this. The iterator returns copies. */
   at(index: number): M.KeyValue {
     return new BorrowedKeyValue(this.#itemAt(index), this.#keysOnly);
   }
@@ -100,7 +100,7 @@ export function deleteResponseOf(header: M.ResponseHeader, [, deleted, previous]
   return { header, deleted, prevKvs: previous.map(keyValueOf) };
 }
 
-/** The results of the ranges that a logged transaction has left to its caller. */
+/** The results of a writing transaction's ranges at earlier revisions, which kv-history.ts reads afterwards. */
 export type OldRanges = ReadonlyMap<RangeStep, RangeResult>;
 
 export function txnResponseOf(

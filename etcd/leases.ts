@@ -76,7 +76,7 @@ export function leaseService(replica: Replica): LeaseService {
   };
 }
 
-/** The Clerk's TTLs are in milliseconds. They are rounded down, but not to 0, which means "ended". */
+/** The Clerk's TTLs are in milliseconds. They are rounded down, but not to 0, which means "expired". */
 function secondsOf(ttlMs: number): number {
   return ttlMs === 0 ? 0 : Math.max(1, Math.floor(ttlMs / 1000));
 }
@@ -88,8 +88,8 @@ function checkListFits({ runtime }: Replica, bytes: number, what: string): void 
 }
 
 /**
- * Lists the keys of a lease in order, or returns null if it has ended. A key that changes between two slices may be
- * left out.
+ * Lists the keys of a lease in order, or returns null if the lease is gone. A key that changes between two slices may
+ * be left out.
  */
 async function keysOf(replica: Replica, id: Int64, { holder, memory, rights }: Call): Promise<ByteString[] | null> {
   const granted = replica.store.leases.get(id);
@@ -196,8 +196,8 @@ class KeepAliveStream implements Inbound<M.LeaseRequest> {
     const { rights } = this.#call;
     const waiting = untilConfirmed(this.#call);
     if (waiting !== undefined) await waiting;
-    // The check of a lease's keys waits for the backlog. Its owner has passed that check for each key when it was
-    // attached.
+    // Checking a lease's keys would wait until this replica has applied its backlog of entries. The lease's owner has
+    // passed that check for each key when it was attached.
     if (replica.server.isBacklogged && replica.store.leases.get(id)?.owner === rights.user) rights.checkGrant();
     else await rights.checkLease("write", id, this.#call);
     // The header is taken first, so that it never names a revision at which the lease had already ended.

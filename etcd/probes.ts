@@ -1,5 +1,5 @@
-// The checks behind /livez and /readyz, under etcd's names, and gRPC's health service. They need no login, so no reason
-// names data.
+// The checks behind /livez and /readyz, under etcd's names, and gRPC's health service. They need no login, so the
+// reason for a failure must not reveal stored data.
 
 import type { TimerHandle } from "../runtime/index.js";
 import type { ClusterHost } from "./cluster.js";

@@ -74,7 +74,7 @@ interface WriteStart {
   readonly lastApplied: number;
 }
 
-/** The call for which a read runs. */
+/** The call for which a read runs. `holder` is its user, or else its address, for fair queuing. */
 interface Reader {
   readonly holder: string;
   readonly signal: AbortSignal;
@@ -97,8 +97,8 @@ export class Replica {
   readonly #options: ReplicaOptions;
   #answered = 0;
   /**
-   * A restarted node begins at its snapshot, so only its first barrier or write covers the writes that it answered
-   * before.
+   * A restarted node begins at its snapshot, so `#answered` is valid only after its first read barrier or write, which
+   * covers the writes that it answered before the restart.
    */
   #knowsAnswered = false;
   #beginning: Promise<unknown> | undefined;
@@ -111,7 +111,7 @@ export class Replica {
    * slice.
    */
   readonly #paused: FairSlicer;
-  /** The work of the reads that have started since the last pause for that reason, and the reads that wait to start. */
+  /** Bounds the work of the reads that start in one turn of the event loop, and queues further reads. */
   readonly #starting: FairSlicer;
   readonly #largeReads = new Shares(MAX_LARGE_READS);
   readonly #writeWork = new Shares(MAX_TXN_WORK);
@@ -260,8 +260,8 @@ export class Replica {
   }
 
   /**
-   * Resolves once this replica has applied every write that this node has answered. It needs a leader once after a
-   * start.
+   * Resolves once this replica has applied every write that this node has answered. Only the first call after the
+   * node's start needs a leader.
    * @throws EtcdError
    */
   async catchUp(): Promise<void> {

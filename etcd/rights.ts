@@ -54,11 +54,11 @@ function prefixAround(prefixes: readonly Prefix[], key: ByteString): Prefix | un
 
 const shown = (key: ByteString): string => JSON.stringify(fromByteString(key.slice(0, MAX_SHOWN_BYTES)));
 
-/** A caller's identity and credential. A stream loses its rights when that credential ends. */
+/** A caller's identity and credential. A stream loses its rights when that credential is revoked. */
 export interface Login {
   /** The user's record at the start of the call, or null for the cluster's owner. */
   readonly user: AuthUser | null;
-  /** The secret of the nodes on which the caller's token rests. */
+  /** The secret of the nodes from which the caller's token derives. */
   readonly secret?: Secret;
   /** The verifier of the secret with which the user has signed its token. */
   readonly verifier?: Uint8Array;
@@ -124,7 +124,8 @@ export class CallerRights implements Rights {
     if (id === 0 || this.#host.users === null) return undefined;
     this.#checkSecret();
     if (this.#hasAllKeys(right)) {
-      // The owner rule only guards such a caller against a mistake, so a replica that knows the lease is recent enough.
+      // The rule that a lease's owner must be able to write its keys only guards such a caller against a mistake, so a
+      // replica that knows the lease is recent enough.
       if (attaching.length === 0) return undefined;
       const lease = this.#replica.server.isReadable ? this.#replica.store.leaseOf(id) : undefined;
       if (lease !== undefined && this.#keyDeniedTo(lease.owner, attaching) === undefined) return undefined;
@@ -180,7 +181,8 @@ export class CallerRights implements Rights {
   }
 
   /**
-   * @throws EtcdError, after which clients log in again, if the token rests on a secret that the nodes have dropped.
+   * @throws EtcdError, after which clients log in again, if the token derives from a secret that the nodes have
+   * dropped.
    */
   #checkSecret(): void {
     const { secret } = this.#login;

@@ -1,4 +1,5 @@
-// The contract between the services and the two protocols that carry them, gRPC and the JSON gateway.
+// The interfaces between the etcd services (KV, Watch, Lease and others) and the two protocols in wire/ that carry
+// them, gRPC and the JSON gateway: a call, its caller's rights, the two sides of a stream, and each service's methods.
 
 import type { X509Certificate } from "node:crypto";
 
@@ -18,7 +19,7 @@ export interface Credentials {
 /** The login of a caller whose rights depend on the node's replica of the users. See confirmation.ts. */
 export interface UserLogin {
   readonly confirmation: Confirmation;
-  /** @throws EtcdError if the user or the credential of this login has ended. */
+  /** @throws EtcdError if the user or the credential of this login has been revoked. */
   check(): void;
   /** Like `Rights.check` for a read, but it returns the verdict and logs nothing. */
   mayRead(key: ByteString, rangeEnd: ByteString): boolean;
@@ -26,12 +27,13 @@ export interface UserLogin {
 
 /**
  * A caller's rights. They are looked up at each check, so a change of the user applies to open streams too. The checks
- * use the users that the node has, so a service first waits until those are confirmed: see confirmed-calls.ts.
+ * use the users that the node has, so a service first waits until those are confirmed to be current: see
+ * confirmed-calls.ts.
  */
 export interface Rights {
   /** The user's name, or "" for a caller with every right. */
   readonly user: string;
-  /** It is absent for a caller with every right, which never waits for the users. */
+  /** The login is absent for a caller with every right, which never waits for the users. */
   readonly login?: UserLogin | undefined;
   /** Checks a range in etcd's form. @throws EtcdError if the range does not lie within one permitted prefix. */
   check(right: "read" | "write", key: ByteString, rangeEnd: ByteString): void;

@@ -1,6 +1,6 @@
-// Maintenance.Snapshot, which `etcdctl snapshot save` calls. After a read barrier, any node freezes its own replica,
-// and encodes the file as fast as the client reads. A frozen store pins the values that later writes replace, so the
-// number of streams and their idle time are bounded.
+// Maintenance.Snapshot, which `etcdctl snapshot save` calls. After a read barrier, any node freezes its own replica
+// (takes a copy-on-write view of it), and encodes the file as fast as the client reads. A frozen store pins the values
+// that later writes replace, so the number of streams and their idle time are bounded.
 //
 // Each stream reserves 24 bytes per key, 96 per lease and 192 per change.
 
@@ -43,7 +43,7 @@ class SnapshotStream implements Inbound<object> {
   readonly #call: Call;
   #hasBegun = false;
   #onDrain: (() => void) | undefined;
-  /** The signal of the frozen store. */
+  /** Aborts when the node replaces the state that this stream has frozen. */
   #replaced: AbortSignal | undefined;
 
   constructor(replica: Replica, sending: Set<SnapshotStream>, out: Outbound<SnapshotResponse>, call: Call) {

@@ -79,9 +79,9 @@ export function metaChecksum(page: Uint8Array): bigint {
 }
 
 /**
- * etcd's file has the changes at its compaction mark, but not the keys as they were before. So a restored history
- * begins one revision later, and keeps those changes only for the way back to etcd. A record of this key, which etcd
- * cannot have, precedes them. The history drops its oldest records first, so the changes are complete for as long as
- * that record is there.
+ * The key of a sentinel record in a restored history. etcd's file has the changes at its compaction mark, but not the
+ * keys as they were before. So a restored history begins one revision later, and keeps those changes only for a later
+ * export to etcd's format. The sentinel, whose empty key etcd cannot have, precedes them. The history drops its oldest
+ * records first, so the changes are complete for as long as that record is there.
  */
 export const MARK_SENTINEL = "";

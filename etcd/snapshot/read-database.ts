@@ -19,7 +19,7 @@ export interface ReadOptions {
   readonly onProgress: (pass: "checking" | "reading", fraction: number) => void;
 }
 
-/** If it is set, the store begins anew at `floor`, without a history and without the keys in `dropped`. */
+/** Makes the store begin anew at revision `floor`, without a history and without the keys in `dropped`. */
 export interface Rebase {
   readonly floor: number;
   readonly dropped: ReadonlySet<string>;

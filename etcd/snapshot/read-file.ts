@@ -1,4 +1,5 @@
-// Reads a database file by position, through a small cache, and checks its meta pages, its size and its SHA-256.
+// Reads etcd's database file (a bbolt file, see format.ts) by position, through a small cache, and checks its meta
+// pages, its size and its SHA-256.
 
 import { createHash } from "node:crypto";
 

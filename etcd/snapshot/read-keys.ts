@@ -1,5 +1,6 @@
-// Replays the rows of the `key` bucket into an index of the live keys and an undo log. Both hold the position of a row
-// instead of its value, so their memory depends on the number of keys and not on the size of the file.
+// Replays the `key` bucket of etcd's database file, which has a row for each version of each key, into an index of the
+// live keys and an undo log. Both hold the position of a row instead of its value, so their memory depends on the
+// number of keys and not on the size of the file.
 
 import {
   bytesOf,

@@ -1,4 +1,5 @@
-// Converts etcd's permissions, which cover keys and ranges, to the nearest prefixes.
+// Converts etcd's permissions, which cover keys and ranges, to the nearest key prefixes, which are all that kvraft's
+// permissions can express. A restore from etcd's file uses them to suggest users.
 
 import { isUtf8 } from "node:buffer";
 

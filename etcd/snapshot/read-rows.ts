@@ -1,4 +1,4 @@
-// Decodes the rows of etcd's buckets.
+// Decodes the rows in the buckets of etcd's database file: keys, leases, users and roles, all in protobuf.
 
 import type { ByteString, Int64, Value } from "../../kvraft/internal.js";
 import { Builder, type MessageLimits } from "../wire/decoding.js";

@@ -1,6 +1,6 @@
-// Walks bbolt's B+trees. Nothing in a member's database has a checksum, so every number is checked before it is used. A
-// page is visited at most once and its elements may not overlap, so the work is linear in the size of the file,
-// whatever the file holds.
+// Walks the B+trees of etcd's database file, which is in bbolt's format (format.ts). Nothing in a member's database has
+// a checksum, so every number is checked before it is used. A page is visited at most once and its elements may not
+// overlap, so the work is linear in the size of the file, whatever the file holds.
 
 import { BranchAt, BUCKET_FLAG, BUCKET_HEADER_BYTES, ELEMENT_BYTES, LeafAt, META_PAGES } from "./format.js";
 import { PAGE_HEADER_BYTES, PageAt, PageKind } from "./format.js";

@@ -1,5 +1,5 @@
-// Writes a bbolt file as a stream, by bulk loading: each bucket's sorted rows fill its leaves, and its branches follow
-// them.
+// Writes a bbolt file, the format of etcd's database, as a stream by bulk loading: each bucket's sorted rows fill its
+// leaves, and its branches follow them.
 //
 // The meta pages come first and hold the number of pages, so there are two passes. The first lays out the trees from
 // the sizes of the rows, and keeps one key per leaf. The second encodes one node at a time. A node may span several

@@ -1,15 +1,15 @@
 // Converts a store's keys and undo log to etcd's form: every version of a key, in the order of the revisions.
 //
-// The undo log is walked backwards from the current keys. What it leaves is the state at the compaction mark. etcd lets
-// a watch start at the mark itself, so the mark is a revision whose changes are all known, and its deletes are kept
-// too.
+// The undo log is walked backwards from the current keys. What it leaves is the state at the compaction mark, the
+// oldest revision in the file. etcd lets a watch start at the mark itself, so the mark is a revision whose changes are
+// all known, and its deletes are kept too.
 //
 // The file's history begins after any revision that etcd cannot represent, such as a Clerk's transaction that writes a
 // key twice. The file stores each append as a whole value, so its history is also cut if appends would add more than 64
 // MiB. If the history lacks even the last revision, etcd continues one revision later. A watch from the last revision
 // then ends as compacted, instead of missing that revision's deletes.
 //
-// A store that was restored with `--keep-revisions` returns with etcd's original compacted revision, unless it has
+// A store that was restored with `--keep-revisions` is written with etcd's original compacted revision, unless it has
 // compacted or lost history since.
 //
 // If release 0.3.0 restored the store from etcd, the file's compacted revision is one higher than it was originally.

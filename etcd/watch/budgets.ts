@@ -5,8 +5,8 @@ import type { Memory } from "../../transport/index.js";
 const MAX_SHARE_BYTES = 64 << 20;
 
 /**
- * A quarter of the node's memory budget. Its users stay within it, so that slow watchers get no other client
- * disconnected.
+ * A quarter of the node's memory budget. The watches stay within it, so that slow watchers do not make the node
+ * disconnect other clients.
  */
 export class MemoryShare {
   readonly maxBytes: number;
@@ -30,7 +30,7 @@ export class MemoryShare {
   }
 }
 
-/** A step takes one to three microseconds, such as sending a small event. */
+/** The steps in one time slice. A step, such as sending a small event, takes one to three microseconds. */
 export const SLICE_STEPS = 2048;
 /** Encoding this many bytes takes about one step. */
 export const BYTES_PER_STEP = 1024;

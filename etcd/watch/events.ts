@@ -1,4 +1,4 @@
-// Converts the store's undo records to etcd's events.
+// Converts the store's undo records, each of which holds a key's state before a change, to etcd's watch events.
 
 import { itemBeforeAppend, undecoded, type ByteString, type Item, type Past } from "../../kvraft/internal.js";
 import { EventType, FilterType, type KeyValue, type WatchCreateRequest, type WatchEvent } from "../messages.js";

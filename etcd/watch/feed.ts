@@ -1,9 +1,9 @@
-// The dispatcher of etcd's synced watches.
+// Dispatches each new revision to the synced watches, which are those that have caught up with the store.
 //
-// Inside `apply` the feed only captures the changes of watched keys into the backlog, and `work` dispatches them later.
-// If revisions are missing, because the backlog was full or a snapshot has replaced the state, the backlog holds a gap
-// instead. A gap, or a revision that is too large to collect, makes the watches fall behind, so that they read the
-// history or end as compacted.
+// While the store applies an entry, the feed only captures the changes of watched keys into the backlog, and `work`
+// dispatches them later. If revisions are missing, because the backlog was full or a snapshot has replaced the state,
+// the backlog holds a gap instead. A gap, or a revision that is too large to collect, makes the watches fall behind, so
+// that they read the history or end as compacted.
 
 import { chargeBytes, Internal, mustPause, type Steps, type WorkBudget } from "../../runtime/index.js";
 import {

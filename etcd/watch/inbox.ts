@@ -1,6 +1,6 @@
-// The requests of one stream, in order. A request waits here until the replica has applied every write that the node
-// had answered when the request arrived, so that a client's new watch or progress response is never older than its own
-// writes.
+// The queue of one watch stream's requests (create, cancel and progress). A request waits here until the replica has
+// applied every write that the node had answered when the request arrived, so that a client's new watch or progress
+// response is never older than its own writes.
 
 import { Queue } from "../../runtime/index.js";
 import type { WatchRequest } from "../messages.js";

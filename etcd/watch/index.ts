@@ -1,8 +1,8 @@
 // etcd's Watch service, on the local replica of any node.
 //
-// `Feed` hands new revisions to the synced watches, and each `WatchStream` handles one client's requests and lagging
-// watches. This file schedules both. Their work starts at the end of the event loop's turn, outside `apply`, and
-// continues in slices.
+// `Feed` hands new revisions to the synced watches (those that have caught up), and each `WatchStream` handles one
+// client's requests and lagging watches. This file schedules both. Their work starts at the end of the event loop's
+// turn, outside `apply`, and continues in slices.
 
 import { MICROTASK, Queue, Shares, WorkBudget } from "../../runtime/index.js";
 import type { Memory } from "../../transport/index.js";
@@ -98,7 +98,10 @@ class Hub implements StreamHost {
     this.#schedule();
   }
 
-  /** Ends the watches that a wrong state has fed. It cannot be left to `#work`, which waits for the rebuild. */
+  /**
+   * Cancels the watches after this replica has diverged, because their events may be wrong. `#work` cannot do that, as
+   * it waits until the replica has been rebuilt.
+   */
   async #recall(): Promise<void> {
     const oldest = this.replica.store.revision + 1;
     const recalls = Array.from(this.#streams, (stream) => ({ stream, steps: stream.recall(oldest) }));

@@ -1,8 +1,8 @@
-// The watches of one stream that have to read the history, and the order of their turns.
+// Schedules the watches of one stream that are behind the store. In its turn, a watch reads one page of the history.
 //
-// A watch that is new, or was synced until now, may have little or nothing to read. So its first turn is short, and
-// goes ahead of the backlog, whose watches are served round-robin. The first turn of a lock waiter goes ahead of all
-// others.
+// A watch that is new, or has only just fallen behind, may have little or nothing to read. So its first turn is short,
+// and goes ahead of the backlog, whose watches are served round-robin. The first turn of a watch that waits for a lock
+// goes ahead of all others.
 
 import type { Watch } from "./watch.js";
 

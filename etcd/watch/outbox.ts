@@ -1,5 +1,5 @@
-// The responses of one stream, in order. They go straight to the client, and wait here only while the client is behind,
-// or the stream is held.
+// The responses of one watch stream, in order. They go straight to the client, and wait here only while the client is
+// behind, or while the stream is held because the node cannot tell whether the caller's rights are current.
 
 import { Queue, type WorkBudget } from "../../runtime/index.js";
 import type { WatchResponse } from "../messages.js";

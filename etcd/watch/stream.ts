@@ -1,12 +1,12 @@
 // One client's watch stream.
 //
-// A watch is either synced, and gets each revision from the feed, or lagging, and reads the history at the client's
-// pace. It falls behind when its events find no room in the outbox, and is synced again when it has read up to the
-// store's revision. All responses pass through the outbox in order, so a progress response cannot overtake an event.
-// Everything but the feed's events is done in `work`, which the service runs in slices.
+// A watch is either synced, and gets each new revision from the feed (feed.ts), or lagging, and reads the history at
+// the client's pace. It falls behind when its events find no room in the outbox, and is synced again when it has read
+// up to the store's revision. All responses pass through the outbox in order, so a progress response cannot overtake an
+// event. Everything but the feed's events is done in `work`, which the service runs in slices.
 //
-// While the node is confirming its users, a user's stream is held: it sends nothing, as if its client were slow, and
-// stays open.
+// While the node cannot tell whether its replica of the users is current (../confirmation.ts), a user's stream is
+// *held*: it sends nothing, as if its client were slow, and stays open.
 
 import type { Shares, TimerHandle, WorkBudget } from "../../runtime/index.js";
 import { untilConfirmed } from "../confirmed-calls.js";
@@ -159,8 +159,8 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
   }
 
   /**
-   * Ends the present watches as compacted, so that their clients list again. The steps yield whenever the slice is
-   * spent.
+   * Cancels the watches as compacted after the replica has diverged, so that their clients list again. The steps yield
+   * whenever the slice is spent.
    */
   recall(oldest: number): Generator<void> {
     const watches = [...this.#watches.values()].filter((watch) => !this.#awaitsLock(watch));
@@ -179,8 +179,9 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
   }
 
   /**
-   * etcd's clients wait for a lock or an election by watching the one key before theirs, which is named after its
-   * lease. They need only its deletion, and would give up their place on a compaction.
+   * Whether a watch belongs to a lock waiter. etcd's clients wait for a lock or an election by watching the one key
+   * before theirs, which is named after its lease. They need only its deletion, and would give up their place on a
+   * compaction.
    */
   #awaitsLock({ from, isSingleKey }: Watch): boolean {
     if (!isSingleKey) return false;

@@ -1,3 +1,5 @@
+// One watch of a key or a range. Its stream (stream.ts) owns it, and the feed (feed.ts) hands it the new revisions.
+
 import { UNBOUNDED, type ByteString } from "../../kvraft/internal.js";
 import { EtcdError, Status } from "../errors.js";
 import type { Int64, ResponseHeader, WatchCreateRequest, WatchResponse } from "../messages.js";

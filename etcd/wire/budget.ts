@@ -1,11 +1,11 @@
-// The port's part of the node's buffers, and load shedding when their budget is exceeded.
+// Counts the etcd port's buffers against the node's memory budget, and sheds load when that budget is exceeded.
 
 import { heaviestGroup, type Clock } from "../../runtime/index.js";
 import type { Memory } from "../../transport/index.js";
 
 /** A call or connection with buffers that ending it would free. */
 export interface Evictable {
-  /** The name under which it counts against the shared limits. */
+  /** Its user, or else its address, under which it counts against the shared limits. */
   readonly holder: string;
   /** Returns the eviction score: the size of the buffers multiplied by their age in milliseconds. */
   costAt(nowMs: number): number;

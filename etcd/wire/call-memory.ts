@@ -1,4 +1,4 @@
-// Tracks one call's reservations of the node's memory (transport/limits/memory.ts). All are released when the call
+// Tracks one etcd call's reservations of the node's memory (transport/limits/memory.ts). All are released when the call
 // ends.
 
 import { COVERED_BYTES, Reservation, type Memory } from "../../transport/index.js";
@@ -32,15 +32,15 @@ export class ReservedMemory implements CallMemory {
     memory.change(callBytes);
   }
 
-  /** Whether a caller that holds less is waiting for memory of a kind that this call has. */
+  /** Whether a caller that holds less memory is waiting for memory of a kind that this call has. */
   get isWanted(): boolean {
     if (this.#backlogBytes > 0 && this.#memory.requests.isCrowdingOut(this.#holder)) return true;
     return this.#request.isWanted || this.#response.isWanted;
   }
 
   /**
-   * Parks what a call that may never end has reserved, if another call of its user is waiting for that. Returns false
-   * if there is no room to do so.
+   * Parks the reservations of a long-lived call, such as a stream, if another call of its user is waiting for them.
+   * Returns false if there is no room to do so.
    */
   tryMakeWay(): boolean {
     return this.#tryPark(this.#request) && this.#tryPark(this.#response);

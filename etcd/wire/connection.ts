@@ -1,3 +1,8 @@
+// One connection to the etcd port, over HTTP/1.1 or HTTP/2: its open calls, its timeouts and its graceful close.
+//
+// A *holder* is the name under which a call or connection counts against the shared limits: its user, or else its
+// address.
+
 import type { X509Certificate } from "node:crypto";
 import type { ServerHttp2Session } from "node:http2";
 import type { Socket } from "node:net";
@@ -13,7 +18,7 @@ const MALFORMED =
   "Node refused an etcd request for a malformed HTTP/2 header, such as the :authority of etcd's Go client 3.5.0; " +
   "upgrade that client to 3.5.1 or later";
 
-/** A client's connection and its open calls. */
+/** The listener creates a `Connection` for each socket that it accepts. */
 export class Connection implements Evictable {
   /** The TCP socket, also below TLS. */
   readonly socket: Socket;
@@ -74,9 +79,10 @@ export class Connection implements Evictable {
   }
 
   /**
-   * Closes the connection gracefully, because its authority was withdrawn. Unary calls may finish, and streams end with
-   * status 14, after which etcd's clients resume them. GOAWAY makes a gRPC client send its further calls on a new
-   * connection. HTTP/1.1 has no such message, so one more request is served, with "Connection: close".
+   * Closes the connection gracefully, because the node no longer trusts its certificate's authority. Unary calls may
+   * finish, and streams end with status 14, after which etcd's clients resume them. GOAWAY makes a gRPC client send its
+   * further calls on a new connection. HTTP/1.1 has no such message, so one more request is served, with "Connection:
+   * close".
    */
   drain(): void {
     if (this.isDraining) return;

@@ -1,5 +1,5 @@
-// The open connections of the port. They count against the node's connection budget, which chooses the one that gives
-// way.
+// The open connections of the etcd port. They count against the node's connection budget, which chooses the connection
+// to close when there are too many.
 
 import { heaviestGroup } from "../../runtime/index.js";
 import type { ConnectionBudget } from "../../transport/index.js";
@@ -30,7 +30,7 @@ export class Connections {
     return this.#byId.values();
   }
 
-  /** Adds a connection, which has not shown its user yet. */
+  /** Adds a connection, which has not authenticated yet. */
   add(connection: Connection): void {
     this.#byId.set(connection.id, connection);
     connection.socket.once("close", () => this.#close(connection));

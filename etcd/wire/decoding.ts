@@ -1,4 +1,5 @@
-// The protobuf and JSON decoders share the limits that bound their time, and the conventions of ../messages.ts.
+// The parts that the protobuf and JSON decoders of etcd requests share: the limits that bound their CPU time, and the
+// conversion of values and integers to the types of ../messages.ts.
 
 import { isUtf8 } from "node:buffer";
 

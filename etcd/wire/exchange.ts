@@ -1,4 +1,5 @@
-// One call or stream, from its headers to the end of its response, in either protocol.
+// One call or stream on the etcd port, from its headers to the end of its response, in gRPC or JSON. An `Exchange`
+// decodes the requests, passes them to the service, and sends the responses.
 //
 // A call is *over* once its status is decided: the service gets no more requests, and its messages are ignored. It is
 // *closed* once the response has been written or the client has gone. It counts against the limits until it is closed
@@ -410,7 +411,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     this.#reset();
   }
 
-  /** Ends a login that `isStalled`, and frees its place at once. */
+  /** Ends a login that `isStalled`, so that another login can take its slot at once. */
   preempt(): void {
     this.evict("there are too many logins and it has stalled");
     if (!this.#isClosed) this.#reset();

@@ -1,5 +1,5 @@
-// Splits a request body, which arrives in arbitrary chunks, into messages. The limits are checked while the bytes
-// arrive.
+// Splits the body of an etcd request, which arrives in arbitrary chunks, into messages: gRPC frames or JSON objects.
+// The limits are checked while the bytes arrive.
 
 import { etcdError, EtcdError, Status } from "../errors.js";
 import { Builder, MAX_DEPTH, type MessageLimits } from "./decoding.js";

@@ -2,7 +2,7 @@ import type { IncomingHttpHeaders } from "node:http";
 
 import { MAX_REQUEST_BYTES } from "../rpc.js";
 
-/** The limits of the port. Times are in milliseconds. */
+/** The limits of the etcd port. Times are in milliseconds. */
 export const WIRE_LIMITS = {
   /** Maximum size of a request message; see `MessageLimits.bytes`. */
   maxRequestBytes: MAX_REQUEST_BYTES,
@@ -28,7 +28,9 @@ export const WIRE_LIMITS = {
   stallMs: 30_000,
   /** A call may keep heap for this long after a user that holds less has begun to wait for it. */
   yieldMs: 2000,
-  /** After the authority of a connection has been withdrawn, its unary calls get this long to finish. */
+  /**
+   * After the node stops trusting the authority of a connection's certificate, its unary calls get this long to finish.
+   */
   drainMs: 5000,
   /**
    * When the port closes, clients get this long to read their last responses. It is also the default timeout of

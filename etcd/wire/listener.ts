@@ -1,7 +1,8 @@
-// The port: it accepts connections, hands each to the HTTP/1.1 or the HTTP/2 server, and enforces the timeouts.
+// The listener of the etcd port: it accepts connections, hands each to the HTTP/1.1 or the HTTP/2 server, and enforces
+// the timeouts.
 //
 // Without TLS, the first bytes decide (preface.ts). With TLS, ALPN decides. Only the TCP server listens, so Node's own
-// HTTP timeouts do not run. One periodic sweep replaces them, and a timer for each call as well.
+// HTTP timeouts do not run. One periodic sweep enforces all timeouts instead, so no call needs its own timer.
 
 import { createServer as createHttp1Server } from "node:http";
 import { createServer as createHttp2Server, type Http2Server, type ServerHttp2Session } from "node:http2";

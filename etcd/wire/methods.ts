@@ -1,4 +1,4 @@
-// The methods of the API, by their gRPC and JSON paths.
+// The table of the etcd methods that kvraft serves, by their gRPC and JSON paths, and the errors for all others.
 
 import { EtcdError, Status } from "../errors.js";
 import type { Services } from "../rpc.js";

@@ -1,4 +1,4 @@
-// The response of one call: an ordered queue of messages, written with backpressure.
+// The response of one call on the etcd port: an ordered queue of messages, written with backpressure.
 //
 // One write is in flight at a time, and the small messages that are queued meanwhile, or in the same tick, share the
 // next one. A large message is encoded one slice at a time, each after the previous one has been written.

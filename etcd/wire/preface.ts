@@ -1,5 +1,5 @@
-// Reads the start of a connection without TLS, to tell HTTP/2 from HTTP/1.1 and to repair the first request of an old
-// client.
+// Reads the start of a connection to the etcd port without TLS, to tell HTTP/2 from HTTP/1.1 and to repair the first
+// request of an old client.
 //
 // For Status and Defragment, etcd's Go client 3.4 opens a connection whose `:authority` is the endpoint as written,
 // such as "http://host:2379". node:http2 resets that stream before any listener sees it. So the slashes become hyphens

@@ -1,4 +1,5 @@
-// The two protocols, gRPC and the JSON gateway: how each carries metadata, messages and the status of a call.
+// The two protocols of the etcd port, gRPC and the JSON gateway: how each carries metadata, messages and the status of
+// a call.
 
 import { STATUS_CODES, type IncomingHttpHeaders, type OutgoingHttpHeaders } from "node:http";
 

@@ -1,5 +1,5 @@
-// Routes a request by its headers, and admits or refuses it before its body is read. Every call of every method passes
-// here.
+// Routes each request on the etcd port by its headers: to a gRPC or JSON method, or to a page such as /health. It
+// authenticates a call, and admits or refuses it before its body is read. An admitted call becomes an `Exchange`.
 
 import { isIP } from "node:net";
 
@@ -211,7 +211,7 @@ export class Router {
     this.#host.onCall?.(name, error.status, 0);
   }
 
-  /** Reads what a call's headers demand. @throws EtcdError if they are malformed. */
+  /** Reads a call's `hasleader` and `grpc-timeout` headers. @throws EtcdError if they are malformed. */
   #termsOf({ link: { headers }, protocol }: Arrival): Pick<Admitted, "requiresLeader" | "timeoutMs"> {
     const requiresLeader = protocol.metadata(headers, "hasleader") === "true";
     const timeout = headers["grpc-timeout"] as string | undefined;

@@ -1,4 +1,5 @@
-// Time slicing: how large a message may be to be encoded at once, and the scheduler for the work beyond that.
+// Time slicing, so that large etcd messages do not block the event loop. This file decides whether a message is small
+// enough to be encoded at once, and makes the scheduler for the slices of larger ones.
 //
 // Work is measured in bytes, plus a fixed amount for each message or element.
 

@@ -1,3 +1,5 @@
+// Bounds the memory that slow clients of the etcd port can pin, by choosing the responses that the listener resets.
+//
 // A large response refers to the store's keys and values until it has been sent, and so keeps alive those that are
 // replaced meanwhile. One response keeps at most one copy of the store, but slow readers that began at different times
 // could each keep their own.

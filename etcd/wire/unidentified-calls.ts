@@ -1,4 +1,5 @@
-// The calls whose caller the node cannot identify until it has confirmed its users, as after a restart.
+// Holds etcd calls back while the node cannot authenticate them, because it does not know yet whether its replica of
+// the users is current (../confirmation.ts), as after a restart.
 //
 // Such a call has no user yet, so it counts against its address, like a login. Its request stays unread. Once its
 // caller is known, it is admitted like any other call. A new stream that requires a leader waits here for an election
