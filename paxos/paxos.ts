@@ -1,3 +1,6 @@
+// `makePaxos`, the Multi-Paxos counterpart of `makeRaft`. It runs the pure core (core/) on the driver that both engines
+// share, which performs the core's disk writes, messages and timers.
+
 import {
   makeReplicatedLog,
   type Engine,

@@ -4,9 +4,9 @@ import type { Row, StoredState } from "../storage/index.js";
 import { ballotOf, proposerOf } from "./core/index.js";
 
 /**
- * Converts an acceptor's state from version 0.1, whose storage was append-only. Its rows are a journal with one record
- * per vote, and the last vote of an instance counts. Its snapshot is at a journal position, which a mark record maps to
- * an instance.
+ * Converts the stored state of a Multi-Paxos server from release 0.1, whose storage was append-only. Its rows are a
+ * journal with one record per vote, and the last vote of an instance counts. Its snapshot is at a journal position,
+ * which a mark record maps to an instance.
  *
  * A record is a kind and four 6-byte integers. The first is the commit index. A vote continues with instance, ballot
  * and author, followed by the value's bytes. A mark continues with position, instance and author.

@@ -34,7 +34,8 @@ export class AcceptorProgress extends Progress {
   /** Records votes for this leader in instances `first` to `last`. `seq` is the number of the latest request sent. */
   voted(first: number, last: number, seq: number): void {
     this.#hasVoted = true;
-    // A ballot's votes begin behind its members, so `matchIndex` passes that entry only if the acceptor has learned it.
+    // A ballot's votes begin after the entry of its members, so `matchIndex` passes that entry only once the acceptor
+    // has learned the entry.
     if (first <= this.matchIndex + 1) this.learned(last, seq);
   }
 

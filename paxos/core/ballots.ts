@@ -1,3 +1,5 @@
+// The ballots (proposal numbers) of Multi-Paxos. Each packs a round and its proposer's id into one number.
+
 import { MAX_SERVER_ID } from "../../consensus/core/index.js";
 
 /** The number of proposer ids per round. It is decimal to keep ballots readable: 700002 is round 7 of server 2. */

@@ -1,3 +1,6 @@
+// The commit rule of a Multi-Paxos leader. An instance (a position in the log) is chosen once a majority has durably
+// voted for it in the leader's ballot. `state.acks` holds each instance's voters as a bit mask.
+
 import type { PaxosState } from "./state.js";
 
 /**

@@ -1,3 +1,6 @@
+// Plugs the handlers of Multi-Paxos into `ServerCore`, the pure server logic that it shares with Raft. The core takes
+// messages and timer events, and produces effects for its driver to perform.
+
 import { ServerCore, type CoreOptions, type Protocol } from "../../consensus/core/index.js";
 import type { AcceptorProgress } from "./acceptor-progress.js";
 import { handleAccept, handlePrepare } from "./promises.js";

@@ -1,3 +1,6 @@
+// The in-memory log of a Multi-Paxos server. An instance is one position in the log, whose value is decided by its own
+// run of Paxos. Unlike in Raft, a server may vote in an instance while it lacks earlier ones.
+
 import { assert, ChunkedArray } from "../../runtime/index.js";
 import { lengthOf, pagedOut, type Entry, type EntryType, type ServerLog } from "../../consensus/core/index.js";
 import type { InstanceVote, Vote } from "./messages.js";
@@ -51,7 +54,10 @@ export class Instances implements ServerLog {
     return this.voteAt(this.#lastIndex)?.entry.term ?? this.#lastIncludedTerm;
   }
 
-  /** Returns the author's ballot of `instance`, which must have a vote or be the snapshot's last instance. */
+  /**
+   * Returns the ballot in which the value of `instance` was first proposed. The instance must have a vote or be the
+   * snapshot's last instance.
+   */
   termAt(instance: number): number {
     return instance === this.lastIncludedIndex ? this.#lastIncludedTerm : this.entryAt(instance).term;
   }

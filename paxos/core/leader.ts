@@ -1,3 +1,7 @@
+// The leader of Multi-Paxos, from the end of phase 1 (prepare.ts) on. It proposes values in consecutive instances (log
+// positions), sends them to the acceptors in Accept messages (phase 2a), and handles their votes. commit.ts decides
+// when an instance is chosen.
+
 import { makeEntry, type Entry, EntryType } from "../../consensus/core/index.js";
 import type { AcceptorProgress } from "./acceptor-progress.js";
 import { countVotes } from "./commit.js";
@@ -13,8 +17,8 @@ const NO_DATA = new Uint8Array(0);
 /**
  * Completes phase 1 for all instances, so that each new value needs only phase 2. The leader proposes again every value
  * that the promises reported. It fills the gaps with no-ops: nothing can have been chosen there, and a gap would block
- * all later instances from being applied. It stops at the first entry of members, because later instances may belong to
- * those.
+ * all later instances from being applied. It stops at the first membership entry, because later instances may belong to
+ * the new members (stop-sign.ts).
  */
 export function becomeLeader(state: PaxosState): void {
   state.preparedAt = -Infinity;

@@ -4,18 +4,19 @@ import { maybeCommit } from "./commit.js";
 import type { PaxosState } from "./state.js";
 import type { Accept, InstanceVote, Learn, LearnReply, SnapshotChunk } from "./messages.js";
 
-// The learner: catches up on chosen values that this server lacks. The leader's commit index reveals the gap. The
-// learner then pulls the values with Learn requests, doubling the batch size after each useful reply. If the source has
-// compacted them, it sends its snapshot in pipelined chunks instead. After a failure the learner tries the next server.
+// The learner of Multi-Paxos: it catches up on chosen values that this server lacks. The leader's commit index reveals
+// the gap. The learner then pulls the values with Learn requests, doubling the batch size after each useful reply. If
+// the source has compacted them, it sends its snapshot in pipelined chunks instead. After a failure the learner tries
+// the next server.
 
 /** The maximum `scale` of a Learn request. `maxInflightBytes` also caps the reply's size. */
 const MAX_SCALE = 1024;
 
 /** On a lossy network, a Learn request counts as lost after this fraction of the election timeout. */
 const LEARN_TIMEOUT_FRACTION = 0.5;
-/** Each reply that comes after that doubles the time, up to this factor, until the learner has caught up. */
+/** Each late reply doubles that timeout, up to this factor, until the learner has caught up. */
 const MAX_TIMEOUT_FACTOR = 8;
-/** On a reliable network, its source counts as stalled after this many election timeouts. */
+/** On a reliable network, the server that was asked counts as stalled after this many election timeouts. */
 const STALLED_TIMEOUTS = 5;
 
 /**
@@ -60,7 +61,7 @@ export function requestChosen(state: PaxosState): void {
   }
   state.learnAsked = learnFrom;
   while (learnRequests.canSend(config.maxInflightMessages, config.maxInflightBytes)) {
-    // A spooled snapshot takes one more request after its last chunk: see `IncomingSnapshot`.
+    // A snapshot that is spooled to disk takes one more request after its last chunk: see `IncomingSnapshot`.
     if (incoming !== null && learnRequests.nextOffset >= incoming.size && learnRequests.inflightMessages > 0) return;
     sendLearn(state, learnFrom, incoming);
   }

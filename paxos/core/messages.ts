@@ -1,3 +1,6 @@
+// The messages that Multi-Paxos servers exchange, and their wire codecs: Prepare (phase 1), Accept (phase 2 and
+// heartbeats), Learn (catching up) and TakeOver (leadership transfer). An instance is a position in the log.
+
 import {
   BadMessageError,
   bytes,
@@ -59,7 +62,7 @@ votes.write = (sent) =>
   sent.flatMap(({ ballot, entry, instance }) => [instance, ballot, entry.term, entry.type, entry.data]);
 
 /**
- * The instance of the sender's newest chosen entry of members. It is the last field, and is left out until the members
+ * The instance of the sender's newest chosen membership entry. It is the last field, and is left out until the members
  * have changed, so that the message stays that of cluster version 1.
  */
 const membersIndex: Field<number | undefined> = optionalCount;
@@ -172,7 +175,10 @@ const prepare = message("prepare", {
    * A pre-vote: asks whether the acceptor would promise and changes nothing, so a partitioned server deposes no leader.
    */
   probe: flag,
-  /** The ballot of the leader that requested a leadership transfer, or 0. Acceptors do not protect that leader. */
+  /**
+   * The ballot of the leader that requested a leadership transfer, or 0. Acceptors then promise even if that leader is
+   * alive.
+   */
   handover: count,
   membersIndex,
 });

@@ -61,8 +61,8 @@ function decidePromise(
   { ballot, from, handover, membersIndex = 0, probe, sender }: Prepare,
 ): boolean {
   if (ballot < state.term) return false;
-  // A promise omits the chosen instances. The proposer would miss the stop sign there, and go on with a majority of the
-  // past.
+  // A promise omits the chosen instances. A proposer with older members would miss the membership change among them
+  // (stop-sign.ts), and go on with a majority of the old members.
   if (membersIndex < state.membersIndex) return false;
   // Refusing is always safe. An acceptor with a live leader refuses higher ballots, unless they come from that leader
   // or from its leadership transfer. A delayed transfer from an earlier ballot does not count.

@@ -2,7 +2,8 @@ import { entryOf } from "../../consensus/core/index.js";
 import { fieldsOf, type Row, type StorageWrite } from "../../storage/index.js";
 import type { InstanceVote } from "./messages.js";
 
-// Storage holds each vote as the row at its instance's index: the ballot, followed by the entry's fields.
+// Converts between the votes of a Multi-Paxos acceptor and the rows of its storage. Storage holds each vote as the row
+// at its instance's index: the ballot, followed by the entry's fields.
 
 /** Converts ascending votes to rows, starting at the first vote's instance and leaving holes for missing instances. */
 export function rowsOf(votes: readonly InstanceVote[]): readonly (Row | undefined)[] {

@@ -19,8 +19,8 @@ import type { InstanceVote, Reply, Request, Vote } from "./messages.js";
 export const MAX_PREPARE_TIMEOUTS = 32;
 
 /**
- * The state of a server that is acceptor, learner and, at times, proposer. One ballot serves all instances. In the
- * words of "Paxos Made Simple", and of the state that all engines share:
+ * The state of a Multi-Paxos server, which is acceptor, learner and, at times, proposer. One ballot serves all
+ * instances (log positions). In the words of "Paxos Made Simple", and of the state that all engines share:
  *
  *     the highest ballot promised (last_rnd)     term
  *     votes by instance (vrnd, vval)             log
@@ -28,7 +28,7 @@ export const MAX_PREPARE_TIMEOUTS = 32;
  *     votes for the own ballot (phase 2)         acks, and durableIndex for this server's own
  */
 export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, Instances> {
-  // Learners: the server that reported `knownCommit`.
+  // Learners. `learnFrom` is the server to ask for chosen values, at first the one that reported `knownCommit`.
   learnFrom: number | null = null;
   /** The Learn requests in flight: one for values, or several for snapshot chunks. `learnAsked` is their recipient. */
   readonly learnRequests = new Window();
@@ -73,7 +73,7 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
   chosenBefore = 0;
   /** The highest instance that phase 1 found to be in use. */
   recoveredTo = 0;
-  /** The instance of the entry of members that ends this ballot, or Infinity. */
+  /** The instance of the membership entry that ends this ballot (the stop sign, see stop-sign.ts), or Infinity. */
   stopAt = Infinity;
   /** The entry for `stopAt`, while it waits for the instances before it to be chosen. */
   heldMembers: Uint8Array | null = null;
@@ -139,7 +139,7 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
     this.electionDeadline += (Math.min(2 ** this.unheardBallots, maxTimeouts) - 1) * this.config.electionTimeoutMaxMs;
   }
 
-  /** What phase 1 found may have been chosen and acknowledged under an earlier leader. */
+  /** Whether all that phase 1 found is chosen. An earlier leader may have acknowledged those values. */
   hasCommittedInTerm(): boolean {
     return this.commitIndex >= this.recoveredTo;
   }

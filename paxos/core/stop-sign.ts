@@ -1,5 +1,5 @@
-// Membership changes by a stop sign (Lamport, Malkhi and Zhou, "Reconfiguring a State Machine"). An instance belongs to
-// the members that were chosen before it, and a ballot serves one list of members:
+// Membership changes in Multi-Paxos, by a stop sign (Lamport, Malkhi and Zhou, "Reconfiguring a State Machine"). An
+// instance belongs to the members that were chosen before it, and a ballot serves one list of members:
 //
 // 1. The leader proposes an entry of members when everything before it is chosen, and proposes nothing behind it.
 // 2. When the entry is chosen, phase 1 runs again with the new members.

@@ -1,3 +1,6 @@
+// The acceptor's rules of single-decree Paxos, in memory. A register is one version of one key, whose value is decided
+// once. acceptor-store.ts keeps an `Acceptor` for each register, and makes its state durable.
+
 import { compareBallots, NO_BALLOT, type Ballot } from "./ballot.js";
 
 /** An acceptor's state for one register. It must survive a crash, or the acceptor could break its promises. */

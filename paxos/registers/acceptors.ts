@@ -1,3 +1,6 @@
+// The client side of the acceptors' RPCs in single-decree Paxos, for `Proposer` and `PaxosKV`. Each request is about a
+// key, or about a register, which is one version of a key.
+
 import { InvalidArgumentError, type Clock } from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { BadMessageError } from "../../consensus/index.js";
@@ -108,8 +111,8 @@ export class Acceptors {
     const { quorum } = this;
     const isDecided = (replies: readonly (Reply | Trimmed)[], left: number): boolean => {
       const agreed = replies.filter((reply) => !isTrimmed(reply) && agrees(reply)).length;
-      // Even after a refusal, wait for a quorum of replies. It knows every ballot that won a quorum, so the next
-      // attempt is high enough.
+      // Even after a refusal, wait for a quorum of replies. Together they show every ballot that won a quorum, so the
+      // next attempt is high enough.
       return agreed >= quorum || (agreed + left < quorum && replies.length >= quorum) || replies.some(isTrimmed);
     };
     const responses = await this.broadcast(method, args, isDecided, ends);

@@ -1,5 +1,5 @@
 /**
- * A round number: "rnd" in the tutorial, the proposal number of "Paxos Made Simple". Ballots are ordered by `n`, then
+ * A round number: the proposal number of "Paxos Made Simple". Ballots are ordered by `n`, then
  * by `proposerId`, so two proposers use the same ballot only if they share an id, which phase 1 detects.
  */
 export interface Ballot {

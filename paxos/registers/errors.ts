@@ -1,3 +1,5 @@
+// The errors of the single-decree Paxos registers: of `PaxosKV`, `Proposer` and the acceptors.
+
 import { KvraftError } from "../../runtime/index.js";
 
 /** `trim` dropped the version, which can never be decided again. Code `TRIMMED`. Use versions of at least `below`. */

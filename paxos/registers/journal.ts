@@ -1,3 +1,6 @@
+// The storage format of an acceptor of single-decree Paxos (acceptor-store.ts): a journal with one row for each
+// promise, vote or trim, and a snapshot of all registers.
+
 import { assert, decode, encode } from "../../runtime/index.js";
 import type { Row } from "../../storage/index.js";
 import type { AcceptorState } from "./acceptor.js";

@@ -1,3 +1,6 @@
+// The read path of the single-decree Paxos registers. It uses the acceptors' `Look` RPC, and usually saves a round of
+// Paxos. A register is one version of one key.
+
 import type { Acceptors } from "./acceptors.js";
 import { compareBallots, highestBallot } from "./ballot.js";
 import { METHODS, nameOf, type ReadReply, type Proposal, type VoteReport } from "./messages.js";

@@ -1,3 +1,5 @@
+// The RPCs between the proposers and the acceptors of single-decree Paxos. service.ts serves them.
+
 import type { AcceptorState } from "./acceptor.js";
 import type { Ballot } from "./ballot.js";
 

@@ -1,3 +1,7 @@
+// A versioned key/value store on single-decree Paxos, without a leader or a log. Each version of a key is a register,
+// whose value is decided by its own run of Paxos. This file is the client, which runs the proposers (proposer.ts). The
+// servers are only acceptors (service.ts).
+
 import {
   CALL_OPTIONS,
   checkOptions,

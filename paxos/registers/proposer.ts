@@ -1,3 +1,7 @@
+// The proposer of single-decree Paxos ("Paxos Made Simple"). It decides the value of one register, which is one version
+// of one key. Phase 1 collects promises and finds any value that may be chosen, and phase 2 collects votes. If a phase
+// fails, the proposer backs off and retries with a higher ballot.
+
 import { assert, CALL_OPTIONS, checkOptions, forkRandom, InvalidArgumentError } from "../../runtime/index.js";
 import type { CallOptions, Random, Runtime } from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";

@@ -1,3 +1,6 @@
+// The server of single-decree Paxos: an RPC service that validates the proposers' requests (messages.ts), and passes
+// them to its `AcceptorStore`.
+
 import { allOf, checkOptions, integer, InvalidArgumentError, mustBe, type Check } from "../../runtime/index.js";
 import { makeService, type Service } from "../../labrpc/internal.js";
 import { BadMessageError } from "../../consensus/index.js";

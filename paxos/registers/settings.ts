@@ -1,3 +1,5 @@
+// The options of a single-decree Paxos proposer, and the validation of keys, versions, values and proposer ids.
+
 import { decode, encode, InvalidArgumentError, integer, type Random, type Runtime } from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import type { Ballot } from "./ballot.js";
