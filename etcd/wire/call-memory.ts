@@ -40,7 +40,8 @@ export class ReservedMemory implements CallMemory {
 
   /**
    * Parks the reservations of a long-lived call, such as a stream, if another call of its user is waiting for them.
-   * Returns false if there is no room to do so.
+   * Parked bytes count as memory for calls, and no longer block the queue for requests or responses. Returns false if
+   * there is no room to do so.
    */
   tryMakeWay(): boolean {
     return this.#tryPark(this.#request) && this.#tryPark(this.#response);
