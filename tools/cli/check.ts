@@ -1,3 +1,6 @@
+// `kvraft check`, which tests a recorded history of client operations for linearizability. This file handles the flags,
+// the timeout and the output. history/ parses the file, in kvraft's or Jepsen's format, and runs the checker.
+
 import { readFile } from "node:fs/promises";
 
 import type { Command } from "commander";

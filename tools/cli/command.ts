@@ -1,3 +1,7 @@
+// Defines a subcommand of `kvraft` on top of Commander. Each command declares its flags as settings, and `addCommand`
+// derives the options and the help from them. The command's action gets the flags as unparsed `Texts`, and parses them
+// with `readFlags`.
+
 import { Option, type Command } from "commander";
 
 import { InvalidArgumentError, isFlag, sourcesOf, readText, setting, boolean } from "../../runtime/index.js";

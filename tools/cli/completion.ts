@@ -1,3 +1,6 @@
+// `kvraft completion`, which generates a tab-completion script for bash, zsh or fish from the definitions of the
+// commands.
+
 import type { Command } from "commander";
 
 import { InvalidArgumentError } from "../../runtime/index.js";

@@ -1,4 +1,5 @@
-// The formats of grades. Names and messages come from students, so each format escapes them for its own reader.
+// The output formats of `kvraft lab grade`: a table, CSV, JSON, JUnit, Gradescope and GitHub Classroom. A hand-in is
+// one student's submission. Names and messages come from students, so each format escapes them for its own reader.
 import type { Grade, GradedPart, GradedTest, Score } from "../labs/grading/grade.js";
 import { solves } from "../labs/student/shipped.js";
 import { table } from "./table.js";
@@ -157,7 +158,7 @@ export function gradescopeResults(grade: Grade): string {
 const CLASSROOM_STATUS = { passed: "pass", failed: "fail", skipped: "fail", "not graded": "error" } as const;
 
 /**
- * The deprecated input of GitHub Classroom's reporter: JSON in base64. It travels in an environment variable, so its
+ * The deprecated input of GitHub Classroom's reporter: JSON in base64. It is passed in an environment variable, so its
  * messages are short.
  */
 export function classroomResult(grade: Grade): string {

@@ -1,3 +1,5 @@
+// The layout of `kvraft --help` and of each command's help, as a configuration for Commander.
+
 import { Help, type HelpConfiguration } from "commander";
 
 export const HELP_HEADING = "Get help:";

@@ -1,3 +1,5 @@
+// The table of the subcommands of `kvraft`. main.ts uses it to import only the file of the command that was typed.
+
 import { Command } from "commander";
 
 import type { Outside } from "./outside.js";

@@ -4,8 +4,8 @@ const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP", "SIGBREAK"] as const;
 const ECHO_MS = 500;
 
 /**
- * Runs work that must remove its files if it is interrupted. A signal aborts it, and a later one ends the process at
- * once.
+ * Runs work that must remove its files if it is interrupted. A signal aborts it, and a second signal makes the process
+ * exit at once.
  */
 export async function interruptible<T>(work: (signal: AbortSignal) => Promise<T>): Promise<T> {
   const stop = new AbortController();

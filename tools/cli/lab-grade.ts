@@ -1,3 +1,6 @@
+// `kvraft lab grade`, which runs the MIT 6.824 lab suites on students' submissions (hand-ins), and prints or writes
+// their grades. tools/labs runs the tests, and grade-formats.ts formats the results.
+
 import { accessSync, constants, writeFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { join, resolve } from "node:path";

@@ -1,3 +1,6 @@
+// `kvraft lab`, with which a student creates a project and runs the MIT 6.824 lab suites on it, once or after each
+// save. The suites are in tools/labs, and run in a child process. lab-grade.ts has `kvraft lab grade`.
+
 import { existsSync, watch } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 

@@ -1,4 +1,7 @@
 #!/usr/bin/env node
+// The entry point of the `kvraft` command. It loads the subcommand that was typed (index.ts), lets Commander parse the
+// arguments and run it, and sets the exit code.
+
 import { readFileSync, realpathSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 

@@ -1,3 +1,9 @@
+// The common part of the subcommands that talk to a cluster: their connection flags, connecting (`withClient`), and
+// printing a result as text or JSON (`addActions`).
+//
+// Messages often suggest a command, such as "kvraft status". To *complete* it is to add the flags with which the user
+// reached this cluster (suggestions.ts).
+
 import type { Command } from "commander";
 
 import { CrossFolderError, type Waiting } from "../../kvraft/internal.js";
@@ -68,7 +74,9 @@ export interface ClientContext extends Completer {
 }
 
 export interface Completer {
-  /** Completes the commands that a text suggests. It must have no stored text other than JSON strings. */
+  /**
+   * Completes the commands that a text suggests. Stored keys and values may appear in that text only as JSON strings.
+   */
   readonly complete: (text: string) => string;
   /** Like `complete`, but asks the cluster for the caller's role if the result depends on it. It never rejects. */
   readonly completeByRole: (text: string) => Promise<string>;

@@ -1,3 +1,5 @@
+// Safe writing to the standard streams of the `kvraft` command.
+//
 // Standard output and standard error can fail at any time: the reader exits or stalls, or the disk fills up. An
 // unhandled stream error would end the process with code 1, which scripts take for "no such key".
 
@@ -79,8 +81,8 @@ export function handleStreamErrors(onLost: (error: NodeJS.ErrnoException) => voi
 }
 
 /**
- * At its exit, Node 20 restores the modes of its terminal, and aborts if that has hung up. It skips a descriptor that
- * is closed.
+ * Lets the process exit cleanly after its terminal has closed. At its exit, Node 20 restores the modes of its terminal,
+ * and aborts if that has hung up. It skips a descriptor that is closed.
  */
 export function outliveTerminal(): void {
   const terminals = [0, 1, 2].filter((fd) => isatty(fd));

@@ -1,3 +1,6 @@
+// The boundary between the subcommands of `kvraft` and their process: the environment and streams (`Outside`), the exit
+// codes, and the conversion of an error to a message and an exit code.
+
 import { buffer } from "node:stream/consumers";
 
 import { KvraftError, type Runtime } from "../../runtime/index.js";

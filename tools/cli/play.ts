@@ -1,3 +1,6 @@
+// `kvraft play`, which serves the visualizer (tools/inspector) on loopback, or writes it as one HTML file. The page
+// runs a simulated cluster in the browser. A lesson is a scripted run with explanations.
+
 import { spawn } from "node:child_process";
 import { createServer, type Server } from "node:http";
 import type { AddressInfo } from "node:net";

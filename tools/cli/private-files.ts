@@ -1,3 +1,5 @@
+// Helpers for the files in which the command line stores secrets, which only their owner may read.
+
 import { randomBytes } from "node:crypto";
 import { chmodSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 

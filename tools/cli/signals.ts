@@ -1,3 +1,6 @@
+// Signal handling for the long-running subcommands of `kvraft`, such as `serve`, `cluster` and `watch`: a graceful stop
+// on SIGINT or SIGTERM, and a reload on SIGHUP.
+
 import { closeSync, openSync } from "node:fs";
 
 /**

@@ -1,4 +1,5 @@
-// The commands for keys reach their store in a cluster, or with --data-dir in a directory.
+// Connects the subcommands that read and write keys to their store: a cluster, or with --data-dir an embedded store in
+// a local directory. It extends `withClient` and `addActions` of options.ts, which know only clusters.
 
 import type { Command } from "commander";
 
@@ -11,7 +12,10 @@ import { addActionsOn, clientFlags, readCallFlags, withClient } from "./options.
 import type { AddAction, ClientContext, ClientUse, Completer } from "./options.js";
 import type { Outside } from "./outside.js";
 
-/** Only the typed flag counts. On a server, a variable or a file names the directory of a node. */
+/**
+ * --data-dir counts only as a flag, because on a server the environment or a configuration file names a node's
+ * directory.
+ */
 const directoryFlags = {
   dataDir: setting(nonEmpty, undefined, "<dir>", "use the shared or closed store in this directory, and no cluster"),
 };

@@ -1,3 +1,6 @@
+// Adds the user's connection flags to the commands that messages suggest. For example, `see "kvraft status"` becomes
+// `see "kvraft status --config prod.json"`.
+//
 // A suggested command must reach the same cluster as the command that printed it. The library's messages cannot know
 // how the user named that cluster, so the command line adds the user's flags to the commands in them.
 //

@@ -1,4 +1,5 @@
-// What `kvraft --help` says of each command. It stands apart from the commands, so that the help need not load them.
+// The usage and description of each command, for `kvraft --help`. They are kept apart from the commands, so that the
+// help need not load them.
 
 import type { Command } from "commander";
 

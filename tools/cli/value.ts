@@ -1,3 +1,6 @@
+// Reads the value for `kvraft put`, `append` and `cas`: from an argument, a file or standard input, as text or as
+// bytes.
+
 import { isUtf8 } from "node:buffer";
 import { readFileSync } from "node:fs";
 

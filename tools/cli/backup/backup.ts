@@ -1,3 +1,6 @@
+// `kvraft backup`, which saves a running cluster, or the directory of a stopped node, to a file or to standard output.
+// It writes kvraft's own format, or that of `etcdctl snapshot save`.
+
 import { createHash } from "node:crypto";
 
 import type { Command } from "commander";
@@ -95,7 +98,7 @@ function checkTarget(file: string, texts: Texts, { isTerminal }: Outside): void 
 }
 
 /**
- * Writes the backup with a progress bar, and prints its size and checksum. Ctrl-C ends it and leaves no file behind.
+ * Writes the backup with a progress bar, and prints its size and checksum. Ctrl-C cancels it and leaves no file behind.
  */
 async function save(file: string, texts: Texts, outside: Outside, begin: Begin): Promise<void> {
   const { isTTY, columns } = process.stderr;

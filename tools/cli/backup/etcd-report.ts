@@ -1,4 +1,4 @@
-// Describes a file of etcd for `kvraft restore` and `kvraft inspect`.
+// Describes a snapshot or database file of etcd, in the output of `kvraft restore` and `kvraft inspect`.
 
 import { statSync } from "node:fs";
 import { join } from "node:path";
@@ -20,7 +20,7 @@ export function listed(items: readonly string[], indent = "  "): string[] {
   return [...items.slice(0, MAX_LISTED), ...more].map((item) => indent + item);
 }
 
-/** Lets a file of etcd be read in place, unless it is a pipe, and shows the passes over it. */
+/** Adds hints to a backup's bytes: its path, so that a file of etcd can be read in place, and a progress callback. */
 export function withHints(chunks: AsyncIterable<Uint8Array>, file: string, bar: ProgressBar): HintedBytes {
   return new HintedBytes(chunks, {
     path: file !== "-" && isRegular(file) ? file : undefined,
@@ -67,7 +67,7 @@ export function describeEtcdFile(backup: BackupInspection, etcd: EtcdContents): 
   return [summary, ...describeMove(etcd, leases)].join("\n");
 }
 
-/** Says what does not carry over and what to do. Each paragraph begins with an empty line. */
+/** Says what does not carry over from etcd to kvraft, and what to do. Each paragraph begins with an empty line. */
 export function describeMove(etcd: EtcdContents, leases: number): string[] {
   const paragraphs = [describeUsers(etcd), describeSize(etcd), describeLongKeys(etcd), describeRest(etcd, leases)];
   return paragraphs.flatMap((lines) => (lines.length === 0 ? [] : ["", ...lines]));

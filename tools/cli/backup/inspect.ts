@@ -31,7 +31,9 @@ export function inspectCommand(program: Command, outside: Outside): void {
   });
 }
 
-/** Whether the path is "-", a file or a pipe. If it cannot be read, the error is that of a directory. */
+/**
+ * Whether the path is "-", a file or a pipe. An unreadable path counts as a directory, whose reader reports the error.
+ */
 function isFile(path: string): boolean {
   try {
     return path === "-" || !statSync(path).isDirectory();

@@ -1,3 +1,5 @@
+// Names and cleans up the temporary files of backups and exports.
+//
 // A backup is written to a partial file, and renamed once it is whole. A killed process cannot remove that file, so the
 // next backup into the same directory does. The name says which process wrote it, so that a backup in progress is left
 // alone.

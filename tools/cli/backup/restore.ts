@@ -1,3 +1,6 @@
+// `kvraft restore`, which turns a backup or a snapshot of etcd into the data directories of a new cluster, offline. The
+// library's `restore` does the work. This file reads the flags, and prints the report and the next steps.
+
 import { createReadStream } from "node:fs";
 import { addAbortSignal, Readable } from "node:stream";
 
@@ -223,7 +226,7 @@ function describeRevisions({ etcd, revision, revisionWarning, isTrial }: Restore
   const lines = [`revisions, versions and fencing tokens continue above ${revision}; store them in 64-bit columns`];
   if (revision > revisionOfClock(Date.now(), revision))
     lines.push("that is ahead of the clock, so a later restore needs --above with a number above all that follow");
-  // Small revisions are wrong only after a restore with large ones, which has given this warning.
+  // Small revisions can be wrong only after an earlier restore with large revisions, which gave this warning.
   else if (!isTrial && etcd === undefined && revision >= SMALL_LIMIT) lines.push(revisionWarning);
   if (etcd !== undefined)
     lines.push(

@@ -1,8 +1,9 @@
 // Runs the nodes of one cluster for `kvraft cluster`, and follows the cluster's members.
 //
-// A removed node is no longer restarted, and loses its configuration file, but not its data. An added node was started
-// by its user. If its data is in the cluster's directory, it is taken over as soon as its port is free. Any other
-// member is left to its user.
+// Each node is a `kvraft serve` process under a `Supervisor`. This class polls the nodes' status for changes of the
+// members. A removed node is no longer restarted, and loses its configuration file, but not its data. An added node is
+// first started by hand. If its data is in the cluster's directory, this class runs it as soon as its port is free. The
+// user must run any other member.
 
 import { rmSync } from "node:fs";
 import { join } from "node:path";
@@ -29,7 +30,7 @@ export interface ClusterSupervisorHooks {
   readonly report: Report;
   /** Called when a node serves for the first time, or is no longer run. */
   readonly onChange: () => void;
-  /** Called repeatedly while the memory of the nodes may be the last copy of the data. */
+  /** Called repeatedly while the nodes have lost their files, so that their memory may be the last copy of the data. */
   readonly onLastCopy: () => void;
   /** Called if none of the nodes can start. */
   readonly onFailed: () => void;
@@ -73,7 +74,7 @@ export class ClusterSupervisor {
     return (this.#following = this.#follow());
   }
 
-  /** Stops following the members, after a last look that catches a change of the last moment. */
+  /** Stops following the members, after one last poll that catches a recent change. */
   async settle(): Promise<void> {
     this.#stopping.abort();
     // The caller of `start` gets the error.
@@ -146,7 +147,10 @@ export class ClusterSupervisor {
     return roster?.members.filter((member) => !this.#running.has(member.id) && holdsDataOf(directory, member)) ?? [];
   }
 
-  /** Returns false while the directory is gone. An error would stop the nodes, whose memory is then the last copy. */
+  /**
+   * Writes a changed plan. Returns false while the directory is gone, because an error would stop the nodes, whose
+   * memory is then the last copy.
+   */
   #write(change: Partial<Plan>): boolean {
     const plan = { ...this.#plan, ...change };
     try {

@@ -1,3 +1,7 @@
+// `kvraft cluster`, which runs a whole cluster or a sharded store on this machine, with one process for each node.
+// plan.ts prepares the directory and the ports, and a `ClusterSupervisor` runs the nodes of each cluster. This file
+// prints their events, and handles Ctrl-C and SIGHUP.
+
 import { join } from "node:path";
 
 import type { Command } from "commander";
@@ -68,8 +72,8 @@ export function clusterCommand(program: Command, outside: Outside): void {
 }
 
 /**
- * Divides the machine's memory among the nodes, unless the user has set their limit. A flag would override that
- * variable.
+ * Divides the machine's memory among the nodes, unless the user has set their limit. A flag would override the user's
+ * environment variable.
  */
 function memoryFlags(allNodes: number, { environment }: Outside): string[] {
   if (environment["KVRAFT_MAX_MEMORY_BYTES"]) return [];
@@ -97,7 +101,7 @@ async function runCluster(flags: ClusterFlags, json: boolean, outside: Outside):
   const onProblem = (problem: string): void => report({ event: "waiting", problem }, `still waiting: ${problem}`);
   let settingUp: Promise<void> | undefined;
   let announced = "";
-  /** Prints the commands to try, and again whenever other members change them. */
+  /** Prints the commands to try, and again whenever a change of the members alters them. */
   const announce = async (): Promise<void> => {
     if (!clusters.every(({ isUp }) => isUp)) return;
     const [first] = clusters as [ClusterSupervisor];

@@ -1,4 +1,5 @@
-// `kvraft cluster --from`: a backup of the source, restored into the new cluster's directory.
+// `kvraft cluster --from`, which starts a local cluster with a copy of existing data. The source is a backup, or a
+// closed store's directory, of which a backup is made. That backup is restored into the new cluster's directory.
 
 import { existsSync } from "node:fs";
 import { stat } from "node:fs/promises";

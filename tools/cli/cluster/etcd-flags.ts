@@ -1,5 +1,6 @@
-// What `kvraft serve` says about etcd's flags and variables. It takes none of them, because few mean exactly the same,
-// and a manifest that half works is worse than one that does not start.
+// The advice that `kvraft serve` gives when it is started with etcd's flags or environment variables. It does not
+// accept them as aliases, because few mean exactly the same, and a manifest that half works is worse than one that does
+// not start.
 
 import { sourcesOf } from "../../../runtime/index.js";
 import { nodeSettings } from "../../../server/config/settings.js";

@@ -58,7 +58,10 @@ export function engineOfData(found: readonly FoundNode[]): EngineName | undefine
   return identity ? ((identity.engine ?? DEFAULT_ENGINE) as EngineName) : undefined;
 }
 
-/** Returns the founders, or undefined if they are unknown or may no longer be the members. */
+/**
+ * Returns the ids of the nodes that began the cluster, or undefined if they are unknown or may no longer be the
+ * members.
+ */
 export function membersOf({ identity }: Pick<FoundNode, "identity">): readonly number[] | undefined {
   return identity?.firstGroups === undefined && identity?.joinedAt === undefined ? identity?.nodes : undefined;
 }

@@ -1,3 +1,6 @@
+// `kvraft status --watch`, which polls the nodes every second, and shows their state with sparklines of the throughput,
+// latency and replication lag.
+
 import type { KvClient } from "../../../server/connect.js";
 import type { Diagnosis } from "../../../server/monitoring/diagnosis.js";
 import { count } from "../../../server/monitoring/figures.js";

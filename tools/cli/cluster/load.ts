@@ -1,3 +1,6 @@
+// The load generator of `kvraft bench` (bench.ts). It fills the keys, runs Gets and Puts on them for a fixed time, and
+// measures throughput and latency. A Clerk is kvraft's key/value client.
+
 import type { Clerk } from "../../../kvraft/internal.js";
 import { forkRandom, TimeoutError, withDeadline, type Runtime } from "../../../runtime/index.js";
 

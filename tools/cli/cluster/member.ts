@@ -1,3 +1,6 @@
+// `kvraft member`, which lists, adds, removes and replaces the nodes of a running cluster. The cluster carries out a
+// change by itself. The command only requests it, and shows its progress.
+
 import type { Command } from "commander";
 
 import { boolean, InvalidArgumentError, setting, shell } from "../../../runtime/index.js";

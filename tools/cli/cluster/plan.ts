@@ -1,4 +1,5 @@
-// The data directory of `kvraft cluster`: its configuration files, and the ports that they name.
+// Prepares the data directory of `kvraft cluster`: it chooses the nodes' ports, and writes their configuration files. A
+// `Plan` holds those choices for one cluster.
 //
 // A plain cluster keeps its nodes' files in the directory itself. A sharded store has one cluster per group, in g1/,
 // g2/ and so on, and all share the secret. Either way, cluster.json at the top is the clients' configuration. It is
@@ -234,7 +235,8 @@ function makePlan(flags: ClusterFlags, group: string | undefined, index: number)
 }
 
 /**
- * Unlike the other ports, these may change from run to run, because no data refer to them. Port 0 keeps earlier ones.
+ * Assigns the etcd ports. Unlike the other ports, these may change from run to run, because no data refer to them. Port
+ * 0 keeps earlier ones.
  */
 function withEtcdPorts(plan: readonly Planned[], first: number | undefined): readonly Planned[] {
   if (first === undefined) return plan;

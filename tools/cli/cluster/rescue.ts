@@ -1,6 +1,9 @@
-// The secret of `kvraft cluster` is deleted together with its data, and no backup can read the nodes' memory without
-// it. So the command remembers the secret, and writes it to a private temporary directory when it is needed. The data
-// directory is not made anew, because the user may yet move it back.
+// Helps the user save the data if the directory of a running `kvraft cluster` is deleted. The nodes' memory is then the
+// last copy, and this class prints the backup command that saves it.
+//
+// The cluster's secret is deleted together with the data, and a backup cannot connect without it. So the command
+// remembers the secret, and writes it to a private temporary directory when it is needed. The data directory is not
+// made anew, because the user may yet move it back.
 
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -38,7 +41,7 @@ export class Rescue {
     }
   }
 
-  /** Prints the command that saves the nodes' memory. It never throws, because that would stop them. */
+  /** Prints the command that saves the nodes' memory. It never throws, because an error would stop the nodes. */
   offer(plan: Plan): void {
     let config: string | undefined;
     let advice: string;

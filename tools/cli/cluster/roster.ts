@@ -1,5 +1,5 @@
-// The members of a cluster that `kvraft cluster` runs, once they have changed. It keeps them in members.json, because
-// the next run must know which nodes to start before any node can be asked.
+// The roster: the list of members of a cluster that `kvraft cluster` runs, once nodes have been added or removed. The
+// command keeps it in members.json, because the next run must know which nodes to start before any node can be asked.
 
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -57,7 +57,8 @@ export function readRoster(directory: string): Roster | null {
 }
 
 /**
- * Whether `directory` holds the very data of this member. Another directory with its id may be that of its predecessor.
+ * Whether `directory` holds this member's data, by its incarnation (the random id of a data directory). A directory
+ * with the same node id may belong to a node that this member has replaced.
  */
 export function holdsDataOf(directory: string, { id, incarnation }: Roster["members"][number]): boolean {
   try {

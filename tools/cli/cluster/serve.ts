@@ -1,3 +1,7 @@
+// `kvraft serve`, which runs one node in this process. It combines the configuration file, the environment and the
+// flags, starts the node, and closes it on SIGTERM or SIGINT. SIGHUP reloads secrets and certificates. Under `kvraft
+// cluster`, it also reports to its parent process over IPC.
+
 import type { Command } from "commander";
 
 import { HeapTooSmallError, nonEmpty, setting, withDeprecatedNames } from "../../../runtime/index.js";
@@ -95,7 +99,10 @@ async function serve(texts: Texts, outside: Outside): Promise<number> {
   return untilStopped(node, stopRequest, closeTimeout, logger);
 }
 
-/** Passes the warning of a replay on to `kvraft cluster`, whose user does not see the log. */
+/**
+ * Returns a logger that also tells `kvraft cluster` if the node warns that replaying its log may have lost acknowledged
+ * writes. The user of that command does not see the node's warnings otherwise.
+ */
 function tellingParent(logger: Logger, announced: Promise<void>): Logger {
   return {
     ...logger,
@@ -108,7 +115,7 @@ function tellingParent(logger: Logger, announced: Promise<void>): Logger {
   };
 }
 
-/** Takes up the secrets and certificates that the configuration names now. Other settings need a restart. */
+/** Loads the secrets and certificates that the configuration names now. Other settings need a restart. */
 function reload(node: KvNode, read: () => Partial<NodeConfig>, logger: Logger): void {
   try {
     const config = read();

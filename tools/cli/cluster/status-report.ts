@@ -1,4 +1,5 @@
-// The diagnosis of `kvraft status`, and its text around the table of nodes.
+// Finds what is wrong with a cluster for `kvraft status`, and formats those findings above and below the table of nodes
+// (status-table.ts).
 
 import type { Clock } from "../../../runtime/index.js";
 import { diagnose, type Diagnosis } from "../../../server/monitoring/diagnosis.js";

@@ -1,3 +1,5 @@
+// The process supervisor with which `kvraft cluster` runs each node (see cluster-supervisor.ts).
+
 import { spawn, type ChildProcess } from "node:child_process";
 import { closeSync, fchmodSync, fstatSync, openSync, readSync } from "node:fs";
 

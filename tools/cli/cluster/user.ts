@@ -1,3 +1,6 @@
+// `kvraft user`, which adds, changes, lists and removes a cluster's users. A user has a role, a secret or a
+// certificate, and the key prefixes that it may read and write.
+
 import { accessSync, constants, existsSync } from "node:fs";
 import { dirname } from "node:path";
 
@@ -27,7 +30,8 @@ import { visible } from "../visible.js";
 
 const prefixes = listOf(nonEmpty, "prefixes of keys");
 /**
- * Only blanks after a comma are dropped. A blank at the end belongs to its prefix, and dropping it would grant more.
+ * A flag with a comma-separated list of prefixes. Only blanks after a comma are dropped. A blank at the end belongs to
+ * its prefix, and dropping it would grant more.
  */
 const prefixFlag = (help: string): Setting<readonly string[], undefined> =>
   Object.assign(setting(prefixes, undefined, "<prefixes>", help), {
@@ -87,8 +91,8 @@ export function userCommand(program: Command, outside: Outside): void {
 }
 
 /**
- * Only the cluster with the shard map passes a change on to the others. Elsewhere a removed user would keep most of its
- * access.
+ * Warns if the command changes only one group of a sharded store. Only the cluster with the shard map passes a change
+ * on to the others, so a user that is removed elsewhere keeps most of its access.
  */
 async function warnIfOneGroup({ client, limits }: ClientContext, outside: Outside): Promise<void> {
   const { status } = await client.users.read(limits.timeoutMs);

@@ -1,3 +1,6 @@
+// `kvraft verify`, which has the nodes compare digests of their states and check their files, and prints a row for each
+// replica. In a sharded store it checks every cluster.
+
 import type { Command } from "commander";
 
 import { KvraftError } from "../../../runtime/index.js";

@@ -3,7 +3,7 @@ import type { Value } from "../../../kvraft/internal.js";
 const MAX_KEYS = 2000;
 const MAX_LENGTH = 2 << 20;
 
-/** Groups keys into batches whose calls may be in flight together. */
+/** Groups the keys of an export or import into batches, whose calls may be in flight together. */
 export async function* batchesOf<T extends { readonly key: string; readonly value: Value }>(
   keys: AsyncIterable<T>,
 ): AsyncGenerator<T[]> {

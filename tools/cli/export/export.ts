@@ -156,7 +156,10 @@ class Exporter {
     );
   }
 
-  /** Reads the key's TTL anew, because its page may have waited for a slow reader or for the other shards. */
+  /**
+   * Returns the line of a key that may expire. It reads the TTL anew, because the key's page of the scan may have
+   * waited for a slow reader or for the other shards.
+   */
   async #expiringLine({ key, value }: Entry, signal: AbortSignal): Promise<string> {
     const { client, limits } = this.#context;
     const entry = await client.clerk.entry(key, { ...limits, signal });

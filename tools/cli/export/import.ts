@@ -1,3 +1,6 @@
+// `kvraft import`, which writes the keys of an export (see format.ts) into a store, in batches. It is safe to repeat:
+// it creates the missing keys, and changes an existing key only with --overwrite.
+
 import { stat } from "node:fs/promises";
 
 import type { Command } from "commander";
@@ -82,7 +85,10 @@ function putInOrder(batch: readonly KeyRecord[], write: (record: KeyRecord) => P
   });
 }
 
-/** A `putIf` that finds its key changes nothing, so it wakes no watcher and restarts no TTL. */
+/**
+ * Imports one key. A `putIf` for version 0 changes nothing if the key exists, so it wakes no watcher and restarts no
+ * TTL.
+ */
 async function put(
   { client: { clerk }, limits }: StoreContext,
   { key, value, expiresAtMs, ttlMs: given, isHeld }: KeyRecord,

@@ -1,4 +1,4 @@
-// Reads the records of an import from a stream of bytes, and names the line of each error.
+// Reads the keys for `kvraft import` from a stream of bytes, and names the line of each error.
 
 import { isUtf8 } from "node:buffer";
 
@@ -13,7 +13,7 @@ const NEWLINE = 0x0a;
 /** This holds the largest write even if JSON escapes each of its bytes. */
 const MAX_LINE_BYTES = 128 << 20;
 
-/** Puts the place in front of an error's message, and keeps its code. */
+/** Puts the file and line in front of an error's message, and keeps its code. */
 export function atLine(error: unknown, name: string, line: number): unknown {
   if (error instanceof KvraftError) error.message = `${name}, line ${line}: ${error.message}`;
   return error;

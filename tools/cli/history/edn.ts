@@ -1,4 +1,5 @@
-// This file is imported on demand, so that only a history in EDN loads the parser.
+// Parses the events of a Jepsen history in EDN, Clojure's data notation, for `kvraft check`. This file is imported on
+// demand, so that only a history in EDN loads the parser.
 
 import { parseEDNString } from "edn-data";
 

@@ -1,5 +1,5 @@
-// Splits a history file into its events, each with its line number. It knows the syntax of the files, but not what
-// events mean.
+// Splits a history file, the record of client operations that `kvraft check` reads, into its events, each with its line
+// number. It knows the syntax of the files, but not what events mean.
 
 import { HistoryError } from "../../../sim/internal.js";
 

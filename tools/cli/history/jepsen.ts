@@ -1,6 +1,6 @@
-// Translates Jepsen's events into kvraft's, which have a key, a time and string values.
-// A read becomes a get and a write a put. The time of a translated event is its position, because Jepsen orders by
-// position.
+// Translates the events of a Jepsen history for `kvraft check` into kvraft's, which have a key, a time and string
+// values. A read becomes a get and a write a put. The time of a translated event is its position, because Jepsen orders
+// by position.
 
 import { HistoryError, type HistoryEvent } from "../../../sim/internal.js";
 import { errorAt, show, type Entry, type HistoryFile } from "./entries.js";

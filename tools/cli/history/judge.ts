@@ -1,4 +1,5 @@
-// Checks a parsed history file, and words the result in terms of the file's lines and the command's flags.
+// Checks a parsed history file for linearizability, for `kvraft check`, and words the result in terms of the file's
+// lines and the command's flags.
 
 import { checkLinearizable, HistoryError } from "../../../sim/internal.js";
 import type { CheckOptions, CheckResult, HistoryEvent } from "../../../sim/internal.js";

@@ -1,3 +1,5 @@
+// `kvraft list`, `watch` and `txn`, the commands that work on several keys. store.ts has the commands for one key.
+
 import type { Command } from "commander";
 
 import {

@@ -1,3 +1,6 @@
+// `kvraft lock` and `kvraft elect`, which acquire a distributed lock, run a command, and release the lock, like
+// flock(1). Without a command they print the lock's holder. locked-command.ts runs the command's process.
+
 import { hostname } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 

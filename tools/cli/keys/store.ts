@@ -1,3 +1,6 @@
+// The subcommands of `kvraft` that read or write one key, such as `get` and `put`. Each validates its arguments, calls
+// the Clerk (the key/value client), and returns its result both as text and as JSON.
+
 import type { Command } from "commander";
 
 import { MAX_TTL_MS } from "../../../kvraft/commands.js";

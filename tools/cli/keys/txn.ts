@@ -1,3 +1,9 @@
+// The parser of the small language of `kvraft txn`, whose lines are comparisons and operations:
+//
+//     if value stock = 1
+//     then put stock 0
+//     else get sold
+
 import { MAX_TTL_MS } from "../../../kvraft/commands.js";
 import type { Comparison, TxnOp, Value } from "../../../kvraft/internal.js";
 import { InvalidArgumentError, nearest } from "../../../runtime/index.js";

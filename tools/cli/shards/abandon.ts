@@ -1,5 +1,6 @@
-// `kvraft shards leave NAME --abandon`. Unlike the other changes, this command does the work itself, because only it
-// has the backup.
+// `kvraft shards leave NAME --abandon`, which gives up a group of a sharded store whose machines are lost for good. Its
+// shards go to the other groups, empty or refilled from a backup. Unlike the other changes (change.ts), this command
+// does the work itself, because only it has the backup.
 
 import { boolean, integer, InvalidArgumentError, nonEmpty, setting } from "../../../runtime/index.js";
 import { MAX_FLOOR } from "../../../server/backup/floor.js";

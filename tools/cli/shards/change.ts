@@ -1,5 +1,5 @@
-// `kvraft shards join`, `leave` and `move`. The cluster's mover does the work, so these commands only request it and
-// watch.
+// `kvraft shards join`, `leave` and `move`, which change the groups that hold the shards of a sharded store. The
+// cluster moves the shards by itself, so these commands only request the change and show its progress.
 
 import { boolean, KvraftError, nonEmpty, setting } from "../../../runtime/index.js";
 import type { ShardChangeOptions } from "../../../server/shards/cluster-shards.js";
@@ -79,7 +79,7 @@ async function dutyOf({ client, limits }: ClientContext, name: string): Promise<
   for (let number = state.config.number - 1; group === undefined && number > 0; number--)
     group = (await controller.query(number, limits)).groups.find((each) => each.name === name);
   if (group === undefined) return null;
-  // A group that does not reply is not the map's, which has just replied.
+  // A group that does not reply does not hold the shard map, because that cluster has just replied.
   const [sample] = await controller.reports(
     { ...state, config: { ...state.config, groups: [group] }, placements: [] },
     limits,

@@ -1,3 +1,7 @@
+// `kvraft shards`, which shows and manages a sharded store: one whose keys are divided into shards, which live in
+// several clusters (groups). This file parses the action, and runs `init` and `where`. status.ts, change.ts and
+// abandon.ts have the other actions.
+
 import type { Command } from "commander";
 
 import {

@@ -40,13 +40,16 @@ const sumOf = (rows: readonly Figures[], field: keyof Figures): number =>
   rows.reduce((sum, row) => sum + (row[field] ?? 0), 0);
 
 function crowdedShard({ groups, shards }: ShardsStatus): Shard | undefined {
-  // A store with few shards is always uneven, and one with a silent group has no total.
+  // A store with few shards is always uneven, and the total is unknown while a group does not reply.
   if (shards.length < 4 || groups.some(({ error }) => error !== null)) return undefined;
   const least = Math.max(MIN_CROWD, CROWDED_FRACTION * sumOf(shards, "keys"));
   return shards.find(({ keys }) => (keys ?? 0) >= least);
 }
 
-/** Returns the most frequent folder in a sample of a shard's keys, or undefined if the user may not read them. */
+/**
+ * Returns the most frequent folder (a key's part before its first "/") in a sample of a shard's keys, or undefined if
+ * the user may not read them.
+ */
 async function mainFolder(
   { client, limits }: ClientContext,
   { shards }: ShardsStatus,

@@ -1,3 +1,5 @@
+// Formats names and durations for the tables of `kvraft usage`, `locks` and `leases`.
+
 import { cellOf } from "../keys/cells.js";
 
 const MAX_CELL_LENGTH = 100;

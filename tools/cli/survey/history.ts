@@ -1,4 +1,5 @@
-// The part of `kvraft usage` that concerns the history, which takes memory but belongs to no current key.
+// The part of `kvraft usage` that reports the size of the history, the earlier revisions of the keys, which takes
+// memory but belongs to no current key.
 
 import { KvraftError, type Clock } from "../../../runtime/index.js";
 import { bytes } from "../../../server/monitoring/figures.js";

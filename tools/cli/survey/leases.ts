@@ -1,3 +1,5 @@
+// `kvraft leases`, which lists a store's leases with their owners, TTLs and keys, or revokes one.
+
 import type { Command } from "commander";
 
 import type { Int64 } from "../../../kvraft/internal.js";

@@ -1,3 +1,6 @@
+// `kvraft locks`, which lists the holders and the number of waiters of each lock, semaphore, election and job. Each of
+// those is a wait queue with one key for each contender, and the oldest keys hold it. The command scans those keys.
+
 import type { Command } from "commander";
 
 import { claimOf } from "../../../kvraft/client/locks/claims.js";

@@ -1,4 +1,5 @@
-// What the commands that read a whole store have in common: the caller's permissions, long scans and progress.
+// Helpers for the commands that read a whole store (`usage`, `locks`, `leases` and `export`): the caller's permissions,
+// long scans and progress.
 
 import {
   CompactedError,
@@ -14,7 +15,7 @@ import { isOfDirectory, type StoreContext } from "../store-options.js";
 import type { Outside } from "../outside.js";
 import { ProgressBar } from "../progress.js";
 
-/** Whether a node has refused a request as unknown, as release 0.2.0 does with those of a survey. */
+/** Whether a node has refused a request as unknown, as release 0.2.0 does with the queries of a `Surveyor`. */
 export const isUnknownRequest = (error: unknown): boolean =>
   error instanceof RemoteError && (error.code === "HANDLER_FAILED" || error.code === "UNKNOWN_METHOD");
 

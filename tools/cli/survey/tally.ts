@@ -1,4 +1,4 @@
-// Adds up the sizes of keys in bounded memory.
+// Adds up the sizes of keys by prefix for `kvraft usage`, and finds the largest keys, in bounded memory.
 
 import type { SizeRow } from "../../../kvraft/survey.js";
 import { getOrMake } from "../../../runtime/index.js";

@@ -1,3 +1,6 @@
+// `kvraft usage`, which shows what fills a store, like du(1): the keys and bytes under each prefix, and the largest
+// keys.
+
 import type { Command } from "commander";
 
 import { ITEM_BYTES, toByteString } from "../../../kvraft/internal.js";

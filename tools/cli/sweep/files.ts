@@ -1,3 +1,6 @@
+// The files that `kvraft sweep` reads and writes: plans, the summary, and an HTML page for each failed run. A plan
+// describes one simulated run (its cluster, clients and faults), and is generated from a seed or read from JSON.
+
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 
@@ -18,7 +21,7 @@ export function readPlan(source: string, drawing: Drawing = { engine: "raft" }):
   return seed === null ? readPlanFile(source, checkOrdinaryPlan) : planOf(seed, drawing);
 }
 
-/** Tells the plan of a fleet from other plans, before either is validated. */
+/** Tells the plan of a fleet (several clusters, see fleet.ts) from other plans, before either is validated. */
 export function describesFleet(value: unknown): boolean {
   return Object.hasOwn(value ?? {}, "stores");
 }

@@ -1,5 +1,6 @@
-// The parts of `kvraft sweep` that differ for a fleet. Its runs have a log instead of a page, because the inspector
-// shows one cluster.
+// Replaying, shrinking and reporting for `kvraft sweep --fleet`. A fleet is a simulation of several clusters on reused
+// machines, with an operator who changes them. Its runs are recorded as a text log instead of an HTML page, because
+// that page shows only one cluster.
 
 import { InvalidArgumentError } from "../../../runtime/index.js";
 import { checkWritable, writeText } from "../../inspector/index.js";

@@ -1,3 +1,6 @@
+// The text that `kvraft sweep` prints: plans, failures, verdicts and coverage. A plan describes one simulated run (its
+// cluster, clients and faults), and is generated from a seed.
+
 import { shellWord } from "../../../runtime/index.js";
 import {
   describeChange,
@@ -13,7 +16,10 @@ import {
 } from "../../sweep/index.js";
 import type { Drawing, Shrunk, Tally, Unreached } from "../../sweep/runner/index.js";
 
-/** A short sweep of fleets misses hundreds of pairs. The summary file has all names. */
+/**
+ * A short sweep of fleets misses hundreds of pairs of features, so only this many unreached names are printed. The
+ * summary file has all.
+ */
 const MAX_NAMES = 100;
 
 /** Summarizes a plan in one line. */

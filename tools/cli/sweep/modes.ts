@@ -1,3 +1,5 @@
+// Checks that the flags of `kvraft sweep` fit together.
+
 import { flagOf, InvalidArgumentError } from "../../../runtime/index.js";
 import type { Texts } from "../command.js";
 

@@ -1,3 +1,6 @@
+// The file of `kvraft sweep --also`, which lists simulation seeds that once found a bug. A line might be `shards paxos
+// 4711 a move loses a write`.
+
 import { InvalidArgumentError } from "../../../runtime/index.js";
 import { ENGINE_NAMES, type EngineName } from "../../sweep/index.js";
 import { SWEEP_MODES, type SweepMode } from "../../sweep/runner/index.js";

@@ -1,4 +1,5 @@
-// Stored plans: failing runs that are kept as regression tests. A seed cannot serve for that, because its run changes
+// `kvraft sweep --plans`, which replays a folder of stored plans. Each describes a simulated run (its cluster, clients
+// and faults) that once failed, and is kept as a regression test. A seed cannot serve for that, because its run changes
 // with the plan generator.
 
 import { readdirSync } from "node:fs";

@@ -1,3 +1,7 @@
+// `kvraft sweep`, the command line of the deterministic simulation tests in tools/sweep. Each seed generates a plan: a
+// cluster, its clients' operations and its faults. The command runs many seeds and checks their invariants, replays one
+// run (--replay), or reduces a failing plan to a smaller one that still fails (--shrink).
+
 import { execFileSync } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
