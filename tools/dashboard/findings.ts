@@ -1,9 +1,14 @@
+// The dashboard's list of findings: what is wrong with the cluster, and what to do about it.
+
 import type { Finding } from "../../server/monitoring/findings.js";
 import { byId, el, fill } from "../inspector/page/dom.js";
 
 let shown = "";
 
-/** Updates the list only if it has changed, because an update ends a selection, and screen readers announce it. */
+/**
+ * Updates the list only if it has changed, because an update clears the user's text selection, and screen readers
+ * announce it.
+ */
 export function showFindings(findings: readonly Finding[]): void {
   if (shown === JSON.stringify(findings)) return;
   shown = JSON.stringify(findings);

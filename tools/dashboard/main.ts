@@ -1,3 +1,6 @@
+// The browser script of the status page that each node serves on its HTTP port. Every second it polls that node for the
+// status of all nodes, and redraws the findings, the tables and the charts in page.html.
+
 import type { ClientFlags } from "../../server/config/client-flags.js";
 import { bytes, count, percent, SHARD_GROUP_COLUMNS } from "../../server/monitoring/figures.js";
 import type { Report } from "../../server/monitoring/http.js";
@@ -9,8 +12,6 @@ import { defineColors, termColor, themeOf } from "../inspector/page/theme.js";
 import { showFindings } from "./findings.js";
 import { plot } from "./plot.js";
 import { learnersOf, roleOf } from "./roles.js";
-
-/** The cluster dashboard. Every second it polls the node that serves it for the status of all nodes. */
 
 const REFRESH_MS = 1000;
 const POINTS = 120;

@@ -1,3 +1,5 @@
+// The SVG line charts of the dashboard, the status page that a node serves.
+
 import { el } from "../inspector/page/dom.js";
 
 export interface Line {

@@ -1,3 +1,5 @@
+// Derives the role that the dashboard's table shows for each node from the nodes' statuses.
+
 import type { NodeView } from "../../server/monitoring/rates.js";
 
 /**

@@ -1,3 +1,6 @@
+// The terminal output of the demo (`npm start`). The simulation calls `Display.pause` at fixed steps of simulated time.
+// That call draws the cluster, handles the keyboard, and sleeps so that the run keeps pace with real time.
+
 import type { Pace, RunRecord } from "../../sim/internal.js";
 import type { EventLog } from "./event-log.js";
 import { isKeyAction, STEP_MS, type KeyControls } from "./key-controls.js";
@@ -37,7 +40,7 @@ export interface Outside {
 
 /** The real time between two frames of the live view. */
 const FRAME_MS = 100;
-/** A pause costs as much as 100 events, so a fast run without keys pauses only to print. */
+/** The step of a --fast run without key presses. A pause costs as much as 100 events, so it pauses only to print. */
 const FAST_STEP_MS = 1000;
 /** The interval at which a paused simulation polls the keyboard. */
 const KEY_MS = 30;

@@ -1,3 +1,6 @@
+// Observes the demo's simulated cluster, and turns its events into the lines and figures that the user sees: faults,
+// elections, throughput and recovery times. view.ts draws them, and summary.ts sums them up.
+
 import { termNumber, type CallStep } from "../inspector/index.js";
 import {
   describeAction,

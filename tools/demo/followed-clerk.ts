@@ -1,5 +1,6 @@
-// Tells the calls of one Clerk. It only observes: attempts and answers come from the messages on the network, and
-// duplicates from the results that the servers compute.
+// Narrates the calls of one Clerk (a key/value client) in the demo, with their retries and the duplicates that the
+// servers detect. It only observes: attempts and answers come from the messages on the network, and duplicates from the
+// results that the servers compute.
 
 import { BatchAt, batchesIn, EntryKind, Method, OkReplyAt, RequestArgsAt, Status } from "../../service/internal.js";
 import type { Reply } from "../../service/internal.js";
@@ -92,7 +93,8 @@ export class FollowedClerk implements ClusterObserver {
   }
 
   /**
-   * Tells the start of the call in flight, once. A call needs that line only if another event comes before its outcome.
+   * Reports the start of the call in flight, once. A call needs that line only if another event comes before its
+   * outcome.
    */
   announce(): void {
     const call = this.#call;
@@ -170,7 +172,7 @@ export class FollowedClerk implements ClusterObserver {
   }
 
   /**
-   * Tells of a duplicate if a write gets its first result again, or null because that result is no longer cached. A
+   * Reports a duplicate if a write gets its first result again, or null because that result is no longer cached. A
    * copy shows as another log entry, or only as another reply if the leader recognizes it without the log.
    */
   #onResult(atMs: number, server: string, write: Write, seenIn: keyof Write["copies"], revision: unknown): void {

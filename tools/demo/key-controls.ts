@@ -1,3 +1,5 @@
+// The keyboard commands with which the user of the demo crashes, isolates and heals the simulated servers.
+
 import { leaderOf } from "../inspector/index.js";
 import type { ServerView, ClusterAction } from "../sweep/index.js";
 import { MANUAL_FAULT_KEY } from "./event-log.js";

@@ -1,3 +1,6 @@
+// The entry point of the demo (`npm start`), which shows a simulated Raft cluster under faults in the terminal. This
+// file connects the real terminal, clock and signals, and run.ts runs the simulation.
+
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { checkWritable, inspectorHtml, writeText } from "../inspector/index.js";

@@ -1,3 +1,5 @@
+// The command line of the demo (`npm start`), which shows a simulated cluster under faults.
+
 import { homedir } from "node:os";
 
 import { Command, CommanderError, InvalidArgumentError, Option } from "commander";

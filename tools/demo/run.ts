@@ -1,3 +1,6 @@
+// Runs the demo from start to end: it makes the plan of faults and calls (plan.ts), simulates it with a live display,
+// and prints the summary and the command that repeats the run.
+
 import { InvalidArgumentError, shellWord } from "../../runtime/index.js";
 import { narrateCalls, planOfScript, recordPlan } from "../inspector/index.js";
 import { toJsonLines, type HistoryEvent } from "../../sim/internal.js";

@@ -1,3 +1,6 @@
+// The summary that the demo prints after its simulated run: operations, elections, faults, the slowest recovery, and
+// whether the clients' history was linearizable.
+
 import { checkLinearizable, type CheckResult, type HistoryEvent } from "../../sim/internal.js";
 import { leaderOf } from "../inspector/index.js";
 import { describeViolation, PASSING_FAULTS, INVARIANTS, type Outcome } from "../sweep/index.js";

@@ -1,3 +1,6 @@
+// Renders one frame of the demo's live view as lines of text: a row for each server with its role, log and links, then
+// the faults, the throughput and the latest events. display.ts writes those lines to the terminal.
+
 import { termNumber } from "../inspector/index.js";
 import type { ServerView } from "../sweep/index.js";
 import { BUCKET_MS, countDone, type EventLog, type DemoEvent } from "./event-log.js";

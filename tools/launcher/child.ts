@@ -1,3 +1,6 @@
+// A child process for tests and benchmarks. It collects the output, so that a caller can wait for a text, and a failure
+// can quote the last lines.
+
 import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { appendFileSync } from "node:fs";
@@ -111,7 +114,7 @@ export class Child {
     return this.ended;
   }
 
-  /** Resolves once its standard error contains `text`. Throws if it ends first. */
+  /** Resolves once its standard error contains `text`. Throws if it exits first. */
   async said(text: string): Promise<void> {
     while (!this.stderr.includes(text)) await this.moreOutput();
   }

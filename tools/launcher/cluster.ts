@@ -1,3 +1,5 @@
+// A cluster of real `kvraft serve` processes for tests and benchmarks, which start, kill and restart its nodes.
+
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
@@ -6,7 +8,10 @@ import type { NodeAddress, NodeConfig } from "../../server/internal.js";
 import { Program, type ProgramOptions } from "./program.js";
 import { within } from "./waiting.js";
 
-/** These limits only end a run that hangs. They leave room for a busy machine, and for a node with a large state. */
+/**
+ * The timeouts for a node's start and exit only catch a run that hangs. They leave room for a busy machine, and for a
+ * node with a large state.
+ */
 const START_MS = 90_000;
 const END_MS = 30_000;
 

@@ -1,4 +1,4 @@
-// Starts real processes for the tests, the judges, the benchmarks and the checks of deploy/. The package does not ship
+// Starts real processes for the tests, the benchmarks and the checks of deploy/. The package does not ship
 // it.
 
 export { Child } from "./child.js";

@@ -1,3 +1,5 @@
+// Copies the files of the npm package out of a built clone of the repository.
+//
 // In a clone, `kvraft` looks for changed sources at every start, and has files that users lack. So tests and benchmarks
 // start a copy of the package.
 

@@ -1,3 +1,5 @@
+// Finds free loopback ports for the nodes that tests and benchmarks start.
+
 import { createServer } from "node:net";
 
 import type { NodeAddress } from "../../server/internal.js";

@@ -1,3 +1,5 @@
+// Waits with a timeout in real time, for tests and benchmarks that run real processes.
+
 import { setTimeout as sleep } from "node:timers/promises";
 
 const POLL_MS = 20;

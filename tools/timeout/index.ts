@@ -1,4 +1,5 @@
-// A timeout that does not count scheduling delay, the time in which a thread is runnable but waits for a core.
+// A timeout for tests and simulated runs. It does not count scheduling delay, the time in which a thread is runnable
+// but waits for a core.
 //
 // A run in virtual time has the same result on a busy machine, so its timeout must not depend on the load. A limit on
 // CPU time would miss a run that hangs while idle. Only Linux reports the delay; on other systems this is a wall-clock
