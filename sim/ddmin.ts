@@ -1,6 +1,6 @@
 /**
- * Delta debugging (Zeller and Hildebrandt): leaves out halves, then quarters, down to single parts. `stillFails` runs a
- * candidate with the parts that are left, and adopts it if it fails in the same way.
+ * Shrinks a failing input by delta debugging (Zeller and Hildebrandt): it leaves out halves, then quarters, down to
+ * single parts. `stillFails` runs a candidate with the parts that are left, and adopts it if it fails in the same way.
  */
 export async function ddmin<T>(
   parts: readonly T[],

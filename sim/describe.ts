@@ -1,3 +1,5 @@
+// Formats values, operations and messages as short strings, for the checker's explanations and for recorded runs.
+
 import { HistoryValueAt, type HistoryList, type HistoryStep, type HistoryValue } from "./history.js";
 
 /** Quotes a string. If it is longer than `longest`, only its start and its end, which shows appends, are kept. */

@@ -1,4 +1,4 @@
-// The ways in which a simulation fails by itself.
+// The simulator's own errors (nondeterminism, deadlock and timeout), and helpers that add details to a run's error.
 
 import { KvraftError } from "../runtime/index.js";
 

@@ -1,8 +1,8 @@
 // The guard replaces Node's clocks, timers and randomness with stubs while a simulation's code runs.
 //
 // In strict mode a stub throws. With virtual globals it serves the call from the calling machine (globals/table.ts).
-// The guard also diverts unhandled errors from the process to the run. It is up only during a batch of events, in which
-// no foreign code runs, so other simulations, the test runner and the rest of the process are unaffected.
+// The guard also diverts unhandled errors from the process to the run. It is installed only during a batch of events,
+// in which no foreign code runs, so other simulations, the test runner and the rest of the process are unaffected.
 
 import { syncBuiltinESMExports } from "node:module";
 import { promisify } from "node:util";
@@ -71,7 +71,8 @@ function refuseRealStore(): Error | undefined {
 }
 
 /**
- * Keeps simulated code from real I/O, and from the real process. This stays for good, and leaves all other code alone.
+ * Keeps simulated code from real I/O, and from the real process. The wrappers are permanent, and leave all other code
+ * alone.
  */
 export function fenceOffRealWorld(): void {
   installFence(callingRun);
@@ -230,7 +231,7 @@ export function keepGuard(): void {
 }
 
 /**
- * Wraps the globals for good, so that a library that saves one from now on follows virtual globals too. At all other
+ * Wraps the globals permanently, so that a library that saves one from now on follows virtual globals too. At all other
  * times, also in a strict simulation, a wrapper behaves as the function that it wraps.
  */
 export function installStubsEarly(): void {

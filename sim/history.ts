@@ -1,3 +1,7 @@
+// The format of a history: the record of the clients' calls and results that the linearizability checker reads, as in
+// Jepsen. (The store's past revisions, also called its history, are unrelated.) This file has the event types, their
+// validation, and the `HistoryRecorder` with which a test writes a history.
+
 import { errorOf, isCount } from "../runtime/index.js";
 
 /**

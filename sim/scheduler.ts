@@ -2,8 +2,9 @@
 //
 // Each event runs in a real setImmediate callback of its own. Between two of those, Node drains its microtasks and its
 // nextTick queue, and reports unhandled rejections, so all effects of an event happen before virtual time moves on. The
-// callbacks are queued in batches. Node runs a batch without any foreign callback in between, so the guard stays up for
-// all of it. Between batches the event loop turns, which keeps real timers, sockets and the test runner alive.
+// callbacks are queued in batches. Node runs a batch without any foreign callback in between, so the guard (guard.ts),
+// which replaces Node's clocks, timers and randomness, stays installed for all of it. Between batches the event loop
+// turns, which keeps real timers, sockets and the test runner alive.
 //
 // With virtual globals, a rejection needs its handler before the next event, as in Node. Strict mode looks for
 // unhandled rejections only every 2,000 events, and at the end.
@@ -113,7 +114,7 @@ export class Scheduler implements GuardedRun {
     this.#queueBatch(FIRST_BATCH);
   }
 
-  /** The first failure counts, also if `main` has returned in the same event. */
+  /** Fails the run. The first failure counts, even if `main` has returned in the same event. */
   fail(error: unknown): void {
     this.#isDrained = false;
     if (this.#outcome?.ok !== false) this.#outcome = { ok: false, error };

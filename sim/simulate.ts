@@ -1,3 +1,6 @@
+// `simulate`, the entry point of the deterministic simulator. It gives a program a virtual clock and a seeded random
+// source, and lets the scheduler (scheduler.ts) run the program's timers in order.
+
 import {
   argument,
   checkOptions,

@@ -1,5 +1,5 @@
-// The warning of a run that has no time limit and seems stuck. Heartbeats and retries keep setting timers, so such a
-// run never ends in a deadlock. The check sets no timer and draws no random number, so it does not change the run.
+// Warns if a simulation has no time limit and seems stuck. Heartbeats and retries keep setting timers, so such a run
+// never ends in a deadlock. The check sets no timer and draws no random number, so it does not change the run.
 
 import { Internal, warnOutsideRun, type WaitReporter } from "../runtime/index.js";
 import { listRefusals, listUnder } from "./errors.js";

@@ -1,3 +1,6 @@
+// Memoization for the linearizability search (search.ts). A configuration is the set of steps that the search has put
+// in order so far, with the key's state after them.
+
 /**
  * The search's memo of dead-end configurations, keyed by a 64-bit hash that is given as two 32-bit halves.
  *

@@ -1,5 +1,5 @@
-// The option `missingAsEmpty`: a get that returns "" has found its key either absent or empty. The search needs one
-// value for each read, so the steps are rewritten before it starts.
+// Implements the linearizability checker's option `missingAsEmpty`: a get that returns "" has found its key either
+// absent or empty. The search needs one value for each read, so the steps are rewritten before it starts.
 //
 // If a history without revisions also writes "" to a key, `missingAsEmpty` may check the key's empty gets against its
 // values only, not against versions or the results of `cas` and `delete`.

@@ -1,3 +1,7 @@
+// The entry point of the linearizability checker. Its input is a history: a record of the clients' calls and results
+// (../history.ts). If the results include store revisions, revisions.ts checks the order that they give. Otherwise
+// search.ts looks for a valid order for each key, and shrink.ts reduces a violation to a few operations.
+
 import {
   argument,
   checkOptions,
@@ -88,20 +92,26 @@ export interface CheckResult {
 const NO_SUCCESS = "No operation succeeded, so the verdict proves little.";
 
 const DEFAULT_MAX_NODES = 5_000_000;
-/** All keys get a small budget first, then a larger one: a key that is easily seen to be wrong is found early. */
+/**
+ * All keys get a small budget first, then a larger one: an obvious violation is then found before a hard key uses up
+ * the time.
+ */
 const EARLY_BUDGETS = [20_000, 400_000];
 
-// Taken when the module is loaded: a simulation forbids the global clock while it runs, also to what it calls.
+// The real clock is saved when the module loads, because the global one throws while a simulation runs.
 const wallNow = performance.now.bind(performance);
 
 interface Partition {
   readonly key: string;
   readonly steps: Step[];
-  /** Replaces the beginning that all keys share. */
+  /** Overrides the initial state that all keys share. */
   readonly beginning?: Beginning;
 }
 
-/** Linearizability is local (Herlihy and Wing): a history has it if each key's part has it. Small parts first. */
+/**
+ * Linearizability is local (Herlihy and Wing): a history is linearizable if each key's part is. Returns the smallest
+ * parts first.
+ */
 function partitionByKey(operations: readonly Operation[]): Partition[] {
   const partitions = new Map<string, Partition>();
   for (const operation of operations) {
@@ -128,7 +138,7 @@ function decide(
   const first = new Search(problem, new SeededRandom(1));
   const verdict = first.run(budget, isExpired);
   if (verdict !== "not-linearizable") return { verdict, nodes: first.nodes, stuckAt: -1 };
-  // Two configurations may have had the same random key: confirmed with others, that is as good as excluded.
+  // A hash collision in the memo could have hidden a valid order, so a search with other hash keys must confirm it.
   const second = new Search(problem, new SeededRandom(2));
   const confirmed = second.run(first.nodes * 2 + 10_000, isExpired);
   const stuckAt = Math.max(first.stuckAt, second.stuckAt);
@@ -268,7 +278,7 @@ function checkRevisions(
   return { ...judgement, ...counts, window, counterexample };
 }
 
-/** What a result says about a key that is not linearizable. */
+/** Returns the counterexample and the explanation for a key that is not linearizable. */
 function refute(
   { key, steps }: Partition,
   stuckAt: number,

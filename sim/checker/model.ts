@@ -1,3 +1,9 @@
+// The linearizability checker's model of a single key. `stepOf` turns a recorded operation into a step: a condition on
+// the key and an effect. `compile` packs one key's steps into arrays, and the search (search.ts) runs them with
+// `apply`.
+//
+// For example, a cas from "a" to "b" becomes a SWAP step if it succeeded, and a DIFFERS step if it was refused.
+
 import { getOrMake } from "../../runtime/index.js";
 import { NEVER, type Operation } from "./operations.js";
 import { ABSENT, ValueTree } from "./values.js";

@@ -1,3 +1,6 @@
+// The first stage of the linearizability checker: it pairs the events of a history (the record of the clients' calls)
+// into operations, each with its invocation and its completion.
+
 import { HistoryError, validateEvent, type HistoryEvent, type HistoryFunction, type HistoryValue } from "../history.js";
 
 /** `ret` of an operation that never returned: it may take effect at any later time, or never. */

@@ -1,3 +1,6 @@
+// The mutable state of the linearizability search (search.ts). A step is one operation on the key (model.ts), and
+// placing a step appends it to the order that the search is trying.
+
 import type { Random } from "../../runtime/index.js";
 import { ConfigSet } from "./config-set.js";
 import { LinkedLists } from "./lists.js";
@@ -38,9 +41,9 @@ export class Placement {
   readonly optional: number;
   // Lists of the unplaced steps that must return, in return order. Each list ends at `end`. There are lists of:
   // - all such steps;
-  // - those that need a certain value (with versions: a certain version);
-  // - with versions, those that also need a certain value;
-  // - without versions, those that overwrite the key unconditionally.
+  // - observers, which need a certain value (with versions: a certain version);
+  // - with versions, seers, which also need a certain value;
+  // - without versions, resets, which overwrite the key unconditionally.
   readonly returns: LinkedLists;
   readonly observers: LinkedLists;
   readonly seers: LinkedLists;

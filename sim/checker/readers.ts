@@ -1,3 +1,6 @@
+// Precomputes how late each put's value can still be read. The linearizability search uses this to place a put together
+// with all its readers (pruning rule 7 in search.ts). A position is an index among the history's events in time order.
+
 import { bisect, lowerBound } from "../../runtime/index.js";
 import { DIFFERS, READ, REMOVE, SWAP, WRITE, type Problem } from "./model.js";
 import { NEVER } from "./operations.js";

@@ -1,3 +1,6 @@
+// The second half of the linearizability check for a history of calls whose results include store revisions.
+// revisions.ts has checked that the revisions respect real time, and this file checks the results against a model.
+
 import { getOrMake } from "../../runtime/index.js";
 import { HistoryValueAt, type HistoryValue } from "../history.js";
 import type { Operation } from "./operations.js";

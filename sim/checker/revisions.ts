@@ -1,3 +1,8 @@
+// The linearizability check for a history of calls whose results include store revisions. The revisions give the order
+// of the operations, so the check compares that order with real time, and then replays it on a model (replay.ts).
+//
+// For example, a read that returns revision 6 is stale if another call had returned revision 7 before the read began.
+
 import { describeValue } from "../describe.js";
 import { HistoryError, type HistoryList } from "../history.js";
 import { NEVER, type Operation } from "./operations.js";
@@ -8,9 +13,9 @@ import { milliseconds, timeline } from "./timeline.js";
 
 /** What is wrong with a history whose answers name their revisions. */
 export type Reason =
-  /** It saw a revision older than one that was known before it was called. */
+  /** An operation saw a revision older than one that a client had seen before the operation was called. */
   | "stale answer"
-  /** It made a revision that was known before it was called. */
+  /** A write created a revision that a client had seen before the write was called. */
   | "write into the past"
   | "revision made twice"
   | Unexplained["reason"];

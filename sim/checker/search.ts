@@ -1,3 +1,6 @@
+// The core of the linearizability checker, for histories without store revisions. index.ts runs it for each key. A step
+// is one operation on that key (model.ts), and an observer is a step that requires a certain value or version.
+
 import type { Random } from "../../runtime/index.js";
 import { APPEND, apply, DIFFERS, READ_VERSION, REMOVE, SWAP, WRITE, type Problem } from "./model.js";
 import type { LinkedLists } from "./lists.js";

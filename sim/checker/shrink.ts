@@ -1,3 +1,6 @@
+// The last stage of the linearizability checker. Once the search has rejected a key's operations (its steps), this file
+// finds the few that contradict each other, so that timeline.ts can show them.
+
 import { bisect, SeededRandom } from "../../runtime/index.js";
 import { compile, countsVersions, isPure, PUT_IF, READ, READ_VERSION, REMOVE, SWAP, WRITE } from "./model.js";
 import type { Beginning, Step } from "./model.js";

@@ -1,3 +1,6 @@
+// The sequential model of the whole store. The linearizability checker replays recorded operations on it in revision
+// order (replay.ts), and `differenceOf` compares each recorded result with the model's.
+
 import { HistoryStepAt, type HistoryList, type HistoryRange, type HistoryStep, type HistoryValue } from "../history.js";
 import type { Operation } from "./operations.js";
 

@@ -1,3 +1,5 @@
+// Formats a counterexample of the linearizability checker as text, with one line and one time bar for each operation.
+
 import { describeValue } from "../describe.js";
 import { NEVER, type Operation } from "./operations.js";
 import type { Counterexample } from "./shrink.js";

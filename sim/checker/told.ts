@@ -1,3 +1,6 @@
+// A heuristic of the linearizability checker. If no recorded result explains a store revision, replay.ts has to guess
+// which write created it. What later results have revealed ("told") about each key shows which guess to try first.
+
 import { getOrMake, lowerBound } from "../../runtime/index.js";
 import type { HistoryList, HistoryRange } from "../history.js";
 import type { Operation } from "./operations.js";

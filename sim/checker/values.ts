@@ -1,3 +1,5 @@
+// Represents a key's values for the linearizability search, so that it compares integers and never builds a string.
+
 /** Id of "the key is absent". */
 export const ABSENT = 0;
 /** The id shared by all values that no operation of the history can distinguish. */

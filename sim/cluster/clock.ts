@@ -10,8 +10,8 @@ interface Timer {
 
 /**
  * The clock of one machine. It may drift and jump relative to virtual time, but a process sees it as monotonic: after a
- * backward jump it stands still until it has caught up. Each boot gets its own view, whose timers are cancelled when
- * that boot ends.
+ * backward jump it stands still until it has caught up. Each boot (one run of the machine's process) gets its own view,
+ * whose timers are cancelled when that boot ends.
  */
 export class MachineClock {
   readonly #simClock: Clock;

@@ -1,3 +1,6 @@
+// A simulated cluster for any protocol. `startCluster` runs a server program on several machines (machine.ts) on one
+// simulated network, and returns the `Cluster` through which a test crashes machines and cuts links.
+
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { checkOptions, emitWarning, Internal, type Runtime } from "../../runtime/index.js";
 import { describeData } from "../describe.js";

@@ -1,3 +1,6 @@
+// One machine of a simulated cluster, which a test can crash, pause and restart. A boot is one run of the machine's
+// program, from a start to the next crash. Each boot gets a new `Process`, and only the disk's data carries over.
+
 import { Server, type ClientEnd, type Service } from "../../labrpc/internal.js";
 import {
   checkOptions,
@@ -66,7 +69,7 @@ const DISK_OPTIONS = [...Object.keys(instantDisk), "blockBytes", "bytesPerMs", "
 
 let hasWarnedOfServe = false;
 
-/** Release 0.3.0 replaced the earlier services, so a program may mean either. */
+/** In release 0.3.0 a second `serve` replaced the earlier services, so a program may mean to replace or to add. */
 function warnOfSecondServe(): void {
   if (hasWarnedOfServe) return;
   hasWarnedOfServe = true;
@@ -101,9 +104,9 @@ export abstract class Machine {
   #pauses = 0;
   /** Null unless the simulation has virtual globals. */
   readonly #scopes = runningScopes();
-  /** What the globals stand for in the current boot. */
+  /** The clock, random source and `exit` that Node's globals use in the current boot. */
   #scope: Scope | null = null;
-  /** Describe the operations that wait in the current boot. */
+  /** The functions that describe what the current boot waits for, for the error of a stuck run. */
   #reporters = new Set<() => string[]>();
 
   constructor(number: number, { runtime, network, servers, name, disk = {}, processor }: MachineContext) {

@@ -1,3 +1,5 @@
+// One file of the simulated disk (sim-disk.ts). It keeps synced and unsynced data apart, to simulate a power loss.
+
 /** A change that is not known to be durable. */
 export type Change =
   | { readonly kind: "write"; readonly position: number; readonly bytes: Uint8Array }

@@ -1,12 +1,15 @@
+// Decides at random what a power loss does to each unsynced write of a simulated file: the write is dropped, kept or
+// torn, or it only extends the file with zeros.
+
 import type { Random } from "../../runtime/index.js";
 import type { Change, Inode } from "./file.js";
 
-/** The probabilities of what happens to an unsynced change on power loss. */
+/** The cumulative probabilities of what happens to an unsynced change on power loss. */
 const DROPPED = 0.3;
 const WHOLE = 0.6;
 const TORN = 0.85;
 
-/** Leaves in a file what a power loss may leave of its changes that were not synced. */
+/** Applies a power loss to one file. */
 export function loseContent(inode: Inode, blockBytes: number, random: Random): void {
   for (const change of inode.pending) {
     const asOne = change.kind === "truncate" || change.bytes.length <= blockBytes || random.next() < 0.5;

@@ -1,3 +1,5 @@
+// The latency model of a simulated machine's disk. A test makes the disk slow or hung through `machine.timing`.
+
 import { emitWarning, type Clock, type Random } from "../../runtime/index.js";
 import { within } from "../net/index.js";
 import type { DiskOperation } from "./sim-disk.js";

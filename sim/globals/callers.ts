@@ -1,4 +1,5 @@
-// Finds out from the stack which code has called a global.
+// Finds out from the stack which code has called a global such as `Date.now`. The simulator uses this to exempt the
+// test runner's calls from its checks, and to name the offending file in an error.
 
 export type AnyFunction = (...args: never[]) => unknown;
 

@@ -1,4 +1,5 @@
-// The less usual ways to read the time: Intl, Temporal and the timestamps of events.
+// Makes the less usual ways to read the time follow a simulation's virtual clock: Intl, Temporal and the timestamps of
+// events. table.ts has the usual ones, such as `Date.now`.
 
 import { Patch } from "./patch.js";
 import type { Scopes } from "./scope.js";
@@ -52,7 +53,7 @@ function formatToParts(this: Intl.DateTimeFormat, date: unknown = Date.now()): u
 
 const eventTimes = new WeakMap<Event, number>();
 
-/** The creation of an event cannot be observed, so it has the time at which this is first read. */
+/** The creation of an event cannot be observed, so an event gets the time at which its `timeStamp` is first read. */
 function timeStampOf(this: Event): unknown {
   if (!eventTimes.has(this)) eventTimes.set(this, performance.now());
   return eventTimes.get(this);

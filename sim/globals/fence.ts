@@ -1,5 +1,6 @@
-// Refuses the real I/O of simulated code before it happens. The run fails, and the call never completes, as on a
-// crashed machine. Throwing would not do, because a loop that retries at once would keep the run from ending.
+// The fence: wrappers around Node's file, network and process functions, which refuse the real I/O of simulated code
+// before it happens. Calls from other code pass through. After a refusal the run fails, and the call never completes,
+// as on a crashed machine. Throwing would not do, because a loop that retries at once would keep the run from ending.
 
 import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
@@ -11,8 +12,8 @@ import type { StandIns, WrappedCall } from "./scope.js";
 import { ifSimulated, wrap, type Answer, type CallingRun } from "./wrap.js";
 
 /**
- * Jest loads this module for each test file, but shares Node's modules. So they are wrapped once, and ask the latest
- * copy.
+ * Jest loads this module for each test file, but shares Node's modules. So Node's functions are wrapped once, and the
+ * wrappers ask the latest copy of this module which run is calling.
  */
 const LATEST = Symbol.for("kvraft.callingRun");
 const INTERCEPTED = Symbol.for("kvraft.intercepted");
@@ -33,7 +34,7 @@ const throws: Refused = (_self, error) => {
   throw error;
 };
 
-/** A function that a test has put in the place of one of these since is its fake, and does no real I/O. */
+/** The functions as they were when this module loaded. If one differs later, it is a test's fake and does no I/O. */
 const loaded = new Map<object, object>([
   [fs, Object.getOwnPropertyDescriptors(fs)],
   [fs.promises, Object.getOwnPropertyDescriptors(fs.promises)],
@@ -41,7 +42,8 @@ const loaded = new Map<object, object>([
 ]);
 
 /**
- * Attempts to wrap the functions that were fakes the last time. Under Jest, each test file has a `fetch` of its own.
+ * The wrapping to retry at the next run, for functions that were fakes the last time. Under Jest, each test file has a
+ * `fetch` of its own.
  */
 let postponed: (() => void)[] = [fenceFetch];
 
@@ -60,7 +62,10 @@ export function installFence(ownRun: CallingRun): void {
   if (attempts.length > 0) syncBuiltinESMExports();
 }
 
-/** Wraps the functions that have these stand-ins, so that every run can serve them. `fetch` is wrapped already. */
+/**
+ * Wraps the functions that have these stand-ins (simulated implementations), so that every run can serve them. `fetch`
+ * is wrapped already.
+ */
 export function intercept(standIns: StandIns): void {
   if (!(INTERCEPTED in shared)) Object.defineProperty(shared, INTERCEPTED, { value: new WeakSet() });
   const intercepted = shared[INTERCEPTED] as WeakSet<object>;
@@ -174,7 +179,7 @@ function fenceOthers(): void {
   fence(process.getBuiltinModule("node:http").ServerResponse.prototype, "writeHead", withVirtualDate);
 }
 
-/** Its pool of connections would send a request later, as code of no run. */
+/** `fetch` needs its own wrapper, because its connection pool would send the request later, outside any run. */
 function fenceFetch(): void {
   const answer = standInOr(globalThis, "fetch", refusing(NETWORK_IO, neverSettles));
   fence(globalThis, "fetch", (call) =>
@@ -182,14 +187,17 @@ function fenceFetch(): void {
   );
 }
 
-/** A `data:` URL does not, and neither does undici's MockAgent. */
+/** Whether a call of `fetch` would use the network. A `data:` URL does not, and neither does undici's MockAgent. */
 function usesNetwork([input, options]: readonly unknown[]): boolean {
   const dispatcher: unknown = Reflect.get(Object(options), "dispatcher") ?? Reflect.get(globalThis, GLOBAL_DISPATCHER);
   const url = String(Reflect.get(Object(input), "url") ?? input);
   return /^\s*https?:/i.test(url) && !Object(dispatcher).constructor.name.startsWith("Mock");
 }
 
-/** Node would take the header from the real clock, and cache it with a real timer. That would fail HTTP in memory. */
+/**
+ * Sets a response's Date header from virtual time. Node would read the real clock and cache the header with a real
+ * timer, which would fail a run that serves HTTP in memory.
+ */
 const withVirtualDate = ifSimulated<ServerResponse>(callingRun, ({ self, args, proceed }, scopes) => {
   if (!self.sendDate || self.headersSent || self.hasHeader("date")) return proceed();
   const date = new Date(scopes.current.timeOfDay()).toUTCString();

@@ -1,5 +1,5 @@
-// `process.exit` and the listeners of signals belong to the simulated machine whose code calls them, not to the test's
-// process.
+// Wraps `process.exit`, `process.kill` and the listeners of signals. In a simulation with virtual globals, they act on
+// the simulated machine whose code calls them, not on the test's process.
 
 import { EventEmitter } from "node:events";
 import { syncBuiltinESMExports } from "node:module";
@@ -23,8 +23,8 @@ const STANDARD_SOURCE = /process\.reallyExit|process\._kill|process\.exit unexpe
 
 const wrappers = new WeakSet<object>();
 /**
- * The call that is on its way to Node's function, such as "emit SIGTERM". An earlier wrapper on that way must not
- * answer it again.
+ * The call that is on its way to Node's function, such as "emit SIGTERM". An older wrapper that the call passes through
+ * must not handle it again.
  */
 let forwarded = "";
 

@@ -1,5 +1,5 @@
-// The random functions of `crypto`, on a seeded source. Each calls the real function first, so that it refuses what
-// Node refuses.
+// The random functions of `crypto` for simulated code. They use the calling machine's seeded source, so runs repeat.
+// Each calls the real function first, so that it refuses what Node refuses.
 
 import nodeCrypto from "node:crypto";
 

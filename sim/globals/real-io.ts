@@ -1,7 +1,7 @@
 // Notices when simulated code starts something that finishes in real time: file or network I/O, a job in the thread
 // pool, or a real timer. Virtual time would not wait for it, so the program would seem to hang while the test went on.
-// fence.ts refuses the I/O among that, and a hook notices the rest, and the calls of functions that were saved before
-// the fence stood.
+// fence.ts refuses the I/O beforehand, by wrapping Node's functions. The async hook in this file notices the rest,
+// including calls of functions that a library saved before they were wrapped.
 
 import { createHook, type AsyncHook, type HookCallbacks } from "node:async_hooks";
 

@@ -1,5 +1,6 @@
-// Decides whose clock, randomness and process a virtual global uses. An AsyncLocalStorage carries that along with the
-// calling code.
+// With virtual globals, functions such as `setTimeout` and `Date.now` act on the simulated machine whose code calls
+// them. A scope holds the clock, random source and `exit` of one boot, which is one run of a machine's process. An
+// AsyncLocalStorage carries the scope along with the calling code.
 
 import { AsyncLocalStorage } from "node:async_hooks";
 
@@ -44,8 +45,8 @@ export interface WrappedCall<This = unknown> {
 export type StandIns = ReadonlyMap<object, Readonly<Record<string, (call: WrappedCall<never>) => unknown>>>;
 
 /**
- * All runs share one storage, because Node 20 keeps a property name for each. The first makes it, because a browser has
- * none.
+ * All runs share one storage, because Node 20 keeps a property name for each. The first run creates it, because a
+ * browser has no AsyncLocalStorage.
  */
 let storage: AsyncLocalStorage<{ readonly owner: Scopes; readonly scope: Scope }> | undefined;
 let reachableRuns = 0;
@@ -61,8 +62,8 @@ const forgottenRuns = new FinalizationRegistry(() => {
 const unwinding = new WeakSet<object>();
 
 /**
- * Marks an error whose cause has been dealt with, and which only stops the code that gets it. Nobody needs to handle
- * it.
+ * Marks an error whose cause has been dealt with, and which only stops the code that gets it. It does not count as an
+ * uncaught error.
  */
 export function asUnwinding(error: Error): Error {
   unwinding.add(error);
@@ -71,7 +72,7 @@ export function asUnwinding(error: Error): Error {
 
 export const isUnwinding = (error: unknown): boolean => unwinding.has(error as object);
 
-/** Returns the run that has started the calling code, also between its batches and after its end. */
+/** Returns the run that has started the calling code, even between its batches of events and after its end. */
 export function enteredScopes(): Scopes | null {
   const entered = storage?.getStore();
   if (entered === undefined) return null;
@@ -79,7 +80,7 @@ export function enteredScopes(): Scopes | null {
   return owner.hasEnded && owner.hasTestHooks && scope === owner.main ? null : owner;
 }
 
-/** Runs `act`, and all that it starts, as code of no run. */
+/** Runs `act`, and all that it starts, outside any simulation. */
 export function outsideScopes<T>(act: () => T): T {
   return storage === undefined ? act() : storage.exit(act);
 }

@@ -1,4 +1,5 @@
-// Node's timers on a simulated clock, in their callback and promise forms.
+// Node's timers on a simulated clock, in their callback and promise forms. Simulated code gets them in place of the
+// real ones if its run has virtual globals (table.ts).
 
 import { AsyncResource } from "node:async_hooks";
 import timersPromises from "node:timers/promises";

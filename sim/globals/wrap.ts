@@ -1,4 +1,5 @@
-// Wraps functions of Node for good. The guard's stubs stand only during a run's batches, but a library may save a
+// Wraps functions of Node permanently, so that simulated code cannot do real I/O or exit the real process. The stubs of
+// ../guard.ts are not enough: they are installed only while a run executes its events, but a library may save a
 // function earlier, and a promise from outside may wake a program after its run has ended.
 
 import { Patch } from "./patch.js";
@@ -31,7 +32,7 @@ export function wrap<This>(holder: object, key: string, answer: Answer<This>): b
   return true;
 }
 
-/** Returns an answer for the calls of simulated code. All others proceed. */
+/** Returns a handler that passes the calls of simulated code to `answer`, and all others to the real function. */
 export function ifSimulated<This>(
   callingRun: CallingRun,
   answer: (call: WrappedCall<This>, scopes: Scopes) => unknown,

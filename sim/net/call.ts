@@ -4,7 +4,10 @@ import type { NetLoss, NetMessage } from "./message.js";
 import type { Delivery } from "./conditions.js";
 import type { Fabric, Handled, Host, Link } from "./host.js";
 
-/** One RPC, from its request to the single reply that its caller receives. */
+/**
+ * One RPC on the simulated network, from its request to the single reply that its caller receives. `LinkNetwork`
+ * creates one for each call. Both messages pass through `travel`, which applies the link's cuts, loss and delay.
+ */
 export class LinkCall implements Handled {
   readonly from: Host;
   readonly to: Host;

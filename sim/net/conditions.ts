@@ -1,3 +1,5 @@
+// The fault model of the simulated network: a link's latency, loss and duplication, and what they do to one message.
+
 import { InvalidArgumentError, mustBe, number, positive, someOf } from "../../runtime/index.js";
 
 /**

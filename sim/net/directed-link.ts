@@ -6,8 +6,9 @@ const FIRST_PAUSE_MS = 200;
 const LONGEST_PAUSE_MS = 60_000;
 
 /**
- * One direction of a TCP connection: data arrives once and in order. Data that meets a cut link or a powered-off
- * machine is retransmitted with exponential backoff. Random loss only delays data, by the initial backoff.
+ * One direction of a simulated TCP connection (sockets.ts): data arrives once and in order. Data that meets a cut link
+ * or a powered-off machine is retransmitted with exponential backoff. Random loss only delays data, by the initial
+ * backoff.
  */
 export class DirectedLink {
   readonly link: Link;

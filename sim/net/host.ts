@@ -1,3 +1,6 @@
+// The hosts of the simulated network (network.ts), and the directed links between them. A boot is one run of a host's
+// process, up to its next crash.
+
 import { forkRandom, Internal, type Clock, type Random } from "../../runtime/index.js";
 import type { ClientEnd, Refusals, Server } from "../../labrpc/internal.js";
 import type { Delivery, LinkConditions } from "./conditions.js";

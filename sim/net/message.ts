@@ -1,3 +1,5 @@
+// The types with which a test or a recorder observes the messages of the simulated network, and drops or delays them.
+
 import type { RemoteError } from "../../labrpc/internal.js";
 
 /** The direction of a simulated message: an RPC's request, or its reply. */

@@ -1,5 +1,5 @@
-// Writes the pages and plans of simulated runs to the real disk. It is a module of its own, because sim/ also runs in a
-// browser.
+// Writes the HTML pages and replay plans of simulated runs to the real disk. It is a module of its own, because sim/
+// also runs in a browser.
 
 import {
   accessSync,

@@ -1,3 +1,5 @@
+// Reports the network partitions of a simulated cluster to a `RunRecorder`, so that the run's HTML page shows them.
+
 import type { RunRecorder } from "./recorder.js";
 
 type Direction = readonly [from: number, to: number];

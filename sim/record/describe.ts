@@ -1,3 +1,6 @@
+// Formats the store's log entries, queries and results as short strings, such as `put a "1"`. A recorded run keeps
+// these strings, and the inspector (the HTML page that shows the run) displays them.
+
 import { decode } from "../../runtime/index.js";
 import {
   AppendAt,
@@ -216,7 +219,7 @@ function describeAnswer(answer: Result): string {
   return found === null ? "absent" : describeFound(found);
 }
 
-/** A value and its version, or what a revision held. */
+/** Describes a result that is an array. The array does not name its kind, so the types of its fields decide. */
 function describeFound(found: readonly unknown[]): string {
   const [first, second, third] = found;
   if (typeof first === "boolean") return `${first ? "done" : "not done"}, revision ${String(second)}`;

@@ -1,3 +1,7 @@
+// The JSON format of a recorded simulation. `RunRecorder` writes it, and the inspector (the HTML page that shows a run)
+// reads it. To keep a record small, events are stored as columns, and each string is stored once: a "text" in an event
+// is an index into `texts`. Begin with `RunRecord`.
+
 import { errorOf } from "../../runtime/index.js";
 
 /** Thrown if a recorded run cannot be read. Code `BAD_RECORD`. */

@@ -2,7 +2,8 @@ import { decodeMembers, EntryType, type Entry, type MemberList } from "../../raf
 import { decode, getOrMake } from "../../runtime/index.js";
 
 /**
- * Stores each string and each entry of a record once, because the same command is sent to and stored on every server.
+ * Stores each string and each log entry of a recorded run once, because the same command is sent to and stored on every
+ * server.
  */
 export class Interner {
   readonly texts: string[] = [];

@@ -1,5 +1,5 @@
-// Converts stored states to logs for recorders and tests. An instance without a vote is shown as a no-op without an
-// author.
+// Converts the stored state and the writes of a Raft or Paxos server to one form of log, for recorders and tests. A
+// Paxos instance without a vote (a hole) is shown as a no-op of term 0.
 
 import { entryOf, EntryType, HeadAt, makeEntry, snapshotOf } from "../../consensus/index.js";
 import type { Entry, Message, ReplicaEffect, RequestMessage } from "../../consensus/index.js";

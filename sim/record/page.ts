@@ -1,3 +1,5 @@
+// Embeds a recorded run in the inspector: a self-contained HTML page (tools/inspector) that shows the run in a browser.
+
 import { readFileSync } from "node:fs";
 
 import { errorOf } from "../../runtime/index.js";

@@ -1,3 +1,6 @@
+// Collects the events of a simulated run (messages, server states, client calls and faults) in the format of format.ts.
+// The inspector, an HTML page, shows the record. An actor is a server or a client, identified by a number.
+
 import { checkOptions, concatBytes, Internal } from "../../runtime/index.js";
 import { describeValue } from "../describe.js";
 import { checkLinearizable } from "../checker/index.js";

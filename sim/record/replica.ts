@@ -1,3 +1,5 @@
+// Connects a simulated Raft or Paxos server to a `RunRecorder`, so that the run's HTML page shows its role and log.
+
 import { OBSERVER_SOURCE, type ObserverSource, type ReplicaObserver } from "../../consensus/index.js";
 import type { Entry, Message, ReplicaState, RequestMessage } from "../../consensus/index.js";
 import { HOLE, logChanges } from "./logs.js";

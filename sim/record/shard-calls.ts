@@ -1,3 +1,5 @@
+// Formats the calls and results of a sharded store as short strings for a recorded run. describe.ts does the others.
+
 import {
   AdminCommandAt,
   DropAt,

@@ -25,8 +25,8 @@ import type { Interner } from "./interner.js";
 import { textOf, type KvEntry } from "./describe.js";
 
 /**
- * Mirrors one server's store by applying the same entries to a second store. This is the only way to see which writes
- * of a retried request took effect.
+ * Mirrors one server's store for `RunRecorder`, by applying the same log entries to a second store. This is the only
+ * way to see which writes of a retried request took effect.
  */
 export class StoreReplica {
   #store = new GroupStore();

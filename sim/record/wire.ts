@@ -1,3 +1,5 @@
+// Converts the payload of an RPC to the compact form in which a recorded run stores it (`MESSAGE_FIELDS` in format.ts).
+
 import type { Query, WriteOp } from "../../kvraft/internal.js";
 import { RequestArgsAt, type Result, type Slot } from "../../service/internal.js";
 import { assert } from "../../runtime/index.js";
