@@ -1,12 +1,12 @@
-// Observes the methods of a Clerk. The page shows the calls, and `chaos` learns from them when and for how long a fault
-// hurts.
+// Intercepts the calls of a Clerk in a `simulateStore` test. The HTML page of a failed seed shows the calls. The fault
+// injector (chaos.ts) learns from them when a program holds a lock, and which TTLs and timeouts it uses.
 
 import { DEFAULT_TTL_MS, KVClerk, type Changes, type HeldLock, type Lock } from "../kvraft/internal.js";
 import type { MethodCall, CallFacts, Dispatch, Method } from "../kvraft/internal.js";
 import { hashString, Internal, rejectAtCaller, type KvraftError } from "../runtime/index.js";
 import { describeData, type RunRecorder, type SimRuntime } from "../sim/internal.js";
 
-/** A program that computes its timeouts has ever new ones. */
+/** Maximum number of TTLs, and of timeouts, to remember. A program that computes them could have any number. */
 const MAX_DEADLINES = 8;
 const MAX_SHOWN_LENGTH = 120;
 const MAX_SHOWN_CHANGES = 3;
@@ -95,7 +95,8 @@ export class CallObserver {
           this.#recordEnd(call, error?.maybeApplied ? "info" : "fail", String((error?.code as unknown) ?? ""));
         // The error may come from the program's own function, whose stack must stay.
         if (facts.isComposite) throw error;
-        // The history also waits for each request, and V8 follows no promise that has two subscribers.
+        // The recorder of calls (history.ts) also waits for each request, and V8's async stack traces stop at a promise
+        // that has two subscribers.
         return rejectAtCaller(error);
       },
     );

@@ -1,9 +1,9 @@
-// The nemesis behind `cluster.chaos`.
+// The random fault injector (the nemesis) behind `cluster.chaos` in a `simulateStore` test.
 //
-// It plans two streams of faults, one for the servers and one for the programs. Each fault has a number and its own
-// random source, so that leaving some out, as shrinking does, keeps the others as they were. A fault of a program
-// usually waits for a moment that matters (moments.ts), and lasts a little less or a little more than one of that
-// program's TTLs or timeouts.
+// It plans two streams of faults, one for the servers and one for the programs under test. Each fault has a number and
+// its own random source, so that leaving some out, as shrinking does, keeps the others as they were. A fault of a
+// program usually waits for a critical moment, such as while the program holds a lock (moments.ts), and lasts a little
+// less or a little more than one of that program's TTLs or timeouts.
 
 import { forkRandom, type Clock, type Random } from "../runtime/index.js";
 import type { LinkConditions } from "../sim/internal.js";
@@ -20,8 +20,8 @@ export const APP_FAULTS: readonly FaultKind[] = ["isolateApp", "crashApp", "paus
 type Range = readonly [min: number, max: number];
 
 /**
- * The mean time between two faults is drawn for each call, because some mistakes show only in a calm and others in a
- * storm.
+ * The mean time between two faults is drawn for each call, because some bugs show only if faults are rare, and others
+ * only if they are frequent.
  */
 const STREAMS: readonly { readonly kinds: readonly FaultKind[]; readonly meanGapMs: Range }[] = [
   { kinds: SERVER_FAULTS, meanGapMs: [2000, 6000] },
@@ -35,7 +35,7 @@ const LOSS_RATE: Range = [0.05, 0.4];
 /** The length of a fault in relation to a TTL or timeout. */
 const UNDER_DEADLINE: Range = [0.3, 0.9];
 const OVER_DEADLINE: Range = [1.1, 2];
-/** Null is any moment. Repeated entries are more likely. */
+/** The moments that a fault may wait for. Null is any moment. Repeated entries are more likely. */
 const AIMS: readonly (Moment | null)[] = [
   "lock",
   "lock",

@@ -1,4 +1,5 @@
-// The report of a failed seed: a message that fits on one screen, and a page.
+// Builds the error that `simulateStore` throws for a failed seed: a message that fits on one screen, and an HTML page
+// that shows the run.
 
 import { resolve } from "node:path";
 import { inspect, stripVTControlCharacters } from "node:util";

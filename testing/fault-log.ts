@@ -10,7 +10,7 @@ export interface LoggedFault {
   toMs: number | undefined;
 }
 
-/** The faults of a run, for the failure's message and its page. */
+/** Lists the faults of one `simulateStore` run, for the message and the HTML page of a failure. */
 export class FaultLog {
   readonly faults: LoggedFault[] = [];
   readonly #clock: Clock;
@@ -21,7 +21,9 @@ export class FaultLog {
     this.#recorder = recorder;
   }
 
-  /** Logs a signal of the test. The page shows that in the program's lane, and not as a fault. */
+  /**
+   * Logs a signal that the test has sent to a program. The page shows that in the program's lane, and not as a fault.
+   */
   note(text: string): void {
     const nowMs = this.#clock.now();
     this.faults.push({ number: undefined, text, fromMs: nowMs, toMs: nowMs });

@@ -1,4 +1,5 @@
-// The history that is checked for linearizability at the end of a seed.
+// Records the calls of all Clerks in a `simulateStore` run, and checks them for linearizability at its end. "History"
+// means this record of calls, not the store's past revisions.
 //
 // It is recorded below the Clerk's methods, where each call has become a command or a query, so that no write can
 // escape it. A write that the checker's model of one key cannot express (a TTL, a lease, bytes, a range, a transaction)

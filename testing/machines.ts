@@ -1,3 +1,6 @@
+// The machines of a `simulateStore` run: the types that describe its servers and programs (the code under test), and
+// the handle through which a test pauses or crashes one. A boot is one run of a program, up to its crash or exit.
+
 import { Internal, InvalidArgumentError, number as numberBetween, positive } from "../runtime/index.js";
 import { Machine, type Host, type MachineContext, type Process } from "../sim/internal.js";
 import type { CallObserver } from "./calls.js";
@@ -65,7 +68,7 @@ export class AppMachine extends Machine {
   }
 }
 
-/** A machine as the test holds it. It logs the faults that the test injects. */
+/** The test's handle on a machine. It logs the faults that the test injects. */
 export class MachineHandle implements SimulatedMachine {
   readonly name: string;
   readonly clock: SimulatedMachine["clock"];

@@ -1,6 +1,6 @@
-// Detects the moments at which a fault of a program strikes: while a lock is held, between a commit or a read and its
-// reply, during the first reads after a start, or between a request to another machine and its reply. A request is any
-// write, of HTTP or plain TCP, to a connection that the program has opened.
+// Detects the moments at which `cluster.chaos` prefers to crash, pause or cut off a program under test: while a lock is
+// held, between a commit or a read and its reply, during the first reads after a start, or between a request to another
+// machine and its reply. A request is any write, of HTTP or plain TCP, to a connection that the program has opened.
 
 import { KV_SERVICE } from "../kvraft/internal.js";
 import { Method, OkReplyAt, Status, type Reply } from "../service/internal.js";

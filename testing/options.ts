@@ -1,3 +1,5 @@
+// The options of `simulateStore`: their validation, their defaults, and the environment variables that replay a run.
+
 import type { MakeLog } from "../kvraft/internal.js";
 import { makePaxos } from "../paxos/internal.js";
 import { makeRaft } from "../raft/internal.js";

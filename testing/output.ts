@@ -1,4 +1,4 @@
-// What the programs of a run have printed, for the message and the page of a failure.
+// Collects what the programs of a `simulateStore` run print, for the message and the HTML page of a failure.
 
 import { format, stripVTControlCharacters } from "node:util";
 

@@ -1,3 +1,6 @@
+// The network partitions of a `simulateStore` run, for `cluster.partition` and `cluster.chaos`. A partition lists its
+// sides, each a set of servers, programs or Clerks, and cuts the links between different sides.
+
 import type { Link } from "../sim/internal.js";
 import type { Member, Program } from "./machines.js";
 
@@ -44,7 +47,7 @@ export class Partitions {
     for (const partition of this.#cuts.keys()) this.#heal(partition);
   }
 
-  /** Only these accept connections from other programs. */
+  /** Returns the programs that `cluster.run` has started. Only they accept connections from other programs. */
   #services(): Program[] {
     return this.#programs.filter(({ isService }) => isService);
   }

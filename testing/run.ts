@@ -1,3 +1,7 @@
+// One run of a `simulateStore` test with one seed. It starts a simulation and a cluster, runs the test's body, and
+// checks the history (the record of the Clerks' calls) for linearizability. simulate-store.ts repeats a run to check
+// that it is deterministic, to shrink its faults, and to record it.
+
 import { createHash } from "node:crypto";
 
 import { getOrMake, KvraftError, refusal } from "../runtime/index.js";

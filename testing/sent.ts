@@ -1,5 +1,5 @@
-// What the services of a run have sent or printed. If two runs of a seed differ, the first difference in it points to
-// the cause.
+// Collects what the services (the programs that `cluster.run` starts) send or print. If two runs of a seed differ, the
+// first difference in this data points to the cause.
 
 import { crc32 } from "node:zlib";
 

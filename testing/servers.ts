@@ -1,3 +1,5 @@
+// Starts the key/value servers of a `simulateStore` run on simulated machines, and finds their leader.
+
 import { DEFAULT_HISTORY_BYTES, startKVServer, type KVServer } from "../kvraft/internal.js";
 import { Persister } from "../raft/internal.js";
 import { charge, concatBytes, Internal, runToEnd, workDone, type Steps } from "../runtime/index.js";
@@ -15,7 +17,7 @@ const FOLLOWER_BATCH_MS = 100;
 export class Servers {
   readonly cluster: Cluster;
   readonly members: readonly MachineMember[];
-  /** The latest boot of each server. */
+  /** The most recently started instance of each server. */
   readonly #started: KVServer[] = [];
 
   constructor(runtime: SimRuntime, settings: Settings, observer: NetObserver, recorder: RunRecorder | undefined) {
@@ -108,7 +110,8 @@ function recorded<E, R>(state: Replicated<E, R>, server: number, recorder: RunRe
 }
 
 /**
- * Refunds the work of the recorder's own store. The server would pause earlier for it, and that would change the run.
+ * Keeps the recorder's work out of the server's work budget. Otherwise the server would yield earlier, and recording
+ * would change the run.
  */
 function unmetered(record: () => void): void {
   const before = workDone();

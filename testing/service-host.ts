@@ -1,4 +1,5 @@
-// What all services of a run share: the network, and the code that boots them. A run gets it with its first service.
+// Holds what all services of a `simulateStore` run share: the network, and the lazily loaded code that starts them
+// (services/). A service is a Node program that `cluster.run` starts, and the first one creates the `ServiceHost`.
 
 import { InvalidArgumentError } from "../runtime/index.js";
 import type { Scope, Scopes } from "../sim/internal.js";
@@ -10,7 +11,7 @@ type Services = typeof import("./services/index.js");
 
 const FIRST_PID = 1000;
 
-/** The result of the first `run` in this process. Later ones need not wait for it. */
+/** The module services/index.js, once the first `cluster.run` in this process has loaded it. */
 let loaded: Services | undefined;
 
 export class ServiceHost {
@@ -46,7 +47,7 @@ export class ServiceHost {
     this.network.names.add(name, host);
   }
 
-  /** Call it as code of the service's machine. */
+  /** Creates the process for one start of a service. The caller must be running as code of that service's machine. */
   boot(spec: ServiceSpec, store: StoreAccess, context: Pick<BootContext, "print" | "kill" | "warn">): Boot {
     const { network } = this;
     return new (loaded as Services).Boot(spec, {

@@ -1,4 +1,4 @@
-// Checks the arguments of `cluster.run`.
+// Checks the arguments of `cluster.run`, which starts a Node program on a simulated machine, and resolves their paths.
 
 import { realpathSync, statSync } from "node:fs";
 import { isBuiltin } from "node:module";

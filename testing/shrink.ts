@@ -1,3 +1,6 @@
+// Shrinks a failed seed of `simulateStore`: it runs the test again with subsets of the faults that `chaos` has
+// injected.
+
 import { ddmin } from "../sim/internal.js";
 import { chaosFaultsOf, codeOf, throwSiteOf, type Run } from "./run.js";
 

@@ -1,3 +1,6 @@
+// `simulateStore`, the entry point of `kvraft/testing`. It runs a test once for each seed (run.ts). If a seed fails, it
+// confirms that the failure repeats, shrinks its faults (shrink.ts), and reports it (failure.ts).
+
 import { emitWarning, mustBe } from "../runtime/index.js";
 import type { SimulatedCluster } from "./contract.js";
 import { divergenceError, failureError, type SeedFailedError } from "./failure.js";

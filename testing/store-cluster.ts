@@ -1,3 +1,6 @@
+// The `cluster` object that `simulateStore` passes to a test. It ties together the store's servers, the programs under
+// test, the partitions and the fault injector. contract.ts documents its methods.
+
 import { KV_SERVICE, KVClerk, type Clerk } from "../kvraft/internal.js";
 import type { ClientEnd } from "../labrpc/internal.js";
 import { checkIsOptions, forkRandom, integer, Internal, InvalidArgumentError, listOf } from "../runtime/index.js";
@@ -70,7 +73,7 @@ export class StoreCluster implements SimulatedCluster {
   readonly #pending = { chaos: 0, leader: 0 };
   readonly #waits = new Set<{ readonly what: string }>();
   readonly #scopes = runningScopes() as Scopes;
-  /** Finds the program of the calling code, by the clock of its boot. */
+  /** Finds the program of the calling code, by its clock. Each boot (one start of a program) has its own. */
   readonly #boots = new WeakMap<Clock, { program?: Program; sockets: Sockets }>();
   readonly #services: Service[] = [];
   #serviceHost: ServiceHost | undefined;

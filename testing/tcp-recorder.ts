@@ -1,4 +1,5 @@
-// Records plain TCP for the page of a failure. Each write is one message, which arrives when its last byte is read.
+// Records the plain TCP traffic of simulated programs, for the HTML page of a failed seed. Each write is one message,
+// which arrives when its last byte is read.
 //
 // The page draws each write as an arrow, with the readable text of its first 1,000 bytes.
 

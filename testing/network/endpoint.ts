@@ -1,4 +1,5 @@
-// One boot of a machine, or the test's body, as a user of the simulated network.
+// An endpoint holds the network state of one simulated process: its connections, listening ports and HTTP agents. Each
+// start of a machine gets its own, and so does the test's body.
 
 import { AsyncResource } from "node:async_hooks";
 import type { Agent } from "node:http";
@@ -21,7 +22,7 @@ export interface Place {
   readonly sockets: Sockets;
   /** Fails the seed in this machine's name. */
   readonly fail: (error: unknown) => void;
-  /** Gives data to the check for determinism. */
+  /** Reports data that the machine sends or prints, so that two runs of a seed can be compared. */
   readonly note: (data: Uint8Array | string) => void;
   /** Notes the start of an HTTP request, for the report of a failure. */
   readonly beginRequest: (side: "sent" | "served", text: string) => EndRequest;
@@ -46,7 +47,7 @@ export class Endpoint {
   readonly names: Names;
   readonly connections = new Set<Connection>();
   readonly ports = new Set<number>();
-  /** What stands in for the global agents of `node:http` and `node:https`, whose pools all machines would share. */
+  /** The replacements for the global agents of `node:http` and `node:https`, whose pools all machines would share. */
   readonly globalAgents = new Map<Agent, { globalAgent: Agent }>();
   readonly #scopes: Scopes;
   readonly #scope: Scope;

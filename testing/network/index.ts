@@ -1,6 +1,6 @@
-// `node:net`, `node:http` and `fetch` on the simulated network. A run gets them with its first service. Unlike
-// ../services, this folder is loaded with the harness, because the test's body may open a socket in the same tick in
-// which it calls `run`.
+// `node:net`, `node:http` and `fetch` on the simulated network. A `simulateStore` run gets them with its first service,
+// which is a program that `cluster.run` starts. Unlike ../services, this folder is loaded with `kvraft/testing`,
+// because the test's body may open a socket in the same tick in which it calls `run`.
 
 import { getOrMake } from "../../runtime/index.js";
 import { intercept, outsideScopes, type Scope, type Scopes } from "../../sim/internal.js";
@@ -47,7 +47,7 @@ export class ProgramNetwork {
     return getOrMake(this.#endpoints, scopes.current, () => new Endpoint(scopes, placeOf(scopes.current), this.names));
   }
 
-  /** Call it at the end of the run. Code that wakes up later meets the fence again. */
+  /** Call it at the end of the run. If code wakes up later, the simulator refuses its I/O (sim/globals/fence.ts). */
   close(): void {
     this.#context.scopes.standIns = undefined;
     for (const { connections } of this.#endpoints.values()) for (const each of connections) each.discard();

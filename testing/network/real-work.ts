@@ -1,13 +1,14 @@
-// Computations that Node does in its thread pool, such as `crypto.subtle` and zlib's streams. They really run, but
-// between two events, while virtual time stands still. So their duration cannot change the run.
+// Lets simulated programs use the computations that Node does in its thread pool, such as `crypto.subtle` and zlib's
+// streams. They really run, but between two events, while virtual time stands still. So their duration cannot change
+// the run.
 
 import { types } from "node:util";
 
 import type { Scopes } from "../../sim/internal.js";
 
 /**
- * The results that OpenSSL's own randomness has decided, in the order of their calls. Runs that must be equal share
- * them.
+ * The results that depend on OpenSSL's randomness, such as generated keys, in call order. No seed controls them, so a
+ * repeated run reuses those of the first run.
  */
 export type Journal = { readonly name: string; readonly result: unknown }[];
 

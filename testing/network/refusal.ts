@@ -1,5 +1,5 @@
-// The error for something that a simulated machine cannot do. It names the module that has asked for it, and the way
-// out.
+// Builds the NOT_SIMULATED error, for a program that uses a feature of Node that the simulator lacks. The error names
+// the calling file or package, and the workaround.
 
 import { KvraftError } from "../../runtime/index.js";
 import { callingFiles } from "../../sim/internal.js";

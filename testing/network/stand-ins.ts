@@ -1,5 +1,6 @@
-// The functions of Node that a run with services serves itself. They are methods of prototypes where possible, so that
-// they also reach the test's body and its libraries, which have loaded the real `node:net` and `node:http`.
+// The simulated implementations (stand-ins) of Node's network and thread-pool functions. They take effect once a test
+// starts a service with `cluster.run`. They replace methods of prototypes where possible, so that they also reach the
+// test's body and its libraries, which have loaded the real `node:net` and `node:http`.
 
 import http from "node:http";
 import net from "node:net";
@@ -43,7 +44,10 @@ export function standInsOf(current: () => Endpoint, realWork: RealWork, fetch: S
   ]);
 }
 
-/** The work starts later, so it gets copies of the caller's bytes. */
+/**
+ * Returns a stand-in that runs a function while virtual time stands still. The work starts later, so it gets copies of
+ * the caller's bytes.
+ */
 function offloaded(holder: object, name: string, realWork: RealWork): StandIn<unknown> {
   return ({ self, args, proceed }) => {
     if (runningScopes() === null) return proceed();

@@ -1,5 +1,6 @@
-// One boot of a service: it evaluates the entry file, and plays the part of Node around it. That is the end of the
-// event loop, the exit, signals, and uncaught errors.
+// A boot is one run of a simulated service (a Node program that `cluster.run` starts), from its start to its crash or
+// exit. `Boot` evaluates the entry file, and does what Node would do around it: it delivers signals, handles uncaught
+// errors, and exits when the event loop is empty.
 
 import { inspect } from "node:util";
 
@@ -56,7 +57,7 @@ export class Boot implements ScopeProgram {
   #isEvaluating = true;
   #isExiting = false;
 
-  /** Create it as code of its machine. */
+  /** The caller must be running as code of the service's machine. */
   constructor(spec: ServiceSpec, context: BootContext) {
     const { scopes, endpoint, realWork, pid, kill } = context;
     this.#context = context;
@@ -135,7 +136,8 @@ export class Boot implements ScopeProgram {
       const refusal = this.#refusalBehind(error);
       if (promise !== undefined && this.#process.emit("unhandledRejection", error, promise)) return;
       this.#process.emit("uncaughtExceptionMonitor", error, origin);
-      // A refusal means that the simulation cannot judge the program, so no listener may hide it.
+      // A refusal (a NOT_SIMULATED error) means that the simulation cannot judge the program, so no listener may hide
+      // it.
       if (refusal || !this.#process.emit("uncaughtException", error, origin)) this.#fail(refusal ?? error);
     } catch (thrown) {
       if (!isUnwinding(thrown)) this.#fail(thrown);

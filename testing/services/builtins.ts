@@ -1,4 +1,6 @@
-// A boot's view of Node's modules. A module that this file does not name is refused.
+// Builds the built-in modules of Node that a simulated service imports. Each boot (one start of the service) gets its
+// own views: copies of the real modules, in which I/O is simulated or refused. A module that this file does not name is
+// refused.
 
 import { EventEmitter } from "node:events";
 import type * as http from "node:http";
@@ -220,7 +222,9 @@ function perfHooksView(): View {
   });
 }
 
-/** Before Node 24, a storage that is never disabled keeps its boot in memory, and slows down every promise. */
+/**
+ * Before Node 24, an AsyncLocalStorage that is never disabled keeps its boot in memory, and slows down every promise.
+ */
 function asyncHooksView({ endpoint, onEnd }: BuiltinContext): View {
   const AsyncLocalStorage = new Proxy(real("async_hooks")["AsyncLocalStorage"] as Callable, {
     construct: (target, args, newTarget) => {

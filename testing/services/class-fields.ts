@@ -1,5 +1,7 @@
-// Initializes the fields of classes when and how the compiler's output does. Each initializer keeps its text, its line
-// and its scope: it becomes a static block, or the body of a hidden method that the constructor calls.
+// Rewrites the class fields in a simulated service's TypeScript, so that they are initialized when and how the output
+// of tsc would do it. typescript.ts calls this, because Sucrase, which strips the types, leaves fields as they are.
+// Each initializer keeps its text, its line and its scope: it becomes a static block, or the body of a hidden method
+// that the constructor calls.
 
 import type { AnyNode, Class, FunctionExpression, Program, PropertyDefinition } from "acorn";
 
@@ -9,7 +11,7 @@ import type { CompilerOptions } from "./tsconfig.js";
 const TARGET_WITHOUT_FIELDS = /^es([356]|201\d|202[01])$/i;
 /** Sucrase writes this for parameter properties, at the start of a constructor or after its call of `super`. */
 const PARAMETER_ASSIGNMENTS = /^(?:;this\.([^\s;]+) = \1(?=;))*/;
-/** This whitespace tells the program's own assignments from those. */
+/** This whitespace tells the program's own assignments from Sucrase's. */
 const MARKED = ";\v\f\vthis.";
 /** An assignment to this object defines a property of `this`, and calls no setter. */
 const DEFINER =

@@ -1,4 +1,5 @@
-// Compiles a file once for the whole process, into a function that each boot calls for a fresh instance of the module.
+// Compiles a source file of a simulated service into a function, once for the whole test process. At each start of the
+// service, loader.ts calls that function for a fresh instance of the module.
 
 import { existsSync, readFileSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
@@ -11,12 +12,12 @@ import { resolveId } from "./resolve.js";
 import { compilerOptionsOf, TYPESCRIPT } from "./tsconfig.js";
 import { needsBuild, transpile } from "./typescript.js";
 
-/** Gets the arguments that Node gives to a CommonJS module, and the importer. */
+/** A compiled CommonJS module. It gets the arguments that Node gives to a CommonJS module, and the importer. */
 export type ScriptBody = (...args: unknown[]) => void;
 
 /**
- * Its first step publishes the exports, so that a cycle finds the hoisted functions. Its second step evaluates the
- * module.
+ * A compiled ES module, as a generator. Its first step publishes the exports, so that a cycle finds the hoisted
+ * functions. Its second step evaluates the module.
  */
 export type ModuleBody = (
   importer: unknown,
@@ -28,7 +29,10 @@ export type Compiled =
   | { readonly syntax?: undefined; readonly bodyIn: (scope: object) => ScriptBody }
   | { readonly syntax: ModuleSyntax; readonly bodyIn: (scope: object) => ModuleBody };
 
-/** Each import also has a variable outside the module's scope. `bodyIn` leaves their setters in this property of it. */
+/**
+ * Each import also has a variable outside the module's scope. `bodyIn` leaves their setters in this property of the
+ * scope.
+ */
 export const SETTERS = "$kvraftSetters";
 const SCOPE = "$kvraftScope";
 const SCRIPT_HEAD = `function (exports, require, module, __filename, __dirname, ${IMPORTER}) {`;

@@ -1,5 +1,6 @@
-// A boot's `node:crypto`. The callback forms compute at once. What OpenSSL's own randomness decides is repeated from
-// the first run of the seed, so that its runs stay equal. `crypto.subtle` is served in ../network/stand-ins.ts.
+// Builds the `node:crypto` that a simulated service imports. The callback forms compute at once. Results that depend on
+// OpenSSL's randomness, such as keys, are reused from the seed's first run, so that its runs stay equal.
+// `crypto.subtle` is served in ../network/stand-ins.ts.
 
 import crypto from "node:crypto";
 

@@ -1,4 +1,5 @@
-// This file interprets the arguments of `fetch` as Node does, and refuses the requests that Node refuses to send.
+// Interprets the arguments of the simulated `fetch` (fetch.ts) as Node does, and refuses the requests that Node refuses
+// to send.
 
 type Body = Buffer | ReadableStream | null;
 

@@ -1,5 +1,5 @@
-// `fetch` over `node:http`, with Node's own Request and Response. Node's `fetch` has a pool and timers that outlive a
-// run.
+// The `fetch` of simulated programs. It is built on `node:http`, which reaches the simulated network, and uses Node's
+// own Request and Response. Node's `fetch` would not do, because its connection pool and timers outlive a run.
 
 import http from "node:http";
 import { pipeline, Readable } from "node:stream";

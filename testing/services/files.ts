@@ -1,5 +1,5 @@
-// A boot's `node:fs`. It reads the real files at once, and calls back in virtual time. It writes only to the program's
-// output.
+// Builds the `node:fs` that a simulated service imports. It reads the real files at once, and calls back in virtual
+// time. It writes only to stdout and stderr, and other writes fail with EROFS.
 
 import fs from "node:fs";
 import { dirname } from "node:path";
@@ -35,8 +35,8 @@ const realSync = (name: string): Callable => Reflect.get(fs, `${name}Sync`) as C
 const systemReadings = new Map<string, unknown>();
 
 /**
- * The files in /proc and /sys describe the test's own process. Their first reading stands for good, so that all runs
- * are equal.
+ * The files in /proc and /sys describe the test's own process. The first result of each read is reused, so that all
+ * runs are equal.
  */
 function steady(name: string, call: Callable): Callable {
   return (...args) => {

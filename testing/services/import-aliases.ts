@@ -1,5 +1,6 @@
-// Turns TypeScript's `export import A = B.C` into a constant or a type. The compiler asks its type checker which it
-// is. Here it is a type if its target's name is gone once the types are stripped. A type must not load its module.
+// One step in compiling a simulated service's TypeScript (typescript.ts): it turns `export import A = B.C` into a
+// constant or a type. tsc asks its type checker which of the two the alias is. Here the alias is a type if its target's
+// name is gone once the types are stripped. A type must not load its module.
 //
 // If the imported module's code may have a value of that name, an alias of a type does load the module, and exports
 // `undefined`.

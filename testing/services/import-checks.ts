@@ -1,5 +1,5 @@
-// Refuses the static imports that Node refuses, although the loader could serve them. Otherwise a program that cannot
-// even start would pass its test.
+// Refuses the static imports that Node refuses, although the module loader of simulated services (loader.ts) could
+// serve them. Otherwise a program that cannot even start would pass its test.
 
 import { readFileSync } from "node:fs";
 

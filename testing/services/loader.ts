@@ -1,5 +1,6 @@
-// The module registry of one boot. It evaluates every file anew, also those in node_modules, so no state survives a
-// restart or is shared between machines. Node's own loaders cannot do that, because they never forget an ES module.
+// The module loader of a simulated service, for CommonJS and ES modules. Each start of the service gets its own. It
+// evaluates every file anew, also those in node_modules, so no state survives a restart or is shared between machines.
+// Node's own loaders cannot do that, because they never forget an ES module.
 
 import { dirname } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";

@@ -1,6 +1,6 @@
-// Turns an ES module into the body of a function, and lists what it imports and exports. Every other token keeps its
-// line and its column, so stack traces need no source map. The loader provides the imported names through a `with`
-// scope.
+// Turns an ES module of a simulated service into the body of a function, and lists what it imports and exports. Every
+// other token keeps its line and its column, so stack traces need no source map. loader.ts, which calls the function at
+// each start of the service, provides the imported names through a `with` scope.
 
 import { parse, type AnyNode, type Identifier, type Literal, type Options, type Program } from "acorn";
 

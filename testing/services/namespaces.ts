@@ -1,5 +1,6 @@
-// Compiles TypeScript's namespaces, which Sucrase would drop. Each passes through Sucrase as a labeled block, and then
-// becomes a function that fills an object, as in the compiler's output.
+// Compiles the namespaces in a simulated service's TypeScript. Sucrase, with which typescript.ts strips the types,
+// would drop them. Each passes through Sucrase as a labeled block, and then becomes a function that fills an object, as
+// in the compiler's output.
 
 import {
   parse,

@@ -1,4 +1,5 @@
-// Finds the file that a specifier names, by Node's rules for `require` and `import`.
+// Finds the file that a specifier names, by Node's rules for `require` and `import`. The module loader of simulated
+// services (loader.ts) uses it.
 
 import { isAbsolute } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";

@@ -1,5 +1,7 @@
-// Builds the `kvraft` modules that a simulated service imports. Each start of the service gets its own, in which
-// `connect` leads to the simulated cluster, and `openStore` to a store in memory.
+// Builds the `kvraft` modules that a simulated service imports. A service is a Node program that a test starts with
+// `cluster.run`. Each start of the service gets its own module objects, in which `connect` leads to the simulated
+// cluster, and `openStore` to a store in memory. Calls that would need real I/O, such as `startNode`, fail the test
+// with NOT_SIMULATED.
 
 import * as rateLimit from "../../adapters/express-rate-limit.js";
 import * as session from "../../adapters/express-session.js";
@@ -12,7 +14,7 @@ import * as server from "../../server/index.js";
 import type { Endpoint } from "../network/index.js";
 import { refusingView, type View } from "./view.js";
 
-/** The simulated cluster, as one boot sees it. */
+/** The simulated cluster, as one start of a service sees it. */
 export interface StoreAccess {
   readonly runtime: Runtime;
   makeClerk(): Clerk;
@@ -35,7 +37,10 @@ const READY_POLL_MS = 50;
 const OPERATOR_CALLS = ["backup", "canStop", "members", "shards", "snapshot", "transferLeadership", "users", "verify"];
 const USE_CONNECT = "use connect(), which leads to the simulated cluster, or openStore() without a dataDir";
 
-/** Returns undefined for a module that programs cannot use. */
+/**
+ * Returns a service's copy of the module `id`, such as "kvraft/server", or undefined if services cannot use it.
+ * `endpoint` stands for the service's process: `refuse` fails the test, and `keepAlive` keeps the process running.
+ */
 export function kvraftView(id: string, endpoint: Endpoint, access: StoreAccess): object | undefined {
   if (id === "kvraft/unstorage") {
     const refused = (): never =>
@@ -66,7 +71,7 @@ export function kvraftView(id: string, endpoint: Endpoint, access: StoreAccess):
   return refusingView(endpoint, id, server, own, WITHOUT_IO);
 }
 
-/** The addresses and the credentials among the arguments of `connect` do not matter. */
+/** Returns the simulated `KvClient` for a call of `connect`. It ignores the addresses and credentials in `args`. */
 function clientOf(endpoint: Endpoint, access: StoreAccess, args: readonly unknown[]): object {
   const { timeoutMs = Infinity } = Object.assign(
     {},

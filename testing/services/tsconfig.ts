@@ -1,4 +1,5 @@
-// Reads the options of a project's tsconfig.json that change what its compiled code does.
+// Reads the options of a project's tsconfig.json that change what its compiled code does. The simulator needs them to
+// run a service from its TypeScript sources (typescript.ts).
 
 import { existsSync, readFileSync } from "node:fs";
 import { createRequire } from "node:module";

@@ -1,5 +1,6 @@
-// Turns TypeScript into JavaScript that does what the compiler's output does, and keeps its lines. Sucrase does the
-// work. This file chooses its options, mends what it emits differently, and refuses what it would get wrong.
+// Turns a simulated service's TypeScript into JavaScript that does what the output of tsc does, and keeps its line
+// numbers. The package Sucrase does the work. This file chooses its options, mends what it emits differently, and
+// refuses what it would get wrong.
 
 import { parse, type Program } from "acorn";
 import { transform, type Options } from "sucrase";

@@ -1,5 +1,5 @@
-// Helpers for the views that a boot gets of Node's modules. A view is a copy, so a program that patches it affects no
-// other.
+// Helpers that build views. A view is the copy of a module, such as `node:fs`, that one start of a simulated service
+// imports, with some functions replaced or refused. A program that patches its view affects no other program.
 
 import { promisify } from "node:util";
 
@@ -69,7 +69,7 @@ export function promised(call: Callable): (...args: unknown[]) => Promise<unknow
 const readings = new Map<string, unknown>();
 
 /**
- * Returns a function for a figure such as the memory in use. Its first reading stands for good, so that all runs are
+ * Returns a function for a figure such as the memory in use. It always returns its first reading, so that all runs are
  * equal.
  */
 export function constant(name: string, read: () => unknown): Callable {

@@ -1,4 +1,5 @@
-// A boot's `node:zlib`. Each stream hands its chunks to a real one, which works while virtual time stands still.
+// Builds the `node:zlib` that a simulated service imports. Each stream hands its chunks to a real one, which works
+// while virtual time stands still.
 
 import { Duplex, Transform, type TransformCallback } from "node:stream";
 import zlib from "node:zlib";
