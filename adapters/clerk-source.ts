@@ -1,4 +1,5 @@
-// The Clerk of an adapter, which may arrive only after the first calls.
+// Lets an adapter, such as the one for Keyv, take either a Clerk or a promise of one. Calls that come before the
+// promise has resolved wait, and then start in order.
 
 import type { Clerk } from "../kvraft/internal.js";
 import { InvalidArgumentError, watchDeadline, type CallOptions, type Clock } from "../runtime/index.js";

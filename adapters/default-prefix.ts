@@ -7,8 +7,8 @@ import type { PrefixedKeys } from "./prefixed-keys.js";
 const claims = new WeakMap<object, Map<string, number>>();
 
 /**
- * Counts an adapter that has no prefix of its own, before its first call. The second with these keys causes a warning,
- * and for all but the first `onTaken` is called.
+ * Registers an adapter that uses the default prefix, before its first call. The second adapter with the same Clerk and
+ * prefix causes a warning, and `onTaken` is called for all but the first.
  */
 export function claimDefaultPrefix(
   name: string,

@@ -31,7 +31,7 @@ export class RateLimitStore {
   /** express-rate-limit uses this to notice two limiters that would count the same request twice. */
   prefix: string;
   readonly #root: PrefixedKeys;
-  /** These are final only once the Clerk is there, so calls read them inside `use`. */
+  /** The prefix in use is final only once the Clerk is available, so calls read this field inside `use`. */
   #keys: PrefixedKeys;
   #addsWindow = false;
   #isInitialized = false;
@@ -79,7 +79,7 @@ export class RateLimitStore {
   async increment(caller: string | number): Promise<Hits> {
     return await this.#keepOpen(async (keys) => {
       const count = await this.#add(keys, caller, 1);
-      // Even a count of 1 may belong to an older window, whose requests were taken back.
+      // Even a count of 1 may belong to an older window, whose requests `decrement` has refunded.
       return hitsOf(Math.max(1, count), await this.#remainingMs(keys, String(caller)));
     });
   }

@@ -83,7 +83,7 @@ export function sessionStore<Store extends object>(
     const entry = await keys.keepOpen((open) => reads.entry(open, id));
     return entry && sessionOf(entry);
   };
-  /** Announces the write only once the Clerk is there, because the earlier reads begin only then. */
+  /** Writes a session. It tells `reads` only once the Clerk is available, because earlier reads begin only then. */
   const replace = <T>(id: string, write: () => Promise<T>): Promise<T> =>
     keys.use(() => {
       reads.beforeReplace(id);

@@ -1,5 +1,6 @@
-// The watch of the unstorage driver. unstorage starts it once for all its listeners, and never again, even if it fails.
-// So it outlasts outages, compactions and the errors of listeners, and reports failures as warnings.
+// Implements `watch` for the unstorage driver (unstorage.ts): it reports each change of the driver's items. unstorage
+// starts it once for all its listeners, and never again, even if it fails. So it outlasts outages, compactions and the
+// errors of listeners, and reports failures as warnings.
 
 import type { Clerk } from "../kvraft/internal.js";
 import { emitWarning, KeyMap } from "../runtime/index.js";

@@ -1,5 +1,6 @@
-// The Clerk of an adapter that a framework creates from its configuration. Frameworks also create adapters in a build,
-// and never dispose of them. So the Clerk opens at the first call, and an idle one does not keep its process alive.
+// Opens and closes the Clerk of an adapter that a framework, such as Nuxt, creates from a `dataDir` or `nodes` in its
+// configuration. Frameworks also create adapters in a build, and never dispose of them. So the Clerk opens at the first
+// call, and an idle one does not keep its process alive.
 
 import type { Clerk } from "../kvraft/internal.js";
 import { emitWarning, InvalidArgumentError, realRuntime, type CallOptions } from "../runtime/index.js";
@@ -59,7 +60,7 @@ export class OwnClerk implements ClerkSource {
     return this.use(async (clerk) => clerk);
   }
 
-  /** A later call opens another Clerk. */
+  /** Closes the Clerk. A later call opens another. */
   async close(): Promise<void> {
     const current = this.#current;
     this.#current = undefined;

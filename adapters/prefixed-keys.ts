@@ -1,4 +1,5 @@
-// The part of a store that one adapter owns.
+// Reads and writes the keys under one adapter's prefix. The adapters for Keyv, unstorage, express-session and
+// express-rate-limit all build on it. A name is a key as that library knows it, such as a session id.
 //
 // A name is stored as the prefix followed by the name, in which "/" and the prefix's last character are
 // percent-encoded. So the keys under "rate/" never mix with those under "rate/login/", whatever names the callers
@@ -136,8 +137,8 @@ export class PrefixedKeys {
   }
 
   /**
-   * Yields the names that begin with `start`, and their entries. If the history ends during a long scan, it goes on at
-   * a later revision.
+   * Yields the names that begin with `start`, and their entries. If the scan's revision is compacted meanwhile, the
+   * scan continues at a later one.
    */
   async *scan(options: ScanOptions = {}): AsyncGenerator<readonly [name: string, entry: Entry], void> {
     const { start = "", ...rest } = options;

@@ -1,4 +1,4 @@
-// Read coalescing for a popular key.
+// Read coalescing for a popular key, such as one session or one rate-limit counter. The Express adapters use it.
 //
 // A Clerk's `entry` waits for its earlier writes of the key, and holds up its later ones. If reads and writes
 // alternate, each pair therefore costs a sync. So once a write waits behind a read, further reads wait here and share
