@@ -1,4 +1,5 @@
-// Configurations: which group should own each shard. All functions here are pure.
+// The configurations of a sharded store, which say which group should own each shard, and the functions that derive the
+// next one after a join, a leave or a move. All functions here are pure.
 
 import { allOf, integer, InvalidArgumentError, listOf, mustBe, nonEmpty, type Check } from "../runtime/index.js";
 

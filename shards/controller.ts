@@ -1,3 +1,6 @@
+// The administrative API of a sharded store. It stores configurations in the shard map (map.ts), and runs a mover
+// (mover/mover.ts), which brings each shard to the group that the newest configuration names.
+
 import {
   CALL_OPTIONS,
   checkOptions,

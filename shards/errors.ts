@@ -1,9 +1,11 @@
+// The errors of setting up a sharded store and of moving its shards.
+
 import { errorOf } from "../runtime/index.js";
 
 /** The code with which a group of a sharded store denies a call that was not routed. */
 export const SHARDED = "SHARDED";
 
-/** Returns the end of an error that a lost group may have caused. */
+/** Returns the advice to append to an error that a lost group may have caused. */
 export function ifLost(name: string): string {
   return `if the group is lost for good, see "kvraft shards leave ${name} --abandon --dry-run"`;
 }

@@ -1,5 +1,5 @@
-// Chooses the shard of a key. Only the key's folder counts, so that a lock's wait queue, a prefix and a transaction
-// within one folder stay in one store with one sequence of revisions.
+// Chooses the shard of a key. Only the key's folder counts (the part before its first "/"), so that a lock's wait
+// queue, a prefix and a transaction within one folder stay in one store with one sequence of revisions.
 
 import { hashString } from "../runtime/index.js";
 import { JOBS, LOCKS, toByteString } from "../kvraft/internal.js";

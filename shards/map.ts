@@ -1,4 +1,5 @@
-// The shard map: the layout of its keys in an ordinary store, and the conditional writes that change them.
+// The shard map records which group has each shard of a sharded store. It is kept in an ordinary key/value store, and
+// this file has the layout of its keys, and the conditional writes that change them.
 //
 // A configuration is a goal, and a placement is a fact: the owner and the epoch that clients may use, and the target of
 // a move that has begun. One `list` reads all that a client or a mover needs, at one revision. Every write compares the
@@ -71,10 +72,12 @@ export interface Leftover {
   readonly group: ShardGroup;
 }
 
-/** A lost group that has been given up. */
+/** The record of a permanently lost group whose shards an operator has given to other groups. */
 export interface Abandonment {
   readonly group: ShardGroup;
-  /** The epoch under which its shards were fenced. Their new owners have the next one. */
+  /**
+   * The epoch to which its shards were raised, so that it cannot serve them again. Their new owners have the next one.
+   */
   readonly epoch: number;
   /** The names of the groups that may still serve a stale copy, including this one. */
   readonly unchecked: readonly string[];

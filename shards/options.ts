@@ -1,3 +1,5 @@
+// The options that the clients and the controller of a sharded store share: how to reach the shard map and the groups.
+
 import { checkOptions, Internal, mustBe, number, type Runtime } from "../runtime/index.js";
 import type { ClientEnd } from "../labrpc/internal.js";
 import type { ClerkOptions } from "../kvraft/internal.js";

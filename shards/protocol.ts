@@ -1,4 +1,5 @@
-// The commands and queries that a key/value group takes in addition to its own, from cluster version 2 on.
+// The protocol of a sharded store: the commands and queries that a key/value group takes in addition to its own, from
+// cluster version 2 on.
 //
 // A routed call wraps an ordinary write or query, and names a shard and its epoch, which rises with every move of the
 // shard. The other kinds are the mover's. Each may be repeated by any mover at any time. The kinds continue the
@@ -195,7 +196,9 @@ export interface ShardReport {
    * Both sizes in a group at cluster version 4 or later. If this is set, the two above are those at earlier versions.
    */
   readonly packed?: { readonly bytes: number; readonly heapBytes: number };
-  /** The size of the history, which moves with the shard. Releases before 0.4.0 omit it. */
+  /**
+   * The size of the shard's history (its past revisions), which moves with the shard. Releases before 0.4.0 omit it.
+   */
   readonly historyBytes?: number;
   /** The shard's revision. It rises by one with each write, so two reports give the write rate. */
   readonly revision: number;

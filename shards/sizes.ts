@@ -1,5 +1,5 @@
-// The memory that a shard takes depends on the cluster version of the group that holds it, and a move may cross
-// versions.
+// Reports a shard's size, so that a mover can check whether it fits its target group. The memory that a shard takes
+// depends on the cluster version of the group that holds it, and a move may cross versions.
 
 import type { KvStore } from "../kvraft/internal.js";
 import { SINCE, supports } from "../service/internal.js";

@@ -1,10 +1,10 @@
-// Gives the shards of a lost group to the others. The caller does this instead of the mover, because only it has the
-// backup.
+// Carries out an abandon (`kvraft shards leave --abandon`): it gives the shards of a permanently lost group to the
+// other groups. The operator's process does this instead of the mover, because only that process has the backup.
 //
-// The group first leaves the configuration, and its shards are fenced in the map. Each shard is then installed at its
-// new group, one epoch above the fence, and the map points the clients there. The caller may die between any two steps.
-// The next one fences anew under a higher epoch, which also stops an earlier caller that is still alive. Copies that
-// were never placed are the keeper's.
+// The group first leaves the configuration, and its shards are fenced in the map: they get an epoch that the lost group
+// never had. Each shard is then installed at its new group, one epoch above the fence, and the map points the clients
+// there. The caller may die between any two steps. The next caller fences anew under a higher epoch, which also stops
+// an earlier caller that is still alive. keeper.ts drops the copies that the map never pointed to.
 //
 // If the lost group returns, it cannot take its shards back. One transaction in the map has raised their epochs to the
 // floor, which fences their old owner and any earlier run of the command. Each shard is installed at another group, one
@@ -127,7 +127,8 @@ export class Abandoner {
   }
 
   /**
-   * Reads the map, unless a later command has fenced the group. If both went on, they would fence each other forever.
+   * Reads the map, and throws BUSY if a later command has fenced the group. If both went on, they would fence each
+   * other forever.
    */
   async #readInTurn(group: ShardGroup, floor: number): Promise<ShardMapState> {
     const state = await this.#map.read(this.#call);

@@ -1,6 +1,7 @@
-// The intent record of an abandon: the flags that the command was given. It is written to the map before any other
-// change, so that a repeated command cannot drop the backup by mistake. It outlives the command, so that a flag which
-// comes too late is reported.
+// The intent record of an abandon (`kvraft shards leave --abandon`, which gives a lost group's shards to other groups).
+// It holds the flags that the command was given, and is written to the shard map before any other change, so that a
+// repeated command cannot drop the backup by mistake. It outlives the command, so that a flag which comes too late is
+// reported.
 
 import { InvalidArgumentError, type CallOptions } from "../../runtime/index.js";
 import { CONFIG_KEY, MAP_FOLDER, put, unchanged, type MapClerk, type ShardMapState } from "../map.js";

@@ -1,6 +1,7 @@
-// Silences the copies that giving up a group has made stale: those of the group itself if it returns, and those that an
-// interrupted move or command has left in the others. A copy is stale if the map has a higher epoch of its shard, so
-// this is safe at any time.
+// The background cleanup after an abandon, in which an operator has given a lost group's shards to other groups. It
+// stops stale copies of shards from serving: those of the lost group if it returns, and those that an interrupted move
+// or command has left in the others. A copy is stale if the map has a higher epoch of its shard, so this is safe at any
+// time.
 //
 // The abandoned group's copies are only frozen, because an operator may still want their data. The others' are dropped.
 
@@ -29,7 +30,7 @@ export interface KeeperOptions extends ShardOptions {
   readonly onError: (error: unknown) => void;
 }
 
-/** It sends nothing and sets no timer while the map has no record of an abandoned group. */
+/** The keeper sends nothing and sets no timer while the map has no record of an abandoned group. */
 export class AbandonKeeper {
   readonly #options: KeeperOptions;
   /** The keys of the records that are being followed. */
@@ -93,7 +94,7 @@ export class AbandonKeeper {
     const { member, shards } = await groups.report(group, limits);
     const map = await new ShardMap(this.#options.map).read(limits);
     const { store, placements } = map;
-    // This group has been given up too, so it keeps its data. Its own record has it frozen.
+    // This group has been abandoned too, so it keeps its data. The round for its own record freezes its copies.
     if (!isAbandoned && (isHalfAbandoned(map, group.name) || !groupsOf(map).has(group.name))) return false;
     if (member?.[ShardMemberAt.store] !== store.id || member[ShardMemberAt.name] !== group.name) return !isAbandoned;
     const stale = shards.filter(

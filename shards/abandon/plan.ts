@@ -1,4 +1,5 @@
-// Decides what becomes of each shard that a lost group owns or receives. All functions here are pure.
+// Plans an abandon (`kvraft shards leave --abandon`): it decides what becomes of each shard that a permanently lost
+// group owns or receives. abandoner.ts carries the plan out. All functions here are pure.
 //
 // If a shard was moving to the lost group, or away from it and fully copied, the other group has the whole shard, so
 // nothing is lost. A copy from a cancelled move does not count.
@@ -55,7 +56,10 @@ export function isHalfAbandoned(state: ShardMapState, name: string): boolean {
   return state.placements.some(({ owner, epoch }) => owner?.name === name && fences.includes(epoch));
 }
 
-/** `saved` has the sizes of the shards in the backup. @throws InvalidArgumentError, MoveBlockedError */
+/**
+ * Plans the abandon of the group `name`. `saved` has the sizes of the shards in the backup.
+ * @throws InvalidArgumentError, MoveBlockedError
+ */
 export function planAbandon(
   state: ShardMapState,
   name: string,

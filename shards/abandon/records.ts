@@ -1,4 +1,5 @@
-// The writes to the shard map with which a lost group is given up. Each compares the versions that it was based on.
+// The writes to the shard map during an abandon, which gives a permanently lost group's shards to other groups. Each
+// write is a compare-and-swap on the keys that it was based on.
 
 import type { CallOptions } from "../../runtime/index.js";
 import type { Comparison, TxnOp } from "../../kvraft/internal.js";
@@ -7,7 +8,10 @@ import { ABANDONED, CONFIG_KEY, groupsOf, LEFTOVERS, PLACEMENTS, PROBLEMS, put, 
 import type { Abandonment, MapClerk, Placement, ShardMapState } from "../map.js";
 import type { Fate } from "./plan.js";
 
-/** A name may be abandoned again after another cluster has joined under it. */
+/**
+ * Returns the key of a group's record. It includes the cluster's identity, because a name may be abandoned again after
+ * another cluster has joined under it.
+ */
 export const keyOf = ({ name, clusterIdentity = "" }: ShardGroup): string => `${ABANDONED}${name}/${clusterIdentity}`;
 
 export class Records {
@@ -61,7 +65,7 @@ export class Records {
     return this.#write([unchanged(key, state), unchanged(keyOf(lost), state)], ops, options);
   }
 
-  /** Notes that these groups serve no stale copy. The record ends with the last of them. */
+  /** Notes that these groups serve no stale copy. The record is deleted once no group is left to check. */
   async check(
     state: ShardMapState,
     record: Abandonment,

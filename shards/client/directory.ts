@@ -1,4 +1,4 @@
-// A client's cached copy of the shard map. It is read on demand only: while a call has no owner to go to, and when a
+// A client's cached copy of the shard map. It is read on demand only: while a call has no group to go to, and when a
 // group has stopped replying. So an idle or healthy client costs the map nothing, and goes on working while the map is
 // unavailable.
 
@@ -41,7 +41,7 @@ export class Directory {
     if (this.#reading === undefined) void this.#read((this.#reading = new AbortController()).signal);
   }
 
-  /** Abandons the read in progress. */
+  /** Cancels the read in progress. */
   stop(): void {
     this.#reading?.abort();
     this.#reading = undefined;

@@ -1,3 +1,5 @@
+// A client's link to one replicated group of a sharded store. The router and the mover each keep one per group.
+
 import { ignoreExpected, Internal } from "../../runtime/index.js";
 import { BatcherPool, Client, type ChangingServers, type ClientOptions } from "../../service/internal.js";
 import { KV_SERVICE, minVersionOfQuery, sizeOf, type Query, type WriteOp } from "../../kvraft/internal.js";
@@ -59,8 +61,8 @@ export class GroupLink {
   }
 
   /**
-   * Takes the group's addresses from a newer map. If that `isRestored`, it connects anew even to the same addresses,
-   * because the old connection ignores those whose members have been removed.
+   * Takes the group's addresses from a newer map. If the store `isRestored` from a backup, the link connects anew even
+   * to the same addresses, because the old connection ignores those whose members have been removed.
    */
   update(group: ShardGroup, isRestored = false): void {
     if (!isRestored && JSON.stringify(group) === JSON.stringify(this.#group)) return;

@@ -1,4 +1,5 @@
-// The router's bookkeeping: its calls, their queues, and the groups that it has called.
+// The bookkeeping of the router (router.ts), which sends each call of a sharded store's Clerk to its shard's group: the
+// calls in progress, their queues, and the groups that the router has called.
 
 import type { LastReply } from "../../runtime/index.js";
 import type { Call, CallOwner, CallQueue } from "../../service/internal.js";
@@ -11,8 +12,8 @@ interface RelayOwner {
 }
 
 /**
- * One routed call. It is the carrier of that call, so that it learns when the call is cancelled, and the options of the
- * inner call, so that a reply leads back to it.
+ * One routed call. The relay is the outer call's `carrier` (its queue), so that it learns when that call is cancelled.
+ * It is also the options object of the inner call to the group, so that a reply leads back to it.
  */
 export class Relay implements CallQueue {
   readonly isRouted = true;

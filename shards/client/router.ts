@@ -1,12 +1,12 @@
 // Relays the calls of a clerk to the groups of a sharded store. It lies beneath the clerk's `Client`, which keeps the
-// order of calls on one key, the deadlines and the claims of transactions as in any store. Each group is reached
-// through a further `Client`.
+// order of calls on one key, the deadlines and the positions that transactions reserve in that order, as in any store.
+// Each group is reached through a further `Client`.
 //
 // Exactly once: sessions never move, so a write goes to another group only if it was never sent, or if its group has
 // answered `moved`. A timeout is no such proof. A query may go anywhere at any time. In order: a client's writes to one
-// shard form a queue. Once the shard has moved, later writes are held until all earlier ones have their replies, and
-// the refused ones are then sent again in order. A group that has refused a published epoch refuses it forever, so no
-// later write can have been applied there.
+// shard form a queue. Once the shard has moved, later writes wait until all earlier ones have their replies, and the
+// refused ones are then sent again in order. A group that has refused a published epoch refuses it forever, so no later
+// write can have been applied there.
 
 import { GroupLeftError } from "../../kvraft/internal.js";
 import { describeLastReplies, getOrMake, InvalidArgumentError, MICROTASK } from "../../runtime/index.js";
@@ -42,7 +42,7 @@ const SILENT_POLL_TICKS = 25;
 /** The pause before a call goes again to a group that has refused it, although the map shows no move. */
 const REFUSED_MS = 100;
 
-/** Ends the inner call of a relay that must be sent again. It never reaches a caller. */
+/** The error that cancels the inner call of a relay that must be sent again. It never reaches a caller. */
 const RECALLED = new Error("the shard has another owner");
 
 export class Router implements CallRouter {

@@ -1,4 +1,5 @@
-// Carries the parts of a shard's export from its owner to the target of a move.
+// The copy step of a shard's move. It reads the shard's export (its snapshot and later writes, as one byte stream) from
+// the owning group in parts, and installs each part at the target group.
 
 import { extendChecksum } from "../../service/internal.js";
 import { MoveBlockedError } from "../errors.js";

@@ -1,14 +1,14 @@
-// The steps of one move: check the target, record it in the map, copy, freeze, copy the rest, publish. Dropping a copy
-// is separate.
+// The steps that move one shard from its owning group to a target group: check the target, record the move in the shard
+// map, copy, freeze, copy the rest, publish. Dropping a copy is separate.
 //
 // Each step may be repeated by any mover at any time, so a mover can die between any two. A live move copies while the
-// owner serves, and can be cancelled until it is published; the map decides between the two. It needs cluster version 3
-// in the map, the owner and the target. Any other move freezes first and only goes forward, so everything that could
-// make it fail is checked before its record.
+// owner serves, and can be cancelled until it is published; a compare-and-swap in the map decides between cancelling
+// and publishing. It needs cluster version 3 in the map, the owner and the target. Any other move freezes first and
+// only goes forward, so everything that could make it fail is checked before its record.
 //
 // Below cluster version 3, a move cannot be cancelled. If the target's disk fills up, the shard stays frozen until
-// there is room. If the target is abandoned, the move needs a third shard group. An abandon then fails with
-// GROUP_IN_USE if any cluster at the shard group's addresses has one of its shards.
+// there is room. If the target is abandoned (given up as lost), the move needs a third shard group. An abandon then
+// fails with GROUP_IN_USE if any cluster at the shard group's addresses has one of its shards.
 
 import { KvraftError, type CallOptions, type Clock } from "../../runtime/index.js";
 import { supports } from "../../service/internal.js";
@@ -77,15 +77,15 @@ const REPLY_TIME_DECAY = 0.8;
 const RETRY_MS = 250;
 const MAX_RETRY_MS = 5000;
 /**
- * After a dispute the owner needs time for its repair, and each try copies the shard. This pause doubles with each
- * dispute.
+ * After a dispute (the owner's replicas differ), the owner needs time for its repair, and each try copies the shard.
+ * This pause doubles with each dispute.
  */
 const DISPUTE_RETRY_MS = 1000;
 const MAX_DISPUTE_RETRY_MS = 60_000;
 
 /**
- * Ends the copy of a live move, which is then cancelled. `cause` is the error of the target, if it has replied with
- * one.
+ * Thrown to stop the copy of a live move, which is then cancelled. `cause` is the error of the target, if it has
+ * replied with one.
  */
 class Cancellation extends Error {}
 

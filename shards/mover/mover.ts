@@ -1,10 +1,10 @@
-// The mover is a reconciler: it reads the map, derives the jobs that would bring the shards closer to the newest
-// configuration, starts those that are not running, and aborts those that the map no longer calls for. It keeps no
-// state that matters, and needs no lock.
+// The mover moves shards between groups. It is a reconciler: it reads the shard map, derives the jobs that would bring
+// the shards closer to the newest configuration, starts those that are not running, and aborts those that the map no
+// longer calls for. It keeps no state that matters, and needs no lock.
 //
 // Each pair of groups copies one shard at a time, which keeps every pause short, and pairs do not wait for each other.
 // So a dead group holds up only the shards that it owns or should receive. Only a request to the target of a move that
-// can be cancelled has a timeout. A change of the map ends the others.
+// can be cancelled has a timeout. Other requests wait until a change of the map cancels them.
 
 import {
   Backoff,
@@ -50,12 +50,13 @@ const CREATIONS_PER_GROUP = 16;
 const PROBE_TIMEOUT_MS = 2000;
 const DROP_TIMEOUT_MS = 60_000;
 /**
- * A background mover shelves the leftover of a group that has left after this many failures: it has been switched off.
+ * A background mover stops trying to drop an old copy from a group that has left after this many failures, because the
+ * group has been switched off.
  */
 const MAX_DROP_FAILURES = 30;
 const INITIAL_BACKOFF_MS = 10;
 const MAX_BACKOFF_MS = 2000;
-/** These errors do not pass by themselves. */
+/** A retry does not cure these errors. */
 const PERMANENT = ["MOVE_BLOCKED", "GROUP_IN_USE", "NOT_PERMITTED", "REFUSED", "VERSION_TOO_LOW", "INVALID_ARGUMENT"];
 const CLOSED = ["CLOSED", "STOPPED"];
 

@@ -1,9 +1,10 @@
-// Has a group's replicas confirm what their leader exports, because a move drops all their copies.
+// Checks a moving shard against the other replicas of its group before the move completes. Only the leader exports the
+// shard, and the move then drops every replica's copy, so a corrupt leader would otherwise destroy the good data.
 //
 // The leader logs an entry. From there on each replica hashes the shard's snapshot and its later writes. The leader
-// hashes the very chunks that it exports, and holds back the last part until the vote has passed. A target takes the
-// parts of one export only, so an installed shard is a confirmed one, whatever has happened to the leader or the mover
-// since.
+// hashes the very chunks that it exports, and holds back the last part until a majority has reported the same hash
+// (vote.ts). A target takes the parts of one export only, so an installed shard is a confirmed one, whatever has
+// happened to the leader or the mover since.
 //
 // A restore, an abandon and the servers of `startShardServer` do without this confirmation.
 //

@@ -1,7 +1,8 @@
 // The disk space that a group's leader has reserved for shards that are about to arrive. Other writes may not take it.
 //
-// A claim is a lease in the leader's memory. It shrinks as the parts arrive, and ends when its shard is installed or
-// dropped. All claims expire once no part has arrived for a while, so a mover that has died holds no space.
+// Such a reservation, a claim, exists only in the leader's memory. It shrinks as the parts arrive, and ends when its
+// shard is installed or dropped. All claims expire once no part has arrived for a while, so a mover that has died holds
+// no space.
 //
 // A claim thus ends with the move, or after 30 s without progress.
 

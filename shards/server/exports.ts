@@ -1,4 +1,5 @@
-// The exports of a group's leader, and the throttle on writes that outrun one.
+// Keeps the exports of a group's leader, and throttles writes that outrun one. An export is the byte stream from which
+// the mover copies a shard to another group: the shard's snapshot, and then its later writes (transfer.ts).
 //
 // An export is no part of the replicated state: only the leader has it, and the next leader starts another. While its
 // shard serves, writers earn one byte for every two that the mover reads, so the copy catches up. Beyond that credit
@@ -53,7 +54,7 @@ export class Exports {
   read({ store, state }: Slot & { readonly store: KvStore }, offset: number, maxBytes: number): ExportPart | Outcome {
     let running = this.#running.get(store);
     if (offset > (running?.stream.readBytes ?? 0)) return Outcome.superseded;
-    // The export has the whole history, so that watches can resume at the new owner.
+    // The export has the whole history of revisions, so that watches can resume at the new owner.
     running ??= this.start(
       store,
       this.#replica.freeze(() => store.snapshotWith(Infinity)),

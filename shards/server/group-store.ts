@@ -22,7 +22,8 @@ import { Arrival, emptySnapshot } from "./transfer.js";
 import { Usage } from "./usage.js";
 
 /**
- * The map has only a short history, and no other limit: an operator must be able to move shards out of a full group.
+ * The map has only a short history of revisions, and no other limit: an operator must be able to move shards out of a
+ * full group.
  */
 export const MAP_LIMITS = { valueBytes: Infinity, stateBytes: Infinity, keys: Infinity, historyBytes: 256 << 10 };
 

@@ -1,6 +1,6 @@
-// Permissions in a group with shards. A routed call needs the same rights as the plain one. Every user may read the map
-// and the group's report, because clients route by the map. Only operators may change the map, or take any step of a
-// move.
+// Permission checks in a group with shards. A routed call (an ordinary call wrapped with its shard and epoch) needs the
+// same rights as the plain one. Every user may read the map and the group's report, because clients route by the map.
+// Only operators may change the map, or take any step of a move.
 
 import type { Caller } from "../../labrpc/internal.js";
 import type { Guard } from "../../service/internal.js";

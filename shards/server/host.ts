@@ -1,5 +1,6 @@
-// The host of a group with shards. It passes a routed call to the `StoreHost` of its shard, and any other call to the
-// plain host that it wraps, or denies it once the group is sharded. It also exports the shards that are moving.
+// Handles the requests of one server in a group with shards, outside the replicated state machine. It passes a routed
+// call (an ordinary call wrapped with its shard and epoch) to the `StoreHost` that serves its shard, and any other call
+// to the plain host that it wraps, or denies it once the group is sharded. It also exports the shards that are moving.
 
 import { Internal, SLICE_WORK, workDone } from "../../runtime/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
@@ -104,7 +105,10 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     });
   }
 
-  /** Marks each store, and makes all subscriptions ask again. Watches then meet the mark, and lock waiters go on. */
+  /**
+   * Carries out a recall (recaller.ts): it marks each store, and makes all subscriptions poll again. Watches then find
+   * the mark and fail, and lock waiters keep waiting.
+   */
   #recall(index: number, revisions: Revisions): void {
     const atMs = this.#options.runtime.clock.now();
     const wrong = new Map(revisions);

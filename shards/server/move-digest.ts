@@ -1,3 +1,6 @@
+// Hashes a shard that is moving to another group. The owning group's replicas compare these digests before the move
+// completes (confirmations.ts).
+
 import { encodeBriefly } from "../../runtime/index.js";
 import { extendChecksum } from "../../service/internal.js";
 import { SnapshotDigest, type WriteOp } from "../../kvraft/internal.js";

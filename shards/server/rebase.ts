@@ -2,9 +2,9 @@
 // keys.
 //
 // Each shard goes to the group with its newest whole copy, so no move is in progress and no leftover remains. The new
-// store has another id, so the groups of either store refuse the other's mover. Every epoch becomes the floor, which is
-// above all epochs of the old store, so the groups of either store also refuse the other's placements. The map is
-// written anew, without any old address.
+// store has another id, so the groups of either store refuse the other's mover. Every shard's epoch becomes the floor,
+// a number above all epochs of the old store, so the groups of either store also refuse the other's placements. The map
+// is written anew, without any old address.
 
 import { highestNumberOf, KvStore, OpKind, rebasedSnapshot } from "../../kvraft/internal.js";
 import { SINCE } from "../../service/internal.js";

@@ -1,4 +1,5 @@
-// Recalls the watches and paged reads that a diverged replica has served as the leader.
+// Recalls (invalidates) the watches and paged reads that a replica has served as the leader, once its state turns out
+// to have diverged from the other replicas'.
 //
 // Their clients simply continue at the next leader, so the recall is a log entry. A replica that still leads appends it
 // before it hands leadership on, and its successor applies it before it answers anything. That entry may be lost, and

@@ -1,3 +1,5 @@
+// The types of the state that a group of a sharded store replicates. `GroupStore` (group-store.ts) holds it.
+
 import type { KvStore } from "../../kvraft/internal.js";
 import type { Member, ShardState } from "../protocol.js";
 import type { Arrival } from "./transfer.js";

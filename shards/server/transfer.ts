@@ -1,7 +1,9 @@
-// The two ends of a shard's copy. The shard travels as one byte stream of chunks, each after its length: first those of
-// its store's snapshot. In a live move an empty chunk may follow, and then chunks of the writes that the owner has
-// applied since the snapshot. Parts are addressed by offset, so they fit any limit on log entries, whatever the size of
-// a value. A running CRC-32 is computed as each chunk is encoded, and every part carries it to the target's log.
+// The two ends of a shard's copy between groups: `Export` encodes it at the owner, and `Arrival` decodes it at the
+// target. The shard is sent as one byte stream of chunks, each after its length: first those of its store's snapshot.
+// In a live move, during which the owner keeps serving, an empty chunk may follow, and then chunks of the writes that
+// the owner has applied since the snapshot. Parts are addressed by offset, so they fit any limit on log entries,
+// whatever the size of a value. A running CRC-32 is computed as each chunk is encoded, and every part carries it to the
+// target's log.
 //
 // Writers that outrun the copy are delayed by up to 0.5 s a request.
 

@@ -2,8 +2,8 @@
 //
 // A store's `bytes` includes deleted items until they are garbage-collected, which replicas do at different times. So
 // the totals here are upper bounds. A write that fits under them would also fit under the exact totals. Before a write
-// is refused, all garbage is collected, which makes the refusal the same on every replica. The history is not part of
-// any result, and may differ.
+// is refused, all garbage is collected, which makes the refusal the same on every replica. The history of past
+// revisions is not part of any result, and may differ.
 
 import { Internal, type Steps } from "../../runtime/index.js";
 import { isRefusal, Refused, type KvStore, type Refusal } from "../../kvraft/internal.js";

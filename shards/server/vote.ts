@@ -1,4 +1,6 @@
-// The leader's count of the replicas that share the digest of one export.
+// Before a shard moves away, its group's leader asks the voters for their digest of the shard (confirmations.ts). The
+// move may complete only if a majority has the leader's digest, and no voter reports another. There are two rounds:
+// "base" for the shard's snapshot, and "final" for the snapshot with all writes up to the freeze.
 
 import type { Clock } from "../../runtime/index.js";
 import { Outcome } from "../protocol.js";
