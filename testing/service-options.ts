@@ -18,9 +18,9 @@ const CHECKS = {
   },
   env: (value: unknown, field: string): ServiceSpec["env"] => {
     const entries = entriesOf(value, field).filter(([, each]) => each !== undefined);
-    return Object.fromEntries(entries.map(([name, each]) => [name, textOf(each, `${field}.${name}`)]));
+    return Object.fromEntries(entries.map(([name, each]) => [name, checkString(each, `${field}.${name}`)]));
   },
-  args: listOf(textOf, "strings"),
+  args: listOf(checkString, "strings"),
   modules: (value: unknown, field: string): ServiceSpec["fakes"] =>
     new Map(entriesOf(value, field).map(([name, fake]) => [moduleId(name), fakeOf(fake, `${field}["${name}"]`)])),
   crashes: boolean,
@@ -51,7 +51,7 @@ function entriesOf(value: unknown, field: string): [string, unknown][] {
   return Object.entries(value);
 }
 
-function textOf(value: unknown, field: string): string {
+function checkString(value: unknown, field: string): string {
   if (!["string", "number", "boolean"].includes(typeof value)) throw mustBe(field, "a string", value);
   return String(value);
 }

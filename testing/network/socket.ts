@@ -115,8 +115,8 @@ export class SocketDriver implements Connection {
       resetAndDestroy: () => this.#reset(),
       _read: () => this.#tcp?.resume(),
       _write: (chunk: Buffer | string, encoding: BufferEncoding, done: Callback) =>
-        this.#write(bytesOf({ chunk, encoding }), done),
-      _writev: (chunks: Chunk[], done: Callback) => this.#write(Buffer.concat(chunks.map(bytesOf)), done),
+        this.#write(copyBytes({ chunk, encoding }), done),
+      _writev: (chunks: Chunk[], done: Callback) => this.#write(Buffer.concat(chunks.map(copyBytes)), done),
       _final: (done: Callback) => this.#end(done),
       _destroy: (error: Error | null, done: Callback) => this.#destroy(error, done),
     });
@@ -301,6 +301,6 @@ interface Chunk {
 }
 
 /** Returns a copy, because the writer may reuse its buffer while the bytes are in flight. */
-function bytesOf({ chunk, encoding }: Chunk): Buffer {
+function copyBytes({ chunk, encoding }: Chunk): Buffer {
   return typeof chunk === "string" ? Buffer.from(chunk, encoding) : Buffer.from(chunk);
 }
