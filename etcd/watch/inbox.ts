@@ -47,7 +47,7 @@ export class Inbox {
     if (this.#isClosed) return;
     this.#requests.push(request);
     this.#wait();
-    const hasRoom = this.#charge(bytesOf(request));
+    const hasRoom = this.#charge(requestBytesOf(request));
     if (this.#isPaused || (hasRoom && this.#bytes < MAX_WAITING_BYTES)) return;
     this.#isPaused = true;
     this.#out.pause();
@@ -57,7 +57,7 @@ export class Inbox {
   shift(): WatchRequest {
     const request = this.#requests.shift() as WatchRequest;
     this.#ready--;
-    this.#charge(-bytesOf(request));
+    this.#charge(-requestBytesOf(request));
     return request;
   }
 
@@ -99,6 +99,6 @@ export class Inbox {
   }
 }
 
-function bytesOf({ createRequest: create }: WatchRequest): number {
+function requestBytesOf({ createRequest: create }: WatchRequest): number {
   return REQUEST_BYTES + (create === null ? 0 : create.key.length + create.rangeEnd.length + 8 * create.filters.length);
 }

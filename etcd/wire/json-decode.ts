@@ -54,7 +54,7 @@ class JsonDecoder {
     }
     if (kind < Kind.key) return integerOf(kind, bigintOf(field, json));
     if (typeof json !== "string") throw mustBe(name, "a string", json);
-    const bytes = kind === Kind.string ? Buffer.from(json) : bytesOf(name, json);
+    const bytes = kind === Kind.string ? Buffer.from(json) : decodeBase64(name, json);
     if ((this.#bytesLeft -= bytes.length) < 0) throw etcdError("requestTooLarge");
     return kind === Kind.value ? valueOf(bytes) : bytes.toString(kind === Kind.key ? "latin1" : "utf8");
   }
@@ -78,7 +78,7 @@ function bigintOf({ name, kind }: Field, json: unknown): bigint {
 /**
  * Requires padding, as etcd does, which catches most keys that the caller forgot to encode. Line breaks are allowed.
  */
-function bytesOf(name: string, text: string): Buffer {
+function decodeBase64(name: string, text: string): Buffer {
   // Node's decoder skips invalid characters, so the length of its result reveals them, except for those beyond ASCII.
   const bytes = Buffer.from(text, "base64");
   let breaks = 0;

@@ -99,10 +99,10 @@ function writeField({ tag, kind, type }: Field, value: unknown): void {
   if (type !== undefined) writeNested(type, value as Message);
   else if (kind === Kind.bool) out[at++] = 1;
   else if (kind < Kind.key) writeInteger(value as Int64);
-  else writeValue(value as Value, bytesOf(kind, value as Value));
+  else writeValue(value as Value, byteLengthOf(kind, value as Value));
 }
 
-function bytesOf(kind: Kind, value: Value): number {
+function byteLengthOf(kind: Kind, value: Value): number {
   return typeof value === "string" && kind !== Kind.key ? Buffer.byteLength(value) : value.length;
 }
 
@@ -176,7 +176,7 @@ const delimitedBytes = (length: number): number => varintBytes(length) + length;
 
 function fieldBytes({ tag, kind, type }: Field, value: unknown): number {
   if (type !== undefined) return varintBytes(tag) + delimitedBytes(messageBytes(type, value as Message));
-  if (kind >= Kind.key) return varintBytes(tag) + delimitedBytes(bytesOf(kind, value as Value));
+  if (kind >= Kind.key) return varintBytes(tag) + delimitedBytes(byteLengthOf(kind, value as Value));
   return varintBytes(tag) + (kind === Kind.bool ? 1 : integerBytes(value as Int64));
 }
 

@@ -33,13 +33,13 @@ export async function* recordsOf(chunks: AsyncIterable<Uint8Array>, name: string
   for await (const lines of linesOf(asUtf8(chunks))) {
     for (const bytes of lines) {
       line++;
-      for (const record of located(() => parser.parse(textOf(bytes)))) yield { ...record, line };
+      for (const record of located(() => parser.parse(decodeLine(bytes)))) yield { ...record, line };
     }
   }
   located(() => parser.finish());
 }
 
-function textOf(line: Buffer): string {
+function decodeLine(line: Buffer): string {
   if (line.length > MAX_LINE_BYTES)
     throw new InvalidArgumentError("it is too long; write one key on each line, as an export does");
   if (isUtf8(line)) return line.toString();
