@@ -59,7 +59,7 @@ test.each([
   ["2B", "60 RPCs", "suites/2b", "idle > 3 * 20"],
   ["kvsrv", "at most 1 byte each", "suites/kvsrv", "maxBytesPerClient = 1;"],
   ["lock", "within 10 s", "suites/lock", "STALL_MS = 10_000"],
-  ["rsm", "within 10 s", "rsm-cluster", "SUBMIT_TIMEOUT_MS = 10_000"],
+  ["rsm", "within 10 s", "clusters/rsm-cluster", "SUBMIT_TIMEOUT_MS = 10_000"],
   ["rsm", "within 1 s", "suites/rsm", "submits, 1000,"],
   ["rsm", "within 11 s", "suites/rsm", "submits, 11_000,"],
   ["rsm", "2,000 bytes", "suites/rsm", "logMargin: 2"],
