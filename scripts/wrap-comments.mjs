@@ -18,8 +18,8 @@ const ITEM = /^\s*(?:[-*]|\d+\.) /;
 const TAG = /^@\w/;
 /** These lines stay as they are: directives for tools, dividers, and tables or drawings, whose columns are aligned. */
 const VERBATIM = /^\s*(?:(?:es|ox)lint-|@ts-|@module-tag|----|\||```)|\S {2,}\S/;
-/** An inline link stays on one line. */
-const WORD = /(?:\{@link [^}]*\}|\S)+/g;
+/** An inline link stays on one line, and so does a tag with its first word. */
+const WORD = /(?:\{@link [^}]*\}|@\w+ |\S)+/g;
 
 /** Returns the numbers of the lines that hold nothing but a comment, counted from 0. */
 function commentLinesOf(path, text) {
