@@ -86,8 +86,8 @@ const HEAP_BYTES_PER_WATCH = 4096;
 const STATUS_NAMES = new Map<number, string>(Object.entries(Status).map(([name, status]) => [status, snakeCase(name)]));
 
 /**
- * Serves etcd's API for one key/value group. The simulator replaces `openPort`, which needs real sockets. @throws
- * ListenError
+ * Serves etcd's API for one key/value group. The simulator replaces `openPort`, which needs real sockets.
+ * @throws ListenError
  */
 export async function openFront(options: FrontOptions, openPort = listen): Promise<Front> {
   const { host, port, names, keyring, server, client, runtime, logger, memory } = options;

@@ -17,8 +17,8 @@ export function atRevision(step: RangeStep, revision: number): RangeStep {
 }
 
 /**
- * Runs a transaction through the log, and then reads those of `oldRanges` that are in its chosen branches. @throws
- * EtcdError
+ * Runs a transaction through the log, and then reads those of `oldRanges` that are in its chosen branches.
+ * @throws EtcdError
  */
 export async function writeWithOldRanges(
   replica: Replica,

@@ -217,8 +217,8 @@ export class Replica {
   }
 
   /**
-   * The read barrier: resolves once this replica has applied every command that completed before the call. @throws
-   * EtcdError
+   * The read barrier: resolves once this replica has applied every command that completed before the call.
+   * @throws EtcdError
    */
   linearize(): Promise<void> {
     return (this.#nextBarrier ??= new Promise<void>((resolve) => {

@@ -56,8 +56,8 @@ const NODE_OPTIONS = [
 ];
 
 /**
- * Creates a node without starting it, so that the caller can attach listeners before the first event. @throws
- * ConfigError
+ * Creates a node without starting it, so that the caller can attach listeners before the first event.
+ * @throws ConfigError
  */
 export function makeNode(options: NodeOptions): KvNode {
   if (typeof options !== "object" || options === null || Array.isArray(options)) {

@@ -109,8 +109,8 @@ export function leaveGroups(config: ShardConfig, names: readonly string[]): Shar
 }
 
 /**
- * Returns the next configuration, with one shard in another group. The next join or leave may undo that. @throws
- * InvalidArgumentError
+ * Returns the next configuration, with one shard in another group. The next join or leave may undo that.
+ * @throws InvalidArgumentError
  */
 export function moveShard(config: ShardConfig, shard: number, name: string): ShardConfig {
   integer(0, config.shards.length - 1)(shard, "shard");

@@ -112,8 +112,8 @@ export class DatabaseFile {
   }
 
   /**
-   * A running etcd reuses free pages, so what was read across one of its commits cannot be trusted. @throws
-   * EtcdFileError
+   * A running etcd reuses free pages, so what was read across one of its commits cannot be trusted.
+   * @throws EtcdFileError
    */
   async checkUnchanged(): Promise<void> {
     if ((await readMetas(this.#file))[0]?.txid === this.meta.txid) return;

@@ -34,8 +34,8 @@ export interface NodeActions {
   transferOnce(request: NodeTransfer): Promise<void>;
   snapshot(group: string): Promise<void>;
   /**
-   * Begins a comparison of the replicas in every group, and returns the index of each one's entry. @throws
-   * UnavailableError
+   * Begins a comparison of the replicas in every group, and returns the index of each one's entry.
+   * @throws UnavailableError
    */
   beginComparisons(): Promise<Record<string, number>>;
 }

@@ -334,8 +334,8 @@ interface BackupVisitor {
 }
 
 /**
- * Reads a backup, and holds one group at a time. The backup is known to be whole only when this resolves. @throws
- * BackupFileError
+ * Reads a backup, and holds one group at a time. The backup is known to be whole only when this resolves.
+ * @throws BackupFileError
  */
 export async function visitBackup(source: BackupBytes, visitor: BackupVisitor): Promise<void> {
   let found: { group: GroupHeader; chunks: Uint8Array[]; entries: BackupEntry[] } | undefined;

@@ -299,8 +299,8 @@ export class Group {
   }
 
   /**
-   * Stops the replica at once, and resolves when its storage is closed. Acknowledged writes are kept. @throws
-   * CloseTimeoutError
+   * Stops the replica at once, and resolves when its storage is closed. Acknowledged writes are kept.
+   * @throws CloseTimeoutError
    */
   async close(diskTimeoutMs: number): Promise<void> {
     const { clock } = this.#options.runtime;

@@ -87,8 +87,8 @@ export class GroupStorage {
   }
 
   /**
-   * Gives a deferred storage its new log, once the damaged files are out of the way. It waits for space. @throws
-   * DiskFailedError
+   * Gives a deferred storage its new log, once the damaged files are out of the way. It waits for space.
+   * @throws DiskFailedError
    */
   async beginAnew(signal: AbortSignal): Promise<void> {
     const { durable } = this;

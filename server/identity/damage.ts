@@ -6,8 +6,8 @@ import { Directory, DiskFailedError, DiskFullError, isDiskFull, joinPath } from 
 import { FILE, isLogFile } from "./identity-file.js";
 
 /**
- * Moves the logs and snapshots of these groups aside. After a crash, another call finishes the job. @throws
- * DiskFullError, DiskFailedError
+ * Moves the logs and snapshots of these groups aside. After a crash, another call finishes the job.
+ * @throws DiskFullError, DiskFailedError
  */
 export async function moveLogsAside(directory: string, groups: readonly string[], disk: Disk): Promise<void> {
   for (const group of groups) await moveAside(joinPath(directory, group), isLogFile, disk);

@@ -68,8 +68,8 @@ export class GroupStarts {
   }
 
   /**
-   * Seals the founders and records their groups. It must precede the first change of the desired members. @throws
-   * MemberChangeError
+   * Seals the founders and records their groups. It must precede the first change of the desired members.
+   * @throws MemberChangeError
    */
   async seal({ members }: MemberList): Promise<void> {
     const { id, identity } = this.#parts;

@@ -69,8 +69,7 @@ const END_SESSION_TIMEOUT_MS = 500;
  * - UnknownGroupError (UNKNOWN_GROUP) or GroupStoppedError (GROUP_STOPPED);
  * - RefusedError (REFUSED) if most nodes refuse this client;
  * - TimeoutError (TIMEOUT), AbortError (ABORTED) or ClientClosedError, whose `maybeApplied` says whether the items may
- *   still be
- * applied;
+ *   still be applied;
  * - SessionExpiredError (SESSION_EXPIRED) if the nodes evicted this client's session while the outcome was unknown;
  * - an error with the code of the node that refused the request.
  */

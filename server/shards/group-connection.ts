@@ -116,8 +116,8 @@ export class GroupConnection {
   }
 
   /**
-   * Calls a service of any connected member. Resolves to null if there is none, or if it does not reply. @throws
-   * TimeoutError
+   * Calls a service of any connected member. Resolves to null if there is none, or if it does not reply.
+   * @throws TimeoutError
    */
   async #call<R>(method: string, args: unknown, timeoutMs: number): Promise<R | null> {
     // The members take turns, because one may be cut off from the others.

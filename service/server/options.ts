@@ -116,8 +116,8 @@ const ANYTHING: Check = () => true;
 export type HandlerOptions<C, R, Q, A> = ReturnType<typeof handlerOptionsOf<C, R, Q, A>>;
 
 /**
- * Validates a service's options, and fills in defaults. Those of a subclass may have further names. @throws
- * InvalidArgumentError
+ * Validates a service's options, and fills in defaults. Those of a subclass may have further names.
+ * @throws InvalidArgumentError
  */
 export function handlerOptionsOf<C, R, Q, A>(options: ServiceOptions<C, R, Q, A>, isSubclass: boolean) {
   if (!isSubclass) checkOptions("startService", options, SERVICE_OPTIONS);

@@ -56,8 +56,8 @@ export function checkNeedsNoBackup(name: string, intent: Intent | undefined, fat
 }
 
 /**
- * Reports a flag that has had no effect on some shard, because an earlier command had placed it. @throws
- * InvalidArgumentError
+ * Reports a flag that has had no effect on some shard, because an earlier command had placed it.
+ * @throws InvalidArgumentError
  */
 export function checkApplied(name: string, intent: Intent | undefined, { backupAtMs, above }: RefillFlags): void {
   const check = (flag: string, isMissed: (refill: Intent["refills"][number]) => boolean, advice: string): void => {

@@ -50,8 +50,8 @@ export class Copy {
   }
 
   /**
-   * Copies one part. A target that has more of the same export says so, and `offset` skips ahead. @throws
-   * MoveBlockedError
+   * Copies one part. A target that has more of the same export says so, and `offset` skips ahead.
+   * @throws MoveBlockedError
    */
   step(): Promise<CopyResult> {
     return this.#run(() => true);
