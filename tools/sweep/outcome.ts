@@ -1,3 +1,5 @@
+// The result of one simulated run: its figures, and the first invariant that it violated, if any.
+
 import { SimulationDeadlock, SimulationTimeout } from "../../sim/internal.js";
 import { INVARIANTS } from "./invariant-list.js";
 

@@ -1,4 +1,5 @@
-// The operator of bare servers. It edits the desired members, and the servers' reconcilers take the steps.
+// Makes the membership changes of a simulated run on bare servers (`KVServer`s without a node around them). Like an
+// operator, it edits the desired members, the "target", and the servers' reconcilers take the steps.
 //
 // No protocol survives the permanent loss of a majority, and a run must be able to finish. So the operator destroys a
 // disk only while no change is in flight and the other voters are a majority, and edits nothing else until that voter
@@ -139,7 +140,7 @@ export class BareOperator implements Operator, ClusterObserver {
     return this.#incarnations < MOST_INCARNATIONS && (!member.isVoter || voters.length > 2);
   }
 
-  /** Ends a member's machine for good, or returns false if that is not safe yet. */
+  /** Shuts a member's machine down for good, or returns false if that is not safe yet. */
   #destroy(machine: KvMachine): boolean {
     if (!this.#isAtRest(machine)) return false;
     this.#destroyed = this.#memberOf(machine.number) ?? null;

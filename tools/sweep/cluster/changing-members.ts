@@ -1,11 +1,12 @@
+// The wiring that a simulated bare server (a `KVServer` without a node around it) needs if the members change. A whole
+// node gets the same from its transport and its system group. A boot is one run of the server's process, and an
+// incarnation is the server on one disk.
+
 import type { KVServer } from "../../../kvraft/internal.js";
 import { Reconciler, resolveReplicaConfig, type DesiredMembers, type MemberOptions } from "../../../consensus/index.js";
 import { CLUSTER_VERSION } from "../../../service/internal.js";
 import { serverName, type Host, type Process } from "../../../sim/internal.js";
 import type { Plan } from "../plan/plan.js";
-
-// The wiring that a bare server needs if the members change. A whole node gets the same from its transport and its
-// system group.
 
 /** How often a bare server looks for new desired members. */
 const WAKE_MS = 50;

@@ -1,3 +1,6 @@
+// Injects clock faults into the machines of a simulated run: it suspends them, or sets their wall clocks wrong.
+// plan/clocks.ts generates the schedule.
+
 import type { Clock } from "../../../runtime/index.js";
 import type { Machine } from "../../../sim/internal.js";
 import { describeClockFault, type ClockPlan } from "../plan/clocks.js";

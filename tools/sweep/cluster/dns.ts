@@ -1,3 +1,5 @@
+// The DNS of a simulated run: slow lookups, outages, and names that fail while their machine is down.
+
 import { forkRandom } from "../../../runtime/index.js";
 import { NameServer, type LinkNetwork, type Machine } from "../../../sim/internal.js";
 import type { DnsPlan } from "../plan/dns.js";

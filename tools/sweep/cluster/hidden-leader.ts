@@ -1,3 +1,6 @@
+// A lasting fault of simulated runs with whole nodes: no client reaches the leader, so the other nodes must forward
+// every call.
+
 import type { Link } from "../../../sim/internal.js";
 import type { SimulatedCluster } from "./simulated-cluster.js";
 

@@ -1,3 +1,6 @@
+// The hub is the event bus of one simulated run. Machines, the network and clients emit the events of observer.ts, and
+// invariant checkers, coverage counters and visualizers listen.
+
 import type { Clock } from "../../../runtime/index.js";
 import type { ClusterEvent, ClusterEventOf, ClusterEventType, ClusterEvents, ClusterObserver } from "../observer.js";
 

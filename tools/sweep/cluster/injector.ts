@@ -1,3 +1,6 @@
+// Turns a fault's description (plan/faults.ts) into its effect on a simulated network and its machines, and returns the
+// function that heals it. The callers, `Nemesis` and fleet/faults.ts, decide when.
+
 import type { Clock } from "../../../runtime/index.js";
 import type { Link as NetLink, LinkConditions, LinkNetwork, Machine } from "../../../sim/internal.js";
 import type { Fault } from "../plan/faults.js";

@@ -1,3 +1,6 @@
+// The leak check at the end of a simulated run. Once all clients are done, no server may keep pending entries, leases,
+// watches, calls, old snapshots or an oversized log.
+
 import type { KvMachine } from "./machine.js";
 import { effectiveKv } from "../plan/node-limits.js";
 import { scaleWriteCount } from "../plan/scale.js";

@@ -1,3 +1,5 @@
+// Helps simulated runs to remove part of a server's files, and then to recover as the node's error message advises.
+
 import type { SimDisk } from "../../../sim/internal.js";
 import type { LostPart } from "../plan/faults.js";
 

@@ -1,3 +1,6 @@
+// The nemesis, as in Jepsen: the fault scheduler of a simulated run. It takes the faults from the plan (the run's JSON
+// description), and reports them to the hub (the run's event bus).
+
 import { HookWatch } from "./hooks.js";
 import { crash, Injector, NO_FAULT, type ActiveFault, type FaultOf, type Targets } from "./injector.js";
 import type { KvMachine } from "./machine.js";

@@ -1,5 +1,6 @@
-// The operator of whole nodes. It has only what a person has: the client's `members` calls, and the machines' power
-// switches. It makes one call at a time, and repeats it until the cluster has accepted or refused it.
+// Makes the membership changes of a simulated run on whole nodes. It has only what a human operator has: the client's
+// `members` calls, and the machines' power switches. It makes one call at a time, and repeats it until the cluster has
+// accepted or refused it. The chaos phase is the part of the run in which faults strike.
 
 import { forkRandom } from "../../../runtime/index.js";
 import type { MemberChange, MembersPlan } from "../plan/members.js";
@@ -10,7 +11,7 @@ import type { MemberCommands, MembersReport, Program } from "./program.js";
 
 /** The pause before a call is repeated. */
 const RETRY_MS = 100;
-/** The cluster may accept the same change later. */
+/** The error codes after which the cluster may accept the same change later. */
 const PASSING = new Set([
   "NODE_UNREACHABLE",
   "NODE_TOO_SMALL",
@@ -19,9 +20,9 @@ const PASSING = new Set([
   "UNAVAILABLE",
   "TIMEOUT",
 ]);
-/** The change does not fit the members. */
+/** The error codes of a change that does not fit the members. */
 const UNFIT = new Set(["NO_SUCH_MEMBER", "MEMBER_EXISTS", "NODE_NOT_JOINING"]);
-/** The operator's machine follows those of all clients. */
+/** The host number of the operator's machine, which is above those of all clients. */
 const CLIENT = 9999;
 
 interface CallRules {
@@ -136,7 +137,7 @@ export class NodeOperator implements Operator {
   }
 
   /**
-   * Ends a member's machine for good once no change is in flight. Returns false if the cluster could not replace it.
+   * Destroys a member's machine once no change is in flight. Returns false if the cluster could not replace it.
    */
   async #destroy(machine: KvMachine, by: number): Promise<boolean> {
     const members = await this.#rest(false);

@@ -1,3 +1,7 @@
+// The interface of the simulated operator, which makes the membership changes of a plan (the JSON description of one
+// simulated run). bare-operator.ts and node-operator.ts implement it. The "target" is the list of desired members, and
+// a `CorePlan` says which servers are healed when the faults end.
+
 import type { DesiredMembers, Member } from "../../../consensus/index.js";
 import type { Clock } from "../../../runtime/index.js";
 import type { Cluster, SimRuntime } from "../../../sim/internal.js";
@@ -9,7 +13,7 @@ import type { KvMachine } from "./machine.js";
 
 /** The polling interval of a change that must wait, and of the wait for the last target. */
 export const LOOK_MS = 20;
-/** The oracles' masks of votes have a bit for each incarnation. */
+/** The invariant checkers keep votes in bit masks, with a bit for each incarnation (a server on one disk). */
 export const MOST_INCARNATIONS = 31;
 
 /** The parts of a simulated cluster that an operator uses. */

@@ -1,3 +1,6 @@
+// The interface through which the sweep (the randomized fault simulation) runs whole nodes instead of bare `KVServer`s,
+// without importing them. nodes/program.ts implements it. A boot is one run of a machine's process.
+
 import type { Clerk, KVServer } from "../../../kvraft/internal.js";
 import type { Member } from "../../../consensus/index.js";
 import type { Runtime } from "../../../runtime/index.js";

@@ -1,3 +1,9 @@
+// Builds the machines and the network of a plan (the JSON description of one simulated run), and records the first
+// violated invariant. Its `hub` is the event bus on which the checkers listen.
+//
+// run.ts drives it. Faults strike during the chaos phase. Then `settle` heals a majority, the `core`, which must make
+// progress within the liveness bound.
+
 import type { Clock, Runtime } from "../../../runtime/index.js";
 import { ReadResultAt, type KVServer, type KVServerOptions } from "../../../kvraft/internal.js";
 import type { Link } from "../../../sim/internal.js";
@@ -46,7 +52,9 @@ export class SimulatedCluster implements ClusterState {
   readonly sharding: Sharding | null;
   /** Changes the members, or null if the plan has fixed ones. */
   readonly operator: Operator | null;
-  /** It observes only whole nodes, because a bare server waits for space and never refuses a write. */
+  /**
+   * Records full disks. It observes only whole nodes, because a bare server waits for space and never refuses a write.
+   */
   readonly fullDisks = new FullDisks();
   /** Null if the plan lets no snapshot leave out the history. The comparison of snapshots then covers it. */
   readonly histories: Histories | null = null;

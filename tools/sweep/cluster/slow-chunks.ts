@@ -1,3 +1,6 @@
+// Makes the tiny snapshots of a simulated run behave like large ones: they are taken and restored in slow chunks, so
+// that writes and faults can happen in between.
+
 import { SnapshotBlob, concatBytes, type Clock, type Runtime } from "../../../runtime/index.js";
 import { joinChunks, SnapshotChunks, type Replicated } from "../../../service/internal.js";
 import type { Computer } from "../../../sim/internal.js";

@@ -1,3 +1,6 @@
+// The rolling upgrade of a simulated run. Until its restart, a server is pinned: it supports only an old cluster
+// version.
+
 import { minClusterVersion, type WriteOp } from "../../../kvraft/internal.js";
 import {
   BatchAt,

@@ -1,3 +1,5 @@
+// The time of day on a simulated server, with the errors that the plan (the run's JSON description) gives it.
+
 import type { Clock, Runtime } from "../../../runtime/index.js";
 import type { Plan } from "../plan/plan.js";
 

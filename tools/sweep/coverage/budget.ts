@@ -1,3 +1,6 @@
+// The performance invariants of a simulated run: latency, needless elections, messages, write amplification and
+// throughput. Their limits come from the plan, the run's JSON description. Faults strike only during its chaos phase.
+
 import { getOrMake } from "../../../runtime/index.js";
 import type { Coverage } from "./coverage.js";
 import type { ClusterEventOf, ClusterObserver } from "../observer.js";

@@ -1,3 +1,6 @@
+// Detects the marks of Paxos, such as dueling proposers, in the events of one simulated run. A mark is a named rare
+// state; the sweep (the randomized fault simulation) counts the seeds that reach it.
+
 import {
   votesIn,
   type InstanceVote,

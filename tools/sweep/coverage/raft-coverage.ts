@@ -1,3 +1,6 @@
+// Detects the marks of Raft, such as a split vote, in the events of one simulated run. A mark is a named rare state;
+// the sweep (the randomized fault simulation) counts the seeds that reach it.
+
 import { entryOf, HeadAt, type Entry } from "../../../consensus/index.js";
 import type { RaftEffect, RaftRequest, RaftState } from "../../../raft/internal.js";
 import { Coverage } from "./coverage.js";

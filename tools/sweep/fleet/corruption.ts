@@ -1,4 +1,5 @@
-// The ways in which a disk returns wrong bytes without an error from the write.
+// Silent corruption of a simulated node's files: the ways in which a disk returns wrong bytes without an error from the
+// write. steps/damage.ts uses it to check that a cluster repairs itself.
 
 import { posix } from "node:path";
 

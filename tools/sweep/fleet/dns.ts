@@ -1,3 +1,5 @@
+// The DNS of a fleet (a simulated run with several clusters and an operator).
+
 import { dnsDelayMs, startDns, type DnsPlan } from "../index.js";
 import type { Fleet } from "./fleet.js";
 

@@ -1,3 +1,6 @@
+// Injects the faults that strike while a step runs. A fleet is a simulated run with several clusters and an operator. A
+// step is one of the operator's procedures, and a `Site` is one cluster.
+
 import type { Random } from "../../../runtime/index.js";
 import type { Host } from "../../../sim/internal.js";
 import { describeFault, Injector, pick, shuffled, type ActiveFault, type Fault } from "../index.js";

@@ -1,3 +1,7 @@
+// A fleet is a simulated run in which an operator manages several clusters (`Site`s) of whole nodes on a shared pool of
+// machines. This file has the state of that run, and the means by which the operator's procedures run commands, wait
+// with a time limit, and report violations. run.ts starts it.
+
 import { forkRandom, poll, type Clock, type Random } from "../../../runtime/index.js";
 import { connect, type KvClient } from "../../../server/internal.js";
 import { clientName, LinkNetwork, socketsOf, type Host, type SimRuntime } from "../../../sim/internal.js";
@@ -10,7 +14,7 @@ import { FleetMachine } from "./machine.js";
 import type { FleetPlan } from "./plan.js";
 import { Pool } from "./pool.js";
 
-/** Whatever is waited for must happen within this time after the last fault has ended. */
+/** Every awaited condition must hold within this time after the last fault has ended. */
 const LIVENESS_MS = 45_000;
 /** On slow disks it may take this many syncs more. The longest waits are for commands that move several shards. */
 const LIVENESS_SYNCS = 150;

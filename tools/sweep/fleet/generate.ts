@@ -1,3 +1,6 @@
+// Generates a fleet's plan from a seed: the JSON description of a simulated run with several clusters, an operator's
+// procedures ("steps") and the faults during each. A held cluster is pinned to cluster version 2.
+
 import { forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
 import { chance, generateDisk, generateFaults, generateNetwork, pick, type EngineName, type Fault } from "../index.js";
 import { FOLLOWER_READ_FAULTS, generateClocks, generateDns, generateHeaps } from "../index.js";

@@ -1,3 +1,6 @@
+// Checks that an operator's commands can be interrupted and repeated, in a fleet (a simulated run with several
+// clusters).
+
 import type { Clock, Random } from "../../../runtime/index.js";
 import { chance, pick } from "../index.js";
 

@@ -1,3 +1,6 @@
+// The format of a fleet's plan: the JSON description of a simulated run with several clusters. It lists the stores,
+// their programs (simulated applications), and the steps (the operator's procedures) with their faults.
+
 import { allOf, boolean, integer, InvalidArgumentError, listOf, nonEmpty, oneOf } from "../../../runtime/index.js";
 import {
   clockPlan,

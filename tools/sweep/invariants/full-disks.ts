@@ -1,3 +1,5 @@
+// Lets the clients of a simulated run decide whether an injected fault explains a `DISK_FULL` error.
+
 import { KvraftError } from "../../../runtime/index.js";
 import type { ClusterEventOf, ClusterObserver } from "../observer.js";
 

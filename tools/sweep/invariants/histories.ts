@@ -1,7 +1,7 @@
-// Compares the histories of whole nodes in a run whose disks fill. A node that is short of space leaves the history out
-// of its snapshots, so equal replicas may write different snapshots. The other oracles therefore compare the states
-// without the history, and this one compares the histories in memory. A history may be shorter than the others only if
-// it begins at such a snapshot.
+// Compares the nodes' histories (the earlier revisions of the store) in a simulated run whose disks fill. A node that
+// is short of space leaves the history out of its snapshots, so equal replicas may write different snapshots. The other
+// checks therefore compare the states without the history, and this class compares the histories in memory. A history
+// may be shorter than the others only if it begins at such a snapshot.
 
 import { concatBytes, getOrMake } from "../../../runtime/index.js";
 import { joinChunks } from "../../../service/internal.js";

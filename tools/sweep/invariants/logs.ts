@@ -1,3 +1,6 @@
+// Helpers for code that inspects the logs of simulated servers. A paged entry is one whose data a server has dropped
+// from memory, and keeps only on disk.
+
 import { isPaged, lengthOf, type Entry } from "../../../consensus/index.js";
 import { fieldsOf, type StorageWrite } from "../../../storage/index.js";
 import { entryIn, HOLE } from "../../../sim/internal.js";

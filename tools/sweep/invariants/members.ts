@@ -1,3 +1,6 @@
+// The membership rules that the Raft and Paxos oracles share. An oracle observes the events of a simulated run, and
+// reports each violated invariant.
+
 import type { Member, MemberList } from "../../../consensus/index.js";
 import type { Invariant } from "../invariant-list.js";
 

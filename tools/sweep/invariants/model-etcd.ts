@@ -1,5 +1,6 @@
-// The reference model's half for etcd's transactions: plain filters and sorts over a list of all keys. It has no limits
-// of size or work, which the sweep's small transactions never reach.
+// Evaluates etcd's transactions for the reference model (model-store.ts), against which simulated runs check the real
+// store. It uses plain filters and sorts over a list of all keys. It has no limits of size or work, which the runs'
+// small transactions never reach.
 
 import {
   CompareResult,

@@ -1,5 +1,6 @@
-// The reference model names each key by its text. A byte that is not part of valid UTF-8 becomes a lone surrogate, as
-// in Python's "surrogateescape", so that every key of etcd's API has a name too.
+// Converts between etcd's byte keys and the string keys of the reference model (model-store.ts). A byte that is not
+// part of valid UTF-8 becomes a lone surrogate, as in Python's "surrogateescape", so that every key of etcd's API has a
+// name too.
 
 import type { ByteString, Value } from "../../../kvraft/internal.js";
 

@@ -1,3 +1,6 @@
+// The reference model of the key/value store. Simulated runs apply each committed command to it too
+// (reference-model.ts), and compare the real store's results, lists and watches with it.
+
 import type { ApplyContext, StateMachine } from "../../../service/internal.js";
 import {
   AppendAt,

@@ -1,3 +1,6 @@
+// The Raft oracle: it observes every event of a simulated run, and reports each violated invariant. A boot is one run
+// of a server's process. A slot numbers a server on one disk, because a wiped server counts as a new voter.
+
 import { decodeMembers, entryOf, EntryType, HeadAt, type Entry, type MemberList } from "../../../consensus/index.js";
 import type { RaftEffect, RaftReply, RaftRequest, RaftState } from "../../../raft/internal.js";
 import { bits } from "../hash.js";

@@ -1,5 +1,6 @@
-// Reads earlier revisions from each server at the end of a run. Clients read mostly from the leader, and seldom far
-// back. So they would miss a history that a restart or a snapshot transfer has restored wrongly.
+// Reads earlier revisions from each server at the end of a simulated run, and compares them with the reference model.
+// Clients read mostly from the leader, and seldom far back. So they would miss a history that a restart or a snapshot
+// transfer has restored wrongly.
 
 import { runToEnd } from "../../../runtime/index.js";
 import { supports } from "../../../service/internal.js";

@@ -1,3 +1,6 @@
+// The Paxos oracle: it observes every event of a simulated run, and reports each violated invariant. A boot is one run
+// of a server's process. A stop sign is an entry that changes the members, after which its ballot may propose nothing.
+
 import { decodeMembers, EntryType, HeadAt, isSameList, type Entry, type MemberList } from "../../../consensus/index.js";
 import { proposerOf, votesIn, type InstanceVote, type PaxosEffect, type PaxosReply } from "../../../paxos/internal.js";
 import type { PaxosRequest, PaxosState, Vote } from "../../../paxos/internal.js";

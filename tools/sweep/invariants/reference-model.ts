@@ -1,3 +1,6 @@
+// Replays the committed log of a simulated run on a simple model of the store (model-store.ts). It checks each entry's
+// results, and that no lease expires early. Simulated clients compare what they read with the same model.
+
 import { decode } from "../../../runtime/index.js";
 import { EntryKind, PlainEntryAt, Sessions, type Result, type Results } from "../../../service/internal.js";
 import {

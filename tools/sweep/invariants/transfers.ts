@@ -1,3 +1,6 @@
+// Checks that transactions are serializable. In a simulated run, clients transfer money between accounts
+// (workload/worker.ts), and this file compares their outcomes with the reference model's revisions.
+
 import type { Entry } from "../../../kvraft/internal.js";
 import type { ModelStore } from "./model-store.js";
 

@@ -1,3 +1,5 @@
+// A test fixture: whole nodes on simulated machines, which a test starts, crashes and partitions by hand.
+
 import { forkRandom, type Runtime } from "../../../runtime/index.js";
 import { connect, type ClientOptions, type KvClient, type KvNode, type NodeAddress } from "../../../server/internal.js";
 import { Cluster, LinkNetwork, socketsOf, type ClusterOptions } from "../../../sim/internal.js";

@@ -1,3 +1,5 @@
+// Whole nodes in simulation: the production `startNode` on a simulated clock, disk and network.
+
 export { NodeCluster, type NodeClusterOptions } from "./cluster.js";
 export { nodeProgram } from "./program.js";
 export type { NodeSettings } from "./machine.js";

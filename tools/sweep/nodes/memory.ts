@@ -1,5 +1,5 @@
-// Gives whole nodes the heaps of a plan, and checks each leader's limits against the formula in
-// docs/reference/limits.md.
+// Gives simulated nodes the heap sizes that their run prescribes, and checks each leader's limits against the formula
+// in docs/reference/limits.md.
 
 import type { Runtime } from "../../../runtime/index.js";
 import type { KvNode } from "../../../server/internal.js";

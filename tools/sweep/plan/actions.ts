@@ -1,3 +1,7 @@
+// The format of a user's actions on a simulated run, as in the live demo. An action with its time is an intervention,
+// which the plan (the run's JSON description) stores for replay. `seq` numbers the run's events, and the chaos phase is
+// its part with faults.
+
 import { allOf, InvalidArgumentError, mustBe, oneOf, integer, boolean, type Check } from "../../../runtime/index.js";
 import { arrows } from "./faults.js";
 import { kinds, links, ms, server, text, type Of } from "./shape.js";

@@ -1,4 +1,5 @@
-// Suspends and wrong wall clocks in the sweeps with whole nodes.
+// Suspends and wrong wall clocks: their format in a plan (the JSON description of one simulated run), and their
+// generation from a seed. cluster/clock-faults.ts injects the faults, and workload/clock-check.ts runs the checks.
 
 import {
   allOf,

@@ -1,3 +1,9 @@
+// Turns a seed into a plan (the JSON description of one simulated run). It generates an ordinary plan first, with
+// random settings, clients and faults. The seed may then select a scenario (a variant of that plan), membership
+// changes, an upgrade or a further load.
+//
+// Faults strike for `chaosMs`. Then a majority, the `core`, is healed and must make progress.
+
 import { forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
 import { chance, pick, shuffled } from "./random.js";
 import { generateFaults } from "./faults.js";
@@ -21,7 +27,7 @@ const LEARN_MS = 4000;
 const CLOSE_MS = 100;
 /** The fraction of the ordinary plans that get the etcd load, which is a tenth of all plans. */
 const ETCD_SHARE = 0.28;
-/** The random stream of this name selects no seed that tests rely on. */
+/** The name of the random stream. With this name, no seed that tests rely on gets the etcd load. */
 const ETCD_STREAM = "etcd load 30";
 
 /**

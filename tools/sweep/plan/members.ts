@@ -1,3 +1,6 @@
+// Membership changes: their format in a plan (the JSON description of one simulated run), and their generation from a
+// seed.
+
 import { allOf, boolean, forkRandom, integer, listOf, type Random } from "../../../runtime/index.js";
 import { chance, pick, shuffled } from "./random.js";
 import { kinds, MOST_SERVERS, ms, server, serverOrAny, type Of } from "./shape.js";

@@ -1,3 +1,6 @@
+// How whole nodes depart from the store settings in a plan (the JSON description of one simulated run). The oracles,
+// which check the run's invariants, must allow for that.
+
 import type { Plan } from "./plan.js";
 
 /** A node's minimum for both the snapshot threshold and the state size limit. */

@@ -1,9 +1,11 @@
+// Makes the apply loop yield in the middle of entries, in some plans (the JSON descriptions of simulated runs).
+
 import { forkRandom, SeededRandom } from "../../../runtime/index.js";
 import type { Plan } from "./plan.js";
 import { chance, pick } from "./random.js";
 
 const SHARE = 1 / 8;
-/** The random stream of this name selects no seed that tests rely on. */
+/** The name of the random stream. With this name, no seed that tests rely on gets pauses. */
 const STREAM = "pauses 92787";
 
 /**

@@ -1,3 +1,8 @@
+// The format of a plan: the JSON description of one simulated run, with its servers, clients and faults. Each constant
+// validates one part, and the types are derived from the validators. Begin with `plan`, further down.
+//
+// A run has a chaos phase, in which faults strike. Then a majority, the `core`, is healed and must finish all work.
+
 import { allOf, InvalidArgumentError, listOf, mustBe, number, oneOf, positive } from "../../../runtime/index.js";
 import { integer, boolean, nonEmpty, type Check } from "../../../runtime/index.js";
 import { resolveReplicaConfig, type ReplicaConfig } from "../../../consensus/index.js";

@@ -1,3 +1,6 @@
+// Generates the scale loads of a plan (the JSON description of one simulated run). These are small versions of
+// workloads that are hard on a store at scale, such as many equal TTLs or a long lock queue. scale.ts has their format.
+
 import { forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
 import { FOLLOWER_READ_FAULTS, generateFaults, type Fault } from "./faults.js";
 import { chance, pick } from "./random.js";

@@ -1,3 +1,7 @@
+// A scenario is a variant of a plan (the JSON description of one simulated run) that aims at one kind of bug: a long
+// run, a fault-free one with limits on latency, an overloaded one, and so on. generate.ts makes the ordinary plan from
+// which each is derived. Faults strike during the chaos phase, which lasts `chaosMs`.
+
 import { forkRandom, type Random } from "../../../runtime/index.js";
 import { defaultReplicaConfig } from "../../../consensus/index.js";
 import { chance, pick, shuffled } from "./random.js";

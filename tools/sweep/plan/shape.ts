@@ -1,3 +1,5 @@
+// The validators from which the format of a plan (the JSON description of one simulated run) is built.
+
 import {
   allOf,
   listOf,

@@ -1,3 +1,7 @@
+// The format of the sharded part of a plan (the JSON description of one simulated run). The map says which group owns
+// each shard. A mover is a process that copies shards between groups, in "parts". ../shards/ generates and runs such
+// plans.
+
 import { allOf, boolean, integer, listOf, oneOf, type Check } from "../../../runtime/index.js";
 import { fault } from "./faults.js";
 import { kinds, ms, type Of } from "./shape.js";
@@ -54,8 +58,8 @@ const strike = allOf({
 export type Strike = Of<typeof strike>;
 
 /**
- * The group is held at cluster version 2, and so moves shards as release 0.2.0 does. A server that starts after
- * `untilMs` is not.
+ * The group is held at cluster version 2, and so moves shards as release 0.2.0 does. The hold does not apply to a
+ * server that starts after `untilMs`.
  */
 const hold = allOf({ group, untilMs: ms });
 

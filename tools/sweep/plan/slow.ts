@@ -1,4 +1,5 @@
-// Plans whose disks and links stay slow after the chaos phase, while the run demands progress.
+// Makes disks and links stay slow after the faults have ended, while the run demands progress. It applies to some plans
+// (the JSON descriptions of simulated runs).
 
 import { forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
 import type { GroupPlan, Plan } from "./plan.js";

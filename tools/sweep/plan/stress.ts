@@ -1,3 +1,6 @@
+// The `heavy` scenario: a variant of a plan (the JSON description of one simulated run) with large values and scarce
+// resources.
+
 import { forkRandom, type Random } from "../../../runtime/index.js";
 import { chance, pick } from "./random.js";
 import { MARK, type ClientPlan, type Operation } from "./load.js";

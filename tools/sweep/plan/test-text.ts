@@ -1,3 +1,5 @@
+// Exports a plan (the JSON description of one simulated run) as a regression test.
+
 import type { Outcome } from "../outcome.js";
 import type { Plan } from "./plan.js";
 

@@ -1,3 +1,5 @@
+// Rolling upgrades in a plan (the JSON description of one simulated run). cluster/upgrades.ts performs and checks them.
+
 import { forkRandom, type Random } from "../../../runtime/index.js";
 import { CLUSTER_VERSION } from "../../../service/internal.js";
 import { chance } from "./random.js";

@@ -1,3 +1,6 @@
+// Collects V8's code coverage in a worker thread of the sweep (the randomized fault simulation). unreached.ts merges
+// the threads' results.
+
 import { Session, type Profiler } from "node:inspector";
 
 /** Code coverage: for each file of the product, one byte per character of compiled code, which is 1 if it ran. */

@@ -1,3 +1,5 @@
+// The entry point for `kvraft sweep`: runs many seeded simulations, adds up their results, and shrinks failing ones.
+
 export {
   DETERMINISM,
   checkFleetRun,

@@ -1,3 +1,6 @@
+// Spreads the seeds of the sweep (the randomized fault simulation) over worker threads, and replaces a thread whose run
+// is stuck.
+
 import { Worker } from "node:worker_threads";
 
 import { setRunTimeout } from "../../timeout/index.js";

@@ -1,3 +1,6 @@
+// Minimizes a failing fleet plan by delta debugging. Such a plan is the JSON description of a simulated run with
+// several clusters, and its steps are the operator's procedures.
+
 import { ddmin } from "../../../sim/internal.js";
 import type { FleetPlan } from "../fleet/index.js";
 import { withoutDns, withoutHeaps, type Outcome } from "../index.js";

@@ -1,3 +1,6 @@
+// Tells shrink.ts how to reduce the optional parts of a failing plan (the JSON description of a simulated run): its
+// scale loads (plan/scale.ts), its clock faults and its sharded part.
+
 import type { Plan } from "../index.js";
 
 type LoadName = "expiryLoad" | "queueLoad" | "watchLoad" | "jobLoad" | "popularLoad" | "etcdLoad" | "clocks";

@@ -1,3 +1,6 @@
+// The sweep itself: runs one deterministic fault simulation per seed, and adds up the outcomes. `kvraft sweep` calls
+// it. Marks are the rare states that runs should reach, and a fleet is a run with several clusters and an operator.
+
 import { ENGINES, SHARD_MARKS, type Outcome } from "../index.js";
 import type { CheckOptions } from "./judge.js";
 import { runSeeds } from "./pool.js";

@@ -1,3 +1,6 @@
+// Adds up the outcomes of many simulated runs. A mark is a named rare state; the sweep (the randomized fault
+// simulation) counts the seeds that reach it.
+
 import { FAULT_KINDS, MARKS, type FaultKind, type Outcome } from "../index.js";
 
 export interface Reached {

@@ -1,3 +1,6 @@
+// Lists the product's code that no run of the sweep (the randomized fault simulation) has entered, from the V8 coverage
+// that code-watch.ts collects.
+
 import { readFileSync } from "node:fs";
 
 import { ENGINE_NAMES, type EngineName } from "../index.js";

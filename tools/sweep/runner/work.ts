@@ -1,3 +1,5 @@
+// The loop of a worker thread of the sweep (the randomized fault simulation). pool.ts sends it the seeds.
+
 import { parentPort } from "node:worker_threads";
 
 import { keepGuard } from "../index.js";

@@ -1,5 +1,5 @@
-// Flips bits in the parts of shard copies, beyond the reach of the transport's own checks, as bad memory in a mover
-// would.
+// A fault of simulated sharded stores. It flips bits in the parts (chunks) of a shard that is being copied, beyond the
+// reach of the transport's own checks, as bad memory in the copying process would.
 
 import type { Random } from "../../../runtime/index.js";
 import { OkReplyAt, RequestArgsAt } from "../../../service/internal.js";

@@ -1,5 +1,6 @@
-// Follows the records of moves in the committed shard map, and checks that the groups act on a live move only as the
-// map has decided.
+// Checks, in a simulated sharded store, that each live move has one outcome: published or cancelled. It follows the
+// records of moves in the committed shard map, and checks that the groups act only as the map has decided. A live move
+// copies a shard while its owner still serves it.
 
 import { OpKind, TransactionAt, type WriteOp } from "../../../kvraft/internal.js";
 import { MAP_SHARD, PLACEMENTS, RoutedAt, ShardKind } from "../../../shards/internal.js";

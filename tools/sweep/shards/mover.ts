@@ -1,3 +1,6 @@
+// A mover is the process that moves shards between groups until they match the configuration. This file runs one in a
+// simulated sharded store, and injects its faults.
+
 import { MoveBlockedError, ShardController, type MoveEvent } from "../../../shards/internal.js";
 import { ClientProcess } from "../workload/client-process.js";
 import type { MoverFault, MoverPlan } from "../plan/shards.js";

@@ -1,3 +1,6 @@
+// A client of a simulated sharded store that scans all keys while shards move, and compares each scan with the shards'
+// reference models.
+
 import { CompactedError, type Entry } from "../../../kvraft/internal.js";
 import { shardOf } from "../../../shards/internal.js";
 import { ClientProcess } from "../workload/client-process.js";

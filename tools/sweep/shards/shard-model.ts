@@ -1,6 +1,6 @@
-// The reference model of one shard. It never moves: whichever group commits a write, the write is applied here. So
-// after a move the new owner must hold exactly this model's state. The model checks the invariants on writes, revisions
-// and leases.
+// The reference model of one shard in a simulated run. The model never moves: whichever group commits a write, the
+// write is applied here. So after a move the new owner must hold exactly this model's state. The model checks the
+// invariants on writes, revisions and leases.
 
 import { CheckpointAt, ExpireAt, fromStored, isRefusal, OpKind } from "../../../kvraft/internal.js";
 import { Refused, TransactionAt } from "../../../kvraft/internal.js";

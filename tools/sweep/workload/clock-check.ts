@@ -1,6 +1,7 @@
-// The oracle for wall-clock deadlines. If a key was written under right clocks, and an outage or a suspend ends under
-// right clocks, the first read shows its true remainder, whatever the clocks showed in between. Only a majority that
-// was ahead may have cost it.
+// Checks the deadlines of TTLs under wrong wall clocks, in a simulated store whose other faults have ended. If a key
+// was written under right clocks, and an outage or a suspend ends under right clocks, the first read must show the
+// key's true remaining time, whatever the clocks showed in between. Only a majority of clocks that were ahead may have
+// shortened it.
 
 import type { Clerk } from "../../../kvraft/internal.js";
 import type { Clock } from "../../../runtime/index.js";

@@ -1,3 +1,7 @@
+// Runs the simulated clients that are checked against the reference model (a simple store that replays the committed
+// log) instead of by the linearizability checker. These are the workers (locks, leases and transactions), the watchers,
+// and the scale loads of plan/scale.ts.
+
 import type { Clock } from "../../../runtime/index.js";
 import { ITEM_BYTES, type Entry } from "../../../kvraft/internal.js";
 import { ClientProcess } from "./client-process.js";

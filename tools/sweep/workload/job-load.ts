@@ -1,4 +1,5 @@
-// Runs one periodic job on several client machines, of which the first has a wrong wall clock at times.
+// A workload of simulated runs: one periodic job (`clerk.every`) on several client machines, of which the first has a
+// wrong wall clock at times.
 //
 // Every run is compared with the true time. A job is at-least-once, so a runner that takes over may repeat the latest
 // period.

@@ -1,4 +1,5 @@
-// The clock plan of `sweep --nodes`.
+// Adds suspends and wrong wall clocks to a plan (the JSON description of one simulated run) for `kvraft sweep --nodes`,
+// and runs the checks of clock-check.ts once all other faults have ended.
 
 import { supports } from "../../../service/internal.js";
 import type { SimulatedCluster } from "../cluster/simulated-cluster.js";

@@ -1,5 +1,12 @@
-// Stops the healed cluster while TTLs are running, and checks the first read after its restart. No key may have less
-// time left than it should, whichever clock is wrong. If all clocks are right, the outage must have counted.
+// Checks that a TTL keeps running while the whole cluster is down. expiry-load.ts calls this near the end of a
+// simulated run, when the random faults have ended.
+//
+// It writes keys with TTLs, crashes the servers for `outageMs`, restarts them, and lists the keys. No listed key may
+// have less time left than it should, even if one server's wall clock is wrong. If all clocks are right, the outage
+// must have been deducted.
+//
+// Example: after an outage of 2 s under right clocks, a key with a TTL of 600 s has about 598 s left, and one with a
+// TTL of 1.3 s is gone.
 
 import type { Clerk } from "../../../kvraft/internal.js";
 import type { SimulatedCluster } from "../cluster/simulated-cluster.js";
@@ -9,10 +16,15 @@ import type { WorkloadContext } from "./context.js";
 import { listWithTtls, TTL_WRITES } from "./ttl-calls.js";
 
 const PREFIX = "outage/";
-/** The downtime is counted short by the round trips of two polls of the wall clocks. */
+/** The cluster measures an outage by polling its servers' wall clocks, and misses the round trips of two polls. */
 const SLACK_MS = 700;
 const LONG_TTL_MS = 600_000;
 
+/**
+ * Runs the outage, and reports a wrong TTL to `all.fail`. `outageErrorMs` is the error of one wall clock. If it is
+ * negative, the leader's clock is behind before the outage. If it is positive, the clock of `server` is ahead after it.
+ * Either error makes the outage look longer than it was.
+ */
 export async function checkOutage(
   all: WorkloadContext,
   sim: SimulatedCluster,
@@ -27,6 +39,7 @@ export async function checkOutage(
     for (const write of TTL_WRITES) {
       const key = `${PREFIX}${written.length}`;
       const calledAtMs = clock.now();
+      // The reference model checks that no key expires early, so it must know when the TTL may have begun.
       all.model.onTtlCall?.(key, ttlMs, calledAtMs);
       await write(clerk, key, ttlMs);
       all.onProgress();
@@ -35,6 +48,7 @@ export async function checkOutage(
   }
   const machines = core.servers.map((number) => cluster.machine(number));
   for (const machine of machines) machine.crash(false, "restart");
+  // Counts this rare state for the coverage report.
   all.mark("ttlOverOutage");
   await clock.sleep(outageMs);
   const restartedAtMs = clock.now();
@@ -45,6 +59,7 @@ export async function checkOutage(
   for (const { key, ttlMs, calledAtMs, doneAtMs } of written) {
     const leftMs = entries.find((entry) => entry.key === key)?.remainingMs;
     if (leftMs === undefined) continue;
+    // `SPEEDS` is the fraction by which a healthy clock may run fast.
     const atLeastMs = ttlMs - (clock.now() - calledAtMs) * (1 + SPEEDS);
     const atMostMs = outageErrorMs === 0 ? ttlMs - (restartedAtMs - doneAtMs) + SLACK_MS : ttlMs;
     if (leftMs >= atLeastMs && leftMs < atMostMs + 1 && atMostMs > 0) continue;

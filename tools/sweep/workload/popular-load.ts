@@ -1,4 +1,4 @@
-// Several Clerks overlap reads and writes of one popular key, without awaiting them.
+// A workload of simulated runs: several Clerks overlap reads and writes of one popular key, without awaiting them.
 //
 // The reference model knows the key's state at every revision. A read is linearizable if it shows a revision that was
 // current while it was in flight. It keeps its Clerk's order if that revision also includes the Clerk's earlier

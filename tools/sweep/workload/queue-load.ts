@@ -1,3 +1,6 @@
+// A workload of simulated runs: many clients wait for one lock. resource.ts checks each holder. A mark is a rare state
+// that is counted for coverage.
+
 import { AbortError, TimeoutError, type CallOptions } from "../../../runtime/index.js";
 import type { Lock } from "../../../kvraft/internal.js";
 import type { ClientProcess } from "./client-process.js";

@@ -1,3 +1,6 @@
+// Checks the locks of a simulated run: mutual exclusion, FIFO order and fencing tokens. `places` is the number of
+// permits, and the model is a simple store that replays the committed log.
+
 import { wasAborted, type Lock } from "../../../kvraft/internal.js";
 import type { ClientProcess } from "./client-process.js";
 import type { StoreModel } from "../invariants/reference-model.js";

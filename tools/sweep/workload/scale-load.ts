@@ -1,3 +1,6 @@
+// A scale load is a small, simulated version of a workload that is hard on a store at scale, such as a long lock queue.
+// coordination.ts runs them. The cluster is healed when the run's faults end.
+
 import type { WorkloadContext } from "./context.js";
 
 /** One of the loads of plan/scale.ts, together with the checks of what its clients see. */

@@ -1,5 +1,6 @@
-// The steady load of a slow plan: gets, puts and puts with a TTL arrive at a fixed rate while other keys expire. It is
-// an open loop, so a store that falls behind builds a queue. Each call is bounded in syncs and round trips.
+// Checks latency in a simulated run whose disks stay slow (plan/slow.ts). Gets, puts and puts with a TTL arrive at a
+// fixed rate while other keys expire. It is an open loop, so a store that falls behind builds a queue. Each call must
+// finish within the time of a fixed number of syncs and round trips.
 
 import type { Clerk } from "../../../kvraft/internal.js";
 import type { SimulatedCluster } from "../cluster/simulated-cluster.js";

@@ -1,3 +1,6 @@
+// A workload of simulated runs: one clerk writes many revisions, while another starts and cancels watches. watching.ts
+// checks their events.
+
 import { CompactedError, type Entry, type TxnOp } from "../../../kvraft/internal.js";
 import type { ClientProcess } from "./client-process.js";
 import type { WorkloadContext } from "./context.js";

@@ -1,3 +1,6 @@
+// A watcher in a simulated run. It compares each event with the reference model (a simple store that replays the
+// committed log). A mark is a rare state that is counted for coverage.
+
 import { AbortError, type Clock } from "../../../runtime/index.js";
 import { CompactedError, type Changes, type Entry } from "../../../kvraft/internal.js";
 import type { ClientProcess } from "./client-process.js";

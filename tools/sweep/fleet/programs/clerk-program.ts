@@ -1,3 +1,6 @@
+// A simulated application ("program") that uses a Clerk to append, read, watch and lock, and checks what it sees. It
+// runs in a fleet: a simulated run in which an operator changes, moves and restores clusters meanwhile.
+
 import type { Random } from "../../../../runtime/index.js";
 import type { KvClient } from "../../../../server/internal.js";
 import { pick } from "../../index.js";

@@ -1,3 +1,6 @@
+// A simulated application ("program") that uses etcd's API. It runs in a fleet: a simulated run in which an operator
+// changes, moves and restores clusters meanwhile.
+
 import { etcdError, Status } from "../../../../etcd/errors.js";
 import type * as M from "../../../../etcd/messages.js";
 import type { Random } from "../../../../runtime/index.js";

@@ -1,4 +1,7 @@
 // The steps that back a store up, and restore it for real or as a trial.
+//
+// A fleet is a simulated run with several clusters and an operator. A step is one of the operator's procedures, and a
+// `Site` is one cluster.
 
 import { posix } from "node:path";
 

@@ -1,6 +1,9 @@
 // The step in which a minority applies one write wrongly, under ordinary circumstances: a node is down and then needs a
 // snapshot, a node joins, the shard moves, a backup runs, or a program follows the key. The operator acts only on a
 // conflict that involves a copy.
+//
+// A fleet is a simulated run with several clusters and an operator. A step is one of the operator's procedures, and a
+// `Site` is one cluster. The canary is the key of that write.
 
 import { poll } from "../../../../runtime/index.js";
 import { shardOf } from "../../../../shards/internal.js";

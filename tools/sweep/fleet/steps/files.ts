@@ -1,3 +1,5 @@
+// Copies data directories between simulated disks, as an operator does to move a node or to install a restored backup.
+
 import { posix } from "node:path";
 
 import { poll, type Disk } from "../../../../runtime/index.js";

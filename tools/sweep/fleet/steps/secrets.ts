@@ -1,4 +1,7 @@
 // The step that replaces the nodes' secret, in the two rounds of the manual. All stores of a fleet share that secret.
+//
+// A fleet is a simulated run with several clusters and an operator. A step is one of the operator's procedures, and a
+// `Site` is one cluster.
 
 import { chance, pick } from "../../index.js";
 import type { Fleet } from "../fleet.js";

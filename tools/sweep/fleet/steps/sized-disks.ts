@@ -1,4 +1,7 @@
 // The step in which repairs, moves and abandons run on disks of the size that docs/operate/sizing.md asks for.
+//
+// A fleet is a simulated run with several clusters and an operator. A step is one of the operator's procedures, and a
+// `Site` is one cluster. The reserve is disk space that a node sets aside.
 
 import type { Clerk } from "../../../../kvraft/internal.js";
 import { Internal } from "../../../../runtime/index.js";

@@ -1,4 +1,5 @@
-// Converts the store's commands to the requests of etcd's services, and their responses back to the store's results.
+// Converts the store's commands to the requests of etcd's services, and their responses back to the store's results. So
+// the simulated etcd clients (load.ts) can compare a response with the result of the reference model.
 
 import type * as M from "../../../../etcd/messages.js";
 import { branchesOf, CompareTarget, DeleteStepAt, PutFlag, RangeFlag, StepKind } from "../../../../kvraft/internal.js";
