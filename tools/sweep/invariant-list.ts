@@ -168,9 +168,9 @@ export const INVARIANTS = {
   // For scenarios without faults.
   /** Violated when the leader changes without a fault. */
   elections: "no election without need",
-  /** Violated when one exceeds 0.7 s in `calm`. */
+  /** Violated when one exceeds 0.7 s in `calm`, or 1 s with `maxPendingBytes`. */
   slowest: "no operation takes long",
-  /** Violated when one takes over 15 per server in `calm`, excluding heartbeats. */
+  /** Violated when one takes over 11 per server in `calm`, excluding heartbeats. */
   messages: "few messages for each operation",
   /** Violated when replication amplification reaches 3 in `busy`, excluding snapshots. */
   sentTwice: "few bytes are sent for each byte written",

@@ -33,7 +33,7 @@ export function suspend(machines: readonly Machine[]): () => void {
   };
 }
 
-/** Sets wall clocks ahead, and returns a function that corrects them. */
+/** Sets wall clocks ahead, or back if `errorMs` is negative, and returns a function that corrects them. */
 export function setClocks(machines: readonly ClockedMachine[], errorMs: number): () => void {
   for (const { wallClock } of machines) wallClock.errorMs += errorMs;
   return () => {

@@ -1,7 +1,7 @@
 // The oracle (invariant checker) of a simulated sharded store. A slot is a group's state of one shard, and a mark is a
 // rare state that is counted for coverage.
 //
-// Checks the invariants of a sharded store on committed state. A group's committed state is that of the first replica
+// It checks the invariants on committed state. A group's committed state is that of the first replica
 // to apply each entry, and the engine's oracle proves that such an entry is durable on a majority. The oracle follows
 // each command of those entries, so it needs no scan. Every other replica must reach the same slots at the same index,
 // whether by applying entries, by installing a snapshot or by restarting. So an invariant of the committed state also
