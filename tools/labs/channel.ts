@@ -1,3 +1,6 @@
+// The queue that a student's Raft uses as its `applyCh` in the MIT 6.824 labs. The lab tester observes it through
+// `onSend`.
+
 import { interruptible } from "../../runtime/index.js";
 
 /**

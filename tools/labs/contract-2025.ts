@@ -1,6 +1,6 @@
-// The interfaces of the 2025 labs: the versioned store (kvsrv), the lock, the replicated state machine (rsm), and the
-// versioned store on top of it (kv). Results carry the course's error names as strings, so that they can travel in
-// RPCs.
+// The interfaces that the lab tester expects of solutions to MIT 6.824's labs of 2025: the versioned store (kvsrv), the
+// lock, the replicated state machine (rsm), and the versioned store on top of it (kv). Results carry the course's error
+// names as strings, so that they can travel in RPCs.
 
 import type { Service } from "../../labrpc/internal.js";
 import type { Runtime } from "../../runtime/index.js";

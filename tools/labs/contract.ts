@@ -1,3 +1,5 @@
+// The interfaces that the lab tester expects of solutions to MIT 6.824's labs 2 (Raft) and 3 (a key/value store).
+
 import type { ApplyMsg } from "../../consensus/index.js";
 import type { ClientEnd, Service } from "../../labrpc/internal.js";
 import type { Runtime } from "../../runtime/index.js";

@@ -1,3 +1,5 @@
+// The lab tester's timeout for one step of a test.
+
 import { type Lab, LabError } from "./lab.js";
 import type { Promised } from "./promises.js";
 

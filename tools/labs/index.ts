@@ -1,6 +1,6 @@
 /**
- * The interfaces that a student's solutions of the labs implement, helpers for writing them, and the shipped solutions
- * on which a later lab can stand.
+ * The student's side of kvraft's tester for the MIT 6.824 labs: the interfaces that solutions implement, helpers for
+ * writing them, and the shipped solutions on which a later lab can build.
  * @module kvraft/labs
  */
 export { decode, encode } from "../../runtime/index.js";

@@ -1,3 +1,5 @@
+// The error with which the lab tester fails a test.
+
 import type { Promised } from "./promises.js";
 
 /** A check of a lab test did not hold. */

@@ -1,3 +1,6 @@
+// The context that the lab tester passes to the body of each test: the clock, the random source, the implementation
+// under test, and the run's statistics ("figures"). run.ts creates one `Lab` for each run.
+
 import type { Network } from "../../labrpc/internal.js";
 import { forkRandom, type Clock, type Random, type Runtime } from "../../runtime/index.js";
 import { Journal, type Watched } from "./journal/journal.js";
@@ -11,7 +14,7 @@ export { LabError };
 export interface Meter {
   readonly servers: number;
   readonly net: Network;
-  /** Agreements of a cluster of bare logs, client operations of a KV cluster. */
+  /** Counts the committed entries of a Raft cluster, or the client operations of a KV cluster. */
   operations(): number;
   /** Kills every server and waits until each has let go of its applyCh. */
   shutdown(): Promise<void>;
@@ -59,7 +62,7 @@ export class Lab {
   readonly figures: Figures[] = [];
   /** A test that cannot judge this subject sets the reason here, and returns. */
   skipped: string | null = null;
-  /** Of the cluster that was started last; null unless the run is to be told. */
+  /** The event log of the cluster that was started last, or null if the run keeps none. */
   journal: Journal | null = null;
   readonly #keepsJournal: boolean;
   readonly #meters: Meter[] = [];
@@ -130,7 +133,7 @@ export class Lab {
     this.#meters.push(meter);
   }
 
-  /** The labs print some tests as several: closes the figures of the stage before and begins another. */
+  /** The labs print some tests as several: this begins such a stage, whose figures `endStage` records. */
   beginStage(title: string): void {
     this.#title = titleFor(this.subject, title);
     this.#since = this.#totals();

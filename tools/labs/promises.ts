@@ -1,4 +1,7 @@
-/** What the tests hold an implementation to, with the place in the Raft paper that says so. */
+// The guarantees that the lab tester checks. A `LabError` names one by its key, and the failure's report prints the
+// text.
+
+/** Each guarantee, with its source in the Raft paper or the labs. */
 export const PROMISES = {
   elects: "A majority of servers that reach each other elects a leader, within 5 seconds (§5.2).",
   oneLeader: "Election Safety: a term has at most one leader (Figure 3, §5.2).",

@@ -1,3 +1,6 @@
+// The lab tester's cluster for the Raft labs 2A to 2D. Method names such as `one`, `start1` and `nCommitted` are those
+// of the Go tester of MIT 6.824.
+
 import type { Network } from "../../labrpc/internal.js";
 import type { ApplyMsg } from "../../consensus/index.js";
 import { CommitRecord, snapshotHint, encodeSnapshot, type Value } from "./checks/commit-record.js";
@@ -147,7 +150,7 @@ export class RaftCluster implements Meter {
 
   // ---- what the tests ask
 
-  /** The number of the leader: there must be one within about five seconds, and one only in its term. */
+  /** Returns the leader's number. Fails if there is no leader within about five seconds, or a term has two. */
   async checkOneLeader(): Promise<number> {
     for (let round = 0; round < 10; round++) {
       await this.#lab.sleep(450 + this.#lab.random.int(0, 99));
@@ -193,7 +196,7 @@ export class RaftCluster implements Meter {
 
   /**
    * Waits until at least `count` servers have applied `index`, about 25 s at most, and returns the command there; null
-   * where a server has left `startTerm` meanwhile.
+   * if a server has left `startTerm` meanwhile.
    */
   async wait(index: number, count: number, startTerm: number | null = null): Promise<Value | null> {
     let pause = 10;
@@ -213,7 +216,7 @@ export class RaftCluster implements Meter {
 
   /**
    * Reaches agreement on `command` among at least `expected` servers within 10 s and returns its index. With `retry` it
-   * is proposed again where a proposal leads nowhere, so it may be committed more than once.
+   * is proposed again if a proposal is not committed in 2 s, so it may be committed more than once.
    */
   async one(command: Value, expected: number, retry: boolean): Promise<number> {
     const { clock } = this.#lab;
@@ -247,7 +250,7 @@ export class RaftCluster implements Meter {
 
   // ---- figures
 
-  /** Requests that reached a handler of the present incarnation of server i. */
+  /** Requests that reached a handler of server i since its last start. */
   rpcCount(i: number): number {
     return this.net.getCount(`server-${i}`);
   }

@@ -1,3 +1,5 @@
+// Formats the text that the lab tester prints for a failed test.
+
 import { readFileSync } from "node:fs";
 
 import { type ObservedCall } from "../../labrpc/internal.js";
@@ -12,7 +14,7 @@ import type { Place } from "./student/evaluate.js";
 
 /** Messages that a report lists: the last ones that differ. */
 const MOST_MESSAGES = 8;
-/** How far it looks back for them. */
+/** The number of recent calls from which the report takes those messages. */
 const RECENT_CALLS = 200;
 const LONGEST_ARGS = 70;
 const LONGEST_REPLY = 40;
@@ -120,7 +122,7 @@ function lastMessages(facts: readonly Fact[], showsClients: boolean): string[] {
     else if (fact.type === "sent" && (showsClients || !pathOf(fact.call).isClient)) sent.push(fact);
   }
   const lines = new Map<string, Line>();
-  // A store fails in front of its clerks, whose few requests would drown in the servers' messages.
+  // The clients' requests come first, because the servers' many messages would crowd them out.
   const isClient = ({ call }: { call: ObservedCall }): boolean => pathOf(call).isClient;
   for (const { call, at } of [...sent.filter(isClient), ...sent.filter((each) => !isClient(each))]) {
     const { from, to } = pathOf(call);

@@ -1,3 +1,6 @@
+// The lab tester's runner. It runs one test with one seed on one implementation (the subject), and formats the result
+// as the Go tester of MIT 6.824 does.
+
 import { realRuntime, type Runtime } from "../../runtime/index.js";
 import { simulate, type Pace } from "../../sim/internal.js";
 import { setRunTimeout } from "../timeout/index.js";
@@ -99,7 +102,7 @@ export function passedLine(figures: Omit<Figures, "title">): string {
   );
 }
 
-/** The same for several seeds: a mean of each figure. */
+/** Returns the lines of a test that has passed with several seeds, with the mean of each figure. */
 export function summary(title: string, outcomes: readonly Outcome[], realMs: number): string[] {
   const all = outcomes.flatMap((outcome) => outcome.figures);
   const perSeed = (pick: (figures: Figures) => number): number =>

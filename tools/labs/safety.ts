@@ -1,4 +1,5 @@
-// Checks Raft's safety rules on one group after each event of a run, as far as they can be observed from outside.
+// The lab tester's safety monitor. It checks Raft's safety rules on one group after each event of a run, as far as they
+// can be observed from outside.
 //
 // A violation fails the student's test, so every check is conservative: it relies on getState(), on the messages that
 // were delivered and on what was applied, and it accuses only if no correct Raft could have behaved in that way.

@@ -1,3 +1,6 @@
+// Defines a subject, which is an implementation that the lab tester runs its suites on, and the two that ship with
+// kvraft: its Raft and its Paxos. student/subject.ts makes one from a student's files.
+
 import type { LogOptions, ReplicatedLog } from "../../consensus/index.js";
 import { makeClerk, startKVServer } from "../../kvraft/internal.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
@@ -24,7 +27,7 @@ export interface Extras {
 /** An implementation under the suites. */
 export interface Subject {
   readonly name: string;
-  /** A new leader may put a no-op into an index that nothing can have been chosen for: services are not told of it. */
+  /** Whether a new leader may fill a gap in the log with a no-op, as in Paxos. `applyCh` skips such an index. */
   readonly fillsHoles: boolean;
   /** Elections and commits follow Raft's own rules, which some tests play through step by step. */
   readonly isRaft: boolean;
@@ -62,7 +65,8 @@ export const LAB_SIZES: Sizes = { logBytes: 2000, logMargin: 8 };
  * The engines that ship write an entry of one random integer in 14 bytes. A log may hold up to nine entries that no
  * snapshot covers yet, a batch of fourteen, and one or two of `one()`: 25 x 14 = 350 bytes. In half of the tests of 3B
  * a log that is never trimmed would stay below the labs' limit (5,000 to 7,000 bytes where 8,000 are allowed). A server
- * that trims keeps to maxRaftState, but for what it cannot commit while it is cut off: once more as much.
+ * that trims keeps to maxRaftState, except for entries that it cannot commit while it is cut off, so the limit is twice
+ * that.
  */
 const TIGHT_SIZES: Sizes = { logBytes: 500, logMargin: 2 };
 

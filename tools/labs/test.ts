@@ -1,12 +1,14 @@
+// The lab tester's types for a test and for a suite, which holds the tests of one part of MIT 6.824's labs.
+
 import type { Lab } from "./lab.js";
 import type { Subject } from "./subjects.js";
 
-/** One test of the labs: a story that runs in a simulation of its own. */
+/** One test of the labs: a scenario that runs in a simulation of its own. */
 export interface LabTest {
   /** As the labs print it, with its part: "initial election (2A)". */
   readonly title: string;
   readonly body: (lab: Lab) => Promise<void>;
-  /** It follows rules that only Raft has. */
+  /** Whether the test relies on Raft's own rules, and so does not run on Paxos. */
   readonly isRaftOnly: boolean;
   /** A rule test checks one server against scripted peers. It has no figures worth printing, and it may be skipped. */
   readonly isRule?: boolean;

@@ -1,3 +1,5 @@
+// Random commands and values for the lab tester's suites.
+
 import type { Random } from "../../runtime/index.js";
 
 const ALPHABET = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";

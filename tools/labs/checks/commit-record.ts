@@ -1,3 +1,6 @@
+// The lab tester's check of everything that Raft servers deliver on `applyCh`, used by `RaftCluster`. An incarnation is
+// one run of a server, from a start to a crash.
+
 import type { ApplyMsg } from "../../../consensus/index.js";
 
 type Command = Extract<ApplyMsg, { type: "command" }>;
@@ -7,7 +10,7 @@ type Snapshot = Extract<ApplyMsg, { type: "snapshot" }>;
 export type Value = number | string;
 
 /**
- * Stands for an index that servers pass over: the engine has filled it with a value of its own, which is no command.
+ * Marks an index that servers skip, because the engine (Paxos) has filled it with a no-op.
  */
 export const FILLED: Value = "(filled by the engine)";
 
@@ -43,10 +46,10 @@ export function snapshotHint(problem: string): string | null {
 }
 
 /**
- * Everything that any server has ever reported as committed, over all incarnations: what one of them applied at an
- * index, nobody may ever contradict (State Machine Safety, figure 3). Since each server applies without gaps, what a
- * server has recorded is a prefix, and one number a server says how long it is. An engine that fills holes passes over
- * these indices: it must do so on every server.
+ * Everything that any server has ever reported as committed, over all incarnations: no server may apply another command
+ * at the same index (State Machine Safety, figure 3). Since each server applies without gaps, what a server has
+ * recorded is a prefix, so its length is enough. An engine that fills holes with no-ops must skip the same indices on
+ * every server.
  */
 export class CommitRecord {
   readonly #agreed: (Agreed | undefined)[] = [undefined];
@@ -123,7 +126,7 @@ export class CommitRecord {
     return null;
   }
 
-  /** Whether nobody has committed anything else at the index of `msg`. */
+  /** Returns the problem if another entry was committed at the index of `msg`, or else null. */
   agrees(server: number, msg: Command): string | null {
     const agreed = this.#agreed[msg.index];
     if (!agreed || (agreed.command === msg.command && agreed.term === msg.term)) return null;

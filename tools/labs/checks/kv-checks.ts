@@ -1,12 +1,14 @@
+// The lab tester's checks of a key/value store: its values, the order of appends, and the sizes of logs and snapshots.
+
 import type { Persister } from "../../../storage/index.js";
 import { LabError } from "../lab.js";
 
-/** The labs' marker of a client's j-th write; it occurs in no other. */
+/** Returns the text of a client's j-th write. No other write contains that text. */
 export function marker(client: number, j: number): string {
   return `x ${client} ${j} y`;
 }
 
-/** Values grow to thousands of characters: of a long one, `around` a place is enough. */
+/** Quotes the part of `value` near the offset `around`, because values grow to thousands of characters. */
 function excerpt(value: string, around: number): string {
   const from = Math.max(0, around - 40);
   const to = around + 40;
@@ -20,7 +22,7 @@ export function checkValue(key: string, value: string, expected: string): void {
   while (same < value.length && value[same] === expected[same]) same++;
   throw new LabError(
     `get(${key}) returned ${excerpt(value, same)}, expected ${excerpt(expected, same)}`,
-    // More than was written was written twice.
+    // A value that is too long suggests a write that was applied twice.
     value.length > expected.length ? "exactlyOnce" : "linearizable",
   );
 }

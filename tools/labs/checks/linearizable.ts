@@ -1,3 +1,5 @@
+// The lab tester's linearizability check, which runs on the clients' recorded operations after a test.
+
 import { checkLinearizable, type HistoryEvent } from "../../../sim/internal.js";
 import { LabError } from "../lab.js";
 
@@ -13,9 +15,10 @@ export class NotLinearizableError extends LabError {
 }
 
 /**
- * In the labs' model there is no absent key: each holds "" from the beginning, and a clerk's get cannot tell the two
- * apart. Ours knows absence, so the history is given one put of "" for each key before everything else; then "" is what
- * a get may find, and put and append mean the same in both models.
+ * Checks a history of gets, puts and appends. In the labs' model no key is absent: each holds "" from the beginning,
+ * and a clerk's get cannot tell the two apart. kvraft's checker models absent keys, so the history is given one put of
+ * "" for each key before everything else; then "" is what a get may find, and put and append mean the same in both
+ * models.
  */
 export function assertLinearizable(events: readonly HistoryEvent[]): void {
   const keys = new Set(events.map((event) => event.key));

@@ -1,3 +1,5 @@
+// A workload of the lab tester for the labs `kvsrv` and `kv`, whose put succeeds only at the key's current version.
+
 import { forkRandom } from "../../../runtime/index.js";
 import type { PutResult } from "../contract-2025.js";
 import { marker } from "./kv-checks.js";

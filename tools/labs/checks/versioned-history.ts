@@ -1,4 +1,5 @@
-// Records what the clerks of a versioned store do, and checks it in two steps.
+// The lab tester's record of what the clerks (clients) of a versioned store do. In such a store, a put succeeds only at
+// the key's current version. The record is checked in two steps.
 //
 // A key's versions order its puts, so most mistakes show at once as a contradiction about one version. The test then
 // fails at that moment, with a message that names the mistake. When the simulation has ended, the linearizability

@@ -1,3 +1,5 @@
+// A check of the lab tester. A put may return ErrMaybe ("outcome unknown") only if the clerk had to resend it.
+
 import type { ClerkLink } from "./clerk-link.js";
 import type { VersionedClerk } from "../contract-2025.js";
 import { LabError } from "../lab-error.js";

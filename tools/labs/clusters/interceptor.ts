@@ -1,4 +1,5 @@
-// Gives a directed scenario control over the order of events: it delays chosen messages and pauses a server's timers.
+// Part of the lab tester. Gives a directed scenario, which is a test that scripts each step, control over the order of
+// events: it delays chosen messages and pauses a server's timers.
 //
 // Raft's safety must not depend on timing (§5.6), so every correct implementation tolerates both. The interceptor sits
 // between the servers and the network, and selects messages only by sender and receiver, never by their names or
@@ -8,8 +9,8 @@ import { decode, encode, sleepOn, type Clock, type Runtime } from "../../../runt
 import type { Journal } from "../journal/journal.js";
 
 /**
- * The fate of a call. With "timeOut" the request is held like with "holdRequest", but the caller gets null soon, so
- * that even a server with one call in flight per peer goes on.
+ * The fate of a call. With "timeOut" the request is delayed until `release`, as with "holdRequest", but the caller gets
+ * null soon, so that even a server with one call in flight per peer goes on.
  */
 export type Route = "deliver" | "holdRequest" | "holdReply" | "timeOut";
 
@@ -81,7 +82,7 @@ export class Interceptor {
     }
   }
 
-  /** Ends all interference. */
+  /** Delivers all delayed messages, resumes all timers, and stops interfering. */
   restore(): void {
     this.route = () => "deliver";
     this.release();

@@ -1,3 +1,6 @@
+// The lab tester's simulated clusters for the replicated key/value labs: 3A and 3B (`KVCluster`), and `kv`
+// (`VersionedCluster`). A clerk is a client, and the subject is the implementation under test.
+
 import type { ApplyMsg } from "../../../consensus/index.js";
 import type { ClientEnd, Network } from "../../../labrpc/internal.js";
 import { forkRandom, type Random } from "../../../runtime/index.js";
@@ -27,7 +30,7 @@ export interface KVClusterOptions {
 
 /** A clerk whose operations are counted and written into the history of the run. */
 export class LabClerk {
-  /** The clerk itself, for operations that are to be neither. */
+  /** The clerk itself, for operations that should be neither counted nor recorded. */
   readonly clerk: Clerk;
   readonly #history: HistoryRecorder;
   readonly #process: number;
@@ -155,13 +158,13 @@ export abstract class StoreCluster<C> implements Meter {
     this.#cluster.heal();
   }
 
-  /** Servers reach those on their own side only. Each server is on one of the two. */
+  /** Splits the servers into two sides that cannot reach each other. Each server must be in one of the lists. */
   partition(one: readonly number[], other: readonly number[]): void {
     this.hasFaults = true;
     this.#cluster.partition(one, other);
   }
 
-  /** A majority without the leader, and a minority whose last member it is. */
+  /** Returns a majority without the leader, and a minority with the leader as its last member. */
   makePartition(): { majority: number[]; minority: number[] } {
     const leader = this.all.find((i) => this.#cluster.nodes[i]?.raft.getState().isLeader);
     if (leader === undefined) throw new LabError("there is no leader to put into the minority");
@@ -172,7 +175,7 @@ export abstract class StoreCluster<C> implements Meter {
 
   // ---- clerks
 
-  /** A clerk with ends of its own to every server, in random order, of which those to `reachable` work. */
+  /** Creates a clerk with its own endpoints to every server, in random order. Only those to `reachable` work. */
   makeClerk(reachable: readonly number[] = this.all, link?: ClerkLink): C {
     if (link !== undefined) this.hasFaults = true;
     // The order is shuffled, so that no clerk can take a position for the number of a server.
@@ -194,7 +197,7 @@ export abstract class StoreCluster<C> implements Meter {
 
   // ---- figures
 
-  /** What the servers may keep. */
+  /** The limits on what the servers persist. */
   get sizes(): Sizes {
     return this.lab.subject.sizes;
   }

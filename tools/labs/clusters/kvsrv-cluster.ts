@@ -1,3 +1,5 @@
+// The lab tester's setup for the labs `kvsrv` and `lock`: an unreplicated store whose puts name the expected version.
+
 import { Network, Server } from "../../../labrpc/internal.js";
 import { ClerkLink } from "./clerk-link.js";
 import type { KVSrv, VersionedClerk } from "../contract-2025.js";

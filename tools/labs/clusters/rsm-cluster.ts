@@ -1,3 +1,6 @@
+// The lab tester's cluster for the lab `rsm`, in which students write a replicated state machine on top of Raft. The
+// subject is the implementation under test.
+
 import type { Network } from "../../../labrpc/internal.js";
 import { decode, encode } from "../../../runtime/index.js";
 import type { Rsm, StateMachine, SubmitResult } from "../contract-2025.js";

@@ -1,3 +1,5 @@
+// The base of the lab tester's replicated clusters. It starts, crashes and partitions servers on a simulated network.
+
 import { Network, Server, type ClientEnd, type Service } from "../../../labrpc/internal.js";
 import { Persister } from "../../../storage/index.js";
 import type { Runtime } from "../../../runtime/index.js";
@@ -28,7 +30,7 @@ export class ServiceCluster<N extends Node> {
   readonly persisters: Persister[];
   readonly nodes: (N | undefined)[];
   readonly #startNode: (context: NodeContext) => N;
-  /** The names of the ends of each running server, by peer. */
+  /** The names of the RPC endpoints of each running server, by peer. */
   readonly #ends: (string[] | undefined)[];
   readonly #clientEnds: string[] = [];
   #clients = 0;
@@ -53,7 +55,7 @@ export class ServiceCluster<N extends Node> {
     return Array.from({ length: this.size }, (_, i) => i);
   }
 
-  /** It gets new endpoints, so an earlier boot can neither send nor reply. */
+  /** Starts server i with new endpoints, so that its instance from before a crash can neither send nor reply. */
   start(i: number): N {
     const names = this.all.map((to) => `${i}>${to}#${this.#names++}`);
     const servers = names.map((name, to) => this.network.makeEnd(name, `server-${to}`));
@@ -69,8 +71,10 @@ export class ServiceCluster<N extends Node> {
     return node;
   }
 
-  /** Order as in the labs: first nobody hears it any more, then its storage is frozen, then it is killed. So nobody is
-   * promised what only the abandoned storage would hold. */
+  /**
+   * Crashes server i in the course's order: disconnect it, copy its storage, kill it. So the server cannot acknowledge
+   * a write that the copy lacks.
+   */
   shutdown(i: number): void {
     for (const name of this.#ends[i] ?? []) this.network.enable(name, false);
     this.network.deleteServer(`server-${i}`);
@@ -150,7 +154,7 @@ export class ServiceCluster<N extends Node> {
     throw new Error("no leader within 10 s");
   }
 
-  /** Ends for a client, one for each of `order`; only the servers in `reachable` can be reached. */
+  /** Creates a client's endpoints, one for each server in `order`; only the servers in `reachable` can be reached. */
   clientEnds(order: readonly number[] = this.all, reachable = order): ClientEnd[] {
     const client = `c${this.#clients++}`;
     return order.map((to) => {

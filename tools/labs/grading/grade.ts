@@ -1,3 +1,6 @@
+// The lab tester's grader, `kvraft lab grade`. It runs and scores the parts (such as 2A) of each hand-in, which is one
+// student's submitted folder.
+
 import { CompileError } from "../student/compile.js";
 import type { TestResult } from "../student/job.js";
 import { NEEDS } from "../student/subject.js";
@@ -18,7 +21,7 @@ export interface GradedTest extends Omit<TestResult, "figures">, Score {}
 
 export interface GradedPart extends Score {
   readonly part: Part;
-  /** The shipped solutions that the hand-in has called. */
+  /** kvraft's own solutions that the hand-in has called. */
   readonly shipped: readonly string[];
   readonly tests: readonly GradedTest[];
 }
@@ -34,7 +37,7 @@ export interface GradeOptions {
   readonly seeds: readonly number[];
   /** How many test processes run at once. */
   readonly workers: number;
-  /** The backstop by the wall clock, for one run of a test. */
+  /** The wall-clock timeout for one run of a test. */
   readonly timeoutMs: number;
   /** Stops all processes. The tests without a verdict are then "not graded". */
   readonly signal: AbortSignal;

@@ -1,5 +1,5 @@
-// Finds hand-ins and their source files. Nothing else of a hand-in is read: not its package.json, its tsconfig.json or
-// its kvraft.
+// Finds hand-ins (students' submitted folders) and their source files for the lab tester's grader. Nothing else of a
+// hand-in is read: not its package.json, its tsconfig.json or its kvraft.
 import { readdirSync, realpathSync, statSync, type Dirent, type Stats } from "node:fs";
 import { basename, isAbsolute, join, relative, resolve, sep } from "node:path";
 import { runInNewContext } from "node:vm";

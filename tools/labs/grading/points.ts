@@ -1,3 +1,5 @@
+// The points that the lab tester's grader gives for each test: the defaults, or those of an instructor's points file.
+
 import { InvalidArgumentError, mustBe, nearest } from "../../../runtime/index.js";
 import { OWN_SUITES } from "../student/tests.js";
 import type { LabTest, Part, Suite } from "../test.js";

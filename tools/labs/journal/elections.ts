@@ -1,4 +1,5 @@
-// Reconstructs the elections of one Raft group from a journal, without knowing the names of its RPCs.
+// Part of the lab tester. Reconstructs the elections of one Raft group from a run's journal (its event log), without
+// knowing the names of its RPCs.
 //
 // Terms travel with messages, so a server whose term rises above every term that it has heard of has started an
 // election. The calls that it makes at that instant are its vote requests; a pre-vote precedes the rise and is never
@@ -39,7 +40,7 @@ export interface Campaign {
 
 interface Member {
   term: number;
-  /** The highest term over all boots. */
+  /** The highest term over all restarts. */
   highestTerm: number;
   /** By peer, the highest term in which that peer sent a message that has reached this server. */
   readonly heard: Map<number, number>;

@@ -1,3 +1,5 @@
+// The events, called facts, that the lab tester records in a run's journal (journal.ts).
+
 import type { ApplyMsg } from "../../../consensus/index.js";
 import type { ObservedCall, RemoteError } from "../../../labrpc/internal.js";
 
@@ -37,13 +39,13 @@ export function ofType<Type extends Fact["type"]>(
   return facts.filter((fact) => (types as string[]).includes(fact.type)) as FactOf<Type>[];
 }
 
-/** Servers and clients by the names that a cluster gives to their ends: "0>2#17", "c0>2#18". */
+/** Returns a call's sender and receiver, parsed from the name of its endpoint, such as "0>2#17" or "c0>2#18". */
 export function pathOf(call: ObservedCall): { from: number; to: number; isClient: boolean } {
   const [, client = "", from, to] = /^(c?)(\d+)>(\d+)/.exec(call.end.name) as RegExpExecArray;
   return { from: Number(from), to: Number(to), isClient: client !== "" };
 }
 
-/** "RequestVote" of "Raft.RequestVote". */
+/** Returns the method without its service: "RequestVote" for "Raft.RequestVote". */
 export function nameOf(call: Pick<ObservedCall, "method">): string {
   return call.method.slice(call.method.lastIndexOf(".") + 1);
 }

@@ -1,3 +1,6 @@
+// The lab tester's event log of one cluster in one run. The safety checks (safety.ts) follow it during the run, and the
+// hints and the page of a failed test are derived from it.
+
 import { ApplyChannel, type ApplyMsg } from "../../../consensus/index.js";
 import type { CallObserver, ObservedCall, RemoteError } from "../../../labrpc/internal.js";
 import type { Clock } from "../../../runtime/index.js";
@@ -16,23 +19,23 @@ export interface Watched {
 
 /** A server as it was seen last. */
 export interface Sight {
-  /** The boot that was seen; null while the server is down. */
+  /** The running instance, which is a new one after each restart; null while the server is down. */
   raft: Raft | null;
   side: number;
   term: number;
   isLeader: boolean;
-  /** The highest index applied in this boot. */
+  /** The highest index applied since the server last started. */
   applied: number;
 }
 
 /**
- * What happened in a run, as far as it can be seen from outside: calls, states, commands applied. It keeps what there
- * is and describes nothing, so a run that passes loses no time by it.
+ * What happened in a run, as far as it can be seen from outside: calls, states, commands applied. It stores raw events
+ * and formats nothing, so it costs a passing run little.
  */
 export class Journal implements CallObserver {
   readonly facts: Fact[] = [];
   readonly servers: Sight[];
-  /** A server that leads has been given a command. */
+  /** Whether a leader has been given a command. */
   hasCommands = false;
   /** Whether the test has paused a server's timers, after which silence says nothing about the student's code. */
   hasPauses = false;
@@ -158,7 +161,7 @@ export class Journal implements CallObserver {
   }
 }
 
-/** Of a Raft under construction, getState() may still throw: the test will find out. */
+/** Returns `before` if an unfinished solution's getState() throws. The test's own calls will report that error. */
 function stateOf(raft: Raft, before: Sight): { term: number; isLeader: boolean } {
   try {
     return raft.getState();

@@ -1,5 +1,6 @@
-// The wording of hints. A hint states as fact only what the run has shown. If several mistakes could lead there, it
-// lists the rules that could be broken, and says that it cannot tell which.
+// The wording of the hints that the lab tester gives a student after a failed test. A hint states as fact only what the
+// run has shown. If several mistakes could lead there, it lists the rules that could be broken, and says that it cannot
+// tell which.
 
 export const UNDECIDED = "The run does not show the cause. Check each of these:";
 

@@ -1,5 +1,5 @@
-// Finds what a run shows about why a group has no leader, or keeps changing it. Each function looks for one symptom in
-// the recent elections, and the first match wins.
+// The lab tester's hints about elections. Finds what a run shows about why a group has no leader, or keeps changing it.
+// Each function looks for one symptom in the recent elections, and the first match wins.
 import { undecided } from "./causes.js";
 import { ballotsOf, Elections, type Ballot, type Campaign } from "../journal/elections.js";
 import { ofType, pathOf } from "../journal/facts.js";

@@ -1,3 +1,5 @@
+// Derives the lab tester's hints for a student ("Look here first") from the journal, the event log of a failed run.
+
 import { encode } from "../../../runtime/index.js";
 import { undecided } from "./causes.js";
 import { electionHint } from "./election-hints.js";

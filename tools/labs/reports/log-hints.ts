@@ -1,5 +1,5 @@
-// Finds what a run shows about why a group's log is wrong or makes no progress, from the violated guarantee and the
-// final state.
+// The lab tester's hints about the Raft log. Finds what a run shows about why a group's log is wrong or makes no
+// progress, from the violated guarantee and the final state.
 import { decode } from "../../../runtime/index.js";
 import { BY_MAJORITY, lostEntryHint, OWN_TERM, PERSIST_LOG, undecided, UP_TO_DATE } from "./causes.js";
 import { reachesMajority } from "./election-hints.js";
@@ -59,7 +59,7 @@ export function staleRequestHint(journal: Journal, broken: Promised | undefined)
 }
 
 function wrongIndex(journal: Journal): string {
-  /** By server, the index that it applied last in its current boot. */
+  /** By server, the index that it applied last since its last start. */
   const lastApplied = new Map<number, number>();
   const restarted = new Set<number>();
   for (const fact of ofType(journal, "accepted", "applied", "crashed")) {

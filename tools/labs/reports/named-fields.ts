@@ -1,4 +1,5 @@
-// The shipped Raft and store send tuples. A failure's report shows them with the names of their fields.
+// Formats messages for the lab tester's failure reports. kvraft's own ("shipped") Raft and store send tuples, which a
+// report shows with the names of their fields.
 
 import { isWriteOp, OpKind, type WriteOp } from "../../../kvraft/internal.js";
 import type { ObservedCall, RemoteError } from "../../../labrpc/internal.js";

@@ -1,3 +1,6 @@
+// Converts the lab tester's journal (event log) of a failed run into a `RunRecord`, which the visualizer in
+// tools/inspector shows as a web page.
+
 import { RemoteError, type ObservedCall } from "../../../labrpc/internal.js";
 import { decode, getOrMake } from "../../../runtime/index.js";
 import { clientActor, describeData, RunRecorder, type HistoryFunction, type RunRecord } from "../../../sim/internal.js";
@@ -19,7 +22,7 @@ function describeSides(sides: readonly number[]): string {
   return `network cut: ${[...groups.values()].map((group) => group.join(" ")).join(" | ")}`;
 }
 
-/** The decoded reply; of a handler that failed, its error. */
+/** Returns the decoded reply, or the error if the handler failed. */
 export function replyOf(reply: Uint8Array | RemoteError): unknown {
   return reply instanceof RemoteError ? { error: reply.message } : decode(reply);
 }
@@ -171,7 +174,7 @@ function callerOf(call: ObservedCall): number {
   return isClient ? clientActor(from) : from;
 }
 
-/** A request holds method and arguments or the arguments alone. */
+/** Returns the decoded arguments of a call. */
 function argsOf(call: ObservedCall): unknown {
   return decode(call.request);
 }

@@ -1,5 +1,5 @@
-// Infers the roles and votes that the page of a failed run shows. `getState()` tells only the term and whether a server
-// leads.
+// Part of the lab tester. Infers the roles and votes that the page of a failed run shows. `getState()` tells only the
+// term and whether a server leads.
 //
 // A server is a candidate from the start of its campaign until it wins, leaves the term, or is called by the term's
 // leader. Its votes are its own and the grants that have reached it. The run is over when the page is made, so a reply

@@ -1,3 +1,6 @@
+// The first step of each of the lab tester's rule tests (rule.ts): learning the message format of a student's Raft from
+// the "calm run", a short run without faults.
+
 import { isDeepStrictEqual } from "node:util";
 
 import type { Lab } from "../lab.js";

@@ -1,5 +1,6 @@
-// A run without faults, in which the solution shows how it writes its messages. It checks nothing: if a step does not
-// succeed, the run ends early, and a rule test finds the reason.
+// The first step of the lab tester's rule tests (rule.ts): a run without faults, in which a student's Raft shows how it
+// writes its messages. It checks nothing: if a step does not succeed, the run ends early, and a rule test finds the
+// reason.
 import type { Lab } from "../lab.js";
 import { type Fields, snapshotAt } from "./messages.js";
 import { type Level, Names } from "./names.js";

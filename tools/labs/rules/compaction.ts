@@ -1,4 +1,5 @@
-// The rules of 2D for a server that takes a snapshot of its own log. They need no InstallSnapshot.
+// The lab tester's rule tests (see rule.ts) of lab 2D for a server that takes a snapshot of its own log. They need no
+// InstallSnapshot.
 import { APPLY_MS } from "./calibrate.js";
 import { expectVotesByLog } from "./follower-log.js";
 import { elect, only } from "./leadership.js";

@@ -1,3 +1,6 @@
+// The message format of one student's Raft. The lab tester's rule tests (rule.ts) are written in the Raft paper's
+// format, and translate through this dialect, which calibrate.ts learns.
+
 import { isDeepStrictEqual } from "node:util";
 
 import type { Entry, Fields, Reply, Request, Rpc } from "./messages.js";

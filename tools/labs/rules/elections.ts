@@ -1,4 +1,5 @@
-// The rules of 2A for a server that counts votes, leads and steps down. All logs are empty.
+// The lab tester's rule tests (see rule.ts) of lab 2A for a server that counts votes, leads and steps down. All logs
+// are empty.
 import { elect, only } from "./leadership.js";
 import { ELECTION_LIMIT_MS } from "./replica.js";
 import type { Begin, Rule } from "./rule.js";

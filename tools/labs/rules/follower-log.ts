@@ -1,4 +1,4 @@
-// The rules of 2B for the receiver of AppendEntries and RequestVote.
+// The lab tester's rule tests (see rule.ts) of lab 2B for the receiver of AppendEntries and RequestVote.
 import { repeat, type Terms } from "./messages.js";
 import type { Begin, Rule } from "./rule.js";
 import type { Script } from "./script.js";

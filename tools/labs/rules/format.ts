@@ -1,6 +1,7 @@
-// The rule tests send messages to a student's Raft, so they need its format, such as whether indexes begin at 0 or 1.
-// This file derives that from the messages of a short recorded run, the *calm run* (calm-run.ts). If the run lacks the
-// evidence for a detail, the solution is incomplete, and the paper's format stands in.
+// The lab tester's rule tests (see rule.ts) send messages to a student's Raft, so they need its format, such as whether
+// indexes begin at 0 or 1. This file derives that from the messages of a short recorded run, the *calm run*
+// (calm-run.ts). If the run lacks the evidence for a detail, the solution is incomplete, and the paper's format stands
+// in.
 
 import { isDeepStrictEqual } from "node:util";
 

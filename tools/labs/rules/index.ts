@@ -7,7 +7,10 @@ import { PERSISTENCE_RULES } from "./persistence.js";
 import { ruleTests } from "./rule.js";
 import { VOTE_RULES } from "./votes.js";
 
-/** The rule tests by part, in the order in which they run. rule.ts describes how they work. */
+/**
+ * The lab tester's tests of single Raft rules, by part, in the order in which they run. rule.ts describes how they
+ * work.
+ */
 export const RULE_TESTS = {
   "2A": ruleTests("2A", "elections", [...VOTE_RULES, ...ELECTION_RULES]),
   "2B": ruleTests("2B", "log", [...FOLLOWER_RULES, ...LEADER_RULES]),

@@ -1,4 +1,5 @@
-// The rules of 2D for InstallSnapshot (Figure 13): first its receiver, then its sender.
+// The lab tester's rule tests (see rule.ts) of lab 2D for InstallSnapshot (Figure 13): first its receiver, then its
+// sender.
 import { checkStoredSnapshot, loadAndCompact, LONG_LOG, SNAPSHOT_INDEX, takeSnapshot } from "./compaction.js";
 import { elect, type Leadership, only } from "./leadership.js";
 import { indexOfSnapshot, repeat, termAt, type Terms } from "./messages.js";

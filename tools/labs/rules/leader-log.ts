@@ -1,4 +1,4 @@
-// The rules of 2B for a leader: start(), replication and the commit index.
+// The lab tester's rule tests (see rule.ts) of lab 2B for a leader: start(), replication and the commit index.
 import { APPLY_MS } from "./calibrate.js";
 import { elect, only } from "./leadership.js";
 import { type Entry, lastIndexOf, type Terms } from "./messages.js";

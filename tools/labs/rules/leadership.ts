@@ -1,3 +1,6 @@
+// Steps and checks for those of the lab tester's rule tests (rule.ts) in which the student's server leads. Its
+// followers are "twins": other instances of the student's Raft, whose timers are paused.
+
 import { APPLY_MS } from "./calibrate.js";
 import { entriesOf, type Entry, lastIndexOf, type Terms } from "./messages.js";
 import { ELECTION_LIMIT_MS } from "./replica.js";

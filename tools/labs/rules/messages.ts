@@ -1,4 +1,5 @@
-// The messages of Figures 2 and 13 as the rule tests use them: with the paper's names, and with indexes from 1.
+// The messages of the Raft paper's Figures 2 and 13 as the lab tester's rule tests use them: with the paper's names,
+// and with indexes from 1.
 
 export interface Entry {
   readonly term: number;

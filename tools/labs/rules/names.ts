@@ -1,3 +1,6 @@
+// Maps the Raft paper's names to those in a student's messages, for the lab tester's rule tests (rule.ts). A student
+// declares the names that differ by exporting `paperNames`.
+
 import type { Service } from "../../../labrpc/internal.js";
 import type { PaperNames } from "../contract.js";
 import { LabError } from "../lab.js";

@@ -1,3 +1,5 @@
+// Lets the lab tester's rule tests (rule.ts) stop a server's timers, so that it starts no election.
+
 import { sleepOn, type Clock, type TimerHandle } from "../../../runtime/index.js";
 
 interface Timer {

@@ -1,5 +1,5 @@
-// The rules of 2C. A server restarts with what it had stored when its last message left, so a later save does not help
-// it.
+// The lab tester's rule tests (see rule.ts) of lab 2C, on persistence. A server restarts with what it had stored when
+// its last message left, so a later save does not help it.
 import { elect, only } from "./leadership.js";
 import { ELECTION_LIMIT_MS } from "./replica.js";
 import type { Rule } from "./rule.js";

@@ -1,3 +1,6 @@
+// Runs one server of a student's Raft for the lab tester's rule tests (rule.ts). The test calls the server's handlers
+// directly, and decides what becomes of each call that the server makes.
+
 import type { ApplyMsg } from "../../../consensus/index.js";
 import { encodeRequest, Server, serve } from "../../../labrpc/internal.js";
 import { decode, encode, forkRandom } from "../../../runtime/index.js";
@@ -45,7 +48,7 @@ export interface ReplicaOptions {
   readonly onApply?: (msg: ApplyMsg) => void;
 }
 
-/** One boot of one server of the student's Raft, without a network. */
+/** One server of the student's Raft from its start to its crash, without a network. */
 export class Replica {
   readonly me: number;
   readonly raft: Raft;
@@ -169,8 +172,8 @@ export class Replica {
 }
 
 /**
- * Returns a frozen server with an empty log. It seems to have waited long for a leader, so even a sticky one grants
- * votes.
+ * Returns a frozen server with an empty log. It seems to have waited long for a leader, so it grants votes even if it
+ * implements leader stickiness (§6).
  */
 export function newVoter(lab: Lab, options: ReplicaOptions): Replica {
   const voter = new Replica(lab, options).freeze();

@@ -1,9 +1,10 @@
-// A rule test runs one server of a student's Raft against scripted peers, and checks one rule of Figure 2 or 13.
+// The lab tester's rule tests. A rule test runs one server of a student's Raft against scripted peers, and checks one
+// rule of the Raft paper's Figure 2 or 13.
 //
-// It first learns the format of the solution's messages from a calm run, and skips if it cannot. It then plays one or
-// more cases, each on a new server. It observes only replies, calls, getState(), applyCh and the persister. The tests
-// of a part are ordered so that each relies only on rules that earlier ones have checked: the first failure is the one
-// to fix.
+// It first learns the format of the solution's messages from a run without faults (calm-run.ts), and skips if it
+// cannot. It then plays one or more cases, each on a new server. It observes only replies, calls, getState(), applyCh
+// and the persister. The tests of a part are ordered so that each relies only on rules that earlier ones have checked:
+// the first failure is the one to fix.
 import type { Lab } from "../lab.js";
 import type { LabTest, Part } from "../test.js";
 import { calibrate } from "./calibrate.js";

@@ -1,8 +1,9 @@
-// One case of a rule test: a new server of the student's Raft, whose peers the test plays.
+// One case of a rule test of the lab tester (see rule.ts): a new server of the student's Raft, whose peers the test
+// plays.
 //
-// The test writes its requests itself. The replies to the server's calls come from twins, which are frozen servers of
-// the same Raft, so conflict hints and added RPCs need no support here. The test only decides whether and when a reply
-// arrives, and may change its term and its vote.
+// The test writes its requests itself. The replies to the server's calls come from twins, which are servers of the same
+// Raft with paused timers ("frozen"), so conflict hints and added RPCs need no support here. The test only decides
+// whether and when a reply arrives, and may change its term and its vote.
 import type { Persister } from "../../../storage/index.js";
 import { within } from "../deadline.js";
 import { type Lab, LabError } from "../lab.js";

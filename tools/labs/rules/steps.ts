@@ -1,4 +1,5 @@
-// The steps and checks that the cases of many rules share.
+// The steps and checks that many of the lab tester's rule tests (see rule.ts) share. A `Script` is one test case: a
+// server of the student's Raft, whose peers the test plays.
 import { describeData } from "../../../sim/internal.js";
 import { APPLY_MS } from "./calibrate.js";
 import {

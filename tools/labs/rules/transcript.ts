@@ -1,3 +1,5 @@
+// The messages and events of one case of a rule test (rule.ts), which the lab tester prints if the case fails.
+
 import type { ApplyMsg } from "../../../consensus/index.js";
 import type { Clock } from "../../../runtime/index.js";
 import { describeData } from "../../../sim/internal.js";

@@ -1,5 +1,5 @@
-// The rules of 2A for a server that has no votes yet: its terms, its own vote and its election timer. All logs are
-// empty.
+// The lab tester's rule tests (see rule.ts) of lab 2A for a server that has no votes yet: its terms, its own vote and
+// its election timer. All logs are empty.
 import { ELECTION_LIMIT_MS } from "./replica.js";
 import type { Rule } from "./rule.js";
 import type { Call, Script } from "./script.js";

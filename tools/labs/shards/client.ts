@@ -1,3 +1,5 @@
+// The lab tester's simulated connections for one client of a sharded store (labs 4A, 4B and 5A to 5C).
+
 import type { ClientEnd, Network } from "../../../labrpc/internal.js";
 import { forkRandom, getOrMake, type Random } from "../../../runtime/index.js";
 import type { ShardGroup } from "../../../shards/internal.js";

@@ -1,5 +1,5 @@
-// The harnesses of 4A and 4B: a configuration service of three servers, and three groups that follow its
-// configurations.
+// The lab tester's clusters for the sharding labs 4A and 4B: a configuration service of three servers, and three groups
+// that follow its configurations.
 
 import type { ClientEnd } from "../../../labrpc/internal.js";
 import type { ShardConfig, ShardGroup } from "../../../shards/internal.js";
@@ -132,7 +132,7 @@ export class ShardKVCluster {
     this.#mover = mover;
   }
 
-  /** Each boot of a server gets a client of its own, so that a server which is shut down can call no other group. */
+  /** A server gets a new client at each start, so that a server which is shut down can call no other group. */
   readonly #startServer: StartServer = (options) => {
     const client = this.groups.makeClient();
     noteSteps(client, `group ${options.group}`, this.groups.history);

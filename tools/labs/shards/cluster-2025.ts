@@ -1,6 +1,6 @@
-// The harness of 5A, 5B and 5C: one unreplicated configuration store, groups of three servers that start when they
-// join, and any number of controllers and clerks. Every operation of a clerk is checked for linearizability after the
-// run.
+// The lab tester's cluster for the sharding labs 5A, 5B and 5C: one unreplicated configuration store, groups of three
+// servers that start when they join, and any number of controllers and clerks. Every operation of a clerk is checked
+// for linearizability after the run.
 
 import { Network, Server } from "../../../labrpc/internal.js";
 import { firstConfig, joinGroups, leaveGroups, type ShardConfig } from "../../../shards/internal.js";

@@ -1,3 +1,5 @@
+// The lab tester's checks of a shard configuration, which assigns each shard to a replica group.
+
 import type { ShardConfig } from "../../../shards/internal.js";
 import { LabError } from "../lab.js";
 import type { Promised } from "../promises.js";

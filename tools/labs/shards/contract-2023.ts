@@ -1,4 +1,5 @@
-// The interfaces of the 2023 shard labs: the configuration service (4A), and the sharded store that follows it (4B).
+// The interfaces that the lab tester expects in the shard labs of 2023: the configuration service (4A), and the sharded
+// store that follows it (4B).
 
 import type { ClientEnd } from "../../../labrpc/internal.js";
 import type { Runtime } from "../../../runtime/index.js";

@@ -1,4 +1,5 @@
-// The interfaces of the 2025 shard labs (5A, 5B, 5C), and the given functions on configurations.
+// The interfaces that the lab tester expects in the shard labs of 2025 (5A, 5B, 5C), and the given functions on
+// configurations.
 
 import type { ClientEnd } from "../../../labrpc/internal.js";
 import type { Runtime } from "../../../runtime/index.js";

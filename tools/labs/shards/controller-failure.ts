@@ -1,3 +1,5 @@
+// A scenario of the lab tester for the labs 5B and 5C: the controller that moves shards between groups fails midway.
+
 import type { Lab } from "../lab.js";
 import { BETWEEN_CHANGES_MS, type ShardCluster } from "./cluster-2025.js";
 import { check, isMember } from "./config-checks.js";

@@ -1,3 +1,5 @@
+// The lab tester's wrapper around the shard controller of the labs 5A to 5C, which moves shards between groups.
+
 import type { ShardConfig } from "../../../shards/internal.js";
 import { describeData } from "../../../sim/internal.js";
 import { LabError } from "../lab.js";

@@ -1,5 +1,5 @@
-// The servers of a sharded test. Each group has a network of its own, and clients reach all. A server of 4B is a client
-// too.
+// The lab tester's replica groups in a test of a sharded store. Each group has a network of its own, and clients reach
+// all. A server of 4B is a client too.
 
 import { Network } from "../../../labrpc/internal.js";
 import type { ShardGroup } from "../../../shards/internal.js";
@@ -46,7 +46,7 @@ export class Groups {
     this.#lab = lab;
     this.#nowhere = new Network(lab.runtime);
     this.history = new ShardHistory(lab.clock, shardOf);
-    // A second set of groups is only a prop of its test, so the report describes the first.
+    // A second set of groups only assists its test, so the report describes the first.
     if (lab.describers.length > 0) return;
     lab.describers.push((error) => {
       // The run has a journal only if a group's Raft has violated a safety rule, which no shard explains.

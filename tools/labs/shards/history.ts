@@ -1,5 +1,6 @@
-// The record of a sharded run that a failure report needs: the configurations, the steps of each shard's moves, and the
-// client operations that are still waiting. Steps are formatted only after a failure, so a passing run pays little.
+// The lab tester's record of a sharded run, for failure reports: the configurations, the steps of each shard's moves,
+// and the client operations that are still waiting. Steps are formatted only after a failure, so a passing run pays
+// little.
 
 import { getOrMake, type Clock } from "../../../runtime/index.js";
 import type { ShardConfig } from "../../../shards/internal.js";

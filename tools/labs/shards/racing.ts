@@ -1,3 +1,5 @@
+// A workload of the lab tester for the labs 5A and 5C: concurrent versioned puts while shards move.
+
 import type { VersionedClerk } from "../contract-2025.js";
 import type { Lab } from "../lab.js";
 import { KEYS, type ShardCluster } from "./cluster-2025.js";

@@ -1,3 +1,6 @@
+// The functions through which the lab tester starts a solution of the sharding labs, whether a student's or kvraft's
+// own ("shipped").
+
 import type { ClientEnd, Service } from "../../../labrpc/internal.js";
 import type { VersionedClerk } from "../contract-2025.js";
 import type { Clerk, ClerkOptions, KVServer, KVServerOptions } from "../contract.js";

@@ -1,3 +1,5 @@
+// The types with which the lab tester logs the moves of shards between groups (see history.ts).
+
 /** One step of a shard's move. Steps with the same action are retries, and only the last one is shown. */
 export interface Step {
   action(): string;

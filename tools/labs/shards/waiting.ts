@@ -1,3 +1,5 @@
+// The lab tester's helpers for the sharding labs: polling, background tasks, and a check of which shards are served.
+
 import type { Lab } from "../lab.js";
 import { ShardError } from "./history.js";
 

@@ -1,7 +1,12 @@
+// Part of the lab tester's reference ("shipped") solutions: the client of the lab `kv` and of the labs 5A to 5C.
+
 import type { Clerk } from "../../../kvraft/internal.js";
 import type { VersionedClerk } from "../contract-2025.js";
 
-/** Puts kvraft's own clerk behind the lab's interface. Its session settles every put, so it never reports ErrMaybe. */
+/**
+ * Puts kvraft's own clerk behind the lab's interface. The servers deduplicate its retries, so it never reports
+ * ErrMaybe.
+ */
 export function adaptClerk(clerk: Pick<Clerk, "read" | "putIf">): VersionedClerk {
   return {
     async get(key) {

@@ -1,3 +1,5 @@
+// The lab tester's reference ("shipped") solution of the lab `kvsrv`: one unreplicated server with versioned puts.
+
 import { makeService, type ClientEnd } from "../../../labrpc/internal.js";
 import { checkOptions, encode } from "../../../runtime/index.js";
 import type { GetResult, KVSrv, PutResult, RuntimeOptions, VersionedClerk } from "../contract-2025.js";

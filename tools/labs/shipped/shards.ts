@@ -1,4 +1,5 @@
-// The shipped solution of the labs 5A to 5C: kvraft's own sharded store behind the labs' interfaces.
+// The lab tester's reference ("shipped") solution of the labs 5A to 5C: kvraft's own sharded store behind the labs'
+// interfaces.
 
 import type { LogOptions, ReplicatedLog } from "../../../consensus/index.js";
 import { makeClerk, startKVServer, type Clerk } from "../../../kvraft/internal.js";

@@ -1,4 +1,5 @@
-// The student's code runs in this child process, so that the command line survives whatever it does.
+// The lab tester's child process. It reads a job from standard input, runs the tests on a student's code, and sends the
+// results to `kvraft lab` (see supervise.ts), which thus survives whatever that code does.
 import { writeSync } from "node:fs";
 import { text as readAll } from "node:stream/consumers";
 
@@ -71,8 +72,8 @@ class Tester {
     // These two throw only inside a simulation. At the top level of a file they must not make runs differ.
     Math.random = () => this.#random.next();
     Date.now = () => 0;
-    // A first simulation installs the guard for good, before the globals are frozen or the student's code can keep a
-    // copy.
+    // A first simulation permanently installs the guard against real time and randomness, before the globals are frozen
+    // or the student's code can keep a copy.
     keepGuard();
     await simulate({ seed: 0 }, async () => {});
   }
@@ -127,7 +128,7 @@ class Tester {
     } catch (error) {
       thrown = error;
     }
-    // Node reports what nobody caught only now and then; it is the reason for what a test finds later.
+    // Let Node report uncaught errors first, because such an error is the cause of what a test finds later.
     await new Promise((resolve) => realSetImmediate(resolve));
     if (outcome !== undefined && this.#errors.length === 0) return outcome;
     const [error = thrown] = this.#errors;

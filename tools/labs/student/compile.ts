@@ -1,3 +1,5 @@
+// Compiles a student's TypeScript files for the lab tester, which runs the result in a child process.
+
 import { readFileSync, statSync } from "node:fs";
 import { createRequire } from "node:module";
 import { basename, dirname, join, relative, resolve } from "node:path";
@@ -34,7 +36,8 @@ interface Diagnostic {
 }
 
 /**
- * Since version 7 the compiler can no longer be called from JavaScript; the second package keeps version 6 for that.
+ * Since version 7 the TypeScript compiler can no longer be called from JavaScript; the second package keeps version 6
+ * for that.
  */
 const COMPILERS = ["typescript", "@typescript/typescript6"];
 
@@ -50,7 +53,7 @@ export interface Terms {
  * Compiles a file and its relative imports to JavaScript. Types are not checked: that takes longer than
  * the tests, and editors do it. What has not changed since the last call is not compiled again.
  * With `terms`, the compiler is never the one in the file's own project.
- * @throws CompileError, InvalidArgumentError where a file or the compiler is missing.
+ * @throws CompileError, InvalidArgumentError if a file or the compiler is missing.
  */
 export function compileProgram(entry: string, terms?: Terms): Program {
   const ts = findCompiler(basenameOf(entry), terms ? [] : [entry]);
@@ -127,7 +130,7 @@ function withInlineMap(code: string, map: string, path: string, text: string): s
   return code.replace(/(?<=sourceMappingURL=).*$/, url);
 }
 
-/** "./raft.js" is raft.ts, as for the compiler; null for a package. */
+/** Resolves an import as the compiler does, so "./raft.js" is raft.ts. Returns null for a package. */
 function findImport(from: string, specifier: string): string | null {
   if (!specifier.startsWith(".")) return null;
   const path = resolve(dirname(from), specifier);
@@ -137,7 +140,7 @@ function findImport(from: string, specifier: string): string | null {
   throw new CompileError(`${basenameOf(from)} imports "${specifier}", but there is no such file`);
 }
 
-/** As a person in this folder calls the file. */
+/** Returns the path relative to the working directory, for messages. */
 export function basenameOf(path: string): string {
   return relative(process.cwd(), path) || path;
 }

@@ -1,3 +1,5 @@
+// The compiler pass with which the lab tester instruments a student's code, so that work.ts can stop an endless loop.
+
 import { PRICE } from "./work.js";
 
 /** The name under which compiled code finds `spend`. */

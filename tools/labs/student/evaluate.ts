@@ -1,3 +1,6 @@
+// The lab tester's module loader for a student's compiled files. It also maps stack traces back to their sources. A
+// hand-in is a solution that is being graded, and runs confined (see lockdown.ts).
+
 import { createRequire, SourceMap, type SourceMapPayload } from "node:module";
 import { pathToFileURL } from "node:url";
 import { compileFunction } from "node:vm";
@@ -120,7 +123,7 @@ export interface Place {
 
 const placesOfErrors = new WeakMap<object, readonly Place[]>();
 
-/** Where in the student's code an error was made, innermost first; of its causes where it has no such place itself. */
+/** Where in the student's code an error was made, innermost first; if the error has no such place, its cause's. */
 export function placesOf(error: unknown): readonly Place[] {
   if (!(error instanceof Error)) return [];
   // Node finds the places when the stack is first asked for.

@@ -1,4 +1,4 @@
-// The student's code gets facades of the tester's objects, which have only the methods of the contract. So it cannot
+// A student's code gets facades of the lab tester's objects, which have only the methods of the contract. So it cannot
 // reach the simulation's timers or the state of the network, and its calls count as work.
 import { End, type ClientEnd } from "../../../labrpc/internal.js";
 import type { Clock, Runtime, TimerHandle } from "../../../runtime/index.js";

@@ -1,3 +1,5 @@
+// The lab tester's output for a student's failed test: the explanation, the visualizer's page and the replay command.
+
 import { join } from "node:path";
 
 import { shellWord } from "../../../runtime/index.js";

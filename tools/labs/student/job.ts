@@ -1,3 +1,6 @@
+// The protocol between the lab tester's command line (supervise.ts) and the child process that runs a student's code
+// (child.ts).
+
 import type { Figures } from "../lab.js";
 import type { Part } from "../test.js";
 import type { Program } from "./program.js";

@@ -1,4 +1,4 @@
-// Finds malformed values that the student's code returns to the tester, such as a term that is undefined.
+// Finds malformed values that the student's code returns to the lab tester, such as a term that is undefined.
 //
 // The lab does not check types, and such a value makes later checks blame the wrong rule. So the tester gets proxies of
 // the student's objects, which compare each result with the contract. They only observe: every value reaches the tester

@@ -1,3 +1,5 @@
+// A student's compiled code, as the lab tester passes it from compile.ts to its child process.
+
 /** A file of the student as JavaScript. */
 export interface CompiledFile {
   /** CommonJS. */

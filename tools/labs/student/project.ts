@@ -1,3 +1,5 @@
+// The lab tester's `kvraft lab init`, which creates a student's project from the skeletons in tools/labs/project.
+
 import { copyFileSync, existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";

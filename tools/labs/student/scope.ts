@@ -1,5 +1,6 @@
-// The globals and the modules of Node that a hand-in sees when it is graded. Honest code must behave as in an ordinary
-// run, so each name that leads out of the language has a harmless substitute, or is undefined.
+// The globals and the modules of Node that a hand-in (a student's solution) sees when the lab tester grades it. Honest
+// code must behave as in an ordinary run, so each name that leads out of the language has a harmless substitute, or is
+// undefined.
 import assert from "node:assert";
 import { EventEmitter as NodeEmitter, on, once } from "node:events";
 import { format, inspect, isDeepStrictEqual, promisify } from "node:util";

@@ -1,3 +1,6 @@
+// Tells the lab tester which file and exports each part (such as 2A) needs from a student, and turns those exports into
+// the subject, the implementation under test.
+
 import { errorOf } from "../../../runtime/index.js";
 import type { Part } from "../test.js";
 import { LAB_SIZES, type Solutions, type Subject } from "../subjects.js";

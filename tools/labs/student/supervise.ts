@@ -1,3 +1,6 @@
+// The parent's side of the lab tester's child process (child.ts). It collects the verdicts on a student's code, and
+// replaces the process if that code crashes it.
+
 import type { Job, Message, TestResult } from "./job.js";
 import { TestProcess } from "./process.js";
 

@@ -1,4 +1,5 @@
-// Packs this package into an npm tarball, which `kvraft lab init` puts into a student's project.
+// Part of the lab tester. Packs this package into an npm tarball, which `kvraft lab init` puts into a student's
+// project.
 //
 // `npm pack` cannot do this. In an installed package it runs lifecycle scripts that are not shipped, and in a checkout
 // it rebuilds dist/ under the running program. The archive is plain ustar without times or owners, so equal files give

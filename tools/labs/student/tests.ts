@@ -1,3 +1,5 @@
+// Selects the lab tester's tests for an argument of `kvraft lab`, and knows the order of the course's parts.
+
 import { InvalidArgumentError } from "../../../runtime/index.js";
 import { SUITES } from "../suites/index.js";
 import type { LabTest, Part, Suite } from "../test.js";

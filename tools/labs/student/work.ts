@@ -1,5 +1,5 @@
-// Stops a student's endless loop by counting work, so that neither the speed of the machine nor a pause changes a
-// verdict.
+// The lab tester stops a student's endless loop by counting work, so that neither the speed of the machine nor a pause
+// changes a verdict.
 //
 // The compiler inserts a call of `spend` into each loop and each function. Calls to the tester, such as RPCs, have a
 // price too. A run has one budget for each event of the simulation and one for the whole test. Promises that feed

@@ -1,3 +1,5 @@
+// The lab tester's suite for MIT 6.824's lab 2A: Raft's leader election.
+
 import { ELECTION_MS, LabError } from "../lab.js";
 import { RaftCluster } from "../raft-cluster.js";
 import { RULE_TESTS } from "../rules/index.js";

@@ -1,3 +1,6 @@
+// The lab tester's suite for MIT 6.824's lab 2B: Raft's log replication. `cluster.one(command, n, retry)` proposes a
+// command, and waits until n servers have applied it.
+
 import type { Value } from "../checks/commit-record.js";
 import { ELECTION_MS, type Lab, LabError } from "../lab.js";
 import { RaftCluster } from "../raft-cluster.js";
@@ -9,7 +12,7 @@ import { lateAppends, lateReplies, outdatedCandidate } from "./directed-logs.js"
 export const suite2B = new Suite("2B");
 suite2B.tests.push(...RULE_TESTS["2B"]);
 
-/** The same leader and term must hold through such a test; where they did not by chance, it is tried again. */
+/** Some tests need one leader and term throughout. If an election interferes, they try again, up to this often. */
 const TRIES = 5;
 const PAUSE_BEFORE_RETRY_MS = 3000;
 
@@ -118,7 +121,9 @@ suite2B.test("no agreement if too many followers disconnect (2B)", async (lab) =
   await cluster.one(1000, servers, true);
 });
 
-/** Five clients propose at the same moment; null where term or leader changed meanwhile. */
+/**
+ * Five clients propose at the same moment. Returns the committed commands, or null if term or leader changed meanwhile.
+ */
 async function concurrentStarts(lab: Lab, cluster: RaftCluster): Promise<Value[] | null> {
   const leader = await cluster.checkOneLeader();
   const { term, isLeader } = cluster.start(leader, 1);
@@ -215,7 +220,7 @@ function rpcs(cluster: RaftCluster): number {
   return cluster.all.reduce((total, i) => total + cluster.rpcCount(i), 0);
 }
 
-/** RPCs for twelve entries at once; null where term or leader changed meanwhile. */
+/** Counts the RPCs for twelve entries at once. Returns null if term or leader changed meanwhile. */
 async function rpcsOfAgreement(lab: Lab, cluster: RaftCluster): Promise<number | null> {
   const leader = await cluster.checkOneLeader();
   const before = rpcs(cluster);

@@ -1,3 +1,6 @@
+// The lab tester's suite for MIT 6.824's lab 2C: Raft's persistence. `cluster.one(command, n, retry)` proposes a
+// command, and waits until n servers have applied it. `start1` and `crash1` restart and crash one server.
+
 import { chance } from "../../sweep/index.js";
 import type { Value } from "../checks/commit-record.js";
 import { twoCandidates } from "./directed-elections.js";

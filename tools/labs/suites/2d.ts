@@ -1,3 +1,6 @@
+// The lab tester's suite for MIT 6.824's lab 2D: Raft's snapshots. `cluster.one(command, n, retry)` proposes a command,
+// and waits until n servers have applied it. `start1` and `crash1` restart and crash one server.
+
 import { type Lab, LabError } from "../lab.js";
 import { RaftCluster, SNAPSHOT_INTERVAL } from "../raft-cluster.js";
 import { RULE_TESTS } from "../rules/index.js";

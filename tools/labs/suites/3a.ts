@@ -1,3 +1,5 @@
+// The lab tester's suite for MIT 6.824's lab 3A: a key/value store on Raft, without snapshots.
+
 import { checkAppends, marker } from "../checks/kv-checks.js";
 import { KVCluster } from "../clusters/kv-cluster.js";
 import { Suite } from "../test.js";

@@ -1,3 +1,5 @@
+// The lab tester's suite for MIT 6.824's lab 3B: the key/value store of lab 3A, with snapshots.
+
 import { Suite } from "../test.js";
 import { snapshotRules } from "./clerk-rules.js";
 import { installSnapshotTest, snapshotSizeTest } from "./kv-directed.js";

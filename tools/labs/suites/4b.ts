@@ -1,4 +1,4 @@
-// The tests of lab 4B, the sharded store.
+// The lab tester's suite for MIT 6.824's lab 4B, the sharded store.
 //
 // Unlike the course's suite, this one waits up to 20 s for shards before it shuts down their old group. Its test with
 // restarts pauses 25 ms between appends.

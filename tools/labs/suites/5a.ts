@@ -1,3 +1,6 @@
+// The lab tester's suite for MIT 6.824's lab 5A: a sharded store whose controller moves shards as groups join and
+// leave.
+
 import { firstConfig, joinGroups, leaveGroups } from "../../../shards/internal.js";
 import { KEYS, ShardCluster } from "../shards/cluster-2025.js";
 import { check, checkConfig, isMember, shardsOf } from "../shards/config-checks.js";

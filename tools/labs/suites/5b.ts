@@ -1,3 +1,5 @@
+// The lab tester's suite for MIT 6.824's lab 5B: moves of shards finish although a group or the controller fails.
+
 import { moveShard } from "../../../shards/internal.js";
 import type { Lab } from "../lab.js";
 import { CONFIG_STORE } from "../shards/client.js";

@@ -1,3 +1,5 @@
+// The lab tester's suite for MIT 6.824's lab 5C: several controllers of a sharded store run at once.
+
 import { ELECTION_MS } from "../lab.js";
 import { CONFIG_STORE, type Request } from "../shards/client.js";
 import { BETWEEN_CHANGES_MS, ShardCluster } from "../shards/cluster-2025.js";

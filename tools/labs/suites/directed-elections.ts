@@ -1,3 +1,6 @@
+// The lab tester's extra election tests for the labs 2A and 2C. They set up situations that the course's official tests
+// rarely reach, mostly by delaying chosen messages and pausing timers (directed.ts).
+
 import { ELECTION_MS, type Lab, LabError } from "../lab.js";
 import { RaftCluster } from "../raft-cluster.js";
 import { DirectedCluster } from "./directed.js";

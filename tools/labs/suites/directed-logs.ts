@@ -1,3 +1,6 @@
+// The lab tester's extra replication tests for lab 2B. Each delays chosen messages or pauses timers (directed.ts), to
+// reach a situation that the course's random tests rarely do.
+
 import { BY_MAJORITY, lostEntryHint, undecided, UP_TO_DATE } from "../reports/causes.js";
 import { ELECTION_MS, type Lab, LabError } from "../lab.js";
 import { DirectedCluster } from "./directed.js";

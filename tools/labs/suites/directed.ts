@@ -1,3 +1,6 @@
+// The lab tester's cluster for directed scenarios: tests that script the order of events instead of leaving it to
+// chance.
+
 import { Interceptor } from "../clusters/interceptor.js";
 import { ELECTION_MS, type Lab } from "../lab.js";
 import { RaftCluster } from "../raft-cluster.js";

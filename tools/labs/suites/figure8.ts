@@ -1,3 +1,5 @@
+// The lab tester's scripted replay of the Raft paper's Figure 8, an extra test of lab 2C.
+
 import { PERSIST_LOG, undecided } from "../reports/causes.js";
 import { type Lab, LabError } from "../lab.js";
 import { RaftCluster } from "../raft-cluster.js";
@@ -36,7 +38,7 @@ function propose(cluster: RaftCluster, i: number, command: number, expectedIndex
   }
 }
 
-/** Until server i has the next entry on its disk; `before` is the size of its state without it. */
+/** Waits until server i has the next entry on its disk; `before` is the size of its state without it. */
 async function untilStored(lab: Lab, cluster: RaftCluster, i: number, before: number): Promise<void> {
   for (let poll = 0; poll < 100; poll++) {
     if (cluster.stateSize(i) > before) return;

@@ -15,7 +15,7 @@ import { suiteLock } from "./lock.js";
 import { suiteRsm } from "./rsm.js";
 import { suiteKv } from "./kv.js";
 
-/** The suites of MIT 6.824 by part, in the order in which students solve them. */
+/** The lab tester's suites for MIT 6.824 by part, in the order in which students solve them. */
 export const SUITES: Readonly<Record<Part, Suite>> = {
   "2A": suite2A,
   "2B": suite2B,

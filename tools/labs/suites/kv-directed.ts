@@ -1,3 +1,5 @@
+// The lab tester's scripted tests of a key/value store, for the labs 3A, 3B and `kv`: one partition, and snapshots.
+
 import { checkSizes, largest } from "../checks/kv-checks.js";
 import { ELECTION_MS, type Lab, LabError } from "../lab.js";
 import type { Suite } from "../test.js";

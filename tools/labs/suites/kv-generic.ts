@@ -1,3 +1,5 @@
+// The lab tester's randomized tests of a key/value store, and its speed test, for the labs 3A, 3B and `kv`.
+
 import { forkRandom } from "../../../runtime/index.js";
 import { chance } from "../../sweep/index.js";
 import { checkSizes } from "../checks/kv-checks.js";

@@ -1,3 +1,5 @@
+// The lab tester's suite for the lab `kv`: a replicated store whose put succeeds only at the key's current version.
+
 import { VersionedCluster } from "../clusters/kv-cluster.js";
 import { Suite } from "../test.js";
 import { versionedRules } from "./clerk-rules.js";

@@ -1,3 +1,6 @@
+// The lab tester's suite for the lab `kvsrv`: one unreplicated server, whose put succeeds only at the key's current
+// version.
+
 import { KVSrvCluster } from "../clusters/kvsrv-cluster.js";
 import { LabError } from "../lab.js";
 import { Race } from "../checks/racing.js";

@@ -1,3 +1,6 @@
+// The lab tester's suite for the lab `lock`: a lock built on a store with versioned puts. A put is "in doubt" if it
+// returned ErrMaybe, which means that it may or may not have been applied.
+
 import type { VersionedClerk } from "../contract-2025.js";
 import { within } from "../deadline.js";
 import { KVSrvCluster } from "../clusters/kvsrv-cluster.js";

@@ -1,3 +1,5 @@
+// The lab tester's suite for the lab `rsm`: a replicated state machine on top of Raft, tested with a counter.
+
 import { checkSizes } from "../checks/kv-checks.js";
 import { type Lab, LabError } from "../lab.js";
 import { type PendingSubmit, RsmCluster } from "../clusters/rsm-cluster.js";
