@@ -1,3 +1,7 @@
+// The entry point of the visualizer, a self-contained web page that shows a simulated cluster. The page has an animated
+// view (the "stage") and a timeline view (the "inspector"). The command line, the demo and the lab tester use these
+// functions to record runs and to write the page.
+
 import { inspectorHtml, pageWith, type RunRecord } from "../../sim/internal.js";
 import { writeText } from "../../sim/output/index.js";
 import type { Lesson } from "./lesson.js";

@@ -1,3 +1,5 @@
+// Reads the visualizer's lessons (see lesson.ts) from files, and runs them in Node to check them for their authors.
+
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 

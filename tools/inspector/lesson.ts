@@ -1,3 +1,7 @@
+// The format of the visualizer's lessons. A lesson scripts a small cluster, as in `[500, "S0 times out"]`, and pauses
+// the animation to explain it. This file checks a lesson, turns it into a plan (the simulator's input), and finds the
+// events at which it pauses.
+
 import {
   allOf,
   boolean,
@@ -46,7 +50,7 @@ export interface Lesson {
   /** Default "raft". */
   readonly engine?: "raft" | "paxos";
   readonly servers: number;
-  /** This many servers, from S0 on, found the cluster. The others wait to be added. Default: all. */
+  /** The number of initial members, from S0 on. The others wait to be added. Default: all. */
   readonly members?: number;
   /** If true, S0 holds the shard map, and every other server is a shard group. The only shard begins on S1. */
   readonly sharded?: boolean;

@@ -1,3 +1,5 @@
+// Prints a run that was recorded for the visualizer as plain text.
+
 import type { RunRecord } from "../../sim/internal.js";
 import { Run } from "./page/run.js";
 import { eventText, seconds } from "./page/format.js";

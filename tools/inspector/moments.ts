@@ -1,3 +1,6 @@
+// The conditions at which a lesson of the visualizer can pause, such as "S0 leads term 2". Each is a sentence pattern
+// (see sentences.ts) with a predicate on the recorded run.
+
 import { EventKind, MESSAGE_KINDS, ROLES } from "../../sim/internal.js";
 import type { Run } from "./page/run.js";
 import type { ServerState } from "./page/state.js";

@@ -1,3 +1,5 @@
+// Turns a run that was recorded for the visualizer into a text account of each client's calls, for the terminal.
+
 import { clientActor, EventKind, MESSAGE_KINDS, type RunRecord, type StoreChange } from "../../sim/internal.js";
 import { actorName, eventText, messageGist, operationGist } from "./page/format.js";
 import { Run, type Message, type Operation } from "./page/run.js";

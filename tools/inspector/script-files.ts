@@ -1,4 +1,5 @@
-// Reads the demo's scripts. A script has the events of a lesson, either one per line or in a lesson's JSON.
+// Reads the terminal demo's scripts. A script has the events of a lesson of the visualizer (see lesson.ts), either one
+// per line or in a lesson's JSON.
 import { readFileSync } from "node:fs";
 
 import { findNodeAtLocation, parseTree } from "jsonc-parser";
@@ -12,7 +13,7 @@ import { isCall, mentionsLeader, nameLeaders, withAnyLeader } from "./script-lea
 export interface ScriptPlan {
   /** If the script says "the leader", this lacks the events from there on. `planOfScript` adds them. */
   readonly plan: Plan;
-  /** Present if it does. */
+  /** Present only if the script says "the leader". */
   readonly source?: Source;
   /** The number of the script's own clients. Any further clients of the run only check it. */
   readonly clients: number;

@@ -1,4 +1,5 @@
-// Replaces "the leader" in a script with the name of a server. A plan always gives the same run, so a rehearsal of the
+// Replaces "the leader" in a script of the terminal demo, which is written in the sentences of the visualizer's
+// lessons, with the name of a server. A plan (the simulator's input) always gives the same run, so a rehearsal of the
 // earlier events tells who leads at that moment.
 
 import { InvalidArgumentError } from "../../runtime/index.js";
@@ -6,7 +7,7 @@ import { runPlan, type ClusterState, type Plan, type ServerView } from "../sweep
 import type { ScriptEvent } from "./lesson.js";
 import { CALL } from "./sentences.js";
 
-/** The sweep itself finds the leader that hands over. */
+/** Skips "the leader hands over", because the simulator finds that leader itself. */
 const MENTION = /the (old )?leader(?! hands over)/g;
 
 export const mentionsLeader = ([, what]: ScriptEvent): boolean => what.search(MENTION) >= 0;

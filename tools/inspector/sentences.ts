@@ -1,3 +1,6 @@
+// The parser for the small English grammar of the visualizer's lessons, such as "S0 S1 crash". S0 is a server, and c0 a
+// client. script-events.ts and moments.ts list the sentences.
+
 import { InvalidArgumentError, nearest } from "../../runtime/index.js";
 
 /**

@@ -1,3 +1,6 @@
+// Extends a plan (the simulator's input) for the visualizer's lessons about a sharded store. The mover is the client
+// that moves the shard between groups.
+
 import { checkPlan, type Plan } from "../sweep/index.js";
 
 /** The server that holds the shard map. */

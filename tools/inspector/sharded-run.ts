@@ -1,4 +1,5 @@
-// Runs the plan of a sharded lesson: the real shard servers, clerks and mover, on the sweep's simulated cluster.
+// Simulates a lesson of the visualizer about a sharded store. It runs the real shard servers, clerks and mover (the
+// client that moves shards) on the simulated cluster of the sweep, kvraft's randomized fault testing.
 //
 // The sweep's faults, clients and interventions work unchanged. Its oracles do not apply, because they take all servers
 // for one group. A run passes if the product throws nothing, every call and move ends, and the history is linearizable.

@@ -1,3 +1,6 @@
+// The core of the visualizer's timeline view, which draws a recorded run with one lane for each server and client. The
+// handlers of keys and pointer call `App`, which redraws the canvases and panels.
+
 import { lowerBound } from "../../../runtime/index.js";
 import { chainOf } from "./causal.js";
 import { showDetails } from "./panels/details.js";

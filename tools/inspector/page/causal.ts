@@ -1,3 +1,6 @@
+// Finds the events that one client operation caused, which the visualizer's timeline view highlights when the user
+// selects that operation.
+
 import { EventKind, MESSAGE_KINDS } from "../../../sim/internal.js";
 import type { Message, Operation, Run } from "./run.js";
 import { actorName, entriesOf, fieldOf, isRound, nameOf, VERBS } from "./format.js";

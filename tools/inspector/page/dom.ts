@@ -1,3 +1,5 @@
+// DOM helpers for the visualizer's page.
+
 type Child = Node | string | null;
 
 /** Creates an element. String children become text nodes, never markup, so a record cannot inject HTML or scripts. */

@@ -1,3 +1,5 @@
+// The canvas wrapper on which the visualizer's timeline view draws.
+
 import { FONT } from "./theme.js";
 
 /**

@@ -1,3 +1,6 @@
+// The visualizer's texts for the events, messages and operations of a recorded run. An actor is a server (0, 1, ...) or
+// a client (-1, -2, ...). The short fields of a step are those of `StepData`.
+
 import { EventKind, MESSAGE_FIELDS, MESSAGE_KINDS, RoleCode, ROLES, type StepData } from "../../../sim/internal.js";
 import type { Message, Operation, Run } from "./run.js";
 

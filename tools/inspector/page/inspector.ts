@@ -1,3 +1,6 @@
+// Sets up the visualizer's timeline view (the "inspector"): its keys, pointer, search, forks and URL. In a run of a
+// user's test, the clients are "programs", and the servers' lanes can be hidden ("folded").
+
 import { App, showHeader } from "./app.js";
 import { Comparison } from "./fork/compare.js";
 import { byId } from "./dom.js";
@@ -9,7 +12,7 @@ import { Search } from "./search.js";
 /** The URL is updated once the cursor has rested this long, because browsers limit how often it may change. */
 const ADDRESS_MS = 250;
 
-/** The time shown before and after the current moment when the user switches from the visualizer. */
+/** The time shown before and after the current moment when the user switches from the animated view. */
 const AROUND_MS = 1000;
 
 /** A run of programs opens on the time of about this many of their last operations and TCP messages. */
@@ -21,7 +24,7 @@ export class Inspector {
   readonly #app: App;
   readonly #comparison: Comparison;
 
-  /** `toStage` is called to show the same moment in the visualizer. */
+  /** `toStage` is called to show the same moment in the animated view. */
   constructor(loaded: Loaded, toStage: (loaded: Loaded, event: number) => void) {
     const app = new App(loaded);
     this.#app = app;

@@ -1,3 +1,5 @@
+// The visualizer's keyboard shortcuts, with their buttons and their list in the help.
+
 import type { App } from "./app.js";
 import { el, fill } from "./dom.js";
 

@@ -1,3 +1,6 @@
+// The browser entry point of the visualizer. The page embeds either a recorded run, which opens in the timeline view
+// (`Inspector`), or lessons, which open in the animated view (`Stage`).
+
 import type { RunRecord } from "../../../sim/internal.js";
 import type { StageContent } from "../index.js";
 import { load } from "./app.js";
@@ -10,7 +13,7 @@ import { Stage } from "./stage/stage.js";
 import { defineColors } from "./theme.js";
 import { say } from "./toast.js";
 
-/** The page's two views, the visualizer and the timeline. One is visible at a time, and switching keeps the moment. */
+/** The page's two views. One is visible at a time, and switching keeps the moment. */
 class Page {
   readonly #stage: Stage;
   #inspector: Inspector | null = null;

@@ -1,3 +1,6 @@
+// Mouse and touch input for the three canvases of the visualizer's timeline view: the timeline, the overview strip and
+// the log matrix.
+
 import type { App } from "./app.js";
 import { byId } from "./dom.js";
 import { AXIS_HEIGHT, GUTTER } from "./timeline/lanes.js";

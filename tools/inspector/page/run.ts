@@ -1,3 +1,6 @@
+// The visualizer's model of a recorded run, which both of its views read. A `RunRecord` stores events in columns, and
+// the meaning of the columns `a`, `b` and `data` depends on the event's `EventKind`.
+
 import { bisect, lowerBound } from "../../../runtime/index.js";
 import { checkRecord, EventKind, RoleCode, type RunRecord, type StepData } from "../../../sim/internal.js";
 

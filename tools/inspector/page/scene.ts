@@ -1,3 +1,5 @@
+// The types that the visualizer's timeline view passes to its drawing functions.
+
 import type { Chain } from "./causal.js";
 import type { SwimLanes } from "./timeline/lanes.js";
 import type { Message, Operation, Run } from "./run.js";

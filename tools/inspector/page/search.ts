@@ -1,3 +1,5 @@
+// The search box of the visualizer's timeline view.
+
 import type { App } from "./app.js";
 import { byId } from "./dom.js";
 import type { Run } from "./run.js";

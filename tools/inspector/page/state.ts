@@ -1,3 +1,6 @@
+// Rebuilds the servers' state at any event of a recorded run, for both views of the visualizer. A run records only
+// changes, whose short field names `StepData` defines.
+
 import { EventKind, RoleCode, type ShardFigures, type StepData, type StoreChange } from "../../../sim/internal.js";
 import type { Run } from "./run.js";
 

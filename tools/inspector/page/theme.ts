@@ -1,3 +1,5 @@
+// The visualizer's colours and font, for its canvases, SVG and CSS.
+
 /** The page's colours, each for the dark and the light theme. page.css gets them as variables. */
 const COLORS = {
   background: ["#10151c", "#ffffff"],

@@ -1,3 +1,5 @@
+// The visualizer's toast notifications.
+
 import { byId } from "./dom.js";
 
 /** Shows a short message that disappears automatically. */

@@ -1,3 +1,6 @@
+// The panel of the visualizer's timeline view that compares a run with its fork: the same simulation, run again with a
+// change such as a dropped message.
+
 import { showHeader, type App } from "../app.js";
 import { button, byId, el, fill, heading, paragraph } from "../dom.js";
 import { openForkDialog } from "./fork-dialog.js";

@@ -1,3 +1,6 @@
+// The dialog of the visualizer's timeline view in which the user forks a run: simulates it again with one change, such
+// as a dropped message, a crash or a partition.
+
 import { RoleCode } from "../../../../sim/internal.js";
 import type { App } from "../app.js";
 import { button, byId, el, fill, heading, paragraph } from "../dom.js";

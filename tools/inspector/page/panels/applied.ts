@@ -1,5 +1,5 @@
-// What the servers of a run have applied. It stands in for the logs if the run was recorded from outside of the
-// servers.
+// The panel of the visualizer's timeline view that lists what each server has applied. It replaces the logs if the run
+// was recorded from outside the servers, as the lab tester does with a student's Raft.
 
 import { EventKind } from "../../../../sim/internal.js";
 import { el, fill } from "../dom.js";

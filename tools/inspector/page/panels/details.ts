@@ -1,3 +1,5 @@
+// The panel of the visualizer's timeline view that describes one event, message or client operation.
+
 import { button, el, fill, heading, paragraph } from "../dom.js";
 import { withDiagram } from "./failure.js";
 import type { Hit } from "../timeline/hit.js";

@@ -1,3 +1,5 @@
+// The scrolling list of a run's events in the visualizer's timeline view.
+
 import { lowerBound } from "../../../../runtime/index.js";
 import { EventKind, RoleCode } from "../../../../sim/internal.js";
 import { el } from "../dom.js";

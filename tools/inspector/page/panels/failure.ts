@@ -1,4 +1,5 @@
-// What a failed run shows first: its faults, and the text of its failure.
+// The panels that the visualizer's timeline view shows first for a failed run: the injected faults, and the text of the
+// failure.
 
 import { EventKind, PROGRAM_EVENTS } from "../../../../sim/internal.js";
 import { byId, el, fill, paragraph } from "../dom.js";

@@ -1,3 +1,5 @@
+// The log matrix of the visualizer's timeline view: every server's Raft log at the selected event.
+
 import type { Surface } from "../draw.js";
 import type { Run } from "../run.js";
 import type { Scene } from "../scene.js";

@@ -1,3 +1,5 @@
+// Two tables of the visualizer's timeline view: each server's Raft state, and its keys and values.
+
 import { el, fill } from "../dom.js";
 import type { Run } from "../run.js";
 import type { ServerState, Stored } from "../state.js";

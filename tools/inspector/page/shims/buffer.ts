@@ -1,3 +1,5 @@
+// Stands in for Node's `Buffer` in the visualizer's page, which runs the simulator in a browser.
+
 /** The parts of Node's Buffer that the simulation uses. */
 export class Buffer extends Uint8Array<ArrayBuffer> {
   static alloc(size: number): Buffer {

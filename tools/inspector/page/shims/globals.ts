@@ -1,3 +1,6 @@
+// Stands in for Node's `setImmediate` and `EventEmitter` in the visualizer's page, which runs the simulator in a
+// browser.
+
 type Task = () => void;
 
 /**

@@ -1,3 +1,5 @@
+// Empty stand-ins, in the visualizer's page, for the simulator's guard against real time, randomness and I/O.
+
 /**
  * The page needs no determinism guard. It simulates only kvraft's own code, which the tests run under the guard in
  * Node.

@@ -1,3 +1,5 @@
+// Stands in for node:zlib in the visualizer's page, which runs the simulator in a browser.
+
 const TABLE = Uint32Array.from({ length: 256 }, (_, byte) => {
   let value = byte;
   for (let bit = 0; bit < 8; bit++) value = value & 1 ? (value >>> 1) ^ 0xedb88320 : value >>> 1;

@@ -1,3 +1,5 @@
+// Converts between a moment of the visualizer's animated view and a URL fragment, so that users can share a link to it.
+
 import { ENGINE_NAMES, type EngineName, type Intervention } from "../../../sweep/index.js";
 import type { Lesson } from "../../lesson.js";
 import { FIRST_SOURCE, type Source } from "./source.js";

@@ -1,3 +1,5 @@
+// The form of the visualizer's animated view with which the user reads and writes keys of the simulated cluster.
+
 import type { Action } from "../../../sweep/index.js";
 import { byId } from "../dom.js";
 

@@ -1,3 +1,5 @@
+// The messages in the visualizer's animated view. A `take` is the recording that is being played (recording.ts).
+
 import { bisect } from "../../../../runtime/index.js";
 import type { Message } from "../run.js";
 import { actorName, classOf, messageGist } from "../format.js";

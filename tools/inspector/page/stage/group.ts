@@ -1,3 +1,6 @@
+// How the visualizer's animated view draws and narrates a sharded store. There, one server holds the shard map, and
+// each other server stands for a whole shard group.
+
 import type { ShardFigures } from "../../../../sim/internal.js";
 import { MAP_SERVER } from "../../sharded-plan.js";
 import type { Run } from "../run.js";

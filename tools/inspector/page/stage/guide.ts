@@ -1,3 +1,5 @@
+// The lesson panel of the visualizer's animated view. A `take` is the recorded run of the lesson (recording.ts).
+
 import { momentsOf, type Lesson, type Step } from "../../lesson.js";
 import { button, byId, el, fill } from "../dom.js";
 import type { Stop } from "./player.js";

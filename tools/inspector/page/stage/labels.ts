@@ -1,3 +1,5 @@
+// The short labels of log entries and messages in the visualizer's animated view, and the messages' shapes.
+
 import { MESSAGE_KINDS } from "../../../../sim/internal.js";
 import type { Message, Run } from "../run.js";
 import { classOf, entriesOf, fieldOf, type MessageClass } from "../format.js";
@@ -13,7 +15,7 @@ const OWN_ENTRIES: readonly (readonly [begin: string, label: string])[] = [
   ["enroll", "setup"],
 ];
 
-/** The mover's commands, and the queries that only a sharded store has. */
+/** The commands of the mover (the client that moves shards), and the queries that only a sharded store has. */
 const SHARD_CALLS: readonly (readonly [pattern: RegExp, label: string])[] = [
   [/^freeze /, "freeze"],
   [/^install /, "install"],

@@ -1,3 +1,5 @@
+// The legend of the visualizer's animated view.
+
 import { el, fill } from "../dom.js";
 import { MESSAGE_CLASSES } from "../format.js";
 import { CLASS_NAMES, SHAPES } from "./labels.js";

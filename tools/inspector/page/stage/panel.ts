@@ -1,3 +1,5 @@
+// The tables of logs and stores in the visualizer's animated view. A `take` is the recording that is being played.
+
 import type { Plan } from "../../../sweep/index.js";
 import { MAP_SERVER, type StagePlan } from "../../sharded-plan.js";
 import { byId, el, fill } from "../dom.js";

@@ -1,3 +1,5 @@
+// Computes where the visualizer's animated view draws each server, client and message.
+
 export interface Point {
   readonly x: number;
   readonly y: number;

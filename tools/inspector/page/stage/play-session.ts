@@ -1,3 +1,6 @@
+// Keeps the recording (`take`) of the visualizer's animated view up to date. The view never shows a live simulation: it
+// plays a recording, which is made again when the user intervenes, for example by crashing a server.
+
 import type { Action, Intervention } from "../../../sweep/index.js";
 import { planOf, type Source } from "./source.js";
 import { Recording } from "./recording.js";

@@ -1,3 +1,5 @@
+// The playback clock of the visualizer's animated view. A `take` is the recording that is being played.
+
 import type { Recording } from "./recording.js";
 
 const SPEEDS = [0.02, 0.05, 0.1, 0.25, 1, 4] as const;

@@ -1,3 +1,5 @@
+// What the visualizer's animated view can show, and the plan (the simulator's input) for each such source.
+
 import { forkRandom, SeededRandom } from "../../../../runtime/index.js";
 import { quietConditions } from "../../../../sim/internal.js";
 import { type EngineName, type Intervention, type Operation, type Plan } from "../../../sweep/index.js";
@@ -10,7 +12,7 @@ export interface Endless {
   readonly engine: EngineName;
   readonly servers: number;
   readonly seed: number;
-  /** This many servers found the cluster, and the others can be added. If it is absent, the members are fixed. */
+  /** The number of initial members. The other servers can be added. If it is absent, the members are fixed. */
   readonly members?: number | undefined;
 }
 

@@ -1,3 +1,6 @@
+// The visualizer's animated view (the "stage"). It connects the simulation (play-session.ts), the playback clock
+// (player.ts), the drawing (picture.ts) and the controls. A `take` is the recording that is being played.
+
 import type { Action, Link, Plan } from "../../../sweep/index.js";
 import { button, byId, el, fill } from "../dom.js";
 import { action, listenToKeys } from "../keys.js";
@@ -22,7 +25,7 @@ const BEFORE_MS = 150;
 const READING_MS = 900;
 const ADDRESS_MS = 250;
 
-/** The visualizer: a simulation that the user can watch, pause and change. */
+/** Shows a simulation that the user can watch, pause and change. */
 export class Stage {
   readonly #root = byId("stage");
   readonly #lessons: Lessons;

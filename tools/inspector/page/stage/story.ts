@@ -1,3 +1,5 @@
+// The narration of the visualizer's animated view: sentences such as "S0 wins term 2 with 2 of 3 votes."
+
 import { EventKind, RoleCode, type StepData } from "../../../../sim/internal.js";
 import { isClusterAction, type Plan, type ClusterAction } from "../../../sweep/index.js";
 import type { StagePlan } from "../../sharded-plan.js";

@@ -1,3 +1,5 @@
+// SVG helpers for the visualizer's animated view.
+
 import { byId } from "../dom.js";
 
 /** Returns the SVG namespace. It is read from an element, so that the page contains no URL at all. */

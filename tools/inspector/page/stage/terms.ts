@@ -1,3 +1,5 @@
+// Labels for a Raft term or a Paxos ballot in the visualizer's animated view.
+
 import type { Plan } from "../../../sweep/index.js";
 import { termNumber } from "../format.js";
 

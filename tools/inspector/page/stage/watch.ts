@@ -1,3 +1,5 @@
+// An observer of the simulated cluster, for the visualizer's animated view. It is unrelated to watches on keys.
+
 import { lowerBound } from "../../../../runtime/index.js";
 import type { CoreState, ClusterEventOf, ClusterObserver, ClusterState } from "../../../sweep/index.js";
 

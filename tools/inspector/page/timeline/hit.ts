@@ -1,3 +1,6 @@
+// Hit testing for the visualizer's timeline view: finds what is under the pointer. A program is a process of a user's
+// test, which has a lane in place of a client.
+
 import { GUTTER, LIFE_ROW, OUTPUT_ROW, TCP_ROW } from "./lanes.js";
 import type { Message, Operation } from "../run.js";
 import type { Scene } from "../scene.js";

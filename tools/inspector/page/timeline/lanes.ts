@@ -1,3 +1,6 @@
+// The swim lanes of the visualizer's timeline view. A program is a process of a user's test, which has a lane in place
+// of a client. "Folded" servers are hidden.
+
 import { clientActor } from "../../../../sim/internal.js";
 import type { Message, Run } from "../run.js";
 import type { Viewport } from "./viewport.js";

@@ -1,3 +1,5 @@
+// The minimap of the visualizer's timeline view.
+
 import { lowerBound } from "../../../../runtime/index.js";
 import { RoleCode } from "../../../../sim/internal.js";
 import type { Surface } from "../draw.js";

@@ -1,3 +1,5 @@
+// Draws the lanes of the servers and clients in the visualizer's timeline view.
+
 import { bisect } from "../../../../runtime/index.js";
 import { EventKind, RoleCode } from "../../../../sim/internal.js";
 import type { Surface } from "../draw.js";

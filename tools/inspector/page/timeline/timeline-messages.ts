@@ -1,3 +1,5 @@
+// Draws the messages in the visualizer's timeline view: as arrows between lanes, or as a histogram if they are many.
+
 import type { Surface } from "../draw.js";
 import type { Message } from "../run.js";
 import type { Scene } from "../scene.js";

@@ -1,4 +1,5 @@
-// The lanes of a test's programs: their starts and exits, plain TCP, output, HTTP requests, Clerk calls and watches.
+// Draws the lanes of programs (the processes of a user's test) in the visualizer's timeline view: their starts and
+// exits, plain TCP, output, HTTP requests, Clerk calls and watches.
 
 import { clientActor } from "../../../../sim/internal.js";
 import type { Surface } from "../draw.js";

@@ -1,3 +1,6 @@
+// The main canvas of the visualizer's timeline view: a space-time diagram of a recorded run, with time from left to
+// right and one lane for each client and server.
+
 import { EventKind, RoleCode } from "../../../../sim/internal.js";
 import type { Surface } from "../draw.js";
 import { drawClients, drawServers } from "./timeline-lanes.js";

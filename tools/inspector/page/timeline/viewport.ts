@@ -1,3 +1,5 @@
+// Zooming and panning in the visualizer's timeline view.
+
 /** The shortest time range to which the user can zoom in. */
 const LEAST_MS = 0.2;
 

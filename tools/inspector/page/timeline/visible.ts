@@ -1,3 +1,6 @@
+// The indexes with which the visualizer's timeline view finds what lies in the visible time range. A program is a
+// process of a user's test, which has a lane in place of a client. "Folded" servers are hidden.
+
 import { lowerBound } from "../../../../runtime/index.js";
 import { EventKind, PROGRAM_EVENTS } from "../../../../sim/internal.js";
 import type { FaultSpan, Message, Operation, Run } from "../run.js";
