@@ -1,6 +1,6 @@
 /**
- * An online backup of a large store under writes: its speed, its cost in memory, and its elections. Three `kvraft
- * serve` processes with synced disks on loopback, and this process as the reader. See --help.
+ * Measures an online backup of a large store under writes: its speed, its cost in memory, and its elections. It runs
+ * three `kvraft serve` processes with synced disks on loopback, and this process reads the backup. See --help.
  */
 import { execFile } from "node:child_process";
 import { statSync } from "node:fs";

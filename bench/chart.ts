@@ -1,5 +1,5 @@
-// Draws the ratios to etcd and SQLite on a logarithmic axis. It reads them from the tables of the performance page,
-// so that each figure has one home.
+// Draws the benchmarks' ratios of kvraft to etcd and SQLite on a logarithmic axis. It reads them from the tables of the
+// performance page, so that each figure has one home.
 
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

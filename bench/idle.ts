@@ -1,6 +1,6 @@
 /**
- * Measures the CPU time that idle clients cost three nodes, for this version and for a rival at the same time. See
- * --help.
+ * Measures the CPU time that idle clients cost three nodes, for this version and for another (`--rival`) at the same
+ * time. See --help.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";

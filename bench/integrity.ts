@@ -1,6 +1,7 @@
 /**
- * Measures scrubbing and comparing at a large state. Three `kvraft serve` processes with synced disks on loopback are
- * restarted with both off and with both running all the time, in alternating pairs. See --help.
+ * Measures the cost of two background checks on a large store: scrubbing each node's files, and comparing the replicas.
+ * Three `kvraft serve` processes with synced disks on loopback are restarted with both off and with both running all
+ * the time, in alternating pairs. See --help.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";

@@ -1,4 +1,4 @@
-// The CPU time in which an ordinary solution passes parts of the labs: `npm run bench -- labs [PART...]`.
+// Measures the lab tester's CPU time on an ordinary solution of the MIT 6.824 labs: `npm run bench -- labs [PART...]`.
 // The solution saves its whole log for each entry, as the skeleton asks. The time includes compiling and the test
 // process.
 import { spawnSync } from "node:child_process";

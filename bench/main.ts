@@ -120,7 +120,7 @@ const USAGE = [
 ].join("\n");
 
 const words = process.argv.slice(2);
-// Only one benchmark has a rival, so that flag needs no name before it.
+// `--rival` without a name before it selects the benchmark "etcd".
 const [name = "--help", ...options] = /^--rival(=|$)/.test(words[0] ?? "") ? ["etcd", ...words] : words;
 const benchmark = Object.hasOwn(BENCHMARKS, name) ? BENCHMARKS[name] : undefined;
 if (name === "--help") console.log(USAGE);

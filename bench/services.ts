@@ -1,7 +1,7 @@
 /**
- * Measures `cluster.run`: the CPU time of a seed with four boots of an Express service and twelve requests, and the
- * heap in use as the seeds go by. The first third of the seeds warms up the compiler. It installs Express into
- * build/bench on first use.
+ * Measures `cluster.run`, which runs a user's service in the simulator: the CPU time of a seed with four starts of an
+ * Express service and twelve requests, and the heap in use as the seeds go by. The first third of the seeds warms up
+ * the compiler. It installs Express into build/bench on first use.
  */
 import { execFileSync } from "node:child_process";
 import { existsSync, writeFileSync } from "node:fs";

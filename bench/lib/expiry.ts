@@ -1,4 +1,5 @@
-// Mass expiry: keys that fall due at the same moment, and another client that keeps writing meanwhile.
+// The mass expiry load of the benchmarks `etcd` and `scale`: keys whose TTLs run out at the same moment, and another
+// client that keeps writing meanwhile.
 
 import { setTimeout as sleep } from "node:timers/promises";
 

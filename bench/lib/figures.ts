@@ -1,3 +1,5 @@
+// The benchmarks' helpers for timing, percentiles and tables.
+
 /** Returns a copy in ascending order. */
 const sorted = (values: readonly number[]): number[] => values.toSorted((a, b) => a - b);
 

@@ -1,4 +1,4 @@
-// Fills a store with many small keys.
+// Fills a store with many small keys, for the benchmarks.
 
 import type { Clerk } from "../../kvraft/index.js";
 

@@ -1,3 +1,5 @@
+// The table in which a benchmark prints each figure beside its goal, and helpers that read figures from running nodes.
+
 import type { GroupStatus, KvClient, NodeStatus } from "../../server/index.js";
 import { markdownTable } from "./figures.js";
 import type { Readings, Measure } from "./probe.js";

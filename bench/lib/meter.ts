@@ -1,4 +1,5 @@
-// Measures the CPU time and the longest pause of operations, on nodes that run probe.ts.
+// The meter of the benchmark `scale`. It measures the CPU time and the longest pause of operations, on nodes that run
+// probe.ts.
 
 import { setTimeout as sleep } from "node:timers/promises";
 

@@ -1,3 +1,5 @@
+// Runs the real node processes of a benchmark on loopback, and reads their status and CPU time.
+
 import type { ChildProcess } from "node:child_process";
 import { mkdirSync, readFileSync, statfsSync } from "node:fs";
 

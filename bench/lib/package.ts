@@ -1,5 +1,5 @@
-// A built kvraft package, reached only through `bin` and `exports` of its package.json, because only those are the same
-// in every release.
+// Loads a built kvraft package for a benchmark: this version, or a "rival" such as an earlier release. It is reached
+// only through `bin` and `exports` of its package.json, because only those are the same in every release.
 
 import { existsSync, readFileSync } from "node:fs";
 import { createRequire } from "node:module";

@@ -1,6 +1,6 @@
 /**
- * A probe that Node's `--import` loads into a node's process. It tracks the pauses of the event loop, and measures
- * memory and CPU time on request. The parent process requests and receives the readings over IPC.
+ * The benchmarks' probe, which Node's `--import` loads into a node's process. It tracks the pauses of the event loop,
+ * and measures memory and CPU time on request. The parent process requests and receives the readings over IPC.
  */
 import { readFileSync } from "node:fs";
 

@@ -1,4 +1,5 @@
-// Three regions with a node each, and one client in the first. A proxy in front of each port adds the delays.
+// The benchmark `etcd --parts regions`: three regions with a node each, and one client in the first. A proxy in front
+// of each port adds the delays.
 
 import { setTimeout as sleep } from "node:timers/promises";
 

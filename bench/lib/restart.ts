@@ -1,3 +1,5 @@
+// The part "restart" of the benchmark `cluster`: how long nodes take to start from a long log.
+
 import { cpSync } from "node:fs";
 import { join } from "node:path";
 

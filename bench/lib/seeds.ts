@@ -1,3 +1,5 @@
+// The measurement that the benchmarks `testing` and `services` share: the cost of one simulated test run (one seed).
+
 import { simulateStore, type SimulatedCluster } from "kvraft/testing";
 import { ownCpuMicros } from "./figures.js";
 import { finding, findingsTable, MB, megabytes } from "./goals.js";

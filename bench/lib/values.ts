@@ -1,3 +1,5 @@
+// The values that the benchmarks write.
+
 /** The counter starts here so that it always has the same number of digits. */
 let count = 1_000_000_000;
 

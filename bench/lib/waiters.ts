@@ -1,4 +1,5 @@
-// Many watchers, and many waiters at one lock, on one client. etcd/coordination.go has the same loads for etcd.
+// Two loads of the benchmarks `etcd` and `scale`: many watchers, and many waiters at one lock, on one client.
+// etcd/coordination.go has the same loads for etcd.
 
 import { setMaxListeners } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";

@@ -1,8 +1,8 @@
-// Node's `--import` loads this module into a process with one node, so that the parent can request its status and a
-// snapshot.
+// For the benchmarks `capacity` and `many-keys`, Node's `--import` loads this module into a process with one node, so
+// that the parent can request its status and a snapshot.
 //
-// The public ways do not serve a benchmark: `openStore` has none, and an operator's commands have a cooldown. A node
-// also throttles a snapshot to a seventh of the time, so that one of millions of keys takes minutes.
+// The public API does not suit a benchmark: `openStore` offers neither, and an operator's commands have a cooldown. A
+// node also throttles a snapshot to a seventh of the time, so that one of millions of keys takes minutes.
 
 import { setImmediate as nextTurn } from "node:timers/promises";
 

@@ -1,4 +1,5 @@
-// A program that embeds a store in the directory of its first argument, and uses it as its parent requests.
+// The child process of the benchmark `many-keys` that embeds a store in the directory of its first argument, and uses
+// it as its parent requests.
 
 import type * as Server from "../../../server/index.js";
 import { requireInstalled } from "../package.js";

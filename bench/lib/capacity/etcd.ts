@@ -1,4 +1,4 @@
-// etcd under its Go client, with a quota that is large enough.
+// Runs etcd for the benchmarks `capacity` and `many-keys`, under its Go client and with a quota that is large enough.
 
 import { execFile } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";

@@ -1,4 +1,4 @@
-// Calls from a parent process to its child. At most one call of each method is in flight.
+// Calls from a benchmark to its child process, over Node's IPC channel. At most one call of each method is in flight.
 
 import type { ChildProcess } from "node:child_process";
 import { on } from "node:events";

@@ -1,4 +1,5 @@
-// kvraft with default settings: as `kvraft serve`, and embedded in a program.
+// Runs kvraft with default settings for the benchmarks `capacity` and `many-keys`: as `kvraft serve`, and embedded in a
+// program.
 
 import { dirname } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -22,7 +23,8 @@ function contentsOf({ store }: GroupStatus): Contents {
 }
 
 /**
- * Rejects with the node's log if it ends, as it does when it runs out of memory. The work would wait for it forever.
+ * Rejects with the node's log if the node exits, as it does when it runs out of memory. The work would wait for it
+ * forever.
  */
 async function whileRunning<T>(nodes: Nodes, work: Promise<T>): Promise<T> {
   const program = nodes.running(1);

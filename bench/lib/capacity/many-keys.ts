@@ -1,4 +1,4 @@
-// The steps of the many-keys benchmark, which are the same for each system.
+// The steps of the many-keys benchmark, which are the same for each system (kvraft, etcd or Redis).
 
 import { grouped, percentile } from "../figures.js";
 import { cpuMsOf } from "../nodes.js";
@@ -6,7 +6,7 @@ import { residentOf, takePeakOf } from "../resident.js";
 import type { Puts } from "./small-puts.js";
 import type { Pace, System } from "./system.js";
 
-/** The steady writer checks whether it is done after each so many puts. */
+/** The steady writer checks whether it is done after each batch of this many puts. */
 const STEADY_PUTS = 20_000;
 
 export interface Plan {

@@ -1,3 +1,5 @@
+// Starts and waits for the server processes of the benchmarks `capacity` and `many-keys`.
+
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -12,7 +14,8 @@ export const REST_MS = 3000;
 export const SLOW_CALL = { timeoutMs: 1_800_000 };
 
 /**
- * Prepares nodes that run the probe, and have Node's default heap. `nodeFlags` are further flags for Node.js itself.
+ * Prepares nodes that run ../probe.ts, which reports their pauses, and have Node's default heap. `nodeFlags` are
+ * further flags for Node.js itself.
  */
 export function prepareNodes(
   folder: string,
@@ -29,7 +32,7 @@ export async function untilRested(nodes: Nodes, id: number): Promise<void> {
   while (readdirSync(join(nodes.dataOf(id), "kv")).some((name) => name.endsWith(".tmp")));
 }
 
-/** Repeats `read` until it succeeds. Throws if the server ends first. */
+/** Repeats `read` until it succeeds. Throws if the server exits first. */
 export async function untilAnswers(server: Child, read: () => Promise<unknown>): Promise<void> {
   while (server.isRunning) {
     try {

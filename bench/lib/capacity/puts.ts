@@ -1,3 +1,5 @@
+// The write load of the benchmark `capacity`, which fills a store with large values.
+
 import { randomBytes } from "node:crypto";
 
 import type { Clerk } from "../../../kvraft/index.js";

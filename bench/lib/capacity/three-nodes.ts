@@ -1,5 +1,5 @@
-// Three large nodes under a steady load: a follower is killed and restarts, a fourth node joins, and the leader
-// restarts.
+// The part "cluster" of the benchmark `capacity`. Three large nodes run under a steady load: a follower is killed and
+// restarts, a fourth node joins, and the leader restarts.
 
 import { poll, realRuntime } from "../../../runtime/index.js";
 import type { GroupStatus, NodeAddress } from "../../../server/index.js";

@@ -1,4 +1,5 @@
-// The calls that each adapter's framework makes for one request, without the cost of the framework itself.
+// The loads of the benchmark `embedded --adapters`: the calls that a framework such as express-session makes to
+// kvraft's adapter for one request, without the cost of the framework itself.
 
 import { EventEmitter } from "node:events";
 import { promisify } from "node:util";

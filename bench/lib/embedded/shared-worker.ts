@@ -1,4 +1,5 @@
-// One process of `embedded --shared`. It opens a store, and runs the loads that its parent sends.
+// One child process of the benchmark `embedded --shared` (see shared.ts). It opens a store, and runs the loads that its
+// parent sends.
 
 import { createRequire } from "node:module";
 import { setTimeout as sleep } from "node:timers/promises";

@@ -1,4 +1,5 @@
-// `embedded --shared`: a store that several processes share, beside SQLite, Redis and a store that is not shared.
+// The benchmark `embedded --shared`: a store that several processes share, beside SQLite, Redis and a store that is not
+// shared. One process, the owner, runs the store. The others, its guests, send it their calls.
 
 import assert from "node:assert";
 import { fork, spawn, type ChildProcess } from "node:child_process";

@@ -1,3 +1,5 @@
+// Creates the TLS certificates for the benchmark `etcd --tls`.
+
 import { execFileSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";

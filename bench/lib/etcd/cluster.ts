@@ -1,3 +1,6 @@
+// Starts etcd for the benchmarks that compare kvraft with it, and compiles and drives the Go programs that generate the
+// load. The same load can run against kvraft's etcd-compatible port.
+
 import { execFile, spawn, type ChildProcessByStdio } from "node:child_process";
 import { copyFile, mkdir, mkdtemp, realpath, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -117,7 +120,7 @@ export class EtcdCluster {
     this.#servers = servers;
     // At its default level, etcd's client logs each attempt that times out during a failover.
     const env = { ...process.env, ETCD_CLIENT_DEBUG: "error" };
-    // The program ends when its input does, and thus with this process.
+    // The program exits when its input closes, and thus with this process.
     this.#load = spawn(load, args, { env, stdio: ["pipe", "pipe", "inherit"] });
     // If the program has ended, #nextLine reports that.
     this.#load.stdin.on("error", () => {});

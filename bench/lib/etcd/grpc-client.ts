@@ -1,3 +1,5 @@
+// A minimal etcd client, of which the benchmark `connections` opens thousands.
+
 import { once } from "node:events";
 import { connect, type ClientHttp2Session, type IncomingHttpHeaders } from "node:http2";
 

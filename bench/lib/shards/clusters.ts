@@ -1,3 +1,5 @@
+// Starts the real clusters of the benchmark `shards`.
+
 import { isLeader, Nodes, serving } from "../nodes.js";
 import { PROGRAM } from "../package.js";
 

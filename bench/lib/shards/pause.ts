@@ -1,5 +1,5 @@
-// The pause of a move: the longest wait of clients that write to a shard without a break while it moves between two
-// clusters.
+// The part "pause" of the benchmark `shards`: the longest wait of clients that write to a shard without a break while
+// it moves between two clusters.
 
 import type { Clerk } from "../../../kvraft/index.js";
 import { shardOf } from "../../../shards/index.js";

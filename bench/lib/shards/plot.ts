@@ -1,3 +1,5 @@
+// The chart of the benchmark `shards --plot`.
+
 import { grouped } from "../figures.js";
 
 export interface ScalingPoint {

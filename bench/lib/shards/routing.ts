@@ -1,5 +1,5 @@
-// The cost of routing: the same load on a plain cluster, and on an equal cluster that holds the map and all 64 shards.
-// The two take turns, and the median of the pairs' ratios counts.
+// The part "routing" of the benchmark `shards`: the same load on a plain cluster, and on an equal cluster that holds
+// the shard map and all 64 shards. The two take turns, and the median of the pairs' ratios counts.
 
 import type { Clerk } from "../../../kvraft/index.js";
 import { grouped, markdownTable, ownCpuMicros, percentile, rateOf } from "../figures.js";

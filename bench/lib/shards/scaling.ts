@@ -1,6 +1,6 @@
-// Measures throughput over the number of shard groups, in virtual time. Every server has its own machine with one CPU,
-// a disk with the real write-ahead log, and network links. Clients take no CPU time. Each caller puts a random key,
-// waits for the reply, and repeats.
+// The part "scaling" of the benchmark `shards`. It measures throughput over the number of shard groups, in virtual
+// time. Every server has its own machine with one CPU, a disk with the real write-ahead log, and network links. Clients
+// take no CPU time. Each caller puts a random key, waits for the reply, and repeats.
 
 import { Clerks, makeClerk, startKVServer, type Clerk } from "../../../kvraft/internal.js";
 import { makeService, type Service } from "../../../labrpc/internal.js";

@@ -1,3 +1,5 @@
+// The part "catch-up" of the benchmark `stress`: a new node behind a slow link.
+
 import type { Random } from "../../../runtime/index.js";
 import { finding, storeOf, type Finding } from "../goals.js";
 import { isLeader, type Nodes } from "../nodes.js";

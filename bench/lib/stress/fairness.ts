@@ -1,3 +1,5 @@
+// The part "fairness" of the benchmark `stress`: whether one heavy client slows down the others.
+
 import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 

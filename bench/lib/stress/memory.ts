@@ -1,3 +1,5 @@
+// The part "memory" of the benchmark `stress`: whether a node retains much more than its data.
+
 import type { Clerk } from "../../../kvraft/index.js";
 import type { KvClient } from "../../../server/index.js";
 import { ask, finding, megabytes, storeOf, type Finding } from "../goals.js";

@@ -1,3 +1,5 @@
+// The part "slow-link" of the benchmark `stress`: replication over a link with little bandwidth.
+
 import type { Random } from "../../../runtime/index.js";
 import type { Clerk } from "../../../kvraft/index.js";
 import { countElections, finding, type Finding } from "../goals.js";

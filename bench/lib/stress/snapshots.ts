@@ -1,3 +1,5 @@
+// The part "snapshots" of the benchmark `stress`: how much the snapshots of a large state delay writes.
+
 import type { Clerk } from "../../../kvraft/index.js";
 import type { KvClient } from "../../../server/index.js";
 import { ask, countElections, finding, type Finding } from "../goals.js";

@@ -1,3 +1,5 @@
+// A write load at a fixed rate, which benchmarks run while they measure something else, such as a snapshot or a backup.
+
 import type { Clerk } from "../../../kvraft/index.js";
 import { percentile } from "../figures.js";
 

@@ -1,3 +1,5 @@
+// The part "watches" of the benchmark `coordination`.
+
 import { setMaxListeners } from "node:events";
 
 import type { Clerk } from "../../../kvraft/index.js";
