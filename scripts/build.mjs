@@ -1,5 +1,5 @@
-// An incremental build without a type check (`npm run check` does that). It is fast enough for every npm script to call
-// it first.
+// Builds kvraft incrementally, without a type check (`npm run check` does that). It is fast enough for every npm script
+// to call it first.
 //
 //   node scripts/build.mjs                    compiles and bundles what the package ships, into dist/
 //   node scripts/build.mjs --package          the same from scratch, with type declarations and the notices file
@@ -27,7 +27,7 @@ const PAGES = [
   { name: "inspector", from: ["tools/inspector/page"], to: "dist/tools/inspector/page.html" },
   { name: "dashboard", from: ["tools/dashboard"], to: "dist/server/monitoring/page.html" },
 ];
-/** In dist/, a bundle takes the place of this module, which says why. */
+/** In dist/, a bundle takes the place of this module. The module's own comment says why. */
 const REPLACED = "server/monitoring/page.ts";
 /** As in tsconfig.json, only imports that are marked as types are removed. */
 const OPTIONS = { target: "es2023", sourcemap: true, typescript: { onlyRemoveTypeImports: true } };
@@ -45,7 +45,8 @@ const published = Object.values(entryPoints());
 const shipped = [...published, ...Object.values(PROGRAMS)].map((file) => file.replace(/^\.\/dist\/(.*)js$/, "$1ts"));
 const sources = withImports(folders.length > 0 ? folders.flatMap(filesIn) : shipped);
 const modules = sources.filter((path) => target !== "dist" || path !== REPLACED);
-// A map has the time of its compilation. An earlier version of this script may have written other code.
+// A source map's modification time tells when its module was compiled. An earlier version of this script may have
+// written other code.
 const isFromOldScript = (path) => timeOf(`${compiled(path)}.map`) < timeOf("scripts/build.mjs");
 const stale = modules.filter((path) => timeOf(path) !== timeOf(compiled(path)) || isFromOldScript(path));
 // A change to one of these makes every bundle stale. The .js files are the bundler's temporary ones.

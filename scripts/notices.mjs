@@ -1,4 +1,5 @@
-// The names, versions and licences of the packages that the build inlines, and of those that npm installs.
+// Generates the third-party notices and the SBOM for build.mjs: the names, versions and licences of the packages that
+// the build inlines, and of those that npm installs.
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 

@@ -1,4 +1,5 @@
-// Where the parts of the package lie. docs/develop/package.md gives the reasons.
+// Lists the npm package's entry points, programs and inlined libraries, for the build. docs/develop/package.md gives
+// the reasons.
 import { readFileSync } from "node:fs";
 
 /** The libraries that the build copies into the bundles. Users do not install them. */

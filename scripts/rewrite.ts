@@ -1,3 +1,5 @@
+// A helper for the Rolldown plugins in rolldown.config.ts, which patch modules while the package is bundled.
+
 import type { Plugin } from "rolldown";
 
 /**

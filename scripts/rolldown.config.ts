@@ -1,7 +1,9 @@
-// The bundles of the package: two pages, the ES chunks, and the library as CommonJS. See docs/develop/package.md.
+// The bundler's configuration, which build.mjs runs: two web pages (the visualizer and a node's status page), the ES
+// chunks, and the library as CommonJS. See docs/develop/package.md.
 //
-// Two inlined copies must be private. msgpackr has one table of extensions, so an application's extension could
-// otherwise change what kvraft writes. p-retry reads the real clock, which the build removes.
+// Two of the libraries that are copied into the bundles must not be shared with the application. msgpackr has one table
+// of extensions, so an application's extension could otherwise change what kvraft writes. p-retry reads the real clock,
+// which the build removes.
 //
 // prom-client 15 is deprecated, but its successor needs Node 22. The copy has only three metric types and the registry,
 // which read no network input. Switch when kvraft drops Node 20, or if an advisory names those parts.
@@ -83,7 +85,7 @@ function writePage(folder: string, styles: readonly string[], exportName?: strin
   };
 }
 
-/** The inspector: one HTML file with its style and script, and a placeholder for a record. */
+/** The visualizer: one HTML file with its style and script, and a placeholder for a record. */
 export const input = {
   input: "tools/inspector/page/main.ts",
   platform: "browser",

@@ -1,5 +1,6 @@
-// The pages link to sources, which the package does not have. `remove` turns those links into text before packing, and
-// `restore` puts them back afterwards. npm packs files only as they are on disk, so both edit the pages in place.
+// Runs before and after `npm pack`. The manual's pages link to source files, which the package does not have. `remove`
+// turns those links into text before packing, and `restore` puts them back afterwards. npm packs files only as they are
+// on disk, so both edit the pages in place.
 //
 // A page that is edited between the two steps keeps the edit, but does not get its links back.
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
