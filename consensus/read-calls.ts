@@ -1,7 +1,7 @@
 // The pending `readBarrier` calls of one server: ReadIndex (dissertation §6.4), which lets a Get bypass the log.
 // A call from service/server/queries.ts waits twice. First the core confirms that this server still leads, and names
 // the commit index (core/reads.ts, core/leader-reads.ts). Then the service must apply the log up to that index. After
-// that, the Get reads the state in kvraft/store/kv-store.ts.
+// that, the Get returns to queries.ts, which reads the state in kvraft/store/kv-store.ts.
 
 import type { Clock } from "../runtime/index.js";
 import type { ApplyChannel } from "./apply-channel.js";

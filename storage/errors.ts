@@ -117,7 +117,7 @@ export function noteDiagnosis(error: Error, diagnosis: string): void {
   diagnoses.set(error, diagnosis);
 }
 
-/** Returns the cause of a file system error and its remedy, if they are known; see diagnosis.ts. */
+/** Returns the cause of a file system error and its remedy, if they are known; see directory/diagnosis.ts. */
 export function diagnosisOf(error: unknown): string | undefined {
   const code = (error as NodeJS.ErrnoException | undefined)?.code ?? "";
   return diagnoses.get(error as object) ?? PROHIBITIONS[code] ?? SHORTAGES[code];

@@ -48,7 +48,7 @@ export function parseNames(names: readonly string[]): Names {
 //
 //   magic 8 | version 4 | salt 4 | number 6 | 0 6 | crc 4
 //
-// The number is the one in the file's name. In a segment frames follow; for a snapshot see snapshots.ts.
+// The number is the one in the file's name. In a segment frames follow; for a snapshot see snapshots/snapshots.ts.
 
 const MAGIC = { segment: Buffer.from("kvraftWL"), snapshot: Buffer.from("kvraftSN") };
 export const HEADER_BYTES = 32;

@@ -1,6 +1,6 @@
-// Opens a storage, and recovers it after a crash. Recovery first checks all files without changing them (survey.ts), so
-// a damaged directory stays as it was found. Only then does it remove obsolete files, cut off a torn tail, and sync the
-// end of the log.
+// Opens a storage, and recovers it after a crash. Recovery first checks all files without changing them
+// (recovery/survey.ts), so a damaged directory stays as it was found. Only then does it remove obsolete files, cut off
+// a torn tail, and sync the end of the log.
 //
 // A log that has lost its newest segment looks whole. So the caller keeps that segment's number outside the log, in the
 // witness. For example, the directory has segments 4 and 5. If the witness says 6, acknowledged writes may be gone, and

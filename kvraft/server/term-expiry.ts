@@ -6,13 +6,13 @@
 // million equal TTLs delay neither heartbeats nor clients. If that makes expiry late, new TTLs are throttled
 // (ttl-throttle.ts).
 //
-// From cluster version 2 on the leader also writes checkpoints of the lease clock (leases.ts), from which the next
-// leader learns the remaining times. In version 1 each leader restarts every TTL.
+// From cluster version 2 on the leader also writes checkpoints of the lease clock (store/leases/leases.ts), from which
+// the next leader learns the remaining times. In version 1 each leader restarts every TTL.
 //
 // From version 3 on, a new leader first catches up: it adds the downtime that a majority's wall clocks confirm to the
-// TTL clock (ttl-clock.ts), commits that reading, and expires the keys that are overdue by it. Reads and writes wait
-// until then. From version 4 on, it catches up again whenever it finds more downtime (leader-time.ts), and after its
-// process was paused.
+// TTL clock (store/leases/ttl-clock.ts), commits that reading, and expires the keys that are overdue by it. Reads and
+// writes wait until then. From version 4 on, it catches up again whenever it finds more downtime (leader-time.ts), and
+// after its process was paused.
 //
 // For example, a key is due at 10 s. The timer fires then and proposes its expiry, which deletes the key one sync
 // later.
@@ -136,7 +136,8 @@ export class TermExpiry {
   #restarts = 0;
   #nextBatchAt = 0;
   /**
-   * At most one lease clock checkpoint is in flight. leases.ts relies on that, so that no TTL starts before its grant.
+   * At most one lease clock checkpoint is in flight. store/leases/leases.ts relies on that, so that no TTL starts
+   * before its grant.
    */
   #isCheckpointing = false;
   #checkpointedAt = -Infinity;

@@ -1,6 +1,7 @@
 // Raft's four RPCs (RequestVote, AppendEntries, InstallSnapshot and TimeoutNow) with their replies: the types, and the
 // codecs that send each message as an array and validate it on arrival. Beyond the paper's fields, each request has a
-// sequence number `seq`, which tells the sender which request a reply belongs to.
+// sequence number `seq`, which the replies to AppendEntries and InstallSnapshot repeat, so that the leader can match
+// them to their requests.
 
 import {
   bytes,

@@ -28,7 +28,7 @@ const LOG_LEVELS = ["debug", "info", "warn", "error", "silent"] as const;
 /** The lowest severity that `kvraft serve` logs, or "silent" for no log. */
 export type LogLevel = (typeof LOG_LEVELS)[number];
 
-/** The names of the consensus algorithms; see engines.ts. */
+/** The names of the consensus algorithms; see server/group/engines.ts. */
 export const ENGINE_NAMES = ["raft", "paxos"] as const;
 export type EngineName = (typeof ENGINE_NAMES)[number];
 export const DEFAULT_ENGINE: EngineName = "raft";
@@ -38,7 +38,7 @@ export const VERIFY_INTERVAL_MS = 600_000;
 export const DEFAULT_GROUP = "kv";
 /** The reserved group name under which a node serves its admin RPCs; see admin.ts. */
 export const NODE_GROUP = "node";
-/** The reserved group that replicates the cluster's users; see users.ts. */
+/** The reserved group that replicates the cluster's users; see server/users/users.ts. */
 export const USERS_GROUP = "users";
 
 const MAX_NODES = 9;

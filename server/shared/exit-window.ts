@@ -1,9 +1,10 @@
 // Lets the process that runs a shared store (the owner) exit when its own program has finished, although other
 // processes (the guests) keep sending it writes. A guest then takes the store over.
 //
-// Node.js does not exit while a write to the disk is in flight, and busy guests may always have one. So every 500 ms
-// the owner opens an exit window: it holds new requests back until its disk is idle, and for 2 ms more. If nothing else
-// keeps the event loop alive, the process exits in that window. Otherwise the requests go on.
+// Node.js does not exit while a write to the disk is in flight, and busy guests may always have one. So while they are
+// busy, every 500 ms the owner opens an exit window: it holds new requests back until its disk is idle (for a second at
+// most), and for 2 ms more. If nothing else keeps the event loop alive, the process exits in that window. Otherwise the
+// requests go on.
 
 import { RemoteError, type Services } from "../../labrpc/internal.js";
 import { poll, type Clock } from "../../runtime/index.js";

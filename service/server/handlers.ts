@@ -200,7 +200,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
   async #endSession(args: unknown): Promise<Reply> {
     const proposer = this.proposer;
     const [session, token] = parseFields(args, END_SESSION) as [number, string];
-    // A client's probe for the leader needs no log entry: see failover.ts.
+    // A client's probe for the leader needs no log entry: see service/client/failover.ts.
     if (session === NO_SESSION[0]) {
       return proposer.refuseUnlessLeader() ?? (await proposer.passBarrier()) ?? proposer.replyTo(null);
     }

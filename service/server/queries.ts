@@ -2,8 +2,8 @@
 // request to `handle`. A deposed leader may not know it yet, and would return stale data. So the queries first wait for
 // a read barrier (ReadIndex): a majority confirms the leader, and the state catches up with the commit index. The
 // queries of one event-loop tick share a barrier. They are then answered in time slices (query-slices.ts). A Get waits
-// for its barrier in consensus/read-calls.ts. `#answerAll` then passes its key, a bare string, to `query` in
-// kvraft/store/kv-store.ts.
+// for its barrier in consensus/read-calls.ts. `#answerAll` then passes its key, a bare string, through `answer` in
+// kvraft/server/store-host.ts to `query` in kvraft/store/kv-store.ts.
 
 import { MICROTASK, SLICE_WORK, workDone, type Runtime } from "../../runtime/index.js";
 import type { Field } from "../../storage/index.js";

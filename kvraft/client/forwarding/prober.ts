@@ -1,6 +1,7 @@
 // Step 1 of read forwarding (read-forwarding.ts). When writes of a key are queued behind reads that wait for earlier
 // writes, the Clerk sends one query, the *probe*, for all those reads. Once it has its result, the queued writes can be
-// sent. A *fence* is any other call on the key, such as a transaction's commit. No probe passes a pending fence.
+// sent. A *fence* is a call on the key that is neither a plain read nor a plain write, such as a transaction's commit.
+// No probe passes a pending fence.
 
 import { SequenceQueue, type Call } from "../../../service/internal.js";
 import { setsTtl } from "../../command-table.js";

@@ -1,5 +1,5 @@
 // The leases behind keys with a TTL: each such key has a dedicated lease. There may be one for every key of the store,
-// so they are packed records in a B+tree by id, and not objects.
+// so they are usually packed records in a B+tree by id, and not objects.
 //
 // The same tree is the priority queue from which the leader takes the leases that are due. A lease's weight is its
 // negated end on the TTL clock (ttl-clock.ts), so the heaviest one ends first. Every replica maintains that queue, and

@@ -1,5 +1,6 @@
 // The server's side of a watch that is a plain long poll: a `changes` query that waits until a key with its prefix
-// changes. Current clients multiplex their watches over a stream instead (kvraft/server/stream-hub.ts).
+// changes. From cluster version 2 on, clients multiplex their watches over a stream instead
+// (kvraft/server/stream-hub.ts).
 
 import type { Value } from "../../values.js";
 import type { ChangeRow, QueryResult } from "../../commands.js";

@@ -1,5 +1,5 @@
 // @module-tag slow
-// The real file system's side of simulated/gone-files.test.ts.
+// The real file system's side of ../simulated/identity/gone-files.test.ts.
 
 import { cpSync, mkdirSync, readdirSync, renameSync, rmSync, symlinkSync, unlinkSync } from "node:fs";
 import { join } from "node:path";
