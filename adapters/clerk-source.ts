@@ -58,6 +58,7 @@ class PromisedClerk implements ClerkSource {
       };
       const release = watchDeadline(PROGRAM_CLOCK, `${this.#name}'s wait for its Clerk`, limits, (error) => {
         this.#waiting.delete(begin);
+        // `false`: the call has not begun, so it cannot have been applied.
         reject(error(false));
       });
       this.#waiting.add(begin);

@@ -33,6 +33,7 @@ export class RateLimitStore {
   readonly #root: PrefixedKeys;
   /** The prefix in use is final only once the Clerk is available, so calls read this field inside `use`. */
   #keys: PrefixedKeys;
+  /** Whether another store has the default prefix, so that this one adds its window's length to it. */
   #addsWindow = false;
   #isInitialized = false;
   #hasWarnedOfOutage = false;
@@ -79,7 +80,8 @@ export class RateLimitStore {
   async increment(caller: string | number): Promise<Hits> {
     return await this.#keepOpen(async (keys) => {
       const count = await this.#add(keys, caller, 1);
-      // Even a count of 1 may belong to an older window, whose requests `decrement` has refunded.
+      // The window's end is read even for a count of 1: the window may be older, if `decrement` has refunded its
+      // requests.
       return hitsOf(Math.max(1, count), await this.#remainingMs(keys, String(caller)));
     });
   }
@@ -91,7 +93,7 @@ export class RateLimitStore {
   async decrement(caller: string | number): Promise<void> {
     try {
       await this.#keepOpen(async (keys) => {
-        // If the request's window has ended, this has begun a new one, which must not start with a credit.
+        // If the request's window has ended, the decrement has created a new counter at -1. Set that counter back to 0.
         if ((await this.#add(keys, caller, -1)) < 0) await this.#add(keys, caller, 1);
       });
       this.#hasWarnedOfOutage = false;

@@ -83,7 +83,10 @@ export function sessionStore<Store extends object>(
     const entry = await keys.keepOpen((open) => reads.entry(open, id));
     return entry && sessionOf(entry);
   };
-  /** Writes a session. It tells `reads` only once the Clerk is available, because earlier reads begin only then. */
+  /**
+   * Writes a session. The shared reads learn of the write only once the Clerk is available. Reads that were called
+   * earlier begin only then, and the write must not overtake them.
+   */
   const replace = <T>(id: string, write: () => Promise<T>): Promise<T> =>
     keys.use(() => {
       reads.beforeReplace(id);

@@ -63,7 +63,7 @@ export class ItemWatch {
     }
   }
 
-  /** Replaces what is known of the items, and returns a revision up to which that includes all changes. */
+  /** Lists the items into `#modified`. Returns a revision up to which the list includes all changes. */
   async #list(clerk: Clerk): Promise<number> {
     const keys = this.#keys;
     const { revision } = await clerk.list(keys.prefix, { ...keys.limits, limit: 1, keysOnly: true });

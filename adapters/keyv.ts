@@ -28,7 +28,8 @@ export class KeyvKvraft extends EventEmitter {
   readonly opts: Record<string, unknown> = { dialect: "etcd" };
   readonly #root: PrefixedKeys;
   /**
-   * Namespaces keep stores apart too. Keyv sets one after the constructor, so the first call claims the default prefix.
+   * Whether this store has yet to register its use of the default prefix, which warns if another store uses it too. The
+   * first call does that, because the namespace is part of the prefix, and Keyv sets it after the constructor.
    */
   #mustClaim: boolean;
 
@@ -40,7 +41,10 @@ export class KeyvKvraft extends EventEmitter {
     this.#warnOfSecondNamespace();
   }
 
-  /** `namespace` is declared as a field, so that a subclass may declare it again. */
+  /**
+   * Replaces the field `namespace` with an accessor that warns if two Keyv instances share this store. The class
+   * declares a field and no accessor, so that a subclass may declare it again.
+   */
   #warnOfSecondNamespace(): void {
     let namespace: string | undefined;
     let replaced: string | undefined;

@@ -24,6 +24,7 @@ export class OwnClerk implements ClerkSource {
   readonly #name: string;
   readonly #location: StoreLocation;
   #current: { readonly opening: Promise<Opened>; readonly source: ClerkSource } | undefined;
+  /** The calls in progress, plus one for each `pin`. */
   #users = 0;
   #cancelIdleTimer: (() => void) | undefined;
 
@@ -65,7 +66,7 @@ export class OwnClerk implements ClerkSource {
     const current = this.#current;
     this.#current = undefined;
     this.#cancelIdleTimer?.();
-    // The calls that wait for the Clerk begin first. They have also reported a failure to open it.
+    // The calls that wait for the Clerk begin first. If it has failed to open, those calls report the error.
     const opened = await current?.source.use(() => current.opening).catch(() => undefined);
     await opened?.[Symbol.asyncDispose]();
   }

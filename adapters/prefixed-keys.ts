@@ -58,7 +58,8 @@ export class PrefixedKeys {
   readonly prefix: string;
   readonly limits: CallOptions;
   /**
-   * Set if these keys may wait for another call's read: within `keepOpen`, and if the Clerk has its original `entry`.
+   * Lets a call wait for another call's read of the same key (shared-reads.ts). It is set only within `keepOpen`, and
+   * only if the program has not replaced the Clerk's method `entry`.
    */
   readonly sharing: Pick<Shortcuts, "awaitEntry"> | undefined;
   readonly #separator: string;
@@ -123,7 +124,10 @@ export class PrefixedKeys {
     return entry && entry.value;
   }
 
-  /** Sets a value. A TTL that has run out deletes it instead, and one beyond the store's longest never runs out. */
+  /**
+   * Sets a value. A TTL that has run out deletes it instead, and a TTL above the store's maximum makes the key
+   * permanent.
+   */
   async put(name: string, value: Value, ttlMs = Infinity): Promise<void> {
     if (ttlMs <= 0) return void (await this.delete(name));
     const options = ttlMs > MAX_TTL_MS ? this.limits : { ...this.limits, ttlMs: Math.ceil(ttlMs) };

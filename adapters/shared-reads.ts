@@ -93,7 +93,7 @@ export class SharedReads {
     if (first !== undefined) void this.#send(first.keys, name, state);
   }
 
-  /** The read has a whole timeout, so it outlasts the waiters that it answers. */
+  /** Sends a read, which also answers all waiters. Its timeout starts now, so it ends no sooner than theirs. */
   #send(keys: PrefixedKeys, name: string, state: State): Read {
     const read = keys.entry(name);
     const end = (): void => {
