@@ -33,11 +33,11 @@ interface Facts<Op> {
   readonly addsData: (op: Op) => boolean;
   /** Whether its permissions depend on a lease. */
   readonly usesLease: (op: Op) => boolean;
-  /** Whether it may give a key a TTL. The leases of locks and those that clients grant are no such TTLs. */
+  /** Whether it may give a key a TTL. A lock's lease, or a lease that a client grants, does not count. */
   readonly setsTtl: (op: Op) => boolean;
   /** Whether a lock, an election or a lease may wait for it. The leader never holds it back to let expiry catch up. */
   readonly servesLock: (op: Op) => boolean;
-  /** Whether its work is bounded by its own size, so that the store may apply it without steps: the fast path. */
+  /** Whether its work is bounded by its own size, so that the store may apply it without pausing: the fast path. */
   readonly isQuick: boolean | ((op: Op) => boolean);
   /** Whether its result is a few numbers. See `Host.hasSmallResult`. */
   readonly hasSmallResult: (op: Op) => boolean;
@@ -47,6 +47,7 @@ interface Facts<Op> {
 
 type Place = "alone" | "transaction" | "shard";
 const ANYWHERE = ["alone", "transaction", "shard"] as const;
+/** The places of a command that cannot be a step of a transaction. */
 const NO_STEP = ["alone", "shard"] as const;
 
 const always = (): boolean => true;

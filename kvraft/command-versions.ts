@@ -11,7 +11,7 @@ export function minVersionOfQuery(query: Query): number {
   return query[0] === QueryKind.list && query[ListQueryAt.flags] !== undefined ? SINCE.listFlags : 0;
 }
 
-/** Lets a client hold back the calls that the cluster version does not allow yet. */
+/** Lets a client hold back the calls that the cluster version does not allow yet. "Rules" means that version. */
 export const VERSION_GATE = {
   minRules: minClusterVersion,
   [Internal.minQueryRules]: minVersionOfQuery,

@@ -84,7 +84,8 @@ export type Field = (typeof Field)[keyof typeof Field];
 export const RANGE = 4;
 /**
  * The condition that a range has not changed since `revision`, from cluster version 2 on: it still has `count` keys,
- * and none of them was modified later. An insert fails the second test, and a delete without an insert the first.
+ * and none of them was modified later. An inserted key fails the test of revisions. A delete without an insert fails
+ * the test of the count.
  */
 export type RangeCondition = readonly [
   prefix: string,
@@ -174,8 +175,8 @@ export type Refusal = readonly [why: (typeof Refused)[keyof typeof Refused], wan
 const RefusalAt = { why: 0, limit: 2 } as const;
 
 /**
- * Returns whether a write was refused. With `why`, only that reason counts. No other result has a number in third
- * place.
+ * Returns whether a write was refused. With `why`, only that reason counts. A refusal is recognized by its shape: no
+ * other result has three elements that end with a number.
  */
 export function isRefusal(result: unknown, why?: Refusal[0]): result is Refusal {
   if (!Array.isArray(result) || result.length !== 3 || typeof result[RefusalAt.limit] !== "number") return false;

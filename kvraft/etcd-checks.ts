@@ -27,6 +27,7 @@ export function isLeaseId(id: unknown): boolean {
   return BigInt.asIntN(64, id) === id && !Number.isSafeInteger(Number(id));
 }
 
+/** Whether a key is a `ByteString`: a string with one character for each byte. */
 const isBytes = (key: unknown): boolean => typeof key === "string" && !/[\u0100-\uffff]/.test(key);
 const isUpTo = (value: unknown, max: number): boolean => isCount(value) && value <= max;
 

@@ -58,7 +58,10 @@ export const UnsubscribeQueryAt = { token: 1, ids: 2 } as const;
  */
 export type SubscribeResult = readonly [epoch: number, maxWatches?: number];
 
-/** Null if the stream is gone. `next`: each synced watch has now received all its changes before this revision. */
+/**
+ * Null if the stream is gone. `next`: each watch that has caught up has now received all its changes before this
+ * revision.
+ */
 export type PollResult = readonly [next: number, events: readonly StreamEvent[]] | null;
 
 export const EventKind = {
@@ -80,8 +83,8 @@ export const REPEATS_SUFFIX = "~";
 export type StreamEvent =
   | readonly [id: number, kind: typeof EventKind.changes, changes: RevisionRow]
   /**
-   * The watch has caught up with the store, and gets each further change as it is applied. `recall` names the last
-   * recall.
+   * The watch has caught up with the store, and gets each further change as it is applied. `recall` is the index of the
+   * last recall: a notice that a diverged replica may have served wrong data, which ends the watches concerned.
    */
   | readonly [id: number, kind: typeof EventKind.synced, recall?: number]
   /** The watch is no longer synced. It will catch up from the history, beginning at `next`. */

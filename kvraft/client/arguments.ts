@@ -109,6 +109,7 @@ export function checkBytes(transaction: WriteOp): void {
   throw new InvalidArgumentError(`a transaction may take at most ${limit}; this one takes ${bytes} bytes, so split it`);
 }
 
+/** Throws if a call that returns a lock was given a function, as if it were `withLock`. */
 export function refuseWork(call: string, options: unknown, surplus: readonly unknown[]): void {
   if (typeof options !== "function" && typeof surplus[0] !== "function") return;
   throw new InvalidArgumentError(
@@ -116,6 +117,7 @@ export function refuseWork(call: string, options: unknown, surplus: readonly unk
   );
 }
 
+/** Throws if a call that returns an iterable was given a callback. The error's example reads `field` of each item. */
 export function refuseListener(call: string, options: unknown, field: string): void {
   if (typeof options !== "function") return;
   throw new InvalidArgumentError(

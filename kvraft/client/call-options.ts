@@ -27,7 +27,7 @@ export interface RangeOptions {
   readonly after?: string;
   /** Ends ahead of this key. */
   readonly before?: string;
-  /** A boolean, as in `ListOptions`. */
+  /** If `true`, returns the keys in descending order; see `ListOptions.reverse`. */
   // oxlint-disable-next-line typescript/no-explicit-any -- types that extend this one had the name first
   readonly reverse?: any;
   /** Omits the values: each entry's `value` is `""`. */

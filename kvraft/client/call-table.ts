@@ -81,7 +81,7 @@ export interface MethodCall {
   readonly isInternal: boolean;
   /** Whether the call belongs to an operation that `close` waits for. See `Shortcuts.keepOpen`. */
   readonly isAdmitted?: true;
-  /** The shortcut that runs in place of the method. */
+  /** An internal operation (shortcuts.ts) that runs in place of the method. */
   readonly run?: Method;
 }
 
@@ -118,7 +118,10 @@ export function checkCall(call: MethodCall, next: Dispatch): unknown {
   return Promise.resolve(next(call)).catch(rejectAtCaller);
 }
 
-/** Whether a call fails before it starts. Its error needs a new stack, because the Clerk's frames fill the first. */
+/**
+ * Whether a call fails before it starts. The Clerk's own frames fill the stack trace of such an error, so
+ * `rejectAtCaller` gives it a new trace that shows the caller.
+ */
 function isRefused(options: CallOptions | undefined): boolean {
   return options?.timeoutMs === 0 || options?.signal?.aborted === true;
 }

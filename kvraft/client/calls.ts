@@ -50,8 +50,9 @@ function isContentionKey(key: string): boolean {
 }
 
 /**
- * Builds the options of a call field by field, because V8 takes microseconds for a spread that is followed by more
- * fields.
+ * Builds the options of a request. `key`, or `span` for several keys, orders it among the Clerk's other calls. `route`
+ * is a key or a shard's number that chooses the shard. The fields are copied one by one, because V8 takes microseconds
+ * for a spread that is followed by more fields.
  */
 export function callOf(
   name: string,
@@ -75,7 +76,10 @@ export function callOf(
   } as InternalCallOptions;
 }
 
-/** Builds the options of a read of one key. With `reads`, the Clerk may forward it (forwarding/read-forwarding.ts). */
+/**
+ * Builds the options of a read of one key. `reads` says whether the caller needs only the value, or also the version.
+ * If it is set, the Clerk may answer from the results of its own writes (forwarding/read-forwarding.ts).
+ */
 export function readOf(
   name: string,
   options: CallOptions | undefined,

@@ -95,6 +95,7 @@ export class KVClerk implements Clerk {
   /** The leases that this clerk renews, including one for each lock that it holds or waits for. */
   readonly #leases: RenewedLeases;
   readonly #watches: Watches;
+  /** The methods that the constructor has installed, by which the clerk notices that a program has replaced one. */
   readonly #original: Clerk;
   readonly #shortcuts: Shortcuts;
   #cachedStore: (LockStore & LeaseStore) | undefined;
@@ -259,6 +260,7 @@ export class KVClerk implements Clerk {
   async touch(key: string, ttlMs: number, options?: KvCallOptions): Promise<boolean> {
     checkTtl(ttlMs);
     const result = await this.#write("touch", [OpKind.touch, key, this.#newLease(), ttlMs], options);
+    // The result is the revision, which is negated if the key does not exist.
     return result > 0;
   }
 
@@ -280,6 +282,7 @@ export class KVClerk implements Clerk {
     checkValue(value);
     const lifetime = lifetimeOf("putIf", options ?? {}, this.#newLease);
     const [, result] = await this.#write("putIf", [OpKind.putIf, key, ownOf(value), version, ...lifetime], options);
+    // The result is the new version, or after a mismatch the negated stored version.
     return { ok: result > 0, version: Math.abs(result) };
   }
 

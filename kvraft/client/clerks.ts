@@ -54,8 +54,8 @@ export class Clerks implements AsyncDisposable {
   }
 
   /**
-   * @internal Handles a cluster that was restored from a backup. It has no sessions, may not know the locks and leases
-   * of these clerks, and may have a lower cluster version.
+   * @internal Handles a cluster that was restored from a backup. That cluster has no sessions, may not know the locks
+   * and leases of these clerks, and may have a lower cluster version.
    */
   onRestored(): void {
     this.#batchers.retireSessions();

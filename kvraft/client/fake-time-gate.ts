@@ -45,7 +45,7 @@ class Gate {
     this.#fake = fake;
   }
 
-  /** Returns a promise if a new call has to wait. While a job runs, any call is taken for one of that job. */
+  /** Returns a promise if a new call has to wait. While a job runs, every call is assumed to come from that job. */
   enter(): Promise<void> | undefined {
     if (this.#runningJobs > 0) return this.#fake.settled();
     this.#fake.onCall();

@@ -30,6 +30,7 @@ export class Shortcuts {
   readonly #host: ShortcutHost;
   /** The Clerk that `keepOpen` passes on. */
   #admitted: Clerk | undefined;
+  /** The number of operations that are running in `keepOpen`. */
   #keptOpen = 0;
 
   constructor(host: ShortcutHost) {
@@ -48,7 +49,10 @@ export class Shortcuts {
     return await countSpan(client, runtime.clock, span, options);
   };
 
-  /** Reads only a key's value, so the read can be forwarded as a `get` is. Interceptors treat it as an `entry`. */
+  /**
+   * Reads only a key's value, so the Clerk may answer from the results of its own writes, as it does for a `get`.
+   * Interceptors treat it as an `entry`.
+   */
   value(key: string, options: CallOptions): Promise<Pick<Entry, "value"> | null> {
     return this.#dispatch("entry", this.#value, key, options);
   }

@@ -37,7 +37,7 @@ export class Surveyor {
 
   /** Revokes a lease in whichever shard has it, and returns whether there was one. */
   async revoke(id: Int64): Promise<boolean> {
-    // Only etcd's clients choose other ids, and only etcd's command can name them.
+    // A Clerk's lease ids are positive safe integers. etcd's clients may choose others, which need etcd's command.
     const op: WriteOp = typeof id === "number" && id > 0 ? [OpKind.revoke, id] : [OpKind.etcdRevoke, id];
     for (const shard of this.#shards()) {
       const call = callOf("leases revoke", this.#limits, undefined, undefined, shard);

@@ -67,10 +67,11 @@ export class Deadlines {
       return true;
     };
     const ttls = this.#ttls();
-    // A page may turn out to have nothing that is due, so the steps have a bound of their own.
+    // The store's records of TTLs are visited a page at a time. A page may have nothing that is due, so the number of
+    // steps needs a bound too.
     for (let steps = 0; steps < maxKeys && this.next <= nowMs; steps++) {
       if (this.#heap.next <= this.#nextTtl) take(this.#heap.first as Granted);
-      // Rounding must not exclude the earliest.
+      // `Math.max` keeps a rounding error from excluding the earliest TTL.
       else ttls.takeEnded(Math.max(nowMs - this.#ttlOrigin(), ttls.nextEndMs), take);
       if (keysLeft <= 0) break;
     }
@@ -78,7 +79,7 @@ export class Deadlines {
   }
 
   /**
-   * Ends the mark of `takeDue`. A key's TTL that still exists returns to the store's queue, which outlives this
+   * Removes a lease from `ending`. A key's TTL that still exists returns to the store's queue, which outlives this
    * leader's term.
    */
   release(id: Int64): void {

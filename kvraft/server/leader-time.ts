@@ -44,7 +44,7 @@ export class LeaderTime {
   /** The wall-clock time of the previous leader's last stamp, as long as the wall clocks are behind it. */
   #awaitedWallMs: number | undefined;
 
-  /** `earliestMs` is the confirmed wall-clock time at `startedAt`, or 0. */
+  /** `earliestMs` is a time that a majority's wall clocks have reached at `startedAt`, or 0 if that is unknown. */
   constructor(leases: Leases, wallClocks: WallClocks | undefined, startedAt: number, earliestMs: number) {
     const { ttlClock } = leases;
     this.#leases = leases;

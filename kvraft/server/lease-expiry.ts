@@ -74,8 +74,8 @@ export class LeaseExpiry implements LeaseListener {
     if (this.#expiry?.isCaughtUp === true || (!needsStamp && leases().ttlClock.leases === 0)) return null;
     this.check();
     const term = leadingTerm();
-    // A deposed server must not answer. It pauses, because the retry of a historical read may skip the barrier that
-    // redirects it.
+    // A deposed server must not answer. The read barrier usually redirects the client, but a read at an earlier
+    // revision may skip that barrier. The pause keeps the retries of such a read from spinning.
     if (term === 0) return this.#options.clock.sleep(DEPOSED_PAUSE_MS);
     return (this.#expiry ??= new TermExpiry(this.#options, term)).catchUp();
   }

@@ -1,10 +1,10 @@
 // Permissions for leases. Revoking a lease deletes its keys and a keep-alive keeps them, so both take the right to
 // write all of them.
 //
-// A key that a lease's holder may not write would therefore take the lease away from it, and etcd's API shows the lease
-// id of every key. So the leader records the owner with each grant, and refuses to attach a key that the owner may not
-// write. Ownership itself gives no right, and users may share a lease. A lease that is dedicated to one key has no
-// owner, so attaching to it takes the right to that key.
+// If another user attached a key that the lease's holder may not write, the holder could therefore no longer renew its
+// lease. Lease ids are no secret, because etcd's API shows the lease of every key. So the leader records the owner with
+// each grant, and refuses to attach a key that the owner may not write. Ownership itself gives no right, and users may
+// share a lease. A lease that is dedicated to one key has no owner, so attaching to it takes the right to that key.
 
 import { Internal } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";

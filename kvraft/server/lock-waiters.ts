@@ -89,6 +89,7 @@ class QueueIndex implements Subscriber {
   #follow([revision, ...rows]: StoredRevision): void {
     charge(rows.length);
     for (const row of rows) {
+      // A row with only its key is a delete. Any other row is a put.
       const isCreated = row.length > 1 && row[KeyValueAt.created] === revision;
       if (!isInQueue(this.prefix, row[0]) || (row.length > 1 && !isCreated)) continue;
       const wasThere = this.#holding.delete(row[0]) || this.#cancel(row[0]);

@@ -26,6 +26,7 @@ const MAX_STREAM_BYTES = 16 << 20;
 const MAX_GROUP_BYTES = 64 << 20;
 /** A stream may queue this many bytes even if other clients have used up the limit for all streams. */
 const GUARANTEED_STREAM_BYTES = 64 << 10;
+/** A stream that has queued less than this, and has no lagging watch, is served ahead of busy streams. */
 const LIGHT_STREAM_BYTES = 16 << 10;
 /** Indexing this many changes of the history takes a few milliseconds. */
 export const MAX_INDEXED_AT_ONCE = 4096;
@@ -57,7 +58,9 @@ export interface Subscription extends Sender {
 export class ServerStream {
   readonly host: StreamHost;
   readonly user: string;
+  /** The user's name and the client's token, by which the server finds the stream. */
   readonly key: string;
+  /** A random number that tells this stream from an earlier one with the same key. */
   readonly epoch: number;
   readonly subscriptions = new Map<number, Subscription>();
   /** Subscriptions that have not had their first step of catching up. */
@@ -89,15 +92,18 @@ export class ServerStream {
   }
 
   /**
-   * Whether the stream has a new subscription or a permit, or so little to send that it need not wait behind busy
-   * streams.
+   * Whether the stream has a new subscription, or a lock waiter's result (a permit) to send, or so little to send that
+   * it need not wait behind busy streams.
    */
   get isUrgent(): boolean {
     const isLight = this.lagging.size === 0 && this.#outbox.bytes < LIGHT_STREAM_BYTES;
     return isLight || this.newcomers.size > 0 || this.#outbox.hasPermits;
   }
 
-  /** An ended subscription counts too: if a retry created it again, its events could overtake those that are queued. */
+  /**
+   * Whether the stream has this subscription. A subscription that has ended counts until its last event is
+   * acknowledged. Otherwise a retry could create it again, and the new events could overtake the queued ones.
+   */
   has(id: number): boolean {
     return this.subscriptions.has(id) || this.#ending.has(id);
   }
@@ -150,8 +156,8 @@ export class ServerStream {
     for (const subscription of this.lagging) {
       if (work >= maxWork) break;
       if (this.#isBelowLimits(subscription)) work += subscription.catchUp(true);
-      // This subscription has room, so the stream's or the server's buffer is full, and no other subscription can catch
-      // up either.
+      // This subscription is below its own limit, so the limit of the stream or of all streams was reached. No other
+      // subscription can catch up either.
       else if (subscription.queuedBytes < MAX_WATCH_BYTES) break;
     }
     return work;
@@ -222,12 +228,14 @@ export class StreamWatch implements Subscription, Subscriber {
     if (history.unindexedFor(this.next) > MAX_INDEXED_AT_ONCE) {
       history.index(MAX_INDEXED_AT_ONCE);
       stream.host.onReady(stream);
+      // This step has used up the turn's budget.
       return Infinity;
     }
     const stepsBefore = history.steps;
     const bytesBefore = this.queuedBytes;
     const page = this.#nextPage(hasRoom);
     stream.lagging.delete(this);
+    // A page of one element means that the revision is compacted. That element is the oldest available revision.
     if (page.length === 1) stream.end(this, [this.id, EventKind.compacted, this.next, page[0]]);
     else {
       for (const changes of page[ChangesResultAt.changes])
@@ -236,6 +244,8 @@ export class StreamWatch implements Subscription, Subscriber {
       if (this.next <= revision) stream.lagging.add(this);
       else {
         fanout.add(this);
+        // A recall is the notice that a diverged replica may have served wrong data. The client gets the index of the
+        // last recall, so that it knows which recalls precede this watch.
         const { recall } = stream.host.store[Internal.hooks];
         stream.push(this, recall ? [this.id, EventKind.synced, recall.index] : [this.id, EventKind.synced]);
       }
@@ -250,7 +260,8 @@ export class StreamWatch implements Subscription, Subscriber {
     const nothing = [this.next, []] as const;
     if (this.next > revision) return nothing;
     if (hasRoom || this.next < history.oldest) return storedChangesFrom(view, this.prefix, this.next);
-    // A revision that is too large for this small reply is not compacted. It only has to wait for room.
+    // Without room, the watch reads only its guaranteed bytes. A revision that exceeds them is reported as compacted,
+    // but it only has to wait for room.
     const page = storedChangesFrom({ ...view, maxReplyBytes: GUARANTEED_BYTES }, this.prefix, this.next);
     return page.length === 1 ? nothing : page;
   }

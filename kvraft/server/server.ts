@@ -211,7 +211,8 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
       clusterVersion: () => this.versions.cluster,
       readBarrier: () => this.read(() => null),
       propose: (op) => this.commit(op as WriteOp),
-      // Paxos can choose an earlier leader's entry late, but that leader knew no lease that came after the catch-up.
+      // Whether no expiry from an earlier leader can still take effect. Raft guarantees that. Paxos can choose an
+      // earlier leader's entry late, but that entry cannot name a lease that was granted after this leader caught up.
       isFenced: () => this.raft.service.name === "Raft" || this.hasCaughtUpAsLeader,
       replica: this,
       writers: options.guard?.[Internal.writers],

@@ -186,8 +186,8 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   }
 
   /**
-   * Serves a keep-alive while entries wait to be applied, and otherwise returns undefined. If one of them ends the
-   * lease, this leader has not acknowledged it yet, so the keep-alive comes first.
+   * Serves a keep-alive while entries wait to be applied, and otherwise returns undefined. If a waiting entry ends the
+   * lease, this leader has not acknowledged that entry yet, so the keep-alive may take effect before it.
    */
   answerEarly(query: Query): number | undefined {
     if (typeof query === "string" || query[0] !== QueryKind.renewLease) return undefined;
@@ -260,9 +260,9 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   }
 
   /**
-   * Ends a long poll that a diverged replica may have fed. Right after the recalled revisions, an old watch looks like
-   * a new one. So all of those end for a while, and their replies wait until that is over, or their clients would list
-   * in a tight loop.
+   * Ends a long poll that a diverged replica may have fed. A poll that starts right after the recalled revisions may
+   * belong to such a watch or to a new one. So for `RECALL_MS`, all those polls end as compacted. Their replies wait
+   * until that time is over, or their clients would list in a tight loop.
    */
   #recalledPoll(from: number): Compacted | Promise<Compacted> | undefined {
     const { recall } = this.store[Internal.hooks];
@@ -358,6 +358,7 @@ function readsKeys(query: Query | StreamQuery): boolean {
 
 /** Marks a page as being in byte order, if the order matters for its bounds or for those of the next page. */
 function withOrder(page: ListResult | Compacted, query: ListQuery): ListResult | Compacted {
+  // A result of one element means that the revision is compacted.
   if (page.length === 1) return page;
   const [revision, rows, hasMore, total] = page;
   const bounds = [query[ListQueryAt.from], query[ListQueryAt.to], rows.at(-1)?.[0] ?? ""];

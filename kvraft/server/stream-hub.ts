@@ -66,7 +66,7 @@ export const STREAM_TIMEOUT_MS = 10_000;
  * The work that streams may do before yielding to the event loop, counted as bytes of events: about ten milliseconds.
  */
 const SLICE_BYTES = 1 << 20;
-/** The most that an event of a compaction takes in a reply. */
+/** The most bytes that an event `compacted` takes in a reply. */
 const COMPACTED_EVENT_BYTES = 32;
 
 type KvGuard = Guard<WriteOp, Query>;
@@ -187,8 +187,8 @@ export class StreamHub implements StreamHost {
   }
 
   /**
-   * Answers each waiting poll by compacting as many of its watches as a reply holds. Closes all streams, and returns
-   * the results.
+   * Answers each waiting poll with an event `compacted` for as many of its watches as a reply holds. Closes all
+   * streams, and returns the results.
    */
   endWatches(): object[] {
     const { revision, view } = this.store;
@@ -235,6 +235,7 @@ export class StreamHub implements StreamHost {
   #subscribe(user: string, key: string, known: ServerStream | undefined, query: SubscribeQuery): SubscribeResult {
     const id = query[SubscribeQueryAt.id];
     if (known?.has(id) === true) return [known.epoch];
+    // A result with epoch 0 is a refusal, and names the limit that was reached.
     if (known === undefined && !this.#streamShares.fits(user, 1)) return [0, this.#streamShares.limit];
     const stream = known ?? new ServerStream(this, user, key, this.#newEpoch());
     const subscription =
@@ -260,8 +261,8 @@ export class StreamHub implements StreamHost {
   }
 
   /**
-   * Ends a watch that a diverged replica may have fed, as the store's last recall says. A new watch may begin right
-   * after the recalled revisions, because that is where a new list of an idle store leads.
+   * Ends a watch that a diverged replica may have fed. The store's last recall names the revisions that are in doubt. A
+   * new watch may begin right after the recalled revisions, because that is where a new list of an idle store leads.
    */
   #endIfRecalled(stream: ServerStream, watch: Subscription, from: number, isResumed: boolean): void {
     const { recall } = this.store[Internal.hooks];
@@ -274,7 +275,8 @@ export class StreamHub implements StreamHost {
 
   /**
    * A resumed subscription may fill twice `maxWatches`, because new subscriptions may have used up the limit during a
-   * failover. Any client can claim that, so the reserve for users with few watches is used up only beyond it.
+   * failover. Users with few watches have a further reserve. Any client can claim to be resuming, so resumed
+   * subscriptions must not use up that reserve.
    */
   #hasRoom(user: string, weight: number, isResumed: boolean): boolean {
     const { watches } = this.totals;

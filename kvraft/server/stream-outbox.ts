@@ -1,9 +1,9 @@
 // The events of one watch stream that its client has not acknowledged, and the order in which they are sent.
 //
-// Priority queuing with three FIFO lanes: the permits of lock waiters, the first events of each watch, and the backlog.
-// The events of one subscription never overtake each other. If a reply has left out the oldest event, the next one goes
-// by age, so that no lane starves. An event gets its number when it enters a reply, and that reply is repeated until
-// the client acknowledges it.
+// Priority queuing with three FIFO lanes: the results of lock waiters (permits), the first events of each watch, and
+// the backlog. The events of one subscription never overtake each other. If a reply has left out the oldest event, the
+// next one goes by age, so that no lane starves. An event gets its number when it enters a reply, and that reply is
+// repeated until the client acknowledges it.
 //
 // So lock waiters and quiet watches wait only for the few MiB that are already on their way.
 
@@ -13,7 +13,10 @@ import { ChangesEventAt, EVENT_KIND_AT, EventKind, type StreamEvent } from "../s
 
 /** A watch may always queue this many bytes, and they go ahead of the backlog of other watches. */
 export const GUARANTEED_BYTES = 1024;
-/** Smaller changes are not worth looking up in a reply. */
+/**
+ * If several watches get the same changes, a reply holds them once, and the other events are *repeated* events that
+ * refer to them. That is not worth it for fewer bytes than this.
+ */
 const MIN_REPEATED_BYTES = 512;
 /** Repeated changes count as this fraction of their size, because the client makes a copy for each watch. */
 const REPEATED_FRACTION = 1 / 16;

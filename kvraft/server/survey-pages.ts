@@ -9,7 +9,10 @@ import type { Granted } from "../store/leases/leases.js";
 import { pageBytesOf, type StoreView } from "../store/reads.js";
 import type { SharedLeaseRow, SizeRow, SurveyPage } from "../survey.js";
 
-/** A page takes half a slice, which leaves the other half for encoding it. */
+/**
+ * Building a page takes half of the work that may run between two turns of the event loop, which leaves the other half
+ * for encoding it.
+ */
 const PAGE_WORK = SLICE_WORK / 2;
 /** An upper bound of the bytes that a row takes in a reply, without its key. */
 const ROW_BYTES = 128;

@@ -47,7 +47,10 @@ export interface LeaseExpiryOptions {
   readonly readBarrier: () => Promise<unknown>;
   /** Resolves once the write is applied. If it rejects within the same term, the write is not in the log. */
   readonly propose: (op: WriteOp | LeaderOp) => Promise<unknown>;
-  /** Asked once a leader has leases: whether its read barrier rules out earlier leaders' expiries. Default: false. */
+  /**
+   * Whether no expiry that an earlier leader has proposed can take effect after this leader's read barrier. It is
+   * called once a leader has leases. Default: false.
+   */
   readonly isFenced?: () => boolean;
   /** Within a paused transaction, a lease may be missing that its rollback brings back. */
   readonly replica: ReadableState;
@@ -75,7 +78,10 @@ const MAX_BATCHES_IN_FLIGHT = 4;
  */
 const BYTES_PER_ID = 12;
 const RETRY_MS = 100;
-/** A new leader schedules this many leases at a time. A page of TTLs takes as long as `PAGE_LEASES` of them. */
+/**
+ * A new leader schedules this many leases at a time. The TTLs of keys are stored in pages, and one page counts as
+ * `PAGE_LEASES` leases.
+ */
 const SLICE_LEASES = 16_384;
 const PAGE_LEASES = 64;
 const MAX_RENEWALS = 4096;
@@ -118,6 +124,7 @@ export class TermExpiry {
   #suspendedMs: number;
   /** When the last pause of this process ended. */
   #resumedAt = -Infinity;
+  /** Whether the deadlines of all inherited leases are set, and include the latest count of downtime. */
   #isScheduled = false;
   /** Set once a call has had to wait for this leader to catch up. */
   #catchingUp: { readonly done: Promise<void>; readonly resolve: () => void } | undefined;
@@ -130,7 +137,10 @@ export class TermExpiry {
   /** The earliest deadline in each batch in flight, oldest batch first. */
   readonly #batches: number[] = [];
   #batchKeys = BATCH_KEYS;
-  /** Whether the last batch had no room for all due leases. If it had, any lag comes from the log, not from writers. */
+  /**
+   * Whether the last batch had no room for all due leases. If all of them did fit, any lag comes from the log, not from
+   * writers.
+   */
   #hasBacklog = false;
   /** Counts the deadlines that were set. */
   #restarts = 0;
@@ -213,6 +223,7 @@ export class TermExpiry {
     for (const _ of this.#options.leases().ttls.reorder()) yield PAGE_LEASES;
   }
 
+  /** Whether a lease still exists (its `slot` in the lease table is not -1), and its expiry has not been proposed. */
   #isRunning({ id, slot }: Granted): boolean {
     return slot >= 0 && !this.deadlines.ending.has(id);
   }

@@ -28,14 +28,15 @@ export class TtlThrottle {
   /** Ordered by `finish`. */
   readonly #waiters: Waiter[] = [];
   #virtualTime = 0;
+  /** The tokens in the bucket: the number of new TTLs that may be added while expiry is late. */
   #credit = 0;
   #ttlsInFlight = 0;
   readonly #window: number;
 
   /**
-   * `window` is the number of leases that expiry may have in flight. The requests that have waited go on with as many,
-   * because expiry would be late again behind all of them. Unused credit adds up to as much, so a light writer does not
-   * wait at all.
+   * `window` is the number of leases that expiry may have in flight. Requests that have waited are released with about
+   * that many TTLs in flight, because releasing them all would make expiry late again. Unused credit also accumulates
+   * up to `window`, so a light writer does not wait at all.
    */
   constructor(window: number) {
     this.#window = window;

@@ -40,6 +40,7 @@ function* dryOpsOf(ops: readonly TransactionOp[]): Generator<TransactionOp | nul
   }
 }
 
+/** Lifts the limits on the store's total size. `rules` is the cluster version. */
 export function withoutStoreLimits({ rules, limits }: WriteContext): WriteContext {
   return { rules, limits: { ...limits, stateBytes: Infinity, heapBytes: Infinity, keys: Infinity } };
 }

@@ -200,8 +200,8 @@ export class ItemMap extends VisibleItems {
   }
 
   /**
-   * The bytes of all items and pages that were replaced or freed. A view keeps alive at most what this has gained since
-   * it began.
+   * The bytes of all items and pages that were replaced or freed. The growth of this number since a snapshot was taken
+   * bounds the memory that the snapshot keeps alive.
    */
   get replacedBytes(): number {
     return this.#replacedBytes + this.#map.copiedBytes;

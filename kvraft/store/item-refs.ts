@@ -77,8 +77,8 @@ class PageItem implements Item {
 }
 
 /**
- * A lazy item that is a key's state before the change at `index`. If that is an append, its text is a prefix of
- * `whole`'s.
+ * A lazy item that is a key's state before the change at `index`. If that change is an append, the item's text is a
+ * prefix of the text of `whole`, a later state of the key.
  */
 class PastItem implements Item {
   readonly key: string;

@@ -20,7 +20,9 @@ import type { SortedItems } from "./tree/sorted-items.js";
 /** A copy of a key of up to this length takes about what the store counts for it. */
 const MAX_COPIED_KEY = 160;
 
-/** A longer key than fits a page is a string, which its item and its lease share. */
+/**
+ * Whether a key needs a pointer. A key that is too long for a page needs none: its item and its lease share one string.
+ */
 export const isLongKey = (length: number): boolean => length > MAX_COPIED_KEY && length <= MAX_PACKED_KEY;
 
 /** The record at `offset` in a page, or the key of an item that has no record. */

@@ -112,6 +112,7 @@ export class Keyspace {
 
   /**
    * Collects garbage until the store can grow by `bytes`, or none is left. `hasCapacity` then has nothing to collect.
+   * `rules` is the cluster version.
    */
   *makeRoom(
     bytes: number,
@@ -149,7 +150,10 @@ export class Keyspace {
     this.attach(item);
   }
 
-  /** Adds the items of a saved page. If the leases of TTLs came in pages too, those know their short keys already. */
+  /**
+   * Adds the items of a saved page. If the snapshot also has pages of TTLs (`hasTtlPages`), those leases already name
+   * their keys, except for long keys.
+   */
   addPage(records: unknown, hasTtlPages: boolean): void {
     const mustAttach = (keyLength: number, lease: Int64): boolean =>
       lease !== 0 && (!hasTtlPages || isLongKey(keyLength) || this.leases.objectOf(lease) !== undefined);

@@ -164,7 +164,10 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     return this.#history;
   }
 
-  /** @internal The revisions that a lasting history has lost before they were compacted. */
+  /**
+   * @internal The number of revisions that the history has dropped for lack of memory, although it should keep them
+   * until etcd's Compact.
+   */
   get evictedRevisions(): number {
     return this.#evictedRevisions;
   }
@@ -207,7 +210,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     return history.release(this.#keys.compacted, this.#minHistoryBytes, SLICE_KEYS) || isFilling;
   }
 
-  /** Below cluster version 2 there is no Compact. */
+  /** Whether the history is kept until etcd's Compact. Below cluster version 2 there is no Compact. */
   get #isHistoryLasting(): boolean {
     return this.#hooks.retention?.lastsUntilCompacted === true && supports(this.#clusterVersion, "etcdApi");
   }
@@ -301,6 +304,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     const maxReplyBytes = this.#maxReplyBytes;
     const { items, leases, compacted, encodeKey } = this.#keys;
     const clusterVersion = this.#clusterVersion;
+    // The revision that readers see for a key of release 0.1, which stored no revisions.
     const unknown = supports(clusterVersion, "etcdApi") ? 1 : 0;
     return { items, leases, history, revision, compacted, clusterVersion, unknown, maxReplyBytes, encodeKey };
   }
@@ -413,7 +417,8 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
    */
   snapshot(): Iterable<Uint8Array> {
     const saved = this.#savedHistoryBytes;
-    // A page cannot leave out its tombstones, or the leases of deleted keys.
+    // Saving the tree's pages is faster than saving rows. But a page cannot leave out deleted keys that await garbage
+    // collection, or their leases.
     const hasPages = supports(this.#clusterVersion, "packedPages") && !this.#keys.hasGarbage;
     return this.#snapshotWith(typeof saved === "number" ? saved : saved(), hasPages);
   }

@@ -36,6 +36,7 @@ export interface StoreView {
   readonly revision: number;
   /** The revision of the last compaction through etcd's API, or -1. */
   readonly compacted: number;
+  /** The revision that readers see for a key of release 0.1, which stored no revisions. */
   readonly unknown: UnknownRevision;
   readonly maxReplyBytes: number;
   /** Converts the Clerk's text to a key of `items` and `history`. */
@@ -84,7 +85,7 @@ function termsOf({ id, isOwn, ttlMs }: Granted): [ttlMs: number, lease?: number]
 
 /**
  * Adds the time that a key has left now. At an earlier revision its lease may have ended since. The key must not look
- * permanent then, so it has the time of the lease that has replaced that one, or none.
+ * permanent then, so it gets the time left of its present lease, or 0 if it has none.
  */
 function withTtl({ items, leases }: StoreView, item: Item, row: KeyValue): TimedKeyValue {
   if (item.lease === 0) return row;
@@ -198,6 +199,7 @@ function* itemsAt(
 /** Reads one page of the changes to keys with this prefix, from revision `from` on. A revision is never split. */
 export function changesFrom(view: StoreView, prefix: string, from: number): ChangesResult | Compacted {
   const page = storedChangesFrom(view, prefix, from);
+  // A result of one element means that the revision is compacted.
   if (page.length === 1) return page;
   const [next, revisions] = page;
   return [next, revisions.map((changes) => decodedRevision(changes))];

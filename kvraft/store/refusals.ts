@@ -36,7 +36,8 @@ export function refusalOf(keys: Keyspace, item: Item | undefined, next: Sized, c
 }
 
 /**
- * Checks a growth of the state on V8's heap. Older clients know only one refusal for a full store, so it is that one.
+ * Checks a growth of the state on V8's heap. The refusal is `Refused.stateBytes`, because older clients know no
+ * separate one for the heap.
  */
 export function heapRefusalOf(keys: Keyspace, growth: number, { limits, rules }: WriteContext): Refusal | null {
   const { heapBytes = Infinity } = limits;

@@ -21,6 +21,7 @@ function withStoredKeys<T extends WriteOp | LeaderOp | TransactionOp>(op: T, enc
 }
 
 function storedCondition(condition: Condition | RangeCondition, encode: KeyEncoder): Condition | RangeCondition {
+  // Position 0 holds the key or prefix. Positions 4 and 5 hold the bounds of a range.
   return encodeAt(isRange(condition) ? encodeAt(encodeAt(condition, 5, encode), 4, encode) : condition, 0, encode);
 }
 

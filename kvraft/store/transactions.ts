@@ -44,6 +44,7 @@ export function* applyTransaction(
   if (yield* reusesLease(ops, store.keys)) return [Refused.lease, 0, 0];
   const dryOps = supports(context.rules, "boundedWork") ? yield* dryRunOf(ops, store.keys) : null;
   const dryResult = dryOps && (yield* run(store, dryOps, withoutStoreLimits(context), isTrue, true));
+  // A refusal begins with a number, and a transaction's result with a boolean.
   return dryResult && typeof dryResult[0] === "number" ? dryResult : yield* run(store, ops, context, isTrue, false);
 }
 
@@ -63,6 +64,7 @@ function* areMet(
 
 function* isUnchanged(condition: RangeCondition, { floor, items }: Keyspace): Steps<boolean> {
   const [prefix, , count, revision] = condition;
+  // A cluster that was restored from a backup began at `floor`. A read before that may have seen writes that are lost.
   if (revision < floor) return false;
   const [from, to] = boundsOf([prefix, condition[RangeConditionAt.from], condition[RangeConditionAt.to]]);
   return items.countIn(from, to) === count && !(yield* items.isModifiedAfter(revision, from, to));

@@ -2,10 +2,10 @@
 //
 // A command records the previous state of each key that it changes. That undo log rolls back a refused transaction, and
 // otherwise becomes the command's revision. Results depend only on the keyspace and the `WriteContext`, never on the
-// history, in which servers may differ.
+// history, in which servers may differ. `context.rules` is the cluster version, or 0 for a write of release 0.1.
 //
-// A command runs in steps, between which the server may pause it. Those that the command table marks as quick skip
-// that.
+// A command runs in steps, between which the server may pause it. A command that command-table.ts marks as quick runs
+// without pauses.
 //
 // An Append ends here. Its session caches the result, and on the leader service/server/rsm.ts hands that to the waiting
 // handler, whose reply resolves the Clerk's promise.
@@ -167,8 +167,8 @@ export class Writer {
         return this.#revision;
       case OpKind.putFor: {
         const [, key, value, lease, ttlMs, queue] = op;
-        // Only lock keys get keep-alives. Snapshots of cluster version 1 cannot mark them, so there any key with a TTL
-        // may.
+        // Only the keys of locks get keep-alives. Snapshots of cluster version 1 cannot mark those keys, so in that
+        // version every key with a TTL counts as renewed.
         const isRenewed = queue !== undefined || !supports(context.rules, "leaseClock");
         yield* keys.makeRoom(maxGrowthOf(key, value), context);
         const result = this.#putFor(key, value, { lease, ttlMs, isRenewed }, context);
@@ -185,6 +185,7 @@ export class Writer {
     }
   }
 
+  /** Advances the clock of TTLs by the leader's timestamp on the command, if it has one (stamps.ts). */
   #takeStamp(op: WriteOp | LeaderOp, { rules }: WriteContext): void {
     const { leases } = this.#keys;
     leases.ttlClock.advance(stampOf(op), leases.term, supports(rules, "ttlDeadlines"));

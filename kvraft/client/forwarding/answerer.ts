@@ -20,13 +20,16 @@ export class Answerer {
   readonly #host: Host;
   readonly #key: string;
   readonly #deliver: (step: Step) => void;
-  /** The calls that a probe has covered or that have ended, until it is their turn. */
+  /**
+   * The calls that wait for their turn. Each has ended, or is covered by a probe: the one query that reads the key for
+   * all waiting reads (prober.ts).
+   */
   readonly #steps = new SequenceQueue<Step>();
   /** The newest state that the calls before `#steps` have revealed. */
   #state: KeyState = { revision: 0 };
   /**
-   * Whether a write after `#state` has lost its result because the session expired. Only a logged get (logged-gets.ts)
-   * can then tell the key's state.
+   * Whether a write after `#state` has lost its result because the session expired. Only a logged get, a read that goes
+   * through the log (logged-gets.ts), can then tell the key's state.
    */
   #isStateInDoubt = false;
   #isAdvancing = false;
@@ -113,6 +116,7 @@ export class Answerer {
     const query = [QueryKind.entry, this.#key, oldest === undefined ? revision : 0];
     sources.lookup = this.#host.control.query(query, (outcome) => {
       if (read.isOver) return;
+      // A result of one element means that the revision is compacted. That element is the oldest available revision.
       const found = outcome as EntryResult | Compacted | Error;
       if (isError(found)) sources.lookupError = found;
       else if (found.length === 1) return this.#lookUp(read, sources, revision, found[0]);

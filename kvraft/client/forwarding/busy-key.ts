@@ -63,6 +63,7 @@ export class BusyKey {
     this.#forget(step);
   }
 
+  /** Cancels the queries that were sent for a read, unless another read still needs them. */
   #abandonQueriesOf({ forwarded }: Step): void {
     abandon(forwarded?.lookup);
     if (forwarded?.loggedGet !== undefined && --forwarded.loggedGet.readers === 0) abandon(forwarded.loggedGet.call);

@@ -35,8 +35,8 @@ export class LoggedGets {
   readonly #key: string;
   readonly #onResult: () => void;
   /**
-   * The sequence numbers of the last write that a probe covers (prober.ts), and of the last one that does not reveal
-   * the value.
+   * The sequence number of the last write that step 1 has passed on (a *covered* write, prober.ts), and that of the
+   * last such write whose result does not reveal the value, such as an append.
    */
   #lastWrite = 0;
   #lastHidingWrite = 0;
@@ -102,7 +102,10 @@ export class LoggedGets {
     return true;
   }
 
-  /** Returns the latest logged get for one more read. A read needs it if the writes between the two fail. */
+  /**
+   * Returns the latest logged get for one more read. The read needs it if the writes between the logged get and the
+   * read fail.
+   */
   share(): LoggedGet | undefined {
     if (this.#latest !== undefined) this.#latest.readers++;
     return this.#latest;
@@ -113,7 +116,8 @@ export class LoggedGets {
   }
 
   /**
-   * The value counts as the get's size. That bounds the results of one request, which are all that a session caches.
+   * Submits a logged get, and counts the value's `bytes` as its size. A session caches the results of only one request,
+   * so the size limit of a request then also bounds that cache.
    */
   #submit(read: Call, bytes: number): LoggedGet {
     const get = [OpKind.transaction, [], [[OpKind.get, this.#key]], []];

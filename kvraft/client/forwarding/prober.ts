@@ -92,7 +92,10 @@ export class Prober {
     });
   }
 
-  /** Covers the calls up to the last write, or to the first that must wait. Reads after that write hold nothing up. */
+  /**
+   * Covers the calls up to the last write, but stops at a call that must wait. Reads after the last write delay no
+   * write, so they need no probe. A call `isHeld` while it is unsent and waits for earlier calls.
+   */
   #cover({ reads }: Probe): void {
     if (this.#answerer.isEmpty) this.#loggedGets.forgetWrites();
     while (this.#uncoveredWrites > 0) {

@@ -28,7 +28,7 @@ export class Step implements Sequenced {
   readonly call: Call;
   /** A fence is any other call on the key, such as a commit or an `entry`. No probe passes a pending fence. */
   readonly kind: "write" | "read" | "fence";
-  /** The command of a write, which its call drops when it ends. */
+  /** The command of a write. The step keeps it, because `call` drops its reference when it ends. */
   readonly op: KeyWrite;
   /** When the call began, if it has a timeout. */
   readonly beganAt: number;
@@ -54,7 +54,7 @@ export class Step implements Sequenced {
   }
 }
 
-/** A write's place in the `Prober`'s second queue. */
+/** A write's place in the `Prober`'s queue of pending writes that set the key's TTL. */
 export interface TtlWrite extends Sequenced {
   readonly call: Call;
 }

@@ -91,6 +91,7 @@ export class JobClock {
   #overruled: { readonly offset: number; readonly at: number } | undefined;
   /** A correction, in whole periods, that is added to this clock if it is behind the job's last recorded run. */
   #shiftMs = 0;
+  /** The skew that was last reported, so that the same skew is not reported again. */
   #reportedMs = 0;
 
   constructor(runtime: Runtime, report: (what: string) => void) {
@@ -132,7 +133,8 @@ export class JobClock {
     const hasJumped = Math.abs(jumpMs) > MAX_DRIFT_MS;
     this.#wall = wall;
     const gapMs = Math.abs(wall - this.#steady);
-    // Accept a wall clock jump at once if the time before it was behind the job's last run, and so is no more credible.
+    // A jump is accepted after its wait. If the filtered clock was behind the job's last run, it is no more credible
+    // than the new wall clock, so the jump is accepted at once.
     const isAccepted = this.#shiftMs > 0 || now - this.#matchedAt >= Math.min(gapMs, MAX_PROBATION_MS);
     if (gapMs <= MAX_DRIFT_MS || isAccepted) this.#followWall();
     const overruled = this.#overruled;

@@ -274,7 +274,10 @@ export class JobRunner implements Job {
     }
   }
 
-  /** One repeat of a period is an ordinary failover. @throws RunLostAgain before each further one, to back off. */
+  /**
+   * Handles a run that has lost the lock. One repeat of a period is an ordinary failover. If a run of the same period
+   * has lost the lock before, this throws `RunLostAgain`, so that the job backs off.
+   */
   #onAbortedRun(pendingMs: number): void {
     if (this.#closing.signal.aborted) return;
     if (pendingMs === this.#lostPeriodMs) throw new RunLostAgain();
@@ -300,8 +303,8 @@ export class JobRunner implements Job {
     const beganMs = clock.correctedCreation(progress.createdMs) ?? -Infinity;
     const predatesJob = pendingMs < beganMs - TOLERANCE_MS;
     if (lastMs === undefined || wasWrongGuess || predatesJob) {
-      // The job first runs in the next period: the one in which it was created began before it existed, so it counts as
-      // done.
+      // The job first runs in the next period. The period in which it was created counts as done, because that period
+      // began before the job existed.
       clock.dropShift();
       if (lastMs === undefined) clock.markOrigin();
       if (!clock.isConfirmed) this.#guessedAt = clock.offset;

@@ -91,6 +91,8 @@ export class ClockPoll {
       await clerk.put(this.#key, JSON.stringify({ poll }), options);
       const replies = await this.#collect(poll, beganAt, expected, signal);
       if (runtime.clock.now() - beganAt > MAX_POLL_MS) continue;
+      // The replies are taken to date from the middle of the poll. `steady` is a wall clock without its jumps
+      // (clock.ts).
       const at = (beganAt + runtime.clock.now()) / 2;
       this.#clock.decide(
         [...replies.values()].map(({ steady, wall }) => ({ steady: steady - at, wall: wall - at })),

@@ -36,7 +36,8 @@ export const codeOf = (error: unknown): string => (error instanceof KvraftError 
 
 export function isLasting(error: unknown): boolean {
   if (codeOf(error) !== "STOPPED") return LASTING.includes(codeOf(error));
-  // A store that has failed names the cause. It resumes only if its files were gone and come back.
+  // If the store has stopped after a failure, the error has a `cause`. Such a store resumes only in one case: its files
+  // had disappeared, and they come back.
   const { cause } = error as Error;
   return cause !== undefined && codeOf(cause) !== "FILES_GONE";
 }

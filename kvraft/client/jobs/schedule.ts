@@ -2,8 +2,8 @@
 // under the job's prefix.
 //
 // `.last` holds the start of the last period that is done, as a decimal number. Clients of earlier releases read and
-// write only that key. `.schedule` adds the period and the offset, and repeats that number, which shows whether such a
-// client has written since.
+// write only that key. `.schedule` adds the period and the offset, and repeats that number. If the two numbers differ,
+// such a client has written `.last` since.
 //
 // After a change of `offsetMs`, the next run is the one nearest to its old time. A shorter period starts at its next
 // boundary, after one catch-up run if any was missed.

@@ -32,13 +32,17 @@ export class RenewedLeases {
   readonly clock: Clock;
   readonly #runtime: Runtime;
   readonly #leases = new Set<RenewedLease>();
-  /** The leases that are not lost. Only they keep the poll running, because its timer keeps the process alive. */
+  /**
+   * The leases that are not lost. Only they keep the check for suspends running, because its timer keeps the process
+   * alive.
+   */
   readonly #live = new Set<RenewedLease>();
   readonly #closed = new AbortController();
   readonly #emptyWaiters: (() => void)[] = [];
   #suspendedMs = 0;
   #hasWarned = false;
   #timer: TimerHandle | undefined;
+  /** Removes the listener that calls `onSkip` when fake timers skip ahead. */
   #ignoreSkips: (() => void) | undefined;
 
   constructor(runtime: Runtime) {

@@ -1,8 +1,8 @@
 // Writes and parses a *claim*: the part of a lock waiter's key that says which process has put it, so that the command
 // line can show who holds or awaits a lock.
 //
-// The key's name is "ID@HOST:PID:TIME", and for a semaphore ":PERMITS" follows. The value cannot hold the claim,
-// because it belongs to the observers of an election. No release orders a wait queue by these names.
+// The key's name is "ID@HOST:PID:TIME", and for a semaphore ":PERMITS" follows. The key's value cannot hold the claim,
+// because an election publishes that value to its observers. No release of kvraft orders a wait queue by these names.
 
 import { timeOfDay, type Runtime } from "../../../runtime/index.js";
 

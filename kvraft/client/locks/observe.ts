@@ -42,7 +42,8 @@ async function* headsOf(prefix: string, items: AsyncIterable<Changes>): AsyncGen
     }
     const [head = null] = queue.values();
     const holder = { token: head?.created ?? 0, value: String(head?.value) };
-    // Another value at the same revision corrects what a diverged replica has served.
+    // If the value differs at the same revision, the earlier value came from a replica that had diverged. So the holder
+    // is reported again.
     const isCorrected = seenModified === head?.modified && seen?.value !== holder.value;
     const isNew = seen?.token !== holder.token;
     seen = holder;

@@ -83,7 +83,10 @@ export function spanToDelete(runtime: Runtime, call: string, prefix: string, giv
   return span;
 }
 
-/** Warns of bounds that a caller rarely means. One that lacks the prefix lies before all its keys or behind them. */
+/**
+ * Warns of bounds that a caller rarely means. A bound that lacks the prefix sorts before or after all keys with that
+ * prefix.
+ */
 export function warnOfBounds(
   runtime: Runtime,
   call: string,

@@ -23,6 +23,7 @@ export async function deleteRange(
 ): Promise<number> {
   const name = "deleteRange";
   const [, from, before] = spanToDelete(runtime, name, prefix, options);
+  // The range is cut at the start and at the end of each prefix in `OWN_KEYS` that lies within it.
   const cuts = [...OWN_KEYS.keys()]
     .flatMap((own) => (own !== prefix && own.startsWith(prefix) ? [own, prefixEnd(own)] : []))
     .filter((cut) => cut > from && (before === "" || cut < before));

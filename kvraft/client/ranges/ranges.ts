@@ -161,6 +161,7 @@ export class PageReader {
     const keysOnly = this.#range.keysOnly || wanted === 0;
     const [, from, to] = this.#rest;
     const result = await query(this.#client, listQueryOf({ span: this.#rest, limit, keysOnly, flags }, at), call);
+    // A result of one element means that the revision is compacted. That element is the oldest available revision.
     if (result.length === 1) {
       this.#compacted = new CompactedError(this.#consumer.name, at, result[0]);
       if (this.#total === undefined) throw this.#compacted;
@@ -193,7 +194,8 @@ export class PageReader {
 
   /**
    * Counts the keys that are still to come, up to the limit, so that the read can outlast a compaction. Call it after
-   * the first page. It does nothing unless that was read at an earlier revision, for which the server gives no count.
+   * the first page. It is needed only for a read at an earlier revision, because the server gives no count for such a
+   * read.
    */
   async countAhead(call: ServiceCallOptions): Promise<void> {
     if (this.#at === undefined || this.#total !== undefined || this.isDone) return;

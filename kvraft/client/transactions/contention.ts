@@ -58,6 +58,7 @@ interface RecentKey {
   commits: number;
   hasQueue: boolean;
   isChecking: boolean;
+  /** Whether this clerk lacks the permission to use the key's lock. */
   isDenied: boolean;
 }
 
@@ -174,6 +175,7 @@ export class Contender {
   #hasRetriedWithLocks = false;
   #hasReleasedEarly = false;
   #hasWarned = false;
+  /** Whether a wait for a lock has failed. The transaction then joins no further wait queue. */
   #isRefused = false;
   #isFarBehind = false;
   #retries = 0;
@@ -182,7 +184,7 @@ export class Contender {
   #written: readonly string[] = [];
   /** The keys that this transaction read and that other writers changed between two of its attempts. */
   #changed: KeySet | undefined;
-  /** The read that has last been found outdated. */
+  /** The condition of the last read that was found to be outdated. A warning names its key. */
   #conflict: Condition | RangeCondition | undefined;
 
   constructor(shared: Contention, order: TransactionOrder) {
@@ -203,7 +205,8 @@ export class Contender {
     if (isStale || this.#conflict !== undefined) return false;
     if (this.#conditions.length > 0) {
       const before = new KeyMap(this.#conditions.map(([key, , , operand]) => [key, operand]));
-      // Any write advances a range's revision, but ranges come last, so one is blamed only if no key has changed.
+      // A range can seem changed after any write. Ranges come last among the conditions, so the conflict is blamed on a
+      // range only if no single key has changed.
       this.#conflict = conditions.find(([key, , , operand]) => operand !== before.get(key) && before.has(key));
       for (const [key, , , operand] of conditions) {
         const advance = Number(operand) - Number(before.get(key) ?? operand);

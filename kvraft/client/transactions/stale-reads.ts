@@ -8,7 +8,8 @@ import { KeyMap } from "../../../runtime/index.js";
 export class StaleReads {
   isStale = false;
   /**
-   * The revisions that first reads have seen after waiting for a write. A concurrent first read may fix an older one.
+   * For each key that was read at the latest revision after waiting for a write, the revision that the read saw. A
+   * concurrent read may fix an older revision for the attempt, which then misses that write.
    */
   #seen: KeyMap<number> | undefined;
 

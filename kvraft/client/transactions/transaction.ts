@@ -305,8 +305,8 @@ class Attempt implements Transaction {
     const [, restFrom, restTo] = rest;
     if (more && flags === ListFlag.reverse) from = restTo;
     else if (more) end = restFrom;
-    // The commit checks the bounds in byte order. If they were read in another, an impossible count makes the
-    // transaction run again.
+    // The commit checks the bounds in byte order. If the range was read in the UTF-16 order of cluster version 1, an
+    // impossible count makes the transaction run again.
     const count = isByteOrder ? rows.length : Number.MAX_SAFE_INTEGER;
     this.#ranges.set(JSON.stringify([prefix, from, end]), [prefix, RANGE, count, this.#revision as number, from, end]);
     return rows;
@@ -340,6 +340,7 @@ class Attempt implements Transaction {
   }
 
   #unlessCompacted<T extends EntryResult | ListResult>(found: T | Compacted): T {
+    // The result for a compacted revision is the only one with a single element.
     if (found.length === 1) throw this.#conflict("the revision of this transaction has been compacted");
     return found;
   }

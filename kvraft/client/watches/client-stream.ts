@@ -58,13 +58,17 @@ export interface StreamListener {
 /** The client's state for one watch stream on one leader. A lost stream is replaced by a new session. */
 interface Session {
   readonly token: string;
-  /** The stream's epoch, or 0 until the leader has replied to a subscription. */
+  /**
+   * The number by which the leader identifies this instance of the stream, or 0 until the leader has replied to a
+   * subscription.
+   */
   epoch: number;
   readonly calls: Set<Call>;
   /** Ids of subscriptions that wait to be sent, that the leader has confirmed, and that it should drop. */
   readonly unsent: { readonly waiters: Queue<number>; readonly watches: Queue<number> };
   readonly confirmed: Set<number>;
   readonly cancelled: Set<number>;
+  /** The number of subscriptions that are in flight. */
   subscribing: number;
   isCancelling: boolean;
 }
@@ -226,6 +230,7 @@ export class ClientStream {
   }
 
   #onSubscribed(session: Session, id: number, listener: StreamListener, [epoch, limit = 0]: SubscribeResult): void {
+    // Epoch 0 means that the leader has refused the subscription, because it has reached `limit`.
     if (epoch === 0) return this.#fail(id, new TooManyWatchesError(listener.name, limit));
     listener.wasAccepted = true;
     if (session.epoch === 0) {

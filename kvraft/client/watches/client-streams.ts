@@ -5,7 +5,10 @@ import type { StreamQuery } from "../../stream-protocol.js";
 
 /** A client's watch streams: one, or in a sharded store one per shard, because each shard counts its own revisions. */
 export class ClientStreams {
-  /** The stream of a store without shards. It also records the results of probes, which precede every subscription. */
+  /**
+   * The stream of a store without shards. It also records whether the cluster version allows streams, which a watch
+   * asks before it subscribes.
+   */
   readonly plain: ClientStream;
   /** The bytes of changes that watches have received and their readers have not taken. */
   unreadBytes = 0;

@@ -213,7 +213,7 @@ function differenceOf(known: KeyMap<Known>, entries: readonly Entry[]): Change[]
   ];
 }
 
-/** The revision alone will not do, because a diverged replica may have served another value under it. */
+/** Compares the values too, because a diverged replica may have served another value at the same revision. */
 function isSame(known: Known | undefined, { modified, value }: Entry): boolean {
   return known?.modified === modified && known.fingerprint === fingerprintOf(value);
 }

@@ -146,6 +146,7 @@ class Watch implements StreamListener {
   #unreadBytes = 0;
   /** The watch's id in the stream, or 0 while it is not subscribed. */
   #id = 0;
+  /** Whether the watch has caught up with the store, and gets each change as it is applied. */
   #isSynced = false;
   /**
    * The last recall that is known to precede the watch, or 0. A recall is the notice that a replica has diverged, which
@@ -297,6 +298,7 @@ class Watch implements StreamListener {
     const options = { name: this.name, isExact: this.isExact, longPoll: true, onBegin: this.#onBegin() };
     const reply = query(this.#owner.client, [QueryKind.changes, this.#prefix, this.#next], options);
     this.#await(reply, (result) => {
+      // A result of one element means that the revision is compacted. That element is the oldest available revision.
       if (result.length === 1) return this.onError(new CompactedError(this.name, this.#next, result[0]));
       const [next, revisions] = result;
       this.#checkStart(next);
@@ -356,6 +358,7 @@ class Watch implements StreamListener {
         this.#next = event[LaggingEventAt.next];
         return;
       case EventKind.compacted:
+        // A recall that precedes this watch does not concern it, so the watch subscribes again.
         if (event[CompactedEventAt.recall] === this.#recall) return this.#subscribeAsNew();
         return this.onError(
           new CompactedError(this.name, event[CompactedEventAt.wanted], event[CompactedEventAt.oldest]),

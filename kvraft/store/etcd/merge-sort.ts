@@ -1,6 +1,6 @@
 // Bottom-up merge sort for etcd's sorted ranges. Unlike `Array.sort` it can pause: it is a generator that yields the
-// amount of work that it has done, as those in ranges.ts do. It sorts indexes outside V8's heap. Replicas refuse
-// transactions by that work, so its amounts must not change.
+// amount of work that it has done, as those in ranges.ts do. It sorts indexes outside V8's heap. Every replica refuses
+// a transaction whose work exceeds a limit, so the amounts must not change.
 
 import type { ItemRefs } from "../item-refs.js";
 import type { NumberList } from "../number-list.js";

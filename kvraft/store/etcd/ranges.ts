@@ -155,7 +155,8 @@ export function* findRange(keys: Keys, step: RangeStep): Work<[items: ItemRefs, 
       if (needsSort && target !== SortTarget.key) numbers.push(sortNumberOf(item, target));
     }
     if (++work % LUMP === 0) yield LUMP;
-    // The tombstones between two keys take time, but must not count, because replicas differ in them.
+    // Skipping deleted keys (tombstones) takes time. It must not count as work, because replicas purge them at
+    // different times.
     else if (mustPause()) yield 0;
   }
   if (work > 1) yield work % LUMP;

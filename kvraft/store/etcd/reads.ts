@@ -100,7 +100,10 @@ function isSurelyLarge(items: VisibleItems, [compares, [step, ...others]]: Branc
   return items.countIn(...boundsOfRange(key, rangeEnd)) > SLICE_WORK;
 }
 
-/** Returns a view of lazy items, in which skipping the tombstones of a revoked lease counts as work. */
+/**
+ * Returns a view whose items decode their values only on demand. The deleted keys of a revoked lease stay in the tree
+ * for a while, and skipping them counts as work.
+ */
 function keysOf(visible: VisibleItems): Keys {
   const items = visible.lazy();
   return {

@@ -47,7 +47,7 @@ export interface EtcdTarget {
 
 /** An upper bound on the bytes of a row in a result, without its key and value. */
 const ROW_BYTES = 48;
-/** Putting a key takes about this many times as long as visiting one, and deleting it in a range this many. */
+/** The work of putting a key, and of deleting a key in a range. Visiting a key counts as 1. */
 const WRITE_WORK = 4;
 const DELETE_WORK = 8;
 
@@ -77,7 +77,7 @@ export function* applyEtcd(
   }
 }
 
-/** Like `applyEtcd`, without steps. A put that fails has changed nothing, so it needs no undo. */
+/** Like `applyEtcd` for a single put, which never pauses. A put that fails has changed nothing, so it needs no undo. */
 export function applyEtcdPut([, , [step]]: EtcdPut, context: WriteContext, store: EtcdTarget): EtcdTxnResult | Failed {
   try {
     const result = new Txn(store, context).put(step);
@@ -203,7 +203,8 @@ class Txn {
         chargeWritten(step);
       }
     }
-    // The dry run neither sorts nor deletes the keys that are put, so the real run may take more work.
+    // The dry run neither sorts nor deletes the keys that are put, so the real run may take more work. It therefore
+    // gets an extra `MAX_TXN_WORK`.
     this.#work = work - MAX_TXN_WORK;
     this.#bytes = bytes;
   }

@@ -84,14 +84,15 @@ const SCAN_PER_KEY = 8;
 const MAX_GAP = 8;
 /** Scanning this many records takes about as long as visiting one key. */
 const RECORDS_PER_WORK = 8;
+/** A read by prefix queries the index by key for at least this many positions of the undo log at a time. */
 const MIN_WINDOW = 32_768;
 /** If one write compacts more changes than this, the index is dropped instead of updated. */
 const MAX_UNINDEXED = 4096;
 /** One write compacts at most this many changes. If the limit was lowered a lot, the following writes do the rest. */
 const MAX_COMPACTED = 65_536;
 /**
- * A history with at most this limit, which is the default, keeps objects. They are too few to cause a pause, and make
- * puts faster.
+ * A history of up to this size, which is the default limit, keeps its changes as objects instead of packing them into
+ * buffers. That makes puts faster, and the objects are too few to cause a pause of the garbage collector.
  */
 export const MAX_UNPACKED_BYTES = 16 << 20;
 

@@ -45,7 +45,10 @@ function packedHeapBytesOf(item: Sized): number {
   return SLOT_HEAP_BYTES + ((key.length + bytes) >>> 4) + leaseBytes + queueBytes;
 }
 
-/** Overwrites leave these objects behind as garbage, so a node under load needs half as much again. */
+/**
+ * The objects around one long text. Overwrites leave such objects behind as garbage, so a node under load needs half as
+ * much again.
+ */
 const UNCOUNTED_TEXT_BYTES = 1.5 * LONG_TEXT_HEAP_BYTES;
 
 /** Returns what an item takes beyond its count: the objects around long text. */

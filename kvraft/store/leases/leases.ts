@@ -3,7 +3,8 @@
 // The lease clock is the time for which the cluster has had a leader. Leaders advance it with checkpoint entries, and a
 // new leader gives each lease what remains of its TTL by that clock. Leases share their start time through an epoch, so
 // a checkpoint costs the same for any number of them. An epoch starts at the second checkpoint after it was opened:
-// that one was proposed after all of its leases were applied, so no lease is ever credited with time before its grant.
+// that checkpoint was proposed after all of the epoch's leases were applied, so no lease is ever credited with time
+// before its grant.
 //
 // Keep-alives are not logged. A lease that its owner renews is therefore in an epoch that stays open until the next
 // leader's first checkpoint. Only the first keep-alive under each leader goes through the log, to move the lease into
@@ -86,6 +87,10 @@ export class Leases {
   #shared = 0;
   /** The number of leases of each user. */
   readonly #owners = new Map<string, number>();
+  /**
+   * The epochs that have not started. `#fresh` takes new leases, and the next checkpoint moves it to `#closing`, whose
+   * epochs start at the checkpoint after that. `#renewing` has the leases that their owners renew.
+   */
   #fresh: Epoch = { startMs: Pending.fresh };
   #closing: Epoch[] = [{ startMs: Pending.closing }];
   #renewing: Epoch = { startMs: Pending.renewing };

@@ -19,9 +19,9 @@ import type { Epoch } from "./granted.js";
 import { WallDeadlines, type CohortRow } from "./wall-deadlines.js";
 
 /**
- * An epoch's `startMs` also says which clock it counts by. A start on the TTL clock is stored as `ORIGIN - start`, so
- * 100 becomes -104, below all values of `Pending`. Release 0.2.0, to which a shard may move, reads such a value as a
- * TTL that has not begun.
+ * An epoch is the start time that a group of leases shares. Its `startMs` also says which clock it counts by. A start
+ * on the TTL clock is stored as `ORIGIN - start`, so 100 becomes -104, below the placeholders -1 to -3 (`Pending` in
+ * leases.ts). Release 0.2.0, to which a shard may move, reads such a value as a TTL that has not begun.
  */
 const ORIGIN = -4;
 

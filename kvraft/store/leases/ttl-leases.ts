@@ -76,7 +76,10 @@ const TTL_RECORD: RecordFormat<TtlRecord> = {
   },
 };
 
-/** Whether a lease belongs in `TtlLeases`. That never changes, because a renewal replaces the lease. */
+/**
+ * Whether a lease belongs in `TtlLeases`. The answer never changes for one `Granted`, because a renewal replaces that
+ * object. `isOwn` means dedicated to one key.
+ */
 export function isTtlLease({ id, isOwn, owner, epoch, ttlMs }: Granted): boolean {
   const hasWholeTimes = Number.isSafeInteger(ttlStartOf(epoch)) && Number.isSafeInteger(ttlMs) && ttlMs >= 0;
   return isOwn && hasWholeTimes && owner === undefined && isPackedId(id);

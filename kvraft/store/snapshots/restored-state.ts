@@ -32,8 +32,8 @@ function keyOfCell(cell: Value, clusterVersion: number): string {
 }
 
 /**
- * Reads the cells of an item from `at` on. Only a "based" row has a base. It slices no row, because a snapshot may have
- * millions.
+ * Reads the cells of an item from `at` on. Only a "based" row, from cluster version 2 on, has a base: the key's version
+ * before its creation. It slices no row, because a snapshot may have millions.
  */
 function itemAt(cells: readonly Cell[], at: number, isBased: boolean, clusterVersion: number): Item {
   const cell = cells[at + ItemAt.value];
@@ -184,7 +184,8 @@ export class RestoredState {
   #addHistory(chunk: readonly Cell[], isBased: boolean): void {
     const { history, retention } = this;
     const maxBytes = this.#maxHistoryBytes;
-    // A history that will shrink to its usual limit is held as one of that size is.
+    // The history chooses between objects and packed records by its limit. If it will shrink to its usual limit, that
+    // limit decides.
     const usualBytes = retention?.lastsUntilCompacted === false ? retention.historyBytes : maxBytes;
     for (let at = 1; at < chunk.length; at += PAST_CELLS + Number(isBased)) {
       const past = pastAt(chunk, at, isBased, this.clusterVersion);
@@ -213,7 +214,7 @@ export class RestoredState {
   finish(): boolean {
     const { leases } = this.keyspace;
     if (!supports(this.clusterVersion, "leaseClock")) return false;
-    // Pages are saved only while there is no garbage.
+    // A snapshot with pages needs no check, because pages are saved only while there is no garbage.
     this.#unchecked ??= this.#hasTtlPages ? [].values() : leases.each();
     for (let left = SLICE_LEASES; left > 0; left--) {
       const lease = this.#unchecked.next().value;

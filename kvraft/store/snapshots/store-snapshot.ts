@@ -47,7 +47,10 @@ export function headerOf(keys: Keyspace, revision: number, oldest: number, clust
   return compacted >= 0 ? [...timed, floor, compacted] : floor === 0 ? timed : [...timed, floor];
 }
 
-/** The tag at the start of each chunk after the header. The "based" rows, of cluster version 2, end with a base. */
+/**
+ * The tag at the start of each chunk after the header. The "based" rows, of cluster version 2, end with the key's
+ * version before its creation.
+ */
 export const ChunkKind = {
   items: -1,
   history: -2,
@@ -64,7 +67,7 @@ export const CHUNK_BYTES = 256 << 10;
 /** The encoder would allocate a new buffer for each page of more than this. */
 const PAGE_CHUNK_BYTES = 224 << 10;
 
-/** The positions of an item's cells. Those of a past begin with its revision. */
+/** The positions of an item's cells. A history row has its revision in front of them. */
 export const ItemAt = { key: 0, value: 1, version: 2, created: 3, modified: 4, lease: 5, base: 6 } as const;
 const PAST_VALUE_AT = 1 + ItemAt.value;
 
@@ -102,6 +105,7 @@ export function* encodeChunks(
   history: Iterable<Past>,
 ): Generator<Uint8Array> {
   yield encodeBriefly(header);
+  // The header of cluster version 1 has only four fields.
   const isNew = header.length > 4;
   yield* leaseRows(leases, isNew);
   yield* itemRows(items, isNew);

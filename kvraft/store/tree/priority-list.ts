@@ -26,7 +26,8 @@ export class PriorityList<T extends MapItem> extends SortedList<T> {
 
   /**
    * Offers to `take` each item of the heaviest leaf that has at least `minWeight`. If that returns true, the item
-   * leaves the queue, but not the list. `add` puts it back, and it may also be offered again without that.
+   * leaves the queue, but not the list. `add` puts it back into the queue. The item may also be offered again without
+   * an `add`.
    */
   takeHeaviest(minWeight: number, take: (item: T) => boolean): void {
     const heaviest = ({ children }: Branch<T>): TreeNode<T> =>

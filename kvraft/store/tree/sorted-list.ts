@@ -20,8 +20,8 @@ const byVersion = (version: number): number => version;
 /** Sorted items that can change. */
 export class SortedList<T extends MapItem> extends SortedItems<T> {
   /**
-   * @internal The bytes that were copied because a view may share them. A view keeps alive at most what this gains
-   * meanwhile.
+   * @internal The bytes that were copied because a view may share them. The growth of this number since a view was
+   * taken bounds the memory that the view keeps alive.
    */
   copiedBytes = 0;
   /** The ownership token. Each view replaces it, which marks all existing nodes as shared. */

@@ -38,6 +38,7 @@ class LongPoll implements Subscriber {
   }
 
   onTooLarge(revision: number): void {
+    // A result of one element tells the client that the revisions before this one are compacted.
     this.#watchers.complete(this, [revision + 1]);
   }
 }
