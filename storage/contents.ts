@@ -30,6 +30,7 @@ export const sizeOfRow = (row: Row | Packed): number => ("toRow" in row ? row.si
  * entry, such as the entry itself or only its size.
  */
 export class Contents<T> {
+  /** The hard state, such as term and vote. A row is a stored tuple: this one, or a log entry. */
   head: Row | null = null;
   /** The highest index ever written or covered by an installed snapshot. Truncation does not lower it. */
   lastIndex = 0;
@@ -56,8 +57,8 @@ export class Contents<T> {
 
   /**
    * Applies a write and returns the size of its new entries.
-   * @throws InvariantError if its snapshot is not newer than the current one, or is a local one ahead of the stored
-   * entries.
+   * @throws InvariantError if its snapshot is not newer than the current one, or is this server's own (not `isForeign`)
+   * and ahead of the stored entries.
    */
   note({ head, snapshot, isForeign, cutFrom, firstIndex, rows }: StorageWrite): number {
     const { base, last } = this.#rows;

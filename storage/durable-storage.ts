@@ -26,8 +26,8 @@ export interface StorageStats {
   /** Whether a newer snapshot is queued or being written. */
   readonly isSavingSnapshot: boolean;
   /**
-   * The number of WAL syncs so far. `writes` counts the writes that they made durable, and `largestGroup` the most in
-   * one.
+   * The number of WAL syncs so far. `writes` counts the writes that they made durable, and `largestGroup` is the most
+   * writes that one sync covered.
    */
   readonly syncs: number;
   readonly writes: number;
@@ -111,8 +111,8 @@ export interface DurableStorage extends Storage, AsyncDisposable {
    */
   readSnapshot(): Uint8Array | null;
   /**
-   * Waits until all pending writes are durable or have failed, seals the log, and unlocks the directory. Later writes
-   * fail.
+   * Waits until all pending writes are durable or have failed, seals the log with an empty record, and unlocks the
+   * directory. Later writes fail.
    */
   close(): Promise<void>;
 }

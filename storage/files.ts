@@ -8,8 +8,8 @@ import { TEMPORARY } from "./format.js";
 /** Large writes are split into chunks of this size, so that none blocks the event loop or the disk for long. */
 export const CHUNK_BYTES = 1024 * 1024;
 /**
- * The prefixes of the files that a repair has set aside. No release reads them, and a node deletes only those of the
- * last two.
+ * The prefixes of the files that a repair has set aside. No release reads such files, and a node deletes only those
+ * with the prefixes `scrub` and `rebuild`.
  */
 export const KEPT_PREFIX = {
   any: "damaged-",
@@ -27,7 +27,10 @@ export class Directory {
    * kept under.
    */
   readonly damaged = new Map<string, string>();
-  /** The damaged files that have failed a read. The rest are readable, but hold the state of a diverged replica. */
+  /**
+   * The files in `damaged` that have failed a read. The others there are readable, but hold the state of a diverged
+   * replica.
+   */
   readonly corrupt = new Set<string>();
   /** Called once for each damaged file. */
   onDamage: (error: CorruptLogError) => void = () => {};

@@ -48,7 +48,8 @@ export function parseNames(names: readonly string[]): Names {
 //
 //   magic 8 | version 4 | salt 4 | number 6 | 0 6 | crc 4
 //
-// The number is the one in the file's name. In a segment frames follow; for a snapshot see snapshots/snapshots.ts.
+// Sizes are in bytes. The number is the one in the file's name, and a segment's salt is random. In a segment, frames
+// follow the header; for a snapshot see snapshots/snapshots.ts.
 
 const MAGIC = { segment: Buffer.from("kvraftWL"), snapshot: Buffer.from("kvraftSN") };
 export const HEADER_BYTES = 32;
@@ -76,7 +77,8 @@ export function versionOf(kind: keyof typeof MAGIC, file: string, bytes: Buffer)
 }
 
 /**
- * Whether a header's checksum would match with a version that this release knows. No later release has written it then.
+ * Whether a header's checksum would match with a version that this release knows. If so, its version field is damaged,
+ * and the file is not from a later release.
  */
 function hasKnownChecksum(bytes: Buffer): boolean {
   const header = Buffer.from(bytes.subarray(0, HEADER_CRC_AT));

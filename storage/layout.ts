@@ -1,5 +1,6 @@
 // Describes the byte layout of log segments and snapshots to the simulator's fault injection, which must know where
-// recovery can detect a corrupted byte. It cannot in padding, and it takes damage in the last write for a torn tail.
+// recovery can detect a corrupted byte. Recovery cannot detect one in padding, and it takes damage in the last write
+// for a torn tail.
 
 import { CorruptLogError } from "./errors.js";
 import { ALIGNMENT, checksum, FRAME_HEADER_BYTES, frameBytes } from "./format.js";

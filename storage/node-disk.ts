@@ -45,6 +45,7 @@ class NodeFile implements DiskFile {
   /** The offset up to which the file's blocks are allocated, or -1 if it is unknown. */
   #filled = -1;
   #filling: Promise<void> | null = null;
+  /** The descriptor through which `#fill` writes zeros. */
   #zeros: number | null = null;
   /** Whether preallocation has stopped, for example because the disk is full. */
   #isFull = false;
@@ -113,6 +114,9 @@ class NodeFile implements DiskFile {
     return own.ino === named.ino && (own.dev === named.dev || process.platform === "win32");
   }
 
+  /**
+   * Whether the file has the length to which this process has preallocated it. It is true if that length is unknown.
+   */
   async hasOwnLength(): Promise<boolean> {
     await this.#filling;
     return this.#isFull || this.#filled < 0 || this.#filled === (await this.size());

@@ -174,6 +174,7 @@ async function recover(
   if (last.number > witness.newest || salt !== (witness.salt ?? salt)) await witness.note(last.number, salt);
   const wal = new Wal(directory, tools, log, file);
   wal.isSealed = unsealedFrom(last.content as ScannedSegment) === null;
+  // The log ends in the middle of a snapshot's installation. Record whether that snapshot reached the disk.
   if (log.awaited !== null) await wal.append([log.awaited === "arrived" ? encodeArrival() : encodeRevocation()]);
   await wal.dropCovered(log.state.snapshot?.index ?? 0);
   return {
@@ -201,8 +202,8 @@ function pagingOf(wal: Wal, { memoryBytes }: PagingOptions): Paging {
 }
 
 /**
- * Reports a newest segment that begins with the block of another log, after a stale read or a misdirected write. All
- * its checksums are right, and the segment's own records after it would pass for a torn tail.
+ * Reports a newest segment whose first disk block belongs to another log, after a stale read or a misdirected write.
+ * All its checksums are right, and the segment's own records after it would pass for a torn tail.
  */
 function foreignSegmentIn({ segments }: Survey, witness: LogWitness): CorruptLogError | null {
   const segment = segments.find(({ number }) => number === witness.newest)?.content;

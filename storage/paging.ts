@@ -16,7 +16,10 @@ export class PagedBytes {
 /** The next bytes of another server's snapshot, which is written to a temporary file while it arrives. */
 export interface IncomingChunk {
   readonly index: number;
-  /** The whole snapshot. Storage gives it its file. If that does not fit on the disk, the blob `isGone`. */
+  /**
+   * The blob that stands for the whole snapshot. The storage points it at the temporary file. If the file does not fit
+   * on the disk, the blob's `isGone` becomes true.
+   */
   readonly data: SnapshotBlob;
   readonly offset: number;
   readonly bytes: Uint8Array;

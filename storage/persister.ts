@@ -43,6 +43,7 @@ export class Persister implements Storage {
    * snapshot is kept.
    */
   save(state: unknown, snapshot?: Uint8Array): void {
+    // `save` is given no log index, and `#contents` accepts only a snapshot with a higher one, so this counts up.
     const index = (this.#snapshot?.index ?? 0) + 1;
     const stored = snapshot ? { index, about: [], data: new SnapshotBlob([snapshot.slice()]) } : null;
     this.#saved = new SavedState(state, this.#saved);

@@ -34,7 +34,7 @@ function isSame(value: unknown, copy: unknown): boolean {
       if (key !== pairs[at] || !isSame((value as Record<string, unknown>)[key], pairs[at + 1])) return false;
       at += 2;
     }
-    // `isPlain` would triple the time of a comparison.
+    // This tests the constructor, because calling `isPlain` would triple the time of a comparison.
     return at === pairs.length && value.constructor === Object;
   }
   if (Array.isArray(copy)) {

@@ -55,7 +55,7 @@ async function examine(
     return null;
   } catch (error) {
     if (error instanceof CorruptLogError) return error;
-    // This process has written or opened the file, so no later release has.
+    // This process has written or opened the file, so a newer version in its header can only be damage.
     if (error instanceof FormatTooNewError) return new CorruptLogError(path, 0, "its header has a wrong version");
     const { code } = error as NodeJS.ErrnoException;
     if (isUnreadable(error) || code === "ENOENT") return new CorruptLogError(path, 0, `it cannot be read (${code})`);

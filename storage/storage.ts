@@ -33,7 +33,7 @@ import {
  * After a snapshot, a segment of at least this fraction of `segmentBytes` is rotated, so that compaction can remove it.
  */
 const ROTATE_FRACTION = 1 / 8;
-/** A smaller segment takes one block, like the one that would replace it. */
+/** `shrink` leaves a smaller segment alone. It takes one disk block, and so would the new segment that replaced it. */
 const MIN_SHRINK_BYTES = 4096;
 
 export class WalStorage implements DurableStorage {
@@ -148,8 +148,8 @@ export class WalStorage implements DurableStorage {
 
   async scrub(pace: Pace): Promise<void> {
     if (this.#closing !== null || this.#health.state === "failed") return;
-    // A scrub skips the segments that the snapshot covers, but a start reads them. One remains if it was closed after
-    // the snapshot.
+    // A scrub skips the segments that the snapshot covers, but a start reads them. Such a segment remains if it was
+    // closed after the snapshot was saved, so remove it first.
     await this.#cleanUp().catch((error: unknown) => this.#fail(error));
     await scrub(this.#directory, this.#wal, this.#snapshots, pace);
   }
@@ -253,6 +253,7 @@ export class WalStorage implements DurableStorage {
   #takeGroup(): void {
     // An installation whose snapshot is saved can no longer be revoked.
     const isHalfDone = this.#announced !== null && this.#announced.snapshot === this.#snapshots.newest;
+    // Folding merges the writes up to the last snapshot into one installation, without the entries that it covers.
     const mustFold = this.#health.state === "full" || hasTwoInstallations(this.#queue);
     const queue = mustFold && !isHalfDone ? foldIntoSnapshot(advanceSnapshot(this.#queue)) : this.#queue;
     const count = groupLength(queue, this.#limits.groupBytes);

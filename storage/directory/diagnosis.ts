@@ -1,6 +1,6 @@
 // Finds the cause of a file system error whose code misleads: ENOSPC on a disk with free space, or EACCES after a run
-// as root. A diagnosis can be wrong, so it only chooses the message. It never decides whether a remedy, such as the
-// reserve, is tried.
+// as root. A diagnosis can be wrong, so it only chooses the message. It never decides whether a remedy, such as freeing
+// reserved disk space (reserve.ts), is tried.
 
 import { stat, statfs } from "node:fs/promises";
 import { dirname } from "node:path";

@@ -190,8 +190,9 @@ export async function checkUnlocked(directory: string): Promise<void> {
 }
 
 /**
- * Resolves once each holder of the lock has hung up on a probe, because its event loop runs or it has died. It also
- * resolves after an error or an abort, and does not keep the process alive.
+ * Waits while a holder of the lock is paused or blocked. It connects to each holder's socket, and resolves once all
+ * have hung up, which a holder does when its event loop runs or it dies. It also resolves after an error or an abort,
+ * and does not keep the process alive.
  */
 export async function untilHoldersRun(directory: string, signal: AbortSignal): Promise<void> {
   const addresses = await socketAddressesIn(directory).catch(() => undefined);

@@ -1,16 +1,18 @@
 // Notices that a node's files were deleted, moved or replaced. A write to an open file succeeds even then, and is lost.
 //
 // All of a node's I/O passes through `FileWatch.disk`, so the watch knows the log segments that are open for writing.
-// It periodically checks that each one's real path still names that file. A write needs no check. An operation on
-// names, such as creating a snapshot, is checked first and waits while the files are missing: it would otherwise fail
-// the storage for good, or change the files of whatever has taken their place.
+// It periodically checks that each one's real path still names that file. A write to an open file does not wait for
+// that check. An operation on names, such as creating a snapshot, is checked first and waits while the files are
+// missing: it would otherwise fail the storage for good, or change the files of whatever has taken their place.
 //
 // On the real file system, it also watches the segments' last writes (write-samples.ts), the locks (watched-lock.ts)
-// and the other files that a start needs (inventory.ts). After a pause of the process, a write waits for a check of the
-// locks, because another writer may have come meanwhile.
+// and the other files that a start needs (inventory.ts). A write to a segment does wait while a directory's lock is
+// lost. After a pause of the process, it also waits until the locks have been checked, because another process may have
+// opened the directory meanwhile.
 //
 // The watch keeps the real path that the directory had at the start, so an operator may switch a symbolic link. On a
-// custom `Disk`, it notices only a missing open segment, and leaves the rest to the next scrub.
+// custom `Disk`, it notices only a missing open segment, and leaves the rest to the next scrub, which reads all files
+// back.
 //
 // A lost lock is taken again, even if a snapshot was deleted with it. If a data file has appeared meanwhile, or a
 // length or a last record has changed, the watch assumes that another process has written, even if that process has
@@ -36,7 +38,10 @@ import { WriteSamples } from "./write-samples.js";
 const isSegment = (path: string): boolean => /^wal-\d+\.log$/.test(basename(path));
 /** Checks come every second, so a longer gap means that the process was paused or blocked. */
 const OVERDUE_MS = 1500;
-/** A client finds this text in the timeout of a call to such a node. */
+/**
+ * Part of the message of `FilesGoneError`. A client finds it in the timeout error of a call to a node without its
+ * files.
+ */
 export const FILES_ARE_GONE = "was deleted, moved or replaced, so this node serves nothing";
 const REMEDY = 'move the same files back, or save its memory with "kvraft backup FILE" or backup() before you stop it';
 
@@ -54,6 +59,7 @@ export class FilesGoneError extends KvraftError {
 /** A file that is open for writing. */
 interface OpenFile {
   readonly file: DiskFile;
+  /** A few bytes of each recent write, to be read back. Only a segment on the real disk has them. */
   readonly samples: WriteSamples | undefined;
   path: string;
   /** Whether the last check has found that the path no longer names this file. */
@@ -198,6 +204,7 @@ export class FileWatch {
     for (const { file, path, samples } of this.#open) {
       if (samples === undefined || !isSegment(path) || dirname(joinPath(path)) !== directory) continue;
       isSame &&= await this.#probe.inspector?.hasOwnLength(file);
+      // This node's recent writes must still be there, and no record may follow the last of them.
       isSame &&= (await samples.areIntact()) && (await samples.areLast());
       // The directory may have been moved during the comparison.
       if (!(await this.#probe.names(path, file))) return undefined;

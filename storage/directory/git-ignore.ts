@@ -25,6 +25,7 @@ const IN_GROUP = ["wal-*.log*", "snapshot-*.data*", "snapshot-*.snap*", "copy-of
 const IN_NODE = [IGNORE_FILE, "node.json*", "_reserve*", "damaged-*", ...IN_GROUP.map((name) => `*/${name}`)];
 
 // A file is recognized by its exact text, so a release that changes a list must still know the earlier one.
+/** The patterns of the minimal file. The next two lists make the full files of a store and of `kvraft cluster`. */
 const SHORT_NAMES = [LOCK, "/secret"];
 const STORE_NAMES = [...SHORT_NAMES, `/${IGNORE_FILE}`, ...IN_NODE.map((name) => `/node-[0-9]*/${name}`)];
 const CLUSTER_NAMES = [...STORE_NAMES, "/cluster.json", "/members.json", "/node-[0-9]*.json", "/node-[0-9]*.log"];
@@ -97,6 +98,10 @@ function update(
 }
 
 const hidesData = (text: string): boolean => text === OF_STORE || text === OF_CLUSTER;
+/**
+ * Whether git may see files in the directory, because it lacks the ignore file of release 0.5.0, which hides
+ * everything.
+ */
 const isExposed = (directory: string): boolean => read(directory) !== OF_RELEASE_0_5;
 
 function ignoreFileText(heading: string, patterns: readonly string[]): string {

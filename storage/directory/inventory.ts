@@ -85,8 +85,8 @@ export class Inventory {
   }
 
   /**
-   * Whether each file in a directory has a recorded name and length. A missing file is no mismatch, because it proves
-   * no other writer; `findChanged` reports it. Call it between writes.
+   * Whether each file in a directory has a recorded name and length. A missing file is no mismatch, because it does not
+   * prove that another process has written there; `findChanged` reports it. Call it between writes.
    * @throws the disk's error
    */
   async matches(directory: string): Promise<boolean> {

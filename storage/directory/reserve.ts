@@ -37,6 +37,7 @@ export class Reserve {
   readonly #path: string;
   readonly #inner: Disk;
   #file: DiskFile | undefined;
+  /** Counts the shortages and the draws. A running `fill` stops when it changes. */
   #draws = 0;
   /** The bytes that unfinished snapshots have written, and so no longer need. */
   #snapshotBytes = 0;
@@ -137,6 +138,10 @@ export class Reserve {
     return done;
   }
 
+  /**
+   * Runs `step`, and repeats it after a draw from the reserve while it finds no space. `floor` returns the size that
+   * the reserve must keep. `bytes` is the size of the write, or 0 for an operation on a directory.
+   */
   #withRoom<T>(step: () => Promise<T>, floor = () => 0, bytes = 0, draws = 0): Promise<T> {
     return step().catch(async (error: unknown) => {
       if (!lacksSpace(error)) throw error;
@@ -220,7 +225,7 @@ function track(writes: Set<Promise<number>>, write: Promise<number>): Promise<nu
   return tracked;
 }
 
-/** A lock wraps the system's error, and the other calls throw it as it is. */
+/** `Disk.lock` wraps the system's error in a DiskFullError, and the other methods throw it as it is. */
 function lacksSpace(error: unknown): boolean {
   const { code } = (error instanceof DiskFullError ? error.cause : error) as NodeJS.ErrnoException;
   return code === "ENOSPC" || code === "EDQUOT";

@@ -18,7 +18,10 @@ export class WatchedLock implements DiskLock {
   readonly #disk: Disk;
   readonly #inspector: FileInspector;
   #lock: DiskLock | undefined;
-  /** Undefined if the first file could not be inspected even when it was new, so that its absence proves nothing. */
+  /**
+   * Whether the lock's file was a socket when it was created. It is undefined if the file could not be inspected even
+   * then, and `check` then does nothing.
+   */
   #isSocket: boolean | undefined;
   #retaking: Promise<void> | undefined;
   #isReleased = false;

@@ -14,7 +14,10 @@ const SAMPLE_BYTES = 32;
 const MAX_WRITES = 64;
 /** Samples that lie within this span take one read. */
 const MAX_SPAN_BYTES = 256 << 10;
-/** Fewer wrong bytes are bit rot, which a scrub repairs while the node serves. */
+/**
+ * A sample counts as overwritten if this many of its bytes differ. Fewer are bit rot, which a scrub repairs while the
+ * node serves.
+ */
 const MIN_WRONG_BYTES = 4;
 
 /** The first and the last bytes of a completed write. */

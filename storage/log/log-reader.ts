@@ -12,20 +12,26 @@ import type { Checksum, Row, StorageWrite } from "../types.js";
 
 /** Adjacent appends share an extent until it has this size, so that small entries are read many at a time. */
 const EXTENT_BYTES = 256 << 10;
-/** The cache holds its newest extent, whatever its size, and this much besides: enough for the other eight voters. */
+/**
+ * The cache holds its newest extent, whatever its size, and this much besides. A cluster has at most nine voters, so
+ * that is an extent for each follower, with room to spare.
+ */
 const CACHE_BYTES = 10 * EXTENT_BYTES;
-/** A small extent counts as this much, which bounds their number. */
+/** The cache charges each extent at least this many bytes, which bounds the number of cached extents. */
 const MIN_CACHED_BYTES = EXTENT_BYTES / 4;
 
 /** The records of a segment from offset `start` up to `end`. */
 export interface Extent {
+  /** The segment's number. Its `salt` seeds the checksums of its records. */
   readonly sequence: number;
   readonly salt: number;
   readonly start: number;
   end: number;
 }
 
-/** The rows of an extent, which may have grown beyond `end` since. */
+/**
+ * The entries (rows) of an extent by log index, as they were read up to offset `end`. The extent may have grown since.
+ */
 interface Loaded {
   readonly extent: Extent;
   readonly end: number;
@@ -35,6 +41,7 @@ interface Loaded {
 export class LogReader {
   readonly #directory: Directory;
   readonly #checksum: Checksum;
+  /** The extent of each entry, by log index. Its `base` is the last index that has been compacted. */
   readonly #extents: ChunkedArray<Extent>;
   #newest: Extent | null = null;
   /**
@@ -55,6 +62,7 @@ export class LogReader {
     const isAdjacent = extent?.sequence === written.sequence && extent.end === written.start;
     if (extent !== null && isAdjacent && extent.end - extent.start < EXTENT_BYTES) extent.end = written.end;
     else extent = this.#newest = written;
+    // A snapshot from another server (`isForeign`) replaces the entries that it covers.
     for (const { snapshot, isForeign } of writes) if (isForeign && snapshot !== null) this.forget(snapshot.index);
     for (const { firstIndex, rows } of writes) {
       for (let i = Math.max(0, this.#extents.base + 1 - firstIndex); i < rows.length; i++)

@@ -30,7 +30,10 @@ export class PagedReplay {
       : detached(row);
   }
 
-  /** Reads back the payloads that the engine needs in memory. Only the last hard state says which those are. */
+  /**
+   * Reads back the payloads that the engine needs in memory. `residentFrom` finds them from the hard state (`head`),
+   * whose final value is known only after the replay.
+   */
   async finish(state: StoredState): Promise<StoredState> {
     const first = (state.snapshot?.index ?? 0) + 1;
     const rows = [...state.rows];

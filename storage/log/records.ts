@@ -9,6 +9,7 @@ import { fieldsOf, NO_CHANGE, type Row, type StorageWrite } from "../types.js";
 
 /** The hard state and highest index at some point of the log. */
 export interface LogEnd {
+  /** The hard state, such as term and vote. */
   readonly head: Row | null;
   /** The highest index ever written or covered by an installed snapshot. */
   readonly lastIndex: number;
@@ -71,6 +72,7 @@ export function* encodeWrites(
     record.push([head, cutFrom, firstIndex, run]);
   };
   for (const { head, cutFrom, firstIndex, rows } of writes) {
+    // `cutFrom` is the index from which the write truncates the log, or 0 if it does not.
     if (head !== null || cutFrom > 0) begin(head, cutFrom, firstIndex);
     let index = firstIndex;
     for (const row of rows) {

@@ -145,6 +145,7 @@ export class Replay {
     for (const { offset, payload } of records) {
       const extent = { sequence, salt, start: offset, end: offset + frameBytes(payload.length) };
       const record = parseFrame(file, offset, () => decodeRecord(payload));
+      // Null is a revocation, which cancels the held record. Any other record makes the held one take effect.
       if (record !== null) this.#settle();
       this.#held = record?.needs ? { ...record, file, extent } : null;
       if (record?.needs === 0) this.#take(record, extent);

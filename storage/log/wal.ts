@@ -13,6 +13,7 @@ import { encodeBase, encodeSeal, type Base, type LogEnd } from "./records.js";
 /** One file of the log. */
 export interface Segment {
   readonly sequence: number;
+  /** A random number that seeds the checksums of the segment's records. */
   readonly salt: number;
   /**
    * The segment's size. In the active segment, this is the end of the last complete record and the next append offset.
@@ -49,7 +50,7 @@ export class Wal {
   /** The current hard state and highest index, for the base record of the next segment. */
   #end: LogEnd;
   #file: DiskFile;
-  /** No entry up to this index is retained. */
+  /** Compaction ignores `retainedAfter` for the entries up to this index. */
   #releasedTo = 0;
 
   constructor(directory: Directory, tools: WalTools, log: LogEnd & Pick<Wal, "segments" | "reader">, file: DiskFile) {
@@ -117,6 +118,7 @@ export class Wal {
     let { head, lastIndex } = this.#end;
     for (const write of writes) {
       head = write.head ?? head;
+      // A snapshot from another server (`isForeign`) may reach beyond the stored entries.
       const taken = write.isForeign && write.snapshot !== null ? write.snapshot.index : 0;
       lastIndex = Math.max(lastIndex, taken, write.firstIndex + write.rows.length - 1);
     }

@@ -10,6 +10,7 @@ export interface PendingWrite {
   /** Earlier writes that take effect together with this one's snapshot; see `foldIntoSnapshot`. */
   readonly folded?: readonly StorageWrite[];
   readonly done: (error: Error | null) => void;
+  /** The time at which the write was queued. */
   readonly since: number;
   readonly bytes: number;
 }
@@ -52,8 +53,9 @@ export function groupLength(queue: readonly PendingWrite[], groupBytes: number):
 }
 
 /**
- * Moves the last snapshot, if it is a local one, ahead of the entries that it does not cover. On a full disk, they may
- * fit only once it is saved. The writes keep their order, so a crash still leaves a prefix of them.
+ * Moves the last snapshot, if it is this server's own (not `isForeign`), ahead of the entries that it does not cover.
+ * On a full disk, those entries may fit only once the snapshot is saved. The writes keep their order, so a crash still
+ * leaves a prefix of them.
  *
  * For example, entries 5 to 9 wait, and then a snapshot up to 6. The result is 5 and 6, the snapshot, and 7 to 9.
  */

@@ -132,7 +132,8 @@ export async function survey(
 
 /**
  * Whether a segment needs none before it: the snapshot covers their entries, and its first record repeats the term and
- * the vote. Compaction removes segments by the same rule, but a copy made in two passes still has them.
+ * the vote. Compaction removes segments by the same rule, but a directory that was copied in two passes may still have
+ * the removed segments.
  */
 function canBeginLog({ version, frames: [base] }: ScannedSegment, snapshotIndex: number | undefined): boolean {
   if (version === 1 || base === undefined || snapshotIndex === undefined) return false;

@@ -14,6 +14,10 @@ import type { Row, StoredSnapshot, StoredState } from "../types.js";
  * data, ...
  */
 const Tag = { base: 0, hardState: 1, entries: 2, reset: 3 } as const;
+/**
+ * After the tag come [term, vote, last index] for `base`, [term, vote] for `hardState`, [first index, entries] for
+ * `entries`, and [index] for `reset`.
+ */
 type Step = readonly [tag: number, a: number, b: unknown, c: number];
 
 /** Replays a log of format version 1, which has no holes and is reset when a snapshot is installed. */

@@ -1,7 +1,7 @@
 // Verified reads of a snapshot file. The file has one checksum for all its data, which only a read of the whole file
 // can check. So the running checksum is kept in memory after each block, while the file is written or first read. Every
-// later read is checked against those, and bytes that the disk has changed never reach a follower, whichever release
-// that runs.
+// later read is checked against those, so bytes that the disk has changed never reach a follower, whichever release the
+// follower runs.
 //
 // If a block is damaged, the leader takes a new snapshot.
 
@@ -47,6 +47,7 @@ export class DataFile implements BlobFile {
   isOpen = true;
   /** Whether the file has been read for a follower since the last snapshot was saved. */
   wasRead = false;
+  /** Whether a reader on this server still needs the file, which must then stay open. */
   isPinned = false;
   /** Called by each read that finds wrong bytes. */
   onDamage: (error: CorruptLogError) => void = () => {};

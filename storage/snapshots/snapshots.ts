@@ -91,7 +91,7 @@ class NewSnapshot {
 
 /** Manages a directory's snapshots: the newest, those being written, and older ones still being sent to a follower. */
 export class Snapshots {
-  /** See `StorageOptions.lineageBarrier`. */
+  /** Stores whatever must be durable before a snapshot is. See `StorageOptions.lineageBarrier`. */
   beforeSave: (() => Promise<void>) | undefined;
   newest: StoredSnapshot | null;
   readonly #directory: Directory;
@@ -103,8 +103,8 @@ export class Snapshots {
   #incoming: NewSnapshot | null = null;
   #isReceiving = false;
   /**
-   * The snapshots whose first chunk `receive` has seen. A write is repeated after a full disk, but must not begin
-   * again.
+   * The snapshots whose first chunk `receive` has seen. After a full disk, the same chunk is passed again, which must
+   * not restart the transfer.
    */
   readonly #begun = new WeakSet<SnapshotBlob>();
   readonly #scratch = new WeakSet<NewSnapshot>();
@@ -189,7 +189,8 @@ export class Snapshots {
     const { index, about, data } = snapshot;
     const taken = this.#taken.find((one) => one.data === data);
     const file = taken ?? (await NewSnapshot.write(this.#directory, index, chunksOf(data)));
-    // A restore may unpin the file at any time, and the next transfer must not discard it then.
+    // The state machine may unpin the file at any time, when it has restored itself from it. The next transfer must not
+    // discard the file then.
     if (file === this.#incoming) this.#incoming = null;
     try {
       // A snapshot from another server has waited in memory since its checksum was verified.
