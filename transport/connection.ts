@@ -92,6 +92,7 @@ export class Connection implements DialOwner {
   #nextId = 0;
   #rpcTimer: TimerHandle | undefined;
   #maxRequestBytes: number;
+  /** The last failure that was logged, so that it is not logged again. */
   #reported = "";
 
   constructor(target: DialTarget, isEager: boolean, owner: ConnectionOwner) {
@@ -131,6 +132,7 @@ export class Connection implements DialOwner {
     return this.#unsent.length + this.#calls.size;
   }
 
+  /** Whether a client has sent no call for `idleMs`, and waits only for a background poll, if anything. */
   get isUnused(): boolean {
     const { role, limits, backgroundMethod } = this.#target;
     if (role !== "client" || this.#clock.now() - this.#usedAtMs < limits.idleMs) return false;
@@ -323,6 +325,7 @@ export class Connection implements DialOwner {
     // Decode the body even if the call has timed out, so that a server that sends garbage is disconnected.
     switch (kind) {
       case FrameKind.reply: {
+        // A connection that forwards a client's requests passes the replies on undecoded.
         const reply = this.#target.onBehalfOf === undefined ? decodeBody(body) : Buffer.from(body);
         this.#take(id)?.resolve(reply);
         return;

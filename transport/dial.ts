@@ -37,6 +37,7 @@ export interface DialTarget extends Endpoint {
   readonly name: string;
   /** The node id that the server must have, or "" to accept any. */
   readonly expectNodeId: string;
+  /** Whether to ask for one of the connections that a server at its limit reserves for operators. */
   readonly useReserve?: boolean | undefined;
   /** The client whose requests this connection forwards. Replies are then returned undecoded. */
   readonly onBehalfOf?: ClaimedCaller;
@@ -253,6 +254,7 @@ export class Dial implements ChannelOwner {
     const { role, clusterIdentity, host, port } = this.#target;
     const called = this.#called.clusterIdentity;
     const own = clusterIdentity();
+    // A cluster that was restored from a backup without an identity has a new one, which a client must not refuse here.
     if (called === own || (role === "client" && isNamedRestore(this.#called.instanceId))) return null;
     return identityRefusal(called, own, addressText({ host, port }));
   }

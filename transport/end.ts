@@ -113,9 +113,9 @@ export interface NodeEnd extends TcpEnd {
   /** Replaces all connections, so that a load balancer picks a node again. Pending calls resolve with null. */
   reconnect(): void;
   /**
-   * @internal Ends the reconnect backoff early, because the server is known to be up. Unless that finds a restarted
-   * server, it works only once per `backoffMaxMs`. So a peer that keeps calling, but cannot be reached, is not dialled
-   * in a tight loop.
+   * @internal Ends the reconnect backoff early, because the server is known to be up. Unless the new connection finds a
+   * restarted server, this works only once per `backoffMaxMs`. So a peer that keeps calling, but cannot be reached, is
+   * not dialled in a tight loop.
    */
   skipBackoff(): void;
   /** @internal Opens the bulk connection before its first use, if the main one is ready. */

@@ -35,7 +35,10 @@ interface ForwardedClient {
   /** The name under which the client counts against the shared limits. */
   readonly holder: string;
   readonly mayUseReserve: boolean;
-  /** Returns false while this node is unsure of the client's identity, in a way that the other node could not check. */
+  /**
+   * Returns false while this node's users may be stale, if the client's certificate has other names than its user's.
+   * The other node sees only the user's name, and so could not check those.
+   */
   readonly canVouch: () => boolean;
 }
 

@@ -51,6 +51,7 @@ export interface Hello {
   readonly name: string;
   /** The node id that the server must have, or "" to accept any. */
   readonly expectNodeId: string;
+  /** What the caller will prove: nothing, a shared secret, or a user's own secret. */
   readonly proving: Proving;
   /** The largest reply that the caller accepts. */
   readonly maxFrameBytes: number;
@@ -122,8 +123,8 @@ export function transcript(hello: Uint8Array, challenge: Uint8Array): Uint8Array
 const CLAIM_FIELDS = 4;
 const PEER_FIELDS = 2;
 /**
- * The positions in a hello. From `extra` on come a user's key, or a node's forwarded client (`ClaimedCaller`), instance
- * and address. The identity is last.
+ * The positions in a hello. From `extra` on, a user sends `nodesKey`. A node sends the client that it forwards for, if
+ * any (`ClaimedCaller`), then its instance id and its address. The cluster's identity is last.
  */
 const HelloAt = {
   minVersion: 1,

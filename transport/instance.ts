@@ -38,6 +38,7 @@ export function isNamedRestore(id: InstanceId | undefined): boolean {
  * would answer calls that are meant for the real cluster.
  */
 export function trialRefusal(id: InstanceId): RefusedError | null {
+  // The id of a trial restore begins with a minus sign.
   if (id?.startsWith("-") !== true) return null;
   const what = "this node belongs to a trial restore, which this client cannot tell from the real cluster";
   return new RefusedError("cluster", `${what}; to examine the trial, use a client of release 0.3.0 or later`);
@@ -50,7 +51,7 @@ export function isIdentityRefusal(error: unknown): boolean {
 
 /**
  * Returns the error with which two sides refuse each other, or null if they may talk. A side has no identity if it runs
- * an older release or has not learned it yet, and then the other checks must do.
+ * an older release or has not learned it yet, and then only the handshake's other checks apply.
  */
 export function identityRefusal(called: string | null, caller: string | null, address: string): RefusedError | null {
   if (called === null || caller === null || called === caller) return null;

@@ -132,6 +132,7 @@ export class Requests {
   readonly #sender: Sender;
   /** The connection's flow in the fair queue, or null for a node, whose requests bypass the queue. */
   readonly #flow: Flow | null;
+  /** The user or host to which this connection's memory is charged. */
   readonly #holder: string;
   /** The number and total size of the requests without a reply, queued ones included. */
   count = 0;
@@ -281,7 +282,8 @@ export class Requests {
       if (!(cause instanceof DecodeError)) throw cause;
       throw new FrameError(`the arguments of a request do not decode: ${cause.message}`, { cause });
     }
-    // Only decoding shows the number of values. Until here they are garbage, of one request at a time.
+    // Only decoding shows the number of values, so reserve again. If there is no room, the decoded values are dropped,
+    // and decoded again later. So only one request at a time uses heap that it has not reserved.
     if (!this.#reserveArguments(request, bytes)) return;
     endpoint.memory.change(request.bytes);
     const onReply = (reply: Uint8Array | RemoteError): void => {

@@ -69,6 +69,7 @@ export class Session implements ChannelOwner, CountedConnection {
   holder: string;
   /** The identity under which this caller's requests are forwarded, or null if they must not be. */
   #claim: ClaimedCaller | null = null;
+  /** Whether the caller has asked for one of the connections that a full server reserves for operators. */
   #asksForReserve = false;
   #userNames: readonly string[] | undefined;
   /** Executes this connection's requests. It is created when the first one arrives. */
@@ -270,7 +271,8 @@ export class Session implements ChannelOwner, CountedConnection {
     if (own === clusterIdentity) return null;
     const isOldClient = role === "client" && protocol < IDENTITY_VERSION;
     if (isOldClient) return trialRefusal(endpoint.instanceId());
-    // Only the client can tell whether such a restore is one of its cluster.
+    // A cluster that was restored from a backup without an identity has a new one. Only the client can tell whether
+    // that is a restore of its own cluster.
     if (role === "client" && onBehalfOf === undefined && isNamedRestore(endpoint.instanceId())) return null;
     return identityRefusal(own, clusterIdentity, addressText(advertised));
   }

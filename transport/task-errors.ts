@@ -5,7 +5,7 @@ import type { Logger } from "./logger.js";
 
 /**
  * The policy for an error that escapes from background work. Once `signal` has stopped the work, the error is dropped.
- * Otherwise it is logged: as a warning if this package has foreseen it, and as an error if not.
+ * Otherwise it is logged: as a warning if it is a KvraftError, which this package has foreseen, and as an error if not.
  */
 export function reportTo(
   { logger, group }: { readonly logger: Logger; readonly group?: string | undefined },

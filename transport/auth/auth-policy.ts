@@ -62,7 +62,10 @@ export interface AuthPolicy {
   readonly timeOfDay: () => number;
   /** The ids of the other nodes. If undefined, any node id is accepted. */
   readonly members?: readonly string[] | undefined;
-  /** Whether every numeric id is a node's. Other names are not, or a user's certificate would pass for a node's. */
+  /**
+   * Whether any numeric id is accepted as a node's, in place of `members`. Other names are refused, or a user's
+   * certificate would pass for a node's.
+   */
   readonly anyNodeId?: boolean | undefined;
   /** The known users. By default, every authenticated caller is a client. */
   readonly users?: Users | undefined;
@@ -106,6 +109,7 @@ export function authMethodsFor(
     const caller = onBehalfOf === undefined ? ({ role: "node", name } as const) : confirm(onBehalfOf, authPolicy);
     return credentials.map((credential) => ({ credential, caller }));
   }
+  // The caller says that it will prove a user's own secret, and not a shared one.
   if (proving === "user" && secret !== undefined) {
     if (!mayAccept(authPolicy.users)) throw notCurrent();
     const user = authPolicy.users?.find(name);

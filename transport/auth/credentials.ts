@@ -132,8 +132,9 @@ const MISREAD_UTF16 = /^\ufffd{0,2}\0?([\t-~]\0)+[\t-~]?$/;
 
 /**
  * Returns the spellings of a secret that a node accepts: as given, with or without a line end, and from a UTF-16 file.
- * A variable keeps the line end that a file loses, and secret files are read as UTF-8. Callers use their secret
- * unchanged, because older nodes accept only that and users' secrets derive from it.
+ * They arise because a secret keeps its line end in an environment variable but not in a file, and because a file in
+ * UTF-16 is read as UTF-8. Callers use their secret unchanged, because older nodes accept only that and users' secrets
+ * derive from it.
  */
 export function spellingsOf(secret: string | Uint8Array): (string | Uint8Array)[] {
   if (typeof secret !== "string") return [secret];

@@ -103,8 +103,8 @@ export class Keyring {
   }
 
   /**
-   * Returns the keys with which a node authenticates to users. `sealed` are the cluster's retired keys. It needs a
-   * secret.
+   * Returns the keys with which a node authenticates to users. `sealed` are the encrypted signing keys of the nodes'
+   * earlier secrets. The keyring must have a secret.
    */
   signingKeys(sealed = NO_SEALED_KEYS): SigningKeys {
     if (this.#signingKeys?.secrets !== this.#secrets || this.#signingKeys.sealed !== sealed) {

@@ -49,8 +49,8 @@ export class UserPasswords {
   }
 
   /**
-   * Returns the verifier that a secret matches, if any. It takes up to a millisecond, also without one, to hide which
-   * users exist.
+   * Returns the verifier that a secret matches, if any. A verifier is the public key of a user's secret. The check
+   * takes up to a millisecond even if there is no verifier, to hide which users exist.
    */
   verify({ seed }: UserSecret, verifiers: readonly Uint8Array[]): Uint8Array | undefined {
     const derived = verifierOf(seed);
@@ -67,7 +67,7 @@ export class UserPasswords {
 export function deriveKey(secret: Secret, purpose: string, withClientSecret = false): Buffer {
   const plain = (bytes: Bytes): Bytes => (typeof bytes === "string" ? lineOf(bytes) : bytes);
   const own = secretOfNodes(secret);
-  // If only the exact spelling grants a node's rights, the clients know the plain one.
+  // If the two secrets differ only in spelling, such as a line end, clients know the plain form. So use the exact one.
   const hmac = createHmac("sha256", nodeSpellings(secret).length === 1 ? own : plain(own)).update(
     `key for ${purpose}\n`,
   );

@@ -48,7 +48,7 @@ export class SigningKeys {
     return this.#retiredSeeds().size > 0;
   }
 
-  /** Whether a public key derives from the current secret, in any spelling. */
+  /** Whether a public key derives from the current secret in any spelling, such as with or without a line end. */
   isCurrent(publicKey: Uint8Array): boolean {
     return this.#currentSeedOf(publicKey) !== undefined;
   }

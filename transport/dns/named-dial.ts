@@ -14,7 +14,10 @@ import type { NameCache, WatchedName } from "./name-cache.js";
 
 /** How long an attempt waits for a lookup before it relies on the previous one. A healthy resolver answers sooner. */
 const HEAD_START_MS = 50;
-/** The head start for a client that could not tell its own cluster from another one at an outdated address. */
+/**
+ * The longer wait for a lookup, for a client that could not tell its own cluster from another one at an outdated
+ * address.
+ */
 const CAUTIOUS_HEAD_START_MS = 1000;
 
 /** The addresses at which a connection's earlier attempt has met a wrong server after a slow lookup. */
@@ -86,8 +89,8 @@ export class NamedDial implements DialOwner {
     if (this.#dial === null) return;
     this.#dial = null;
     if (this.#isReady) return this.#owner.onLost(error);
-    // An old address may have gone to another machine. A refusal can fail a client's calls, so the lookup must confirm
-    // the address.
+    // An old address may have gone to another machine. A refusal can fail a client's calls, so it is not reported yet:
+    // `#onAnswer` dials again once the lookup has finished.
     const isRefusal = error instanceof RefusedError && error.reason !== "busy";
     if (isRefusal && !this.#hasAnswer && this.#name.error() === null) return;
     this.close(this.#explain(error));

@@ -20,15 +20,16 @@ const inMicrotask = (fn: () => void): void => void SETTLED.then(fn);
 /** The frame id of a ping and of its pong. An unsolicited pong has id 0. */
 const PING = 1;
 /**
- * A client's idle connection asks to become dormant with this ping id, and the server agrees with the next one. Both
- * sides then stop their keep-alive timers until either sends something. An older server echoes the id, so the pings go
- * on.
+ * A client's idle connection asks to become dormant with the ping id `ASK_DORMANT`, and the server agrees with the pong
+ * id `GRANT_DORMANT`. Both sides then stop their keep-alive timers until either sends something. An older server echoes
+ * the id, so the pings go on.
  */
 const ASK_DORMANT = 2;
 const GRANT_DORMANT = 3;
 /** A dormant client pings after this many intervals. An interval is at most a third of the server's idle timeout. */
 const DORMANT_PINGS = 20;
 const DORMANT_IDLE_TIMEOUTS = Math.ceil(DORMANT_PINGS / 3);
+/** The largest factor by which one ping can raise the estimated round-trip time. */
 const ROUND_TRIP_RISE = 1.05;
 
 /** The unlimited memory budget of channels whose buffers are not accounted for. */

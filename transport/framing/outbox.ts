@@ -2,7 +2,8 @@ import type { Socket } from "../../runtime/index.js";
 import { HEAD_BYTES, PREFIX_BYTES } from "./frames.js";
 
 /**
- * Frames are copied into slabs, which double up to the second size. A payload above a quarter of that is not copied.
+ * Frames are copied into slabs, whose size doubles from `FIRST_SLAB_BYTES` up to `SLAB_BYTES`. A payload above
+ * `LARGE_BYTES` is not copied.
  */
 const FIRST_SLAB_BYTES = 512;
 const SLAB_BYTES = 32 << 10;

@@ -133,6 +133,7 @@ export class FairQueue {
   /** The load at which the admission window is resized at once, instead of at the next periodic sample. */
   #resizeAt = MIN_WINDOW;
   #samples = 0;
+  /** The number of the current generation of `Load`. */
   #age = 0;
   /** The virtual time of the most recently dispatched user. */
   #dispatchedTime = 0;
@@ -192,6 +193,7 @@ export class FairQueue {
   /** Stops counting a request as load, because from now on it only waits for an event, as a long poll does. */
   park(flow: Flow, request: QueuedRequest): void {
     this.#remove(flow, request);
+    // This keeps `end` from subtracting the request's cost a second time.
     request.age = -Infinity;
     if (this.#waiting.size > 0) this.#dispatch(flow);
   }

@@ -8,7 +8,10 @@
 
 import { Shares } from "../../runtime/index.js";
 
-/** The fractions of the heap for each kind of reservation. With their reserves they take about a quarter of it. */
+/**
+ * The fractions of the heap for each kind of reservation. With the extra room that each `Shares` keeps beyond its
+ * limit, they take about a quarter of the heap.
+ */
 const CALLS_FRACTION = 1 / 12;
 const REQUESTS_FRACTION = 1 / 16;
 const RESPONSES_FRACTION = 1 / 16;
@@ -172,8 +175,8 @@ export class Reservation {
   }
 
   /**
-   * A size above three quarters of the limit counts as that much: it must fit some time, but not beside another such
-   * one.
+   * A size above three quarters of the limit is charged as three quarters. So even the largest call fits eventually,
+   * but two such calls never run together.
    */
   #chargeOf(bytes: number): number {
     return bytes <= COVERED_BYTES ? 0 : Math.ceil(Math.min(bytes, 0.75 * this.#shares.limit));
