@@ -291,7 +291,8 @@ export class KvClient implements AsyncDisposable {
     const { clock } = this.#runtime;
     const deadline = clock.now() + timeoutMs;
     const { id: before, preferredLeaders = [] } = await this.#leader(deadline, null);
-    // A leader with a preference must hear of the request, or it would hand over all the same.
+    // With `preferredLeaders`, a leader must get even a request that names itself, or it would still hand over to a
+    // preferred node.
     if (target === before && preferredLeaders.length === 0) return before;
     const request: TransferRoute["request"] = async (retry) => {
       const leftMs = deadline - clock.now();

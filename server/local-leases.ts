@@ -7,8 +7,8 @@ import type { ClientEnd } from "../labrpc/internal.js";
 import { KvraftError } from "../runtime/index.js";
 
 /**
- * Whether an earlier `openStore` has granted this lease. A lease of etcd's API has an owner, whatever its id. A shared
- * store uses ordinary ids, because its holders outlive it.
+ * Whether an earlier `openStore` has granted this lease. Such a lease has a special id and no owner. A lease of etcd's
+ * API may have such an id too, but has an owner. A shared store uses ordinary ids, because its holders outlive it.
  */
 export const isOfClosedStore = ({ id, owner }: Granted): boolean => isLocalLeaseId(id) && owner === undefined;
 

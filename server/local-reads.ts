@@ -9,9 +9,9 @@ import type { NodeShardServer } from "../shards/internal.js";
 import type { Group } from "./group/group.js";
 
 /**
- * A loop of reads that are answered at once would starve the timers that renew locks and expire keys. So after this
- * long, one read is sent, which lets the event loop turn. The count bounds such a time slice under a clock that stands
- * still meanwhile, such as a virtual one.
+ * A loop of reads that are answered at once would starve the timers that renew locks and expire keys. So after
+ * `SLICE_MS`, one read is sent as an ordinary request, which lets the event loop turn. `SLICE_READS` bounds such a time
+ * slice under a clock that stands still meanwhile, such as a virtual one.
  */
 const SLICE_MS = 1;
 const SLICE_READS = 1024;
@@ -37,6 +37,7 @@ export class LocalReads {
 
   /** Returns the result of a get, an entry or a page of a list, or undefined if the query must be sent. */
   readonly answer = (query: Query): QueryResult | undefined => {
+    // A query that is a plain string is a get of that key.
     const isOfKeys = typeof query === "string" || query[0] === QueryKind.entry || query[0] === QueryKind.list;
     if (!isOfKeys || !this.#hasTime()) return undefined;
     const server = this.#server;

@@ -180,6 +180,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
   async changeUsers(given: UserCommand): Promise<boolean> {
     const group = this.#groupOfUsers;
     const { service } = this.#parts.group(group);
+    // For a removal, this is the newer form of the command, after which the cluster remembers the name. Otherwise null.
     const removal = rememberedRemoval(given);
     // A replica that lags may show too low a version, with which a change would be refused or a removal not remembered.
     if (service.versions.cluster < versionOf(removal ?? given)) await this.#parts.access.untilCurrent();

@@ -1,5 +1,6 @@
 // `openStore`, the embedded key/value store. It runs a cluster of one node without a port, and returns a Clerk (the
-// key/value client) that closes the node when it is closed. With `shared: true`, the folder shared/ takes over.
+// key/value client) that closes the node when it is closed. With `shared: true`, several processes use one directory,
+// which server/shared/ implements.
 
 import { fileURLToPath } from "node:url";
 
@@ -131,7 +132,7 @@ export async function openStore(given: GivenOptions = {}): Promise<Store> {
   const timeoutMs = defaultTimeoutOf(options);
   if (options.shared === true) return openSharedStore(options, timeoutMs);
   const { dataDir } = options;
-  // A fake time must not reach a disk, where it would outlast the test.
+  // Only a store in memory follows a test's fake timers. A fake time on a disk would outlast the test.
   const runtime = options.runtime ?? {
     ...(dataDir === undefined ? followingRuntime() : realRuntime()),
     [Internal.runningJobs]: new Map(),

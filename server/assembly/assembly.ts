@@ -61,6 +61,7 @@ import { OwnClients } from "../parts/own-clients.js";
 import { isListed, startGroup } from "./start-group.js";
 import { startTask, tasksOf } from "./tasks.js";
 
+/** The share of a close's time that is kept for finishing the requests in flight. */
 const DRAIN_FRACTION = 0.3;
 const CLERK_CLOSE_MS = 500;
 /** How long a node waits for the cluster to accept the replacement of a peer that has asked for it. */
@@ -138,6 +139,7 @@ export class Assembly implements NodeParts {
       pings: () => this.peers.pings(),
     });
     this.startedAt = this.runtime.clock.now();
+    // Disconnects the callers of a user that has been changed or removed.
     const dismissals = new Dismissals(this.runtime.clock, () => this.#transport);
     const isCurrent = (): boolean => !dismissals.arePending && this.groups.get(USERS_GROUP)?.service.isCurrent === true;
     const onUserChange = (name: string): void => {
@@ -216,6 +218,7 @@ export class Assembly implements NodeParts {
     return this.#ownClients;
   }
 
+  /** `hasPort` is false for the node of an embedded store, which does not listen. */
   async start(hasPort: boolean): Promise<void> {
     const { config, files, logger } = this;
     try {
@@ -223,7 +226,7 @@ export class Assembly implements NodeParts {
       const openEtcdPort = config.etcd && (await loadEtcdPort(config, config.etcd, this.options.openEtcdFront));
       const identity = await files.openIdentity();
       this.#peers = new Peers(config, this.transportOptions, identity);
-      // A store without a port has no use for members.
+      // An embedded store never changes its members, so it does not start the hidden system group, which records them.
       const names = [...config.groups, ...Object.keys(this.stateMachines)].filter(
         (name) => hasPort || isListed(this, name),
       );

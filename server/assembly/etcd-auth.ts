@@ -14,7 +14,8 @@ export function authHostOf({
   const hasTls = (config.etcdTls ?? config.tls) !== undefined;
   const hasOwnAuthority = config.etcdTls?.hasOwnAuthority === true;
   const allowsPassword = config.etcd?.allowsPassword === true;
-  // With a secret, the native port does not take a certificate alone for a node either.
+  // A node's certificate counts here only if the port uses the nodes' certificate authority and the cluster has no
+  // secret. With a secret, a certificate alone does not prove a node on the native port either.
   const acceptsNodes = !hasOwnAuthority && config.secret === undefined;
   return {
     clusterId: config.clusterId,

@@ -32,8 +32,8 @@ type EtcdParts = StatusParts &
   >;
 
 /**
- * Loads the module, before the node has timers that the pause could upset. Returns a function that opens the port once
- * the groups and the listener are open, and that throws ListenError.
+ * Loads the module etcd/. Loading blocks the event loop, so it comes before the node sets its timers. Returns a
+ * function that opens the port once the groups and the listener are open, and that throws ListenError.
  * @throws UnsafeBindError
  */
 export async function loadEtcdPort(

@@ -16,7 +16,8 @@ import { clusterStatus } from "../parts/node-status.js";
 
 export const FILE_CHECK_MS = 1000;
 /**
- * The peers may have lost their files at the same moment, so their health counts only after they would have noticed.
+ * With `replaceLostData`, a node without files stops for a fresh copy if a majority is healthy. It first waits this
+ * long, because the peers may have lost their files at the same moment, and not have noticed yet.
  */
 const REPLACE_AFTER_MS = 5000;
 /** A close without a timeout waits this long for a repair. */
@@ -60,6 +61,7 @@ export class GoneFiles {
     const ended = new AbortController();
     const { signal } = ended;
     const repair = async (): Promise<void> => {
+      // A string is the path of a segment or lock that is still missing, so nothing can be repaired.
       if (typeof (await files.watch.relock()) === "string") return;
       await this.#scrubbing;
       const changed = await files.watch.findChanged();
@@ -89,7 +91,10 @@ export class GoneFiles {
     }
   }
 
-  /** The scrub runs in the background, because it may have to wait for a later check. */
+  /**
+   * Scrubs the data files that two checks in a row have found changed. The scrub runs in the background, because its
+   * disk operations may wait until a later check finds missing files again.
+   */
   async #checkOthers(): Promise<void> {
     if (this.#scrubbing !== undefined) return;
     const changed = await this.#node.files.watch.findChanged();

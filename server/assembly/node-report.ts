@@ -14,7 +14,8 @@ import { clusterStatus, type StatusParts } from "../parts/node-status.js";
 type ReportParts = StatusParts & Pick<NodeParts, "transportOptions" | "shutdown" | "clients" | "group">;
 
 /**
- * The page gives up after five seconds, and a report waits for the peers, the shard map and the shard groups in turn.
+ * The timeout of each step of a report, which asks the peers, the shard map and the shard groups in turn. All must fit
+ * into the five seconds after which the dashboard gives up.
  */
 const TIMEOUT_MS = 1000;
 

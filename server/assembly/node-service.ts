@@ -34,7 +34,7 @@ export interface NodeActions {
   transferOnce(request: NodeTransfer): Promise<void>;
   snapshot(group: string): Promise<void>;
   /**
-   * Begins a comparison of the replicas in every group, and returns the index of each one's entry.
+   * Logs an entry in every group at which its replicas compare their states. Returns each entry's index, by group.
    * @throws UnavailableError
    */
   beginComparisons(): Promise<Record<string, number>>;
@@ -108,7 +108,8 @@ export function makeNodeService(node: NodeActions, access: Access, rotation: Pic
         throw new InvalidArgumentError("malformed request: expected a group name, a shard group and a boolean");
       const group = checkGroup(given);
       const what = `${dryRun ? "check" : "admit"} shard group ${quote(group.name)} at ${clip(JSON.stringify(group.servers), 500)}`;
-      // An admission waits for another cluster, so it passes through the queue of operator commands without holding it.
+      // Operator commands run one at a time, and an admission waits for another cluster. So only an empty command takes
+      // its turn in that queue, and the admission runs afterwards.
       return toReply(null, async () => {
         await access.operate(caller, `begin to ${what}`, () => Promise.resolve(), { isCheap: true });
         return { admission: await node.admitGroup([mapGroup, group, dryRun]) };

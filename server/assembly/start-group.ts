@@ -38,6 +38,7 @@ export function startGroup(node: GroupParts, group: string, admission: Admission
   const listed = isListed(node, group);
   const endOf = (member: Member): ClientEnd =>
     admission.end(peers.endOf(member, group), member, peers.callerEndOf(member.id, group));
+  // Whether this node is forbidden to begin the group with the cluster's first members (`identity.founders`).
   const isFenced = (): boolean => node.system.starts.isFenced(group);
   const announcePause = (): void => {
     for (const id of peers.ids) void peers.call(id, `${PREFERENCE_SERVICE}.Pause`, group);
@@ -92,7 +93,10 @@ export function startGroup(node: GroupParts, group: string, admission: Admission
   return node.files.adopt(started, (given ?? maxRaftState) !== -1, isByDefault);
 }
 
-/** Drops an unlisted group's calls below the cluster version that has members, because a peer may lack the group. */
+/**
+ * Drops the calls of the hidden system group until the cluster version supports changes of members. Before that, a peer
+ * may run a release without the group.
+ */
 function fromMembersVersion(view: ClusterView, end: ClientEnd): ClientEnd {
   const isAwake = (): boolean => supports(view.reachedVersion(), "memberChanges");
   return { ...end, call: (method, args, hint) => (isAwake() ? end.call(method, args, hint) : Promise.resolve(null)) };

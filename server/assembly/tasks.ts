@@ -65,8 +65,8 @@ interface Start {
 }
 
 /**
- * Returns the node's background tasks, in the order in which they start. A reaction to an event, such as a rebuild or
- * an inquiry, is not listed: it starts with the event, and shares only the policy for errors, `reportTo`.
+ * Returns the node's background tasks, in the order in which they start. A reaction to an event, such as the rebuild of
+ * a diverged replica, is not listed: it starts with the event, and shares only the policy for errors, `reportTo`.
  */
 export function tasksOf(node: TaskParts, start: Start): (Task | false | null | undefined)[] {
   const { hasPort, joining, reports, userTable } = start;

@@ -23,6 +23,7 @@ export function auditLeases(name: string, group: GroupStore, log: AuditLog): Ste
 
 /** Describes a command if it revokes a lease that the caller does not own. */
 function foreignRevocation(command: WriteOp | ShardCommand, group: GroupStore, caller: Caller): string | null {
+  // In a sharded store, an operation comes wrapped in a `routed` command that names its shard.
   const routed = command[0] === ShardKind.routed ? command : undefined;
   const op = routed?.[RoutedAt.inner] ?? command;
   if (op[0] !== OpKind.revoke && op[0] !== OpKind.etcdRevoke) return null;

@@ -37,6 +37,7 @@ function failureOf(write: WriteOp | null, answer: unknown): string | null {
   if (typeof answer === "string") return answer === Outcome.done ? null : answer;
   if (write === null || !Array.isArray(answer)) return null;
   if (isRefusal(answer)) return "refused";
+  // A `putIf` has taken effect only if the second field of its result is positive.
   const [, effect] = answer as number[];
   const isUnchanged =
     write[0] === OpKind.transaction

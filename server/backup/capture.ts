@@ -18,8 +18,8 @@ export interface Capturable {
 }
 
 /**
- * Freezes a state, and returns the bytes of its snapshot. The store's is copy-on-write, so it costs only what later
- * writes replace. A state machine without `hasStableSnapshots` is copied at once.
+ * Freezes a state, and returns the bytes of its snapshot. A key/value store's snapshot is copy-on-write, so it costs
+ * only what later writes replace. A state machine without `hasStableSnapshots` is copied at once.
  */
 export function buffersOf(state: Capturable): Iterator<Uint8Array, undefined> {
   const chunks = state.snapshot();
@@ -68,6 +68,7 @@ export class Capture {
 
 /** Yields the buffers of `joinChunks(chunks)`, but takes each chunk only when it is needed. */
 function* joinLazily(chunks: Iterable<Uint8Array>): Generator<Uint8Array, undefined> {
+  // `joinChunks` returns a start mark, the framed chunks, and an end mark.
   const [start, end] = joinChunks([]) as [Uint8Array, Uint8Array];
   yield start;
   for (const chunk of chunks) yield* joinChunks([chunk]).slice(1, -1);

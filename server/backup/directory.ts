@@ -139,6 +139,7 @@ async function* partsOf(
       yield { type: "header", header: i === 0 && clusters.length > 1 ? { ...header, isSharded: true } : header };
       for (const { name, snapshot, entries, files } of groups) {
         const index = snapshot?.index ?? 0;
+        // The first field of a snapshot's metadata is its term or ballot.
         const term = (snapshot?.about[0] as number | undefined) ?? 0;
         const group = { name, kind: kinds.get(name) as GroupKind, index, term };
         let next = index + 1;
@@ -261,8 +262,8 @@ async function readCluster(
 }
 
 /**
- * Truncates a salvaged log at an entry of an earlier term or ballot than its snapshot. The record that truncated it may
- * be the lost one.
+ * Truncates a salvaged log at an entry of an earlier term or ballot than its snapshot. Such an entry is stale, and the
+ * record that truncated it may be the one that was lost.
  */
 function withoutStale(state: StoredState): StoredState {
   const term = Number(state.snapshot?.about[0] ?? 0);

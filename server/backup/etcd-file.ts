@@ -20,7 +20,10 @@ export interface EtcdFile {
   readonly database: EtcdDatabase;
   readonly contents: EtcdContents;
   readonly jobs: readonly Job[];
-  /** Yields the chunks of the store's snapshot, for the node with this index among `count`. */
+  /**
+   * Yields the chunks of the store's snapshot, for the node with this index among `count`. `rebase` gives the store a
+   * new first revision, and null keeps etcd's revisions.
+   */
   chunks(rebase: Rebase | null, node: { index: number; count: number }): AsyncIterable<Uint8Array>;
 }
 

@@ -24,8 +24,8 @@ export function revisionOfClock(nowMs: number, known: number): number {
 }
 
 /**
- * A backup cannot know of restores that followed it. Returns the warning that keeps an operator from going back to the
- * small scale.
+ * Returns a warning about revisions that could fall. A backup does not show whether a later restore has moved its store
+ * to the large scale, so restoring it could take the store back to the small one.
  */
 export function scaleWarning(floor: number, nowMs: number): string {
   if (floor >= SMALL_LIMIT) {
@@ -36,13 +36,14 @@ export function scaleWarning(floor: number, nowMs: number): string {
   return `if the old cluster had revisions of 16 digits, from a restore after this backup was taken, ${advice}`;
 }
 
-/** Returns the floor for a backup with this highest number and this cluster version. */
+/** Returns the floor for a backup of this cluster version, whose highest revision, version or epoch is `known`. */
 export function floorAt(nowMs: number, known: number, clusterVersion: number): number {
   return Math.max(known + 1, lowestFloorAt(nowMs, known, clusterVersion));
 }
 
 /** Returns the floor that the time of day alone gives, on the scale of such a backup. */
 export function lowestFloorAt(nowMs: number, known: number, clusterVersion: number): number {
-  // Release 0.2.0 may have restored a backup of a lower version before, on its own scale.
+  // A backup of a lower cluster version gets the large scale, because release 0.2.0 may already have restored it on
+  // that scale.
   return revisionOfClock(nowMs, supports(clusterVersion, "scaledRestoreFloor") ? known : Infinity);
 }

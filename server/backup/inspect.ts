@@ -159,6 +159,7 @@ function inspectGroup(replayed: Replayed, { stores }: ReplayedCluster, group: Gr
   const { bytes: _, ...store } = replayed.contentsOf(found);
   const inspected = { ...group, store };
   const { enrollment, mapOf, slots } = found.store;
+  // The group has neither joined a sharded store nor holds a shard map.
   if (enrollment === null && !mapOf) return inspected;
   const isCovered = !replayed.isForeign(found);
   const kept = replayed.sharded?.shardsOf(found.store) ?? [];

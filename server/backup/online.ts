@@ -65,8 +65,8 @@ const RETRY_MS = 100;
 const ATTEMPT_MS = 3000;
 const CLOSE_MS = 1000;
 /**
- * Old nodes alone must have answered this many rounds before the backup is refused, because new ones may still be
- * connecting.
+ * The backup is refused after this many rounds in which only nodes of a release without online backup have answered.
+ * One round is not enough, because newer nodes may still be connecting.
  */
 const OLD_ROUNDS = 5;
 /** The refusals after which another node, or the same one later, may accept the request. */
@@ -107,7 +107,7 @@ class Download {
   #route: BackupRoute;
   readonly #options: CallOptions;
   readonly #onLoss: (warning: string) => void;
-  /** A replica that is rebuilt needs the leader's state. */
+  /** Set if the copy rebuilds a replica. It must then come from the leader, and not from another node's memory. */
   #needsLeader = false;
   readonly #requestTimeoutMs: number;
   readonly #progress: ReturnType<typeof progressOf>;
@@ -304,7 +304,8 @@ class Download {
       if (isLast) await this.#release();
       this.#progress(name, piece.bytes.length, this.#totalBytes);
       yield piece.bytes;
-      // The file's own checksum has been computed by now, so the bytes were never without one.
+      // The piece is verified only after the backup file's own checksum covers it, so that no damage can slip in
+      // between.
       crc = extendChecksum(crc, piece.bytes);
       if (crc !== expected) throw damagedInTransit(id, name);
     }
@@ -319,6 +320,7 @@ class Download {
     let leader: number | null = null;
     let busy: KvraftError | null = null;
     let lastCopy: KvraftError | null = null;
+    // The nodes whose files are gone, each with the last log index that it has applied in memory.
     const memoryIndexes = new Map<number, number>();
     for (let oldRounds = 0; clock.now() < deadline; await this.#backOff()) {
       const untried = new Set(this.#route.ids());

@@ -15,6 +15,7 @@ export interface ShardRole {
   /** The id of the store that the group has joined, and its name there. */
   readonly member: readonly [store: string, name: string] | null;
   readonly mapAddress: string;
+  /** The shards that the group serves. A shard's epoch rises with each of its moves. */
   readonly serving: readonly (readonly [shard: number, epoch: number])[];
 }
 

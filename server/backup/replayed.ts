@@ -35,6 +35,7 @@ export interface ReplayedStore extends Pick<LoadedStore, "damagedKey"> {
   readonly clusterVersion: number;
   /** The highest revision, version or epoch that the group has given out. */
   readonly highestNumber: number;
+  /** The group's contents outside any shard. */
   readonly plain: StoreContents;
   readonly shards: ReadonlyMap<number, StoreContents>;
   /** Loads the group again. @throws InvariantError if the second pass has not asked for it. */
@@ -85,7 +86,7 @@ class ClusterReader implements Omit<ReplayedCluster, "members"> {
     const sizes = { lastIndex: index + entries.length, snapshotBytes: snapshot?.length ?? 0, entries: entries.length };
     this.groups.push({ name, kind, ...sizes });
     const { isSharded, groups: names } = this.header;
-    // The only group with data need not make room for another.
+    // If this is the backup's only group with data, it stays in memory for the second pass, and is not spooled to disk.
     const isOnly = isFirstCluster && !isSharded && names.every((each) => each === name || each === USERS_GROUP);
     if (kind === "system") this.system ??= await replaySystem(group);
     else if (kind === "kv") {

@@ -2,8 +2,9 @@
 //
 // A node must never start on half of a restore, nor on an empty directory beside full ones. So each directory first
 // gets a node.json that no release accepts. Then all logs are written, and only then the real node.json files. A
-// restore that fails removes what it wrote, and one that finds the remains of a crashed restore replaces them. It keeps
-// the directories that the crashed restore had finished, because nodes may have run on them since.
+// restore that fails removes what it wrote, and one that finds the remains of a crashed restore replaces them. If the
+// crashed restore had finished some directories, the new one fails and leaves them alone, because nodes may have run on
+// them since.
 
 import { basename, dirname } from "node:path";
 
@@ -215,6 +216,7 @@ async function writeGroup(cluster: NewCluster & WriteContext, dir: string, group
   try {
     storage.load();
     const term = entries.at(-1)?.[0] ?? group.term;
+    // The hard state: the term or promised ballot, and no vote.
     const head: Row = [term, null];
     if (index > 0) {
       const data = await (storage as Required<typeof storage>).take(index, pieces());

@@ -29,6 +29,7 @@ export interface FirstState {
 }
 
 const FIRST_TERM = 1;
+/** The suffix of the key in which a periodic job (`Clerk.every`) records its last completed period. */
 const PROGRESS_KEY = "/.last";
 const PIECE_BYTES = 1 << 20;
 const NO_DATA = new Uint8Array(0);
@@ -114,7 +115,10 @@ function* framed(chunks: Iterable<Uint8Array>): Generator<Uint8Array> {
 export interface LoadedStore {
   readonly store: GroupStore;
   readonly clusterVersion: number;
-  /** The first key that the log compares with damaged text. The replay may then have lost writes. */
+  /**
+   * The first key for which a logged comparison holds text that an old release has damaged. The replay may then have
+   * lost writes.
+   */
   readonly damagedKey: string | undefined;
   /** Returns the group's first state, in which `state` is the snapshot of the store. */
   beginWith(state: () => Iterable<Uint8Array>): FirstState;

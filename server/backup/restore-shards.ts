@@ -77,8 +77,8 @@ export const serversOf = ({ nodes = [] }: PlacedCluster): string[] => nodes.map(
 /** Returns the groups as the new map lists them. `identities` has the new identity of each cluster. */
 export function groupsAt(placed: readonly PlacedCluster[], identities: readonly string[]): Map<string, ShardGroup> {
   const groups = new Map<string, ShardGroup>();
-  // A cluster that had no identity may go on with a release that shows none. The map's leader records it after the
-  // upgrade.
+  // If a cluster had no identity in the backup, it may go on with a release that shows none. So the map omits its
+  // identity, and the map's leader records that after the upgrade.
   const hadIdentity = (each: PlacedCluster | undefined): boolean => each?.cluster.header.clusterIdentity !== undefined;
   for (const [i, each] of placed.entries()) {
     const { clusterId } = each;

@@ -83,7 +83,8 @@ function isOfStore({ sharded, clusters, clusterVersion }: Replayed, running: Run
   if (sharded?.state.placements.length !== placements.length) return false;
   if (stores.find((each) => each.store === sharded.mapGroup)?.name !== running.group) return false;
   if (header.clusterIdentity !== undefined) return header.clusterIdentity === running.clusterIdentity;
-  // As for clients, only the cluster id connects a restore to a backup from below cluster version 3.
+  // A backup from below cluster version 3 has no identity. So the cluster's name must match, and the store's first
+  // revision (`floor`) must show a restore after the backup was taken.
   const isRestoredSince = store.floor >= lowestFloorAt(header.createdAtMs, store.floor, clusterVersion);
   return header.clusterId === running.clusterId && isRestoredSince;
 }

@@ -41,6 +41,7 @@ const WHAT = "take a backup";
 /** The members of a `Group` that a backup uses. */
 export interface SendingGroup {
   readonly leader: number | null;
+  /** `cause` is set while the node's files are gone. */
   readonly suspension?: { readonly cause: Error | null };
   readonly kv?: object | null;
   readonly raft: { getState(): { readonly term: number } };
@@ -72,6 +73,7 @@ type Freezer = () => Iterator<Uint8Array, undefined>;
 
 interface CaptureKind {
   readonly isEtcd: boolean;
+  /** Whether a node whose files are gone may capture its memory, although it does not lead. */
   readonly mayBeBehind: boolean;
 }
 
@@ -102,7 +104,8 @@ export class BackupSender {
       async (args: unknown, caller?: Caller): Promise<BackupReply<T>> => {
         const list: readonly unknown[] = Array.isArray(args) ? args : [];
         try {
-          // A node without its files cannot catch up with the users, and the caller would not outwait the attempt.
+          // A node whose files are gone cannot bring its table of users up to date. Refuse a user at once, because its
+          // call would time out before the check of its rights did.
           if (caller && isUser(caller) && [...options.groups.values()].some(offersMemory) && !access.users.isCurrent())
             throw new BusyError(`${LAST_COPY}; ${NO_USERS}`);
           await access.checkOperator(caller, WHAT);

@@ -98,7 +98,7 @@ export class PausedStore {
   /** Checks a group after its cluster has been copied. @throws BackupError */
   async check(group: ShardGroup): Promise<void> {
     if (this.has(group)) return;
-    // A lost pause is the likelier cause.
+    // More likely, the pause was lost and a shard has moved. `finish` throws in that case.
     await this.finish();
     const advice = "check its addresses and its data directories";
     throw new BackupError(
@@ -124,7 +124,10 @@ export class PausedStore {
     return this.#state.placements.filter(({ owner }) => owner?.name === name);
   }
 
-  /** A map without a leader moves no shard, so its copy in the memory of a node without files needs no pause. */
+  /**
+   * Called if the pause has timed out. While the shard map has no leader, no shard moves. So the backup can go on with
+   * `inMemory`, the map in the memory of a node whose files are gone, if that shows no move in progress.
+   */
   async #withoutPause(inMemory: ShardMapState | null): Promise<ShardMapState> {
     const state = await this.#controller.state({ timeoutMs: EXPLAIN_MS }).catch(() => null);
     if (state === null && inMemory?.placements.every(({ to }) => to === null)) return inMemory;

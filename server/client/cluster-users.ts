@@ -178,8 +178,8 @@ export class ClusterUsers {
 
   /**
    * Applies a change to the other clusters of a sharded store, and returns whether one was changed. After a restart, a
-   * replica shows its shard map only once it has caught up, so this waits for that. If none does, the map's leader
-   * spreads the change later.
+   * replica shows its shard map only once it has caught up, so this waits for that. If no replica catches up in time,
+   * the map's leader spreads the change later.
    */
   async #spread(change: UserChange, known: readonly NodeStatus[]): Promise<boolean> {
     const { clientOf, runtime, statuses } = this.#cluster;
@@ -189,7 +189,10 @@ export class ClusterUsers {
     return spreadUser(change, known, clientOf);
   }
 
-  /** @internal Gives this cluster those of the sealed signing keys that it lacks. */
+  /**
+   * @internal Gives this cluster the records that it lacks. Each holds the encrypted signing keys of an earlier secret
+   * of the nodes.
+   */
   async addRetiredKeys(records: readonly Uint8Array[], timeoutMs: number): Promise<void> {
     if (records.length === 0) return;
     const known = (await this.read(timeoutMs)).overview?.retiredKeys ?? [];

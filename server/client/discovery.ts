@@ -26,7 +26,10 @@ const LIST = `${NODE_GROUP}/${MEMBERS_SERVICE}.List`;
 const REFRESH_MS = 250;
 /** While a connected address stays unproven, the time between refreshes doubles up to this. */
 const MAX_RECHECK_MS = 30_000;
-/** A client whose seeds have not all answered after this long chooses its cluster among those that have. */
+/**
+ * Seeds may lead to different clusters, of which the client chooses one, its home. If some seeds have not answered
+ * after this long, it chooses among the others.
+ */
 const CHOICE_MS = 500;
 /** It waits this long for seeds that tell it to try again, which covers an election and a reconnection. */
 const BUSY_CHOICE_MS = 4000;
@@ -41,12 +44,13 @@ const refusalReasonOf = (end: TcpEnd): RefusedError["reason"] | undefined =>
 export class Discovery {
   /** The members, sorted by id. Until a node has listed them, these are the seeds whose ids are known. */
   members: readonly NodeAddress[] = [];
-  /** The links that lead to one certain node come first. */
+  /** All links. Those whose address names a node id come first. */
   links: readonly Link[];
   readonly seeds: readonly Link[];
   /** How often the client has moved to a restored cluster. */
   restores = 0;
   readonly home: Home;
+  /** Whether `CHOICE_MS` has passed. */
   #isOverdue = false;
   #waitsForBusy = true;
   #choiceTimer: TimerHandle;
@@ -60,6 +64,7 @@ export class Discovery {
   readonly #learned = new Map<number, Link>();
   readonly #fallbacks = new FallbackLinks((address) => new Link(address, false, this.#options, this.#onLinkChange));
   readonly #asking = new Set<Link>();
+  /** The newest list of members. Its `generation` is 0 until the members first change, and rises with each change. */
   #listed: Membership | null = null;
   #refreshedAtMs = -Infinity;
   #recheckMs = REFRESH_MS;

@@ -76,7 +76,7 @@ export class Home {
     const trusted = met.filter(({ isTrusted }) => isTrusted);
     if (this.identity === null) this.#choose(trusted, survey);
     else if (this.#instance === undefined) this.#instance = latestInstanceOf(trusted, this.identity);
-    // Null is an instance too, so `??=` would replace it.
+    // Null is the instance of a cluster that was never restored, so `??=` would wrongly replace it.
     if (this.identity === null && this.#instance === undefined) this.#instance = unnamedInstanceOf(trusted);
     for (const link of met) link.objection = this.#objectionTo(link, hasMoved ? null : survey.listed);
     this.isKnown ||= trusted.some(({ objection }) => objection === null);
@@ -114,6 +114,7 @@ export class Home {
   }
 
   #isRestoreOfHome({ identity, instanceId }: Link): boolean {
+    // `floorOf` is the revision at which an instance began, so a later restore has a higher one. A trial's is negative.
     if (!this.isKnown || floorOf(instanceId) <= floorOf(this.#instance)) return false;
     if (this.#isGiven) return identity === this.identity;
     return this.identity === null || identity === this.identity || identity === null || isNamedRestore(instanceId);
@@ -124,12 +125,13 @@ export class Home {
     const candidates = trusted.filter(({ instanceId }) => {
       return instanceId !== undefined && (this.#instance === undefined || instanceId === this.#instance);
     });
-    // The cluster that the client is using already has got its identity.
+    // The cluster that the client already uses had no identity, and has got one since.
     const upgraded = candidates.find(
       (link) => link.identity !== null && (isListed(link, listed) || (this.isKnown && isAtMember(link, listed))),
     );
     const camps = campsOf(candidates.filter((link) => seeds.includes(link) && !link.isRetired));
     const [first = [], second = []] = camps;
+    // The link whose cluster is about to be chosen. It need not lead to a Raft leader.
     const leader = upgraded ?? first[0];
     this.conflict = null;
     if (leader === undefined || leader.identity === null) return;

@@ -41,7 +41,9 @@ export class Link {
   objection: string | null = null;
   /** The members as the node has last listed them on this connection. */
   list: Membership | null = null;
-  /** Whether this was a member's own address, and is none any longer. The client follows no restore there. */
+  /**
+   * Whether this address was once listed as a member's, and no longer is. The client ignores a restored cluster at it.
+   */
   isRetired = false;
   /** Whether the members have changed, and the node behind the address is not among them. */
   isRemoved = false;
@@ -94,8 +96,8 @@ export class Link {
   }
 
   /**
-   * The node's instance, or undefined if it is empty. An empty node of release 0.2.0 never says when it has begun a
-   * cluster.
+   * The node's instance id, which changes with each restore from a backup, or undefined if the node has no data yet. An
+   * empty node of release 0.2.0 never says when it has begun a cluster.
    */
   get instanceId(): InstanceId | undefined {
     if (this.list === null || this.end.instanceId !== undefined) return this.end.instanceId;

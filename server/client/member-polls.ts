@@ -32,8 +32,8 @@ export class MemberPolls {
   #polled: Link | undefined;
   #changingUntilMs = -Infinity;
   /**
-   * Whether a node has prolonged a poll. Only then does the client offer to wait longer still, so a short-lived one
-   * never does.
+   * Whether a node has held a poll for more than twice `POLL_MS`. Only then does the client offer to wait longer still,
+   * by adding `true` to a poll's arguments. So a short-lived client never offers that.
    */
   #wasProlonged = false;
   #isClosed = false;

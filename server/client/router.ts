@@ -28,8 +28,8 @@ export class Router {
   readonly #strangerAdvice: string | undefined;
 
   /**
-   * `strangerAdvice` replaces the remedy for another cluster at an address, if the program has not chosen the
-   * addresses.
+   * If another cluster answers at an address, the error ends with a remedy. `strangerAdvice` replaces that remedy, for
+   * a client whose addresses the program has not chosen.
    */
   constructor(discovery: Discovery, clock: Clock, strangerAdvice?: string) {
     this.#strangerAdvice = strangerAdvice;

@@ -80,7 +80,7 @@ async function spreadInStore({ name, record, timeoutMs, needsAll }: UserChange, 
     };
     const command = record === null ? removeUser(name) : setUser(record);
     const checks = clusters.map((cluster) => needsChange(cluster).catch(note(cluster.place)));
-    // Otherwise each cluster is changed as soon as it replies, so that one that is down delays no other.
+    // Without `needsAll`, each cluster is changed as soon as it replies, so that one that is down delays no other.
     const isCancelled = needsAll && (await Promise.all(checks).then(() => missed.length > 0));
     const changes = clusters.map(async ({ place, client }, i) => {
       if (isCancelled || (await checks[i]) !== true) return false;

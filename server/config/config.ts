@@ -204,7 +204,8 @@ function secretOf(
 ): ResolvedCluster["secret"] {
   const found = textOf(name, value, file, decodeSecret);
   if (typeof found !== "string") return found;
-  // A shared secret keeps its bytes, because running nodes and the secrets of their users depend on them.
+  // An inline secret is trimmed only if it is a user's. A shared one keeps its exact bytes, because running nodes and
+  // the secrets of their users depend on them.
   if (file === undefined) return parseUserSecret(found.trim()) === null ? found : found.trim();
   if (found.trim() !== "") return found.trim();
   if (name === "previousSecret") return undefined;

@@ -17,6 +17,7 @@ const SPARE_FRACTION = 1 / 16;
 const PORTS = 3;
 const MAX_HANDSHAKES = 128;
 const HANDSHAKE_FRACTION = 1 / 16;
+/** The most connections that are reserved for operators, on top of the limit. */
 const MAX_RESERVE = 32;
 
 /** Estimates of the memory of an idle connection, and of the part of it that lies in the heap. */
@@ -28,8 +29,8 @@ const HEAP_FRACTION = 1 / 12;
 const COVERED_CONNECTIONS = 1024;
 
 /**
- * `maxConnections` replaces the limit by memory. Nothing overrides that by descriptors, because the node needs its
- * files.
+ * `maxConnections` replaces the limit that follows from the memory. No setting overrides the limit that follows from
+ * the file descriptors, because the node needs some for its files.
  */
 export function connectionLimitsOf(config: Config, machine: Machine, descriptors: number): ConnectionLimits {
   const handshakes = Math.min(MAX_HANDSHAKES, Math.ceil(descriptors * HANDSHAKE_FRACTION));

@@ -53,7 +53,10 @@ function memoryShareOf({ groups, maxMemoryBytes }: Config, { memoryBytes = Infin
   return Math.max(bytes - RESERVED_MEMORY_BYTES, bytes / 2) / Math.max(1, groups.length);
 }
 
-/** Returns the state that a group's share of the memory holds. The lack of a disk lowers it to `heapLimit` at most. */
+/**
+ * Returns the state that a group's share of the memory holds. A node without a disk gets less, but that reduction stops
+ * at `heapLimit`.
+ */
 function stateByMemory(config: Config, heap: Heap, heapLimit: number): number {
   const share = memoryShareOf(config, heap);
   if (config.enableDataPersistence !== false) return share * MEMORY_FRACTION;
@@ -95,8 +98,8 @@ const LIMIT_STEP = 1 / 32;
 const MIN_FULLNESS = 1 / 8;
 
 /**
- * Lowers a default limit by the fraction of a store's memory that its count leaves out. Replicas must agree on the
- * count itself.
+ * Lowers the default limit on a store's size by the fraction of its memory that `bytes` does not count. `bytes` cannot
+ * include that memory, because all replicas must agree on it.
  */
 export function withRoomForUncounted(
   limits: StateLimits,
