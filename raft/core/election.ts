@@ -63,6 +63,7 @@ export function handleRequestVote(state: RaftState, request: number, message: Re
   }
   if (granted && message.preVote) {
     const isAhead = message.lastLogTerm > state.log.lastTerm || message.lastLogIndex > state.log.lastIndex;
+    // If both servers suspect that their leader has died, one of them stops campaigning, to avoid a split vote.
     state.giveWayTo(message.candidate, isAhead);
   }
   const reply: RequestVoteReply = {

@@ -35,8 +35,8 @@ export function handleAppendEntries(state: RaftState, request: number, message: 
   storeEntries(state, prevLogIndex, message.entries);
   // Step 5: follow leaderCommit, but only up to the last new entry. Later ones may come from another leader.
   state.advanceCommit(Math.min(message.leaderCommit, lastNew));
-  // While an installed snapshot is not durable yet, a heartbeat reply acknowledges only prevLogIndex, which may be
-  // durable.
+  // A heartbeat's reply should not wait for the disk. While an installed snapshot is being written, `lastNew` is not
+  // durable, so the reply acknowledges only prevLogIndex, which may already be.
   const index = lastNew > state.durableIndex && message.entries.length === 0 ? prevLogIndex : lastNew;
   const reply: AppendEntriesReply = {
     type: "appendEntriesReply",
@@ -117,6 +117,7 @@ export function handleInstallSnapshot(state: RaftState, request: number, message
   const incoming = state.incomingFrom(term, lastIncludedIndex, size);
   state.addChunk(incoming, offset, data);
   if (!incoming.isComplete(state.durableWrite)) return replySnapshot(state, request, message, incoming.received, false);
+  // `whole` is null if the snapshot's checksum is wrong.
   const whole = state.takeIncoming(message.leader, message.checksum);
   // Offset 0 makes the leader begin again, as it does after a restart of this server.
   if (whole === null) return replySnapshot(state, request, message, 0, false);

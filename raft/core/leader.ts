@@ -120,6 +120,7 @@ function bytesOf(entries: readonly Entry[]): number {
 export function handleAppendEntriesReply(state: RaftState, from: number, message: AppendEntriesReply): void {
   const progress = state.acceptReply(from, message.term, message.seq);
   if (progress === undefined) return;
+  // `readContext` is the number of the latest ReadIndex round that the follower has seen, and so confirms.
   if (message.readContext > progress.readContext) progress.readContext = message.readContext;
   if (message.success) onMatch(state, progress, message.index);
   else onMismatch(state, progress, message);
@@ -172,6 +173,7 @@ export function maybeCommit(state: RaftState): void {
 /** Sends the next InstallSnapshot chunk (Figure 13, but pipelined). Returns false if there is none to send. */
 function sendSnapshotChunk(state: RaftState, progress: FollowerProgress): boolean {
   const { me, now, term } = state;
+  // The service has found that its snapshots up to `withheldIndex` may be wrong, so the follower waits for a later one.
   if (state.snapshotIndex <= state.withheldIndex) return false;
   assert(progress.snapshot !== null, "a follower in state snapshot has no snapshot to send");
   // Switch to the newest snapshot if the follower has received nothing yet, or if the old one cannot be sent any more.

@@ -54,7 +54,7 @@ export class RaftLog {
     return entry === undefined ? 0 : lengthOf(entry);
   }
 
-  /** @internal */
+  /** @internal Drops the data of this entry from memory. It can be read back from disk. */
   pageOut(index: number): void {
     this.#entries.set(index, pagedOut(this.entryAt(index)));
   }

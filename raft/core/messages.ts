@@ -40,6 +40,7 @@ export interface AppendEntries {
   readonly entries: readonly Entry[];
 }
 
+/** The position of each field in the array that is sent. */
 const AppendEntriesAt = {
   term: 0,
   leader: 1,
@@ -80,6 +81,7 @@ const appendEntries: MessageKind<AppendEntries> = {
 function readEntries(flat: readonly unknown[], prevTerm: number, senderTerm: number): readonly Entry[] {
   const entries: Entry[] = [];
   let minTerm = prevTerm;
+  // Each entry takes three values: its term, type and data.
   for (let i = 0; i < flat.length; i += 3) {
     const entry = entryAt(flat, i, minTerm, senderTerm);
     entries.push(entry);
@@ -112,6 +114,7 @@ const appendEntriesReply: MessageKind<AppendEntriesReply> = {
       : [m.term, m.seq, m.readContext, m.index, m.hintIndex, m.hintTerm],
   decode(wire) {
     const w = list(wire, "appendEntriesReply");
+    // `success` is not sent: a reply is successful if it lacks the two hints.
     const success = w.length === 4;
     return {
       type: "appendEntriesReply",

@@ -20,6 +20,7 @@ export class FollowerProgress extends Progress {
   #window = Infinity;
 
   override canSend(maxMessages: number, maxBytes: number): boolean {
+    // If the quorum does not need this follower, the leader may defer its entries, and send them later in one batch.
     return this.deferred !== "everything" && super.canSend(Math.min(maxMessages, this.#window), maxBytes);
   }
 
@@ -39,8 +40,8 @@ export class FollowerProgress extends Progress {
   }
 
   /**
-   * Call this before a rejection discards the messages in flight. A network that reorders them would waste most of each
-   * window.
+   * Shrinks the congestion window to half of the messages in flight. Call it before a rejection discards them.
+   * Otherwise, on a network that reorders messages, most of each large window would be rejected and resent.
    */
   onRejected(): void {
     if (this.inflightMessages >= COSTLY_REJECTION) this.#window = this.inflightMessages / 2;

@@ -22,6 +22,7 @@ export class RaftState extends ServerState<Request, Reply, FollowerProgress, Raf
     return this.log.termAt(this.commitIndex) === this.term;
   }
 
+  /** Whether this leader is sending a snapshot to a follower that still answers. */
   isCatchingUp(): boolean {
     return this.followers.some((follower) => follower.state === "snapshot" && this.isActive(follower));
   }
