@@ -31,7 +31,7 @@ export interface CommittedLog {
   readonly log: CommittedEntries;
 }
 
-/** @internal The means to apply entries whose data is on disk. */
+/** @internal Reads back the entries whose data is only on disk (paged entries), so that they can be applied. */
 export interface PagedSource {
   read(run: EntryRun): Promise<Entry[]>;
   /** Called if an entry that must be applied cannot be read. */
@@ -55,6 +55,7 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
   #read: EntryRun | null = null;
   #isReading = false;
   #batch: ApplyMsg[] = [];
+  /** The position in `#batch` of the next message to deliver. */
   #next = 0;
   /** The highest log index that applyCh has delivered to the service, or skipped because the entry has no command. */
   #takenIndex: number;
@@ -212,7 +213,8 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
         return concatBytes(data.parts);
       },
     };
-    // `data` is not enumerable, so the snapshot message still deep-equals the ApplyMsg that the MIT 6.5840 labs expect.
+    // `data` gives the snapshot's bytes without a copy. It is not enumerable, so the snapshot message still deep-equals
+    // the ApplyMsg that the MIT 6.5840 labs expect.
     return Object.defineProperty(message, "data", { value: data });
   }
 

@@ -20,6 +20,7 @@ export type Notice<Q extends RequestMessage, A extends Message> = Exclude<
 >;
 
 export interface LoopHost<Q extends RequestMessage, A extends Message> {
+  /** Performs a send, a reply or a restore, once the write that it depends on is durable. */
   release(effect: Gated<Q, A>): void;
   notify(effect: Notice<Q, A>): void;
   /** Called after the core has handled a request or a tick, before the effects of that event run. */

@@ -88,6 +88,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   [Internal.preferredLeaders]: readonly number[] = [];
   readonly #transfers: TransferCalls;
   readonly #members: MemberCalls;
+  /** Removes applyCh from the waiting operations that a stuck simulation lists. */
   readonly #removeReporter: (() => void) | undefined;
   readonly #onFailure: ((error: Error) => void) | undefined;
   readonly #onFollowerDataLoss: ReplicaOptions<Q, A, S>["onFollowerDataLoss"];
@@ -127,6 +128,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     this.#channel = new ApplyChannel(state, state.snapshotIndex, runtime);
     this.applyCh = this.#channel;
     const paging = this.#storage[Internal.paging];
+    // A storage with `paging` can read entries back, so the log need not keep their data in memory.
     const read = paging && ((run: EntryRun) => readEntries(paging, runtime.clock, run));
     this.#channel.paged = read && { read, onFailed: (error) => this.#onStorageFailed(error) };
     this.#reads = new ReadCalls(runtime.clock, this.#channel);
@@ -226,7 +228,8 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   #compact(index: number, data: SnapshotBlob): void {
     if (this.#core.compact(this.#now(), index, data)) this.#loop.run();
     data.release();
-    // A small snapshot is cheap to send, so it is not worth the disk space to keep the entries that it covers.
+    // For followers that lag, storage may keep entries that the snapshot covers. A small snapshot is cheap to send, so
+    // those entries are then not worth their disk space. `Infinity` keeps none.
     const paging = this.#storage[Internal.paging];
     paging?.retainAfter(data.length > paging.memoryBytes ? this.#core.state.log.lastIncludedIndex : Infinity);
   }

@@ -24,7 +24,7 @@ export interface Engine<Q extends RequestMessage, A extends Message, S extends R
   readonly wire: Wire<Q, A>;
   makeCore(options: CoreOptions): ReplicaCore<Q, A, S>;
   senderOf(message: Q): number;
-  /** Returns a copy of `message` with the snapshot bytes that were read for its `Slice`. */
+  /** Returns a copy of a message that carries a snapshot chunk, filled with the chunk's bytes from disk. */
   filled<M extends Q | A>(message: M, data: Uint8Array): M;
   /** @internal Returns the entries that a message asks its recipient to store, or null if there are none. */
   entriesIn?(message: Q | A): EntryRun | null;

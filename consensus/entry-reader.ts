@@ -17,7 +17,8 @@ export async function readEntries(paging: Paging, clock: Clock, { firstIndex, en
   return entries.map((entry, i) => {
     if (!isPaged(entry)) return entry;
     const row = rows[i];
-    // In Paxos the ballot of the vote precedes the entry. In both engines, an index and a term identify an entry.
+    // The last three fields of a row are the entry's term, type and data. In Paxos a vote's ballot precedes them. In
+    // both engines, an index and a term identify an entry.
     const stored = row && entryOf(row.slice(-3));
     if (stored?.term === entry.term) return stored;
     throw new InvariantError(`entry ${firstIndex + i} of term ${entry.term} is no longer stored`);
@@ -29,7 +30,7 @@ async function readRows(paging: Paging, clock: Clock, from: number, to: number):
     try {
       return await paging.read(from, to);
     } catch (error) {
-      // The process is out of file descriptors.
+      // For a read, DiskFullError means that the process is out of file descriptors. That may pass, so retry.
       if (!(error instanceof DiskFullError)) throw error;
       await clock.sleep(RETRY_MS);
     }

@@ -5,6 +5,7 @@ import type { LeaderCommit } from "./core/index.js";
  * server that keeps pace under constant load shows a small lag although it is always a few entries behind.
  */
 export class LagTracker {
+  /** The sample whose commit index this server has yet to apply. */
   #pending: LeaderCommit | null = null;
   /** Everything that the leader had committed by this time is known to be applied on this server. */
   appliedUpTo = -Infinity;

@@ -24,6 +24,7 @@ export class MemberEnds {
   readonly #state: ReplicaState;
   readonly #endOf: LogOptions["endOf"];
   readonly #ends = new Map<number, ClientEnd>();
+  /** The `membersVersion` of the state for which `#ends` caches the results of `endOf`. */
   #version = -1;
 
   constructor(options: LogOptions, state: ReplicaState) {
@@ -45,7 +46,7 @@ export class MemberEnds {
     return this.isOpen || this.#ends.has(id);
   }
 
-  /** `member` takes the place of what the list in effect says about server `id`. */
+  /** Returns the endpoint of server `id`. If `member` is given, its address is used instead of the member list's. */
   get(id: number, member?: Member): ClientEnd | undefined {
     if (this.#endOf === undefined) return this.#ends.get(id);
     if (member !== undefined) return this.#endOf(member);

@@ -79,7 +79,8 @@ export function nextStep(members: MemberList, desired: DesiredMembers, view: Lea
 
   const next = withLearners(present, desired);
   const isSame = next.length === present.length && next.every((member, i) => isEqual(member, present[i] as Member));
-  // A new leader presumes that all followers are alive. With an empty log, only an entry can show which of them are.
+  // A new leader presumes that all followers are alive. If the log is empty (index 0), no follower has had to store
+  // anything, so propose even an unchanged list: its entry shows which of them are alive.
   if (!isSame || view.lastChangeIndex === 0) return change(next);
 
   const future = present.filter((member) => !member.isVoter && wantedAs(member, desired)?.isVoter === true);
@@ -152,6 +153,7 @@ function storedBy(id: number, { followers, leader }: LeaderView): number {
   return follower?.active === true ? follower.matchIndex : -1;
 }
 
+/** Whether a server is active and has stored the last change of members. */
 function isLiving({ id }: Member, view: LeaderView): boolean {
   return storedBy(id, view) >= view.lastChangeIndex;
 }

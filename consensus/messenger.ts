@@ -25,7 +25,9 @@ export interface MessengerOptions<Q extends RequestMessage, A extends Message> {
   readonly peers: MemberEnds;
   /** Holds incoming entries while the log is full. */
   readonly gate: Gate;
-  /** Reads paged entries. It is absent if the storage does not page. */
+  /**
+   * Reads back the entries whose data is only on disk (paged entries). It is absent if the whole log stays in memory.
+   */
   readonly readEntries: ((run: EntryRun) => Promise<Entry[]>) | undefined;
   /** Passes an event to the core. */
   readonly step: (event: ReplicaEvent<Q, A>) => void;
@@ -50,6 +52,7 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
   /** The "Service.Method" name of each RPC, built once because a newly built string is slower to look up. */
   readonly #fullNames: ReadonlyMap<string, string>;
   #requests = 0;
+  /** The number of the request that the core is handling now, or 0. A synchronous reply goes into `#currentReply`. */
   #current = 0;
   #currentReply: unknown;
   #isClosed = false;

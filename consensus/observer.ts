@@ -39,7 +39,8 @@ export interface ReplicaObserver<Q extends RequestMessage, A extends Message, S 
 }
 
 /**
- * The key of a runtime's `ObserverSource`. It is a symbol, because programs spread a simulated process into options.
+ * The key of a runtime's `ObserverSource`. Programs spread a simulated process, which is a runtime, into an options
+ * object. A symbol is not reported there as an unknown option.
  */
 export const OBSERVER_SOURCE = Symbol("observer source");
 
@@ -140,7 +141,9 @@ export class ObservedCore<Q extends RequestMessage, A extends Message, S extends
     this.#observe({ type: "stepDown" }, () => this.#core[Internal.suspend]?.(now, isSuspended));
   }
 
-  /** The hint only sets a timer, so the observer first sees the `tick` that starts the pre-vote. */
+  /**
+   * A hint that the leader has died only sets a timer, so the observer first sees the `tick` that starts the pre-vote.
+   */
   [Internal.suspectLeader](now: number, leader: number, since: number): void {
     this.#core[Internal.suspectLeader]?.(now, leader, since);
   }

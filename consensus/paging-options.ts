@@ -3,8 +3,9 @@ import type { PagingOptions } from "../storage/index.js";
 import { EntryType, HeadAt } from "./core/index.js";
 
 /**
- * Returns the options with which the storage of either engine keeps only `memoryBytes` of its log in memory, and reads
- * older commands back from disk on demand. A row is an entry's stored form, and the head holds the term and the vote.
+ * Returns the options with which the storage of Raft or Multi-Paxos keeps only `memoryBytes` of its log in memory, and
+ * reads older commands back from disk on demand ("paging"). With `streamsSnapshot`, a large snapshot stays in its file
+ * too. A row is an entry's stored form, and the head is the stored hard state, such as the term and the vote.
  */
 export function pagingOf(memoryBytes: number, streamsSnapshot: boolean): PagingOptions {
   return {
@@ -12,8 +13,9 @@ export function pagingOf(memoryBytes: number, streamsSnapshot: boolean): PagingO
     streamsSnapshot,
     // The rows of both engines end with an entry's type and data.
     isPageable: (row) => row.at(-2) === EntryType.command && isBytes(row.at(-1)),
-    // Phase 1 of Paxos proposes again the votes that are not known to be chosen. Raft stores no such index, and needs
-    // no data.
+    // The entries from this index on are loaded with their data. A Paxos head holds the last index that is known to be
+    // chosen, and a new leader needs the data of all later entries, to propose them again. A Raft head holds no commit
+    // index, and a Raft election needs no data, so for Raft the result is Infinity.
     residentFrom: (head) => ((head?.[HeadAt.chosen] as number | undefined) ?? Infinity) + 1,
   };
 }

@@ -3,6 +3,7 @@ import { RingMap, refusal, watchDeadline, type CallOptions, type Clock } from ".
 interface Waiter<T> {
   resolve(value: T): void;
   reject(error: Error): void;
+  /** Stops watching the call's timeout and abort signal. */
   readonly release: (() => void) | undefined;
 }
 

@@ -12,6 +12,7 @@ export class ReadCalls extends Pending<void> {
   readonly #channel: ApplyChannel;
   /** Confirmed reads that wait for the service to apply their read index, in ascending order of that index. */
   readonly #waits: { read: number; index: number }[] = [];
+  /** The ids of the reads from `openUnapplied`. */
   readonly #unapplied = new Set<number>();
 
   constructor(clock: Clock, channel: ApplyChannel) {

@@ -12,6 +12,7 @@ export type { DesiredMember, DesiredMembers, LeaderView, MemberStep } from "./me
 
 /** A reconciler with work to do checks the followers this many times per election timeout. */
 const POLLS_PER_TIMEOUT = 10;
+/** A learner with a slow disk or link may lag by up to this much more, and still count as caught up. */
 const MAX_SLOW_LAG_MS = 6000;
 
 const TRANSIENT_ERRORS = [NotLeaderError, TransferError, MembersBusyError, KilledError];

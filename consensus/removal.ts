@@ -27,7 +27,8 @@ export function removalPoll(
   let nextAt = -Infinity;
   return (now) => {
     const { leader, me, members } = state;
-    // The labs count messages, and their members never change.
+    // Do not poll if the members are fixed: there are no endpoints but the first peers', and no change has happened.
+    // That is so in MIT's labs, whose tests count messages.
     if (leader !== null || now < nextAt || !(ends.isOpen || members.list.generation > 0)) return;
     nextAt = now + intervalMs;
     for (const { id } of members.list.members) if (id !== me) void ask(id);

@@ -38,7 +38,7 @@ export class TransferCalls extends Pending<void> {
       this.#waiting = replaced;
       return this.reject(id, error as Error);
     }
-    // Keep the word "superseded": without it, a client of release 0.6.0 would retry.
+    // Keep the word "superseded" in the message: a client of release 0.6.0 looks for it, and would otherwise retry.
     for (const old of replaced) this.reject(old, new TransferError("the transfer was superseded by a newer one"));
     this.#waiting = [id];
   }

@@ -10,8 +10,8 @@ import type { MemberList, MembersView, ServerStatus } from "./core/index.js";
 export type ApplyMsg =
   | { type: "command"; index: number; term: number; command: unknown }
   /**
-   * Reading `snapshot` makes a contiguous copy. `data` avoids the copy, and is valid until the next message is
-   * requested.
+   * The service must replace its state by this snapshot. Reading `snapshot` makes a contiguous copy of the bytes.
+   * `data` gives them without a copy, and is valid until the next message is requested.
    */
   | { type: "snapshot"; index: number; term: number; snapshot: Uint8Array; data?: SnapshotBlob };
 

@@ -21,7 +21,9 @@ export class CommitNotices {
   dueAt = Infinity;
   /** The commit index that followers must be told now. */
   #due = 0;
+  /** The commit index whose notice a busy leader is delaying. */
   #lingering = 0;
+  /** The highest commit index seen so far. `#latestAt` is the time at which `update` saw it rise. */
   #latest = 0;
   #latestAt = -Infinity;
 

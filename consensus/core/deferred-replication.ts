@@ -7,8 +7,8 @@ import type { Message, RequestMessage } from "./types.js";
 // did not need, and sends it one batch per interval. If another server stalls, the quorum needs that follower's next
 // reply and the deferral ends.
 //
-// Paxos defers only read rounds, because an acceptor that misses a vote has to fetch the value, which costs more.
-// Safety does not depend on any of this: deferral is indistinguishable from a slow network.
+// Paxos defers only the messages of ReadIndex rounds, because an acceptor that misses a vote has to fetch the value,
+// which costs more. Safety does not depend on any of this: deferral is indistinguishable from a slow network.
 
 /**
  * A follower is deferred only if its round trip is within this fraction of the batch interval. On longer links jitter
@@ -50,7 +50,7 @@ export function isOutsideQuorum(leader: Leader, follower: Progress): boolean {
 export function defer(leader: Leader, follower: Progress, deferral: Deferral): void {
   const { followerBatchMs = 0 } = leader.config;
   if (follower.minRoundTripMs > followerBatchMs * NEAR_FRACTION || leader.transferTarget !== null) return;
-  // While commit notices are on, followers serve clients and need every entry at once.
+  // Until `notices.until`, followers serve clients' reads and watches, so they need every entry at once.
   if (leader.now < leader.notices.until) return;
   if (follower.state !== "replicate" || follower.nextIndex <= leader.log.lastIndex) return;
   follower.deferred = deferral;

@@ -8,6 +8,7 @@ interface PendingWrite {
 
 /** Tracks which writes, and how much of the log, are durable. Writes are numbered and complete in order. */
 export class DiskWrites {
+  /** The number of the latest write that was requested. `durable` is that of the latest one that has completed. */
   last = 0;
   durable = 0;
   /** The highest log index that is durable on this server. */

@@ -12,12 +12,12 @@ import type { ReplicaConfig } from "./config.js";
 
 /**
  * The delay of each early pre-vote is a random election timeout, divided by this. So a server that was given a long
- * timeout, to keep it from leading, still comes last.
+ * timeout, to keep it from leading, is still the last to campaign.
  */
 const SPEED_UP = 40;
 /**
- * Pre-votes are repeated for this long. Voters that have no hint by then will get none, as if they run an older
- * release.
+ * Pre-votes are repeated for this long. A voter that has no hint by then will get none, for example because it runs an
+ * older release.
  */
 const RETRY_WINDOW_MS = 250;
 

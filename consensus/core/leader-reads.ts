@@ -31,6 +31,7 @@ export function openReadRound(state: AnyState): boolean {
 export function confirmReads(state: AnyState): void {
   const { reads } = state;
   if (reads.hasRounds) {
+    // A context is the number of a round. Each follower's `readContext` is the latest round that it has confirmed.
     const context = state.members.majority(reads.context, state.voters, readContext);
     for (const round of reads.confirm(context)) {
       if (round.reads.length > 0) state.effects.push({ type: "readReady", reads: round.reads, index: round.index });

@@ -31,6 +31,7 @@ export function checkChange(leader: Leader, next: MemberList): void {
   if (refusal !== null) throw new InvalidArgumentError(refusal);
 }
 
+/** Returns why the step from `current` to `next` is unsafe, or null if it is safe. `leader` is the leader's id. */
 function refusalOf(current: MemberList, next: MemberList, leader: number): string | null {
   if (next.generation < current.generation) {
     return `generation ${next.generation} is older than the members' generation ${current.generation}`;
@@ -67,7 +68,8 @@ function isNewStay(before: Member, after: Member): boolean {
 }
 
 /**
- * Returns the followers that stay members. Replacing their progress would restart snapshots and refresh check-quorum.
+ * Returns the followers that are members both before and after a change. The leader keeps their progress, because new
+ * progress would restart a snapshot transfer, and would count as a fresh reply for check-quorum.
  */
 export function stayers<P extends Progress>(
   followers: readonly P[],

@@ -39,8 +39,8 @@ export class MemberHistory {
   }
 
   /**
-   * Notes that the log holds `entries` from `firstIndex` on, possibly with holes and in place of others. Returns
-   * whether a list may have come or gone.
+   * Notes that the log holds `entries` from `firstIndex` on. They may have holes, and may have replaced other entries.
+   * Returns whether a member list may have been added or dropped.
    */
   note(firstIndex: number, entries: readonly (Entry | undefined)[]): boolean {
     let isTouched = firstIndex <= this.lastIndex;
@@ -124,17 +124,22 @@ export class MemberHistory {
     return list.generation > 0 && (member.incarnation !== "" || this.#self.incarnation === "");
   }
 
-  /** Whether this server was removed, given that `list` holds at the committed index `index` of another server. */
+  /**
+   * Whether another server's report proves that this server was removed. The report says that `list` is in effect at
+   * that server's commit index, `index`.
+   */
   provesRemoval(list: MemberList, index: number, ownCommitIndex: number): boolean {
     if (list.generation === 0 || this.namesMe(list)) return false;
     const lists = [this.#base, ...this.#entries];
+    // Find the list that added this server: the first of the latest run of lists that name it.
     let first = lists.findLastIndex((placed) => this.namesMe(placed.list));
     if (first < 0) return !this.#isJoining() && index >= ownCommitIndex;
     while (first > 0 && this.namesMe((lists[first - 1] as Placed).list)) first--;
     const added = lists[first] as Placed;
     // A restart forgets the commit index, but a later list shows that an earlier one is committed.
     const isCommitted = first === 0 || first < lists.length - 1 || added.index <= ownCommitIndex;
-    // The other server may lag behind the entry that added this one. If that entry was lost instead, it may come again.
+    // A report from before the entry that added this server proves nothing. Neither does a later one if that entry may
+    // have been lost, because a leader may add the server again. Only a higher generation rules that out.
     return index >= added.index && (isCommitted || list.generation > added.list.generation);
   }
 }

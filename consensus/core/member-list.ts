@@ -14,7 +14,9 @@ export interface Member {
   readonly id: number;
   /** Names the server's storage, so that a server with a new disk is a new member. "" is unknown, and matches any. */
   readonly incarnation: string;
-  /** Where to reach the server. The log only passes it to `endOf`. "" is unknown. */
+  /**
+   * Where to reach the server. The log does not interpret it, and only passes it to its option `endOf`. "" is unknown.
+   */
   readonly address: string;
   /** False for a learner, which receives the log but counts for no quorum and never campaigns. */
   readonly isVoter: boolean;
@@ -22,7 +24,10 @@ export interface Member {
 
 /** The servers of a replicated log. */
 export interface MemberList {
-  /** 0 for the list that a cluster begins with. It never decreases, and the steps toward one target may share it. */
+  /**
+   * The version of the membership: 0 for the list that a cluster begins with. It never decreases. A change that takes
+   * several steps may give all their lists the same generation.
+   */
   readonly generation: number;
   readonly members: readonly Member[];
 }

@@ -13,11 +13,13 @@ import type { CoreOptions, ServerLog, Snapshot } from "./types.js";
 export abstract class MemberState<P extends Progress> extends DeprecatedStateNames<P> {
   abstract readonly me: number;
   abstract commitIndex: number;
+  /** The sequence number of the latest request that this server has sent. */
   abstract seq: number;
 
   /** The members in effect: see `membersUpTo`. */
   members!: Members;
   memberHistory!: MemberHistory;
+  /** A counter that rises whenever a member list may have been added, dropped or committed. */
   membersVersion = 0;
   /** The index of the first configuration entry that is not committed, or Infinity. */
   protected nextMembersAt = Infinity;
@@ -61,7 +63,10 @@ export abstract class MemberState<P extends Progress> extends DeprecatedStateNam
     return this.memberHistory.forSnapshot(index).members;
   }
 
-  /** See `ReplicatedLog.setFirstMembers`. Returns whether other members are in effect now. */
+  /**
+   * Replaces the list with which the log begins (see `ReplicatedLog.setFirstMembers`). Returns whether that has changed
+   * the members in effect.
+   */
   setFirstMembers(list: MemberList): boolean {
     const before = this.members;
     if (this.memberHistory.setFirst(list)) this.updateMembers();

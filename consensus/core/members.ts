@@ -42,6 +42,7 @@ export class Members {
     return position < 0 ? 0 : 1 << position;
   }
 
+  /** Whether a mask of the bits from `bitOf` holds a majority of the voters. */
   hasMajority(votes: number): boolean {
     let count = 0;
     for (let rest = votes; rest !== 0; rest &= rest - 1) count++;

@@ -140,7 +140,7 @@ export function count(value: unknown, name: string): number {
   throw new BadMessageError(`${name} must be an integer from 0 to ${MAX_COUNT}, got ${formatValue(value)}`);
 }
 
-/** Validates a number that a message may end without. */
+/** Like `count`, for an optional field at the end of a message. */
 export function optionalCount(value: unknown, name: string): number | undefined {
   return value === undefined ? value : count(value, name);
 }
@@ -181,8 +181,8 @@ export const members: Field<readonly number[]> = (value) =>
   Array.isArray(value) && value.length === 0 ? [] : checkMembers(value);
 
 /**
- * The whole list of a snapshot. It is undefined at generation 0. Below cluster version 3 it must then be left out, not
- * null.
+ * The member list of a snapshot, with learners and addresses. It is undefined if the members have never changed
+ * (generation 0). Below cluster version 3 an undefined list must be left out of the message, and not sent as null.
  */
 export const memberList: Field<MemberList | undefined> = (value) =>
   value === undefined || value === null ? undefined : unpackMembers(value);

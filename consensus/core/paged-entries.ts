@@ -40,7 +40,7 @@ export const isPaged = (entry: Entry): entry is PagedEntry => entry instanceof P
 /** Returns the size of an entry's data, whether or not that is in memory. */
 export const lengthOf = (entry: Entry): number => (isPaged(entry) ? entry.length : entry.data.length);
 
-/** Returns the entry without its data, if it is a command. The core itself reads the other kinds. */
+/** Returns a command's entry without its data. Other entries are returned as they are, because the core reads them. */
 export function pagedOut(entry: Entry): Entry {
   return entry.type !== EntryType.command || isPaged(entry) ? entry : new PagedEntry(entry.term, entry.data.length);
 }

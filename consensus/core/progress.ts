@@ -16,7 +16,10 @@ export abstract class Progress extends Window {
   abstract readonly state: "probe" | "replicate" | "snapshot";
   /** The highest index known to be stored on the follower. It decreases only if the follower has lost data. */
   matchIndex = 0;
-  /** Requests with a higher `seq` than this were sent after the follower acknowledged `matchIndex`. */
+  /**
+   * The leader gives each request a rising sequence number, `seq`. Requests with a higher one than this were sent after
+   * the follower acknowledged `matchIndex`.
+   */
   matchSeq = 0;
   /** The next entry to send. */
   nextIndex: number;
@@ -78,6 +81,7 @@ export abstract class Progress extends Window {
     return this.matchIndex > 0;
   }
 
+  /** Whether several requests may be in flight at once. */
   protected override get isOpen(): boolean {
     return this.state === "replicate" || (this.state === "snapshot" && super.isOpen);
   }

@@ -6,7 +6,10 @@ import { EntryType, type Message, type RequestMessage } from "./types.js";
  * them. `Q` is the type of the requests, `A` of the replies, `P` of a follower's progress and `S` of the state.
  */
 export interface Protocol<Q extends RequestMessage, A extends Message, P extends Progress, S> {
-  /** The handlers by message type. A request handler must emit exactly one `reply` effect. */
+  /**
+   * The handlers by message type. `request` is the number of an incoming RPC, and its handler must emit exactly one
+   * `reply` effect with that number.
+   */
   readonly requests: { readonly [T in Q["type"]]: (state: S, request: number, message: Q & { type: T }) => void };
   readonly replies: { readonly [T in A["type"]]: (state: S, from: number, message: A & { type: T }) => void };
   /** Optional extra handling of a lost request, before the common retry logic. */

@@ -4,9 +4,12 @@
 const NO_READS: readonly number[] = [];
 
 interface Round {
+  /** The number of the round. */
   readonly context: number;
+  /** The commit index when the round began, which the service must apply before the reads are answered. */
   readonly index: number;
   readonly startedAt: number;
+  /** The ids of the reads. */
   readonly reads: readonly number[];
 }
 

@@ -49,7 +49,9 @@ export class ServerCore<
 > implements ReplicaCore<Q, A, S> {
   readonly state: S;
   readonly #protocol: Protocol<Q, A, P, S>;
+  /** Drops the data of old entries from memory. It is null if the whole log stays in memory. */
   readonly #resident: ResidentWindow | null;
+  /** A suspended server is a follower that starts no election. */
   #isSuspended = false;
 
   constructor(protocol: Protocol<Q, A, P, S>, state: S) {
@@ -157,9 +159,11 @@ export class ServerCore<
 
   // ---- elections (§5.2) ---------------------------------------------------------------------------------------------
 
+  /** Schedules an early pre-vote on a hint that `leader` has died, unless it has sent a message after time `since`. */
   [Internal.suspectLeader](now: number, leader: number, since: number): void {
     const state = this.#at(now);
-    // A lease depends on leader stickiness. Without pre-vote, one follower's wrong hint would depose a working leader.
+    // The hint makes this server grant votes although it has just heard from its leader, which would break that
+    // leader's read lease. Without pre-vote, one follower's wrong hint would depose a working leader.
     if (state.config.leaseReads || !state.config.preVote) return;
     if (state.role !== "follower" || state.leader !== leader || state.lastLeaderContact > since) return;
     state.earlyElection ??= new EarlyElection(now, state.config, state.random);
@@ -256,7 +260,8 @@ export class ServerCore<
     const follower = state.progressOf(from);
     if (follower === undefined) return handle(state, from, message);
     const { matchIndex: stored, readContext: confirmed, oldestSentAt } = follower;
-    // Entries may be resent during a slow sync. Measured from the last copy, that disk would look fast.
+    // Measure the round trip from the first transmission. The leader may resend entries while the follower syncs
+    // slowly, and measured from the last copy, the follower's disk would look fast.
     const firstSentAt = state.isActive(follower) ? Math.min(follower.firstSentAt, oldestSentAt) : oldestSentAt;
     handle(state, from, message);
     const hasStored = follower.matchIndex > stored;
@@ -268,8 +273,8 @@ export class ServerCore<
     state.transfer?.checkProgress(follower);
     if ((state.config.followerBatchMs ?? 0) === 0) return;
     if (!hasStored && follower.readContext === confirmed) return;
-    // After a ReadIndex reply, batch only reads for this follower: the one that replied first may be the slowest to
-    // store entries.
+    // If the quorum does not need this follower, delay its messages and send them in batches. After a ReadIndex reply,
+    // delay only the read rounds: the follower that confirms reads first may be the slowest to store entries.
     if (isOutsideQuorum(state, follower))
       defer(state, follower, hasStored ? "everything" : (follower.deferred ?? "reads"));
     else if (follower.deferred !== null) this.#resume(follower);
@@ -346,7 +351,8 @@ export class ServerCore<
   /** Check-quorum (dissertation §6.2). A leader without a majority must not keep clients waiting or block elections. */
   #hasQuorumContact(): boolean {
     const { config, firstRepliesDueAt, members, now, transfer, voters } = this.state;
-    // The target is silent while it syncs its vote. A leader that stepped down for that would campaign against it.
+    // The target of a leadership transfer is silent while it syncs its vote. If the leader stepped down because of that
+    // silence, it would campaign against its own successor.
     if (transfer?.hasToldTarget && transfer.isHandingOver) return true;
     if (now < firstRepliesDueAt) return true;
     return now - members.majority(now, voters, lastReplyAt) < config.electionTimeoutMaxMs;
@@ -423,7 +429,7 @@ export class ServerCore<
 
   setFirstMembers(now: number, list: MemberList): void {
     const state = this.#at(now);
-    // The votes that a candidate has collected are those of other members.
+    // A candidate gives up, because it has collected its votes from the members that were just replaced.
     if (state.setFirstMembers(list) && state.role !== "follower") state.becomeFollower(state.term, null);
   }
 

@@ -118,6 +118,7 @@ export abstract class ServerState<
   #hardStateWrite = 0;
   #hardStateWrittenAt = 0;
 
+  /** The sequence number of the latest request that this server has sent. */
   seq = 0;
 
   /** `makeLog` rebuilds the stored log, given the stored snapshot and term. */
@@ -197,16 +198,17 @@ export abstract class ServerState<
   /** Picks a new random election timeout, so that split votes do not repeat forever (§5.2). */
   resetElectionTimer(): void {
     const { electionTimeoutMinMs: min, electionTimeoutMaxMs: max } = this.config;
-    // A pre-vote needs no sync.
+    // The allowance is the extra time that slow disks have needed for elections. A pre-vote needs no sync, so gets
+    // none.
     const allowance = this.role === "precandidate" ? 0 : this.#voteTiming.allowanceMs;
     const spread = max - min + allowance * this.#voteTiming.spreadFactor;
     this.electionDeadline = this.now + min + allowance + this.random.next() * spread;
   }
 
   /**
-   * @internal Call it if the timer fires while `isSyncingVote`. A server that has refused its vote waits only for that
-   * sync. If it waited a whole timeout, the rising terms of a candidate that cannot win could keep it from ever
-   * campaigning.
+   * @internal Call it if the election timer fires while `isSyncingVote`. A server that has voted restarts the timer. A
+   * server that has refused its vote waits only for the sync of the new term. If it waited a whole timeout, the rising
+   * terms of a candidate that cannot win could keep it from ever campaigning.
    */
   postponeElection(): void {
     if (this.votedFor === null) this.electionDeadline = this.now + this.config.heartbeatMs;
@@ -518,6 +520,11 @@ export abstract class ServerState<
     return isChanged ? [this.term, this.votedFor] : null;
   }
 
+  /**
+   * Queues a disk write, which includes the hard state if that has changed. `isForeign` says that `snapshot` came from
+   * another server, and that the local log may not lead up to it. Unless `cutFrom` is 0, the stored entries from that
+   * index on are discarded. `rows` are the entries to store from `firstIndex` on.
+   */
   protected persist(
     snapshot: StoredSnapshot | null,
     isForeign: boolean,
@@ -547,7 +554,8 @@ export abstract class ServerState<
     const wasSlow = this.isSyncingVote;
     this.#writes.markDurable(write);
     if (!endsVote || this.leader !== null) return;
-    // The vote, or the requests for votes, leave only now.
+    // The term and the vote have just become durable, so this server's vote, or its requests for votes, are sent only
+    // now.
     if (this.role === "candidate") this.#voteTiming.onRequested(this.term, this.now);
     if (!wasSlow) return;
     const { electionDeadline } = this;

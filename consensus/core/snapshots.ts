@@ -18,9 +18,9 @@ export const snapshotSenders = new WeakMap<SnapshotBlob, number>();
 /**
  * Reassembles a snapshot from its chunks (Figure 13). Out-of-order chunks are buffered until the gap is filled.
  *
- * A large snapshot is spooled: its chunks go to a file as they arrive. It is installed only once they are all written,
- * so it takes one more, empty chunk. A sender that has nothing else in flight sends that, like the only chunk of an
- * empty snapshot.
+ * A large snapshot is spooled: its chunks go to a file as they arrive. It can be installed only once they are all
+ * written, which is after the last chunk was handled. So the sender, once it has nothing else in flight, sends one
+ * more, empty chunk, as it does for an empty snapshot.
  */
 export class IncomingSnapshot {
   /** Identifies the sender. Two servers may serialize the same state differently, so their chunks must not be mixed. */
@@ -146,9 +146,9 @@ export function compactionLimit(
 }
 
 /**
- * Like `compactionLimit`, for a log whose old entries have their data on disk. It also retains what a follower lacks
- * that is behind, or has gone silent recently, so that a restart does not cost it a snapshot. That is bounded by the
- * snapshot's size and `maxLogEntries`.
+ * Like `compactionLimit`, for a log whose old entries have their data on disk. It also retains the entries that a
+ * follower lacks, unless the follower has been silent for `RESTART_MS`, so that a restart does not cost the follower a
+ * snapshot transfer. The snapshot's size and `maxLogEntries` bound what is retained.
  */
 export function pagedCompactionLimit(
   state: {

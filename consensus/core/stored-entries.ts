@@ -8,6 +8,7 @@ import { makeEntry, type Entry, type EntryType, type Snapshot } from "./types.js
 
 /** @throws InvariantError if another engine wrote the stored entry. */
 export function entryOf(row: Row | Packed | undefined): Entry {
+  // Storage in memory returns the entry object itself. Otherwise a row is `[term, type, data]`.
   if (row !== undefined && "toRow" in row) return row as Entry;
   const [term, type, data] = row ?? [];
   if (row?.length === 3 && data instanceof PagedBytes) return new PagedEntry(term as number, data.length);
@@ -18,6 +19,8 @@ export function entryOf(row: Row | Packed | undefined): Entry {
 
 export function storedOf({ index, term, data, members, memberList, membersIndex = index }: Snapshot): StoredSnapshot {
   const changed = memberList === undefined ? [] : [packMembers(memberList), membersIndex];
+  // `about` is the snapshot's metadata. The full member list and its index are included only once the members have
+  // changed.
   return { index, about: [term, members, ...changed], data };
 }
 

@@ -40,7 +40,8 @@ export function pickSuccessor(leader: Leader, { among, preferred = [] }: Transfe
   const candidates = allowed.length > 0 ? allowed : active;
   const delayOf = (voter: Progress): number =>
     Math.max(voter.lastRoundTripMs, now - voter.oldestSentAt, now - voter.lastReplyAt - config.heartbeatMs);
-  // Health is relative, because all disks may be slow. On equal disks, an entry waits for one sync or for two.
+  // A voter is healthy if its delay is within about twice the lowest, because all disks may be slow. The factor is two
+  // because even on equal disks, an entry waits for one sync on one voter and for two on another.
   const maxDelayMs = 2 * Math.min(...candidates.map(delayOf)) + config.heartbeatMs;
   const healthy = candidates.filter((voter) => delayOf(voter) <= maxDelayMs);
   const rankOf = ({ id }: Progress): number => (preferred.includes(id) ? preferred.indexOf(id) : preferred.length);
@@ -54,6 +55,7 @@ export class Transfer {
   /** Whether the leader has told the target to campaign. */
   hasToldTarget = false;
   readonly #leader: Leader;
+  /** The caller's options: which successors it prefers, and whether it keeps waiting for a stalled target. */
   readonly #wish: TransferWish;
   readonly #mayChangeTarget: boolean;
   readonly #beganAt: number;

@@ -43,7 +43,10 @@ export interface Snapshot {
   readonly members: readonly number[];
   /** The whole member list as of `index`, unless it is of generation 0. A later configuration entry overrides it. */
   readonly memberList?: MemberList | undefined;
-  /** The index of the entry that held `memberList`. Raft does not send it, and then `index` stands in for it. */
+  /**
+   * The index of the entry that held `memberList`. Raft's InstallSnapshot omits it, so its receiver uses `index`
+   * instead.
+   */
   readonly membersIndex?: number | undefined;
 }
 
@@ -240,6 +243,7 @@ export interface LeaderCommit {
 /** Read access to the member lists in a server's snapshot and log. See `MemberHistory`. */
 export interface MemberLists {
   at(index: number): MemberList;
+  /** Whether this server was removed, given that `list` is in effect at another server's commit index, `index`. */
   provesRemoval(list: MemberList, index: number, ownCommitIndex: number): boolean;
 }
 

@@ -2,6 +2,7 @@ import { Queue } from "../../runtime/index.js";
 
 /** A request in flight. */
 export interface InflightRequest {
+  /** The sequence number that matches a reply to this request. */
   readonly seq: number;
   /** The first entry in the request. For a snapshot chunk, `firstIndex` and `lastIndex` are byte offsets. */
   readonly firstIndex: number;
