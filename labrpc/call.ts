@@ -10,6 +10,7 @@ import type { CallHint, ClientEnd } from "./types.js";
 
 // The delays of the labs' network, in integer milliseconds. The bounds are inclusive.
 const SHORT_DELAY_MAX_MS = 26;
+/** A call to an unreachable server fails after up to this delay, or with `longDelays` after up to the next one. */
 const NOWHERE_DELAY_MAX_MS = 99;
 const LONG_DELAY_MAX_MS = 6999;
 /** An unreliable network drops this many of 1,000 requests, and this many of 1,000 replies. */
@@ -18,6 +19,7 @@ const DROPPED_IN_1000 = 100;
 const REORDERED_IN_900 = 600;
 const REORDER_DELAY_MIN_MS = 200;
 const REORDER_DELAY_SPREAD_MS = 2000;
+/** How often the labs' network checks whether a call whose handler is running has been disconnected. */
 const CUT_CHECK_MS = 100;
 
 /** A name under which a server is, was, or may yet be reachable. */
@@ -175,6 +177,8 @@ export class LabCall {
     this.dispatchedMs = this.state.clock.now();
     const { running, observer } = this.state;
     observer?.arrived(this);
+    // `serve` returns true if the handler is asynchronous. Such a call stays in `running` until it replies or is cut
+    // off.
     let isLater = false;
     isLater = serve(this.server, this.method, decode(this.request), this.slot.name, (reply) => {
       if (!isLater || running.delete(this)) this.finish(reply);

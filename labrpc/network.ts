@@ -189,6 +189,7 @@ export class Network {
   }
 }
 
+/** Returns `on`, the argument of an on/off method, and warns if it is missing or looks like a rate. */
 function switchOf(usage: string, on: boolean): boolean {
   const isRate = typeof on === "number" && on !== 0 && on !== 1;
   const expected = isRate

@@ -2,7 +2,7 @@ import { warnOutsideRun, type Clock } from "../runtime/index.js";
 import type { RemoteError } from "./errors.js";
 
 const MAX_KEPT = 5;
-/** A call that follows a longer pause than this is not taken for a retry. */
+/** A refusal that follows a longer pause than this is not taken for a retry, and begins a new outage. */
 const MAX_RETRY_PAUSE_MS = 120_000;
 
 /**
@@ -33,6 +33,7 @@ export class Refusals {
   /** Records a server's error, and warns once of each missing service. */
   addError(end: string, method: string, server: string, error: RemoteError): void {
     this.add(end, method, error.message);
+    // A handler that throws was reached, so the network is not refusing calls.
     if (error.code === "HANDLER_FAILED") this.onAnswer();
     const service = method.slice(0, method.lastIndexOf("."));
     if (error.code !== "UNKNOWN_SERVICE" || this.#missingServices.has(service)) return;

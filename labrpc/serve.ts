@@ -27,7 +27,10 @@ export function checkMethod(method: unknown): asserts method is string {
   throw new RemoteError("BAD_METHOD", `a method name must have the form "Service.Method", not ${found}`);
 }
 
-/** Refuses options in place of a hint. An RPC has no timeout or signal of its own, so they would have no effect. */
+/**
+ * Checks the third argument of `ClientEnd.call`, which may be a scheduling hint ("urgent" or a `LongPoll`). It refuses
+ * options in its place: an RPC has no timeout or signal of its own, so they would have no effect.
+ */
 export function checkHint(hint: unknown): void {
   if (hint === undefined || hint === null || hint === "urgent" || (hint as Partial<LongPoll>).setQueued) return;
   checkOptions("call", hint, []);

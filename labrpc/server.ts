@@ -20,7 +20,10 @@ export function makeService(name: string, handlers: Record<string, Handler>): Se
   return withArguments("makeService(name, { Method: (args) => reply })", args, () => serviceOf(name, handlers));
 }
 
-/** An empty object is a service without methods. An instance of a class looks the same, but that is a mistake. */
+/**
+ * An empty object is a valid service without methods. An instance of a class has no own keys either, because its
+ * methods are on the prototype, but passing one is a mistake.
+ */
 function hasOwnHandlers(handlers: object): boolean {
   return Boolean(handlers) && (Object.keys(handlers).length > 0 || (handlers.constructor ?? Object).name === "Object");
 }
