@@ -55,7 +55,9 @@ export class BlobReader {
     return copy;
   }
 
-  /** Like `peek`, but consumes the bytes. With `mayLend`, it copies them only if they lie in several buffers. */
+  /**
+   * Like `peek`, but consumes the bytes. With `mayLend`, it returns a view instead of a copy if they lie in one buffer.
+   */
   take(length: number, mayLend = false): Uint8Array {
     const view = mayLend ? this.#buffers.at(0)?.subarray(this.#skipped, this.#skipped + length) : undefined;
     const bytes = view?.length === length ? view : this.peek(length);

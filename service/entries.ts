@@ -143,7 +143,10 @@ export const END_SESSION: readonly Check[] = [isNumber, isToken];
  * high.
  */
 export const NO_SESSION = [Number.MAX_SAFE_INTEGER, "-".repeat(TOKEN_LENGTH)] as const;
-/** Another session that never exists. Ending it takes a log entry without an effect, under a leader of any release. */
+/**
+ * Like `NO_SESSION`, the id and token of a session that never exists. But a leader of any release writes a log entry to
+ * end this one. That entry has no effect.
+ */
 export const NEVER_OPENED = [Number.MAX_SAFE_INTEGER - 1, "-".repeat(TOKEN_LENGTH)] as const;
 
 /** Validates a tuple that has one element for each check. @throws InvalidArgumentError */

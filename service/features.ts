@@ -46,15 +46,15 @@ export const SINCE = {
   scaledRestoreFloor: 3,
 
   /**
-   * A replica that was copied from another counts as one with its source when replicas are compared, and an operator
-   * can settle a conflict.
+   * When replicas are compared, one that was copied from another does not count separately from its source. An operator
+   * can settle a conflict between replicas.
    */
   independentWitnesses: 4,
   /** The source's replicas confirm a shard's digest before its move is published. */
   confirmedMoves: 4,
   /** Moving a shard, or abandoning a lost shard group, reserves disk space at its target. */
   diskClaims: 4,
-  /** A log entry ends the watches and paged reads that a diverged leader has served. */
+  /** A log entry cancels ("recalls") the watches and paged reads that a leader served while its state had diverged. */
   recalls: 4,
   /** A key with a TTL has a wall-clock deadline, and a suspend counts as downtime. */
   ttlDeadlines: 4,

@@ -48,11 +48,11 @@ export const Status = {
 } as const;
 
 /**
- * The index of a denied command or query in its request, and the reason. `isVersion` means that it needs a higher
- * version. With `code`, the service takes no such call from any caller. `hasMap` means that it holds a shard map, by
- * which the client can route. A text in place of `isVersion` is the code of a temporary condition, so an earlier copy
- * of the request may have been applied. Release 0.2.0 reports that as NOT_PERMITTED; with `code` it would claim that
- * nothing was applied.
+ * The index of a denied command or query in its request, and the reason. If `isVersion` is true, the call needs a
+ * higher version. If it is a string, that is the error code of a temporary condition, and an earlier copy of the
+ * request may have been applied. `code` is the error code of a call that the service takes from no caller. `hasMap`
+ * means that the service holds a shard map, by which the client can route. A temporary condition does not use `code`,
+ * because a client of release 0.2.0 would then claim that nothing was applied; it reports the string as NOT_PERMITTED.
  */
 export type Denial = readonly [
   index: number,

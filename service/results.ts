@@ -15,7 +15,7 @@ const MAX_COPIED_DEPTH = 5;
 
 /**
  * Maximum bytes of results in one reply. A single result may exceed it, because the transport's frame limit is much
- * larger. A request is applied only this far, so all replicas must agree on it.
+ * larger. Replicas stop applying a request's commands once its results have this size, so all must have the same value.
  */
 export const MAX_REPLY_BYTES = 4 << 20;
 

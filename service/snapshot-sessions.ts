@@ -13,6 +13,7 @@ export function splitSessions(snapshot: Iterable<Uint8Array>): { readonly ids: n
   const next = (): unknown[] => decode(chunks.next().value as Uint8Array) as unknown[];
   const [cluster, [rules, sessionChunks, timeMs, ...written]] = splitClusterTag(next());
   const rows = Array.from({ length: sessionChunks as number }, next).flat() as SessionRow[];
+  // The size limits may include their basis: the reports of each member's memory, from which the leader derived them.
   const { [Internal.basis]: basis, ...limits } = limitsIn(written as unknown as WrittenLimits);
   const rest =
     basis === undefined ? written : writtenLimits({ ...limits, [Internal.basis]: { ...basis, reports: [] } });

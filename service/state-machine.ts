@@ -28,7 +28,9 @@ export interface StateLimits {
    * whole state, because an older replica may hold all of it there. Default: no limit.
    */
   readonly heapBytes?: number;
-  /** @internal It needs cluster version 4. */
+  /**
+   * @internal The facts from which the leader has derived these limits. They are recorded from cluster version 4 on.
+   */
   readonly [Internal.basis]?: LimitBasis;
 }
 
@@ -47,7 +49,7 @@ export interface LimitBasis {
    * Whether the leader's memory alone sets the limits, because the state was too large for a majority at its upgrade.
    */
   readonly keepsOldLimit: boolean;
-  /** The members whose memory sets `heapBytes` and `stateBytes`. */
+  /** The id of the member whose memory sets `heapBytes`. `memoryNode` is that of the member that sets `stateBytes`. */
   readonly heapNode: number;
   readonly memoryNode: number;
 }

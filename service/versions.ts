@@ -66,6 +66,7 @@ const POLL_INTERVAL_MS = 500;
 /** Raises the versions of one log while this server leads. */
 export class Upgrader {
   readonly #options: UpgraderOptions;
+  /** The poll in progress. */
   #round: Promise<void> | undefined;
   #timer: TimerHandle | undefined;
 
@@ -146,8 +147,8 @@ export class Upgrader {
     const reports = [this.report(), ...others];
     const isNewCluster = isEmpty() && 2 * reports.length > asked + 1 && reports.every(([, , isNew]) => isNew);
     const mayRise = others.length === asked || isNewCluster;
-    // Once a group of a new cluster has chosen the cluster version, the others follow it until all servers have
-    // answered.
+    // A node may run several consensus groups. Once one group of a new cluster has chosen the cluster version, the
+    // other groups adopt that version, and choose no other until all servers have answered.
     const mayChoose = others.length === asked || (isNewCluster && view.reachedVersion() === FIRST_CLUSTER_VERSION);
     const cluster = mayChoose ? Math.min(...reports.map(([, max = FIRST_CLUSTER_VERSION]) => max)) : 0;
     const rules = mayRise ? Math.min(...reports.map(([max]) => max)) : 0;

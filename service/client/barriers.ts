@@ -9,6 +9,7 @@ import { SequenceQueue } from "./sequence-queue.js";
 export interface Holder {
   readonly sequence: number;
   waiting: Link | undefined;
+  /** Called when a later call has to wait for this operation. */
   readonly onBlocking: (() => void) | undefined;
 }
 
@@ -113,6 +114,7 @@ class PrefixTable extends Table {
 export class Barriers {
   readonly #keys = new Table();
   readonly #prefixes = new PrefixTable();
+  /** The extra barriers on the prefixes of held names. `#lengths` holds the prefix lengths that they cover. */
   readonly #under = new Table();
   readonly #lengths = new Set<number>();
 

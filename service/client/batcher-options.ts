@@ -20,7 +20,9 @@ export interface BatcherOptions {
   readonly maxBytes: number;
   readonly gate: VersionGate | undefined;
   servers: Servers;
+  /** Limits the rate at which failed long polls are retried. */
   readonly pollRetries: RetryPacer;
+  /** Limits the pipelined writes in flight. */
   readonly window: SendWindow;
   /** Moves some commands of an overfull queue to other batchers. */
   readonly spread: (queue: readonly Call[]) => void;
@@ -29,7 +31,7 @@ export interface BatcherOptions {
    * taken over the batcher's calls.
    */
   readonly redirect: (batcher: { takeAll(): Call[] }) => boolean;
-  /** @internal Called when the leader asks for a session back, because other clients are waiting for one. */
+  /** @internal Called when the leader asks a batcher to end its session, because other clients are waiting for one. */
   readonly onSessionsScarce?: () => void;
   /** Called once for each request that has no reply after WAITING_MS, or after LONG_POLL_TIMEOUT_MS for a long poll. */
   readonly onWaiting?: ((waiting: Waiting) => void) | undefined;

@@ -85,7 +85,10 @@ const MAX_IDLE_POLLERS = 128;
  * `maxInFlight`.
  */
 export const MAX_BATCHERS = 256;
-/** After the leader has asked for a session back, slow writes get no batchers of their own for this long. */
+/**
+ * While writes are slow, a pool may spread them over more batchers, each of which takes a session. Once the leader has
+ * reported that sessions are scarce, the pool does not do so for this long.
+ */
 const SCARCE_SESSIONS_MS = 600_000;
 
 /**
@@ -112,8 +115,8 @@ export class BatcherPool {
   [Internal.router]: CallRouter | undefined;
 
   /**
-   * `slowWriteBatchers` returns the target number of command batchers while writes are slow. Behind another client's
-   * request, a command would miss the next sync.
+   * `slowWriteBatchers` returns the target number of command batchers while writes are slow. More batchers help then,
+   * because a command that queued behind another client's request would miss the servers' next disk sync.
    */
   constructor(options: BatcherPoolOptions, targetSize: number, slowWriteBatchers?: () => number) {
     const { name, servers, runtime, maxBytes = Infinity, isBatching = true, onWaiting, gate } = options;

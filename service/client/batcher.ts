@@ -28,6 +28,7 @@ export interface Request {
   calls: readonly Call[];
   /** The sequence number of the first command in its session, or 0 until the commands are numbered. */
   firstSeq: number;
+  /** The request's transmission through the pipeline, if it was sent that way. */
   early?: EarlyCopy | undefined;
 }
 
@@ -105,7 +106,10 @@ export abstract class Batcher implements CallQueue {
    * server.
    */
   #detours = 0;
-  /** Servers whose state machine has stopped. */
+  /**
+   * The ids of the servers whose state machine has stopped. It is a map to true, so that `voteResult` can find a
+   * majority.
+   */
   readonly #stopped = new Map<number, boolean>();
   /** The copy of the request whose reply the batcher is waiting for. */
   #inFlight: Copy | null = null;
@@ -408,6 +412,10 @@ export abstract class Batcher implements CallQueue {
     );
   }
 
+  /**
+   * Handles the reply to one copy, or its loss (null). A reply's first element is its status. A denial with `hasMap`
+   * means that the service is sharded, so the pool's router takes over the calls.
+   */
   #onReply(copy: Copy, reply: Reply | null, sentAt: number): void {
     const { key, target, servers } = copy;
     const nowMs = this.options.clock.now();

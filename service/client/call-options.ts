@@ -44,7 +44,10 @@ export interface InternalCallOptions extends ServiceCallOptions {
    * of the client's earlier calls.
    */
   readonly claim?: Claim | undefined;
-  /** See `RoutingOptions`. */
+  /**
+   * `route` picks the call's shard, `reads` says what a query needs of its key, and `isExact` marks a watch of a single
+   * key. See `RoutingOptions`.
+   */
   readonly route?: string | number | undefined;
   readonly reads?: Reads | undefined;
   readonly isExact?: boolean | undefined;

@@ -41,9 +41,12 @@ export interface RoutingOptions extends CallOptions {
   /** The name of the call in error messages. It selects no behaviour. */
   readonly name?: string;
   readonly reads?: Reads | undefined;
-  /** The number of the call's shard, or a key whose folder the call must stay within. Default: the call's first key. */
+  /**
+   * The number of the call's shard, or a key whose folder (the prefix that decides its shard) the call must stay
+   * within. Default: the call's first key.
+   */
   readonly route?: string | number | undefined;
-  /** The prefix of a watch stands for one key, so it need not name a folder. */
+  /** True if a watch is for exactly one key. Its prefix then need not name a folder. */
   readonly isExact?: boolean | undefined;
   readonly longPoll?: boolean;
   readonly isUrgent?: boolean;

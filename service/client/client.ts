@@ -141,7 +141,9 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   #newest = 0;
   #newestInDoubt = 0;
   readonly #order = new KeyOrder();
+  /** The last position given out in this client's call order. It is not the sequence number of a session. */
   #sequence = 0;
+  /** Holds back later calls while a query with the option `goesFirst` is pending. */
   #barrier: OrderBarrier | undefined;
   /** The number of pending calls and tracked operations. */
   #pending = 0;
@@ -217,7 +219,10 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     return this.#forwarder?.delivered(options.key)?.then(() => result as A) ?? Promise.resolve(result as A);
   }
 
-  /** A query that may have to follow an earlier call of this client, or that must fail, takes the usual way. */
+  /**
+   * Whether a replica in this process may answer a query. It may not if the query may have to follow an earlier call of
+   * this client, or must fail, for example because its signal is aborted.
+   */
   #mayReadLocally(options: InternalCallOptions): boolean {
     if (this.#readLocally === undefined || this.#closing !== undefined) return false;
     if (this.#commands > 0 && this.#order.mayFollowCommand(options)) return false;
@@ -291,7 +296,10 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     return closeWithin(this, DISPOSE_TIMEOUT_MS);
   }
 
-  /** A long poll is never accepted, because `close` would wait for it forever. */
+  /**
+   * Whether a closing client still accepts this call. It never accepts a long poll, which `close` would wait for
+   * forever.
+   */
   #drains({ longPoll }: InternalCallOptions): boolean {
     return longPoll !== true && this.#isDraining?.() === true;
   }

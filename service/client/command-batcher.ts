@@ -37,8 +37,8 @@ import { VersionCheck } from "./version-check.js";
  */
 const IDLE_FRACTION = 1 / 3;
 /**
- * This many requests are pipelined after a client's commands have last overlapped. Others are not, because a pipelined
- * request cannot share a log entry with those of other sessions.
+ * Commands overlap if a client makes one while its previous one is pending. Only this many requests after the last
+ * overlap are pipelined, because a pipelined request cannot share a log entry with those of other sessions.
  */
 const PIPELINED_REQUESTS = 16;
 const EMPTY_REQUEST: Request = { calls: [], firstSeq: 0 };
@@ -56,6 +56,7 @@ export class CommandBatcher extends Batcher {
   readonly #versions = new VersionCheck(this, this.options);
   /** The session id, or 0 if there is no session. */
   #session = 0;
+  /** The session's random secret, which each request must present. */
   #token = "";
   /**
    * The token of the session being opened. Retries reuse it, so that the server recognizes them as the same
@@ -75,6 +76,7 @@ export class CommandBatcher extends Batcher {
   /** The command that got the highest sequence number. */
   #newest: Call | undefined;
   #requestsSinceOverlap = Infinity;
+  /** Whether `#fillPipeline` is scheduled for the end of this tick. */
   #isFillDue = false;
 
   constructor(options: BatcherOptions, runtime: Runtime) {
@@ -218,6 +220,7 @@ export class CommandBatcher extends Batcher {
       if (result === null) fail(calls[i] as Call, new LostAnswerError());
       else settle(calls[i] as Call, decodeResult(result));
     }
+    // `LEAVE` asks this client to end its session, because other clients are waiting for one.
     if (reply[OkReplyAt.open]?.[0] === LEAVE[0]) {
       this.#shouldRelease = true;
       this.options.onSessionsScarce?.();
@@ -331,6 +334,8 @@ export class CommandBatcher extends Batcher {
  */
 export function deny(calls: readonly Call[], denials: readonly Denial[], isCopy: boolean): void {
   for (const [index, why, isVersion, code] of denials) {
+    // A string in `isVersion` is the code of a temporary condition. `code` is set if no caller may ever make such a
+    // call.
     const usual = isVersion === true ? VersionError : NotPermittedError;
     const named = typeof isVersion === "string" ? isVersion : code;
     const error = named === undefined ? new usual(why) : new KvraftError(named, why);

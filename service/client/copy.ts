@@ -16,7 +16,10 @@ export interface Servers {
   readonly lastReplies: LastReplies;
   /** A moving estimate of the fastest recent round trip, in milliseconds. */
   fastestRttMs: number;
-  /** Twice the last round trip of any batcher. A batcher that was idle meanwhile waits this long for its next reply. */
+  /**
+   * Twice the last round trip of any batcher, up to a limit. Each batcher waits at least this long for a reply, even if
+   * it was idle and has not seen the servers slow down.
+   */
   sharedTimeoutMs: number;
   /** The highest state machine version that the servers have reported as in force. */
   rules: number;

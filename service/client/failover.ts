@@ -149,6 +149,7 @@ export class Failover {
     const quietMs = nowMs - (this.#repliedAt[end] as number);
     if (quietMs < HEARTBEAT_MS) return HEARTBEAT_MS - quietMs;
     const sentAt = (this.#heartbeatAt[end] = Math.min(this.#heartbeatAt[end] as number, nowMs));
+    // The heartbeat is a request for the server's versions, which any server answers at once.
     this.#send(end, this.#methods.rules, [], nowMs);
     return this.#probeFrom(sentAt + PROBE_MS, end, nowMs);
   }

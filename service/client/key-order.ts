@@ -53,6 +53,7 @@ export interface OrderControl {
 class Ticket implements Holder {
   /** The ordering barriers that a blocked command holds until it is sent, so that later commands cannot overtake it. */
   untilSent: Link | undefined;
+  /** The ordering barriers that the call or operation holds until it ends. */
   untilOver: Link | undefined;
   waiting: Link | undefined;
   /** How many keys and prefixes of a multi-key call are known not to be blocked by earlier calls. */
@@ -86,7 +87,9 @@ export class KeyOrder {
    * operations wait for these keys, because their results would otherwise be stale.
    */
   readonly #claimedWrites = new Barriers();
-  /** All keys and prefixes of those operations. No call waits here. */
+  /**
+   * All keys and prefixes of the multi-call operations, read or written. No call waits here: only `followsClaim` asks.
+   */
   readonly #claimed = new Barriers();
   /** The sequence numbers of the multi-call operations (claims) in progress. */
   readonly #claims = new Set<number>();
@@ -207,6 +210,7 @@ export class KeyOrder {
     this.#firstDeferred = undefined;
   }
 
+  /** Gives a call its ticket, and makes it block the later calls of the other kind on its keys. */
   #issue(call: Call): Ticket {
     const ticket = (call.ticket = new Ticket(call.sequence, call));
     this.#tickets++;
@@ -313,6 +317,9 @@ export class OrderBarrier {
   }
 }
 
+/**
+ * Whether this is a pending `goesFirst` query. If the router of a sharded service has taken it, that keeps its order.
+ */
 function isBlocking(call: Call): boolean {
   return !call.isOver && !call.isHeld && call.carrier.isRouted !== true;
 }

@@ -51,7 +51,8 @@ export class LastReplies {
   }
 
   /**
-   * @internal Notes that a request is no longer retried. Its result may never come, so any other result ends its stall.
+   * @internal Notes that a request is no longer retried. No result of its kind may ever come, so a result of the other
+   * kind then also shows that the service is not stalled.
    */
   onGivenUp(kind: RequestKind): void {
     this.#due[kind].isGivenUp = true;

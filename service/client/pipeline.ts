@@ -97,6 +97,7 @@ export class Pipeline {
     return this.#later.splice(0).flatMap(({ calls }) => calls);
   }
 
+  /** The endpoint of the presumed leader. */
   get #end(): ClientEnd {
     const { ends, route } = this.#options.servers;
     return ends[route.target] as ClientEnd;
@@ -109,6 +110,7 @@ export class Pipeline {
 
   #send({ calls, firstSeq }: Request): EarlyCopy {
     const { clock, methods, window } = this.#options;
+    // The first sequence number of the head tells the leader which results the client may still lack.
     const oldestSeq = (this.#head as Request).firstSeq;
     const sentAt = (this.#lastSentAt = clock.now());
     const isCopy = calls.some((call) => call.wasSent);

@@ -25,6 +25,7 @@ export class QueryBatcher extends Batcher {
     const queries = request.calls.map(({ what }) => what);
     let reply: Reply | null;
     try {
+      // The second argument is true for a long poll. Null means a plain read, which the server may turn into one.
       reply = await this.send(this.options.methods.ask, [queries, null], request.calls);
     } catch (error) {
       const { calls } = request;
@@ -48,6 +49,7 @@ export class QueryBatcher extends Batcher {
     const [, , results, open = []] = reply;
     for (const [i, result] of results.entries()) {
       const call = request.calls[i] as Call;
+      // `onAlone` makes the client resend this query in a request of its own.
       if (open.includes(i)) call.owner.onAlone(call);
       else settle(call, decodeResult(result));
     }

@@ -76,8 +76,8 @@ export class Route {
   }
 
   /**
-   * Returns a server's endpoint index, or -1. If it has never replied, this guesses that the endpoints are in the
-   * servers' order.
+   * Returns the endpoint index of the server with this id, or -1. If that server has never replied, this guesses that
+   * the endpoints are in the order of the servers' ids.
    */
   #positionOf(server: number): number {
     const known = this.#serverAt.indexOf(server);

@@ -1,8 +1,13 @@
-/** Below this round trip, waiting for a reply costs less than the larger batches save. */
+/**
+ * Writes are pipelined only from this round trip on. Below it, waiting for each reply pays, because batches get larger.
+ */
 const LONG_RTT_MS = 10;
 /** The smoothing factor with which a slower round trip raises the estimate. A faster one replaces it. */
 const RTT_RISE = 1 / 16;
-/** A reply that takes more round trips than this has waited in a queue. Keeping the order may cost a second one. */
+/**
+ * A reply that takes more round trips than this has waited in a queue. Two are normal, because the leader may hold a
+ * request until the one before it is applied.
+ */
 const QUEUED_RTTS = 3;
 
 const MIN_BYTES = 64 << 10;

@@ -25,6 +25,7 @@ export class VersionCheck {
    * Asks for the version in force, and fails the calls that need a higher one. Returns false if no leader has answered.
    */
   async check(calls: readonly Call[]): Promise<boolean> {
+    // The argument `true` means that only the leader may answer.
     const reply = await this.#batcher.send(this.#options.methods.rules, [true]);
     if (reply?.[0] !== Status.ok) return false;
     // Member discovery may have replaced the list of servers during the request.

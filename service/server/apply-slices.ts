@@ -88,7 +88,8 @@ export class ApplySlices {
   }
 
   /**
-   * Call it after each run of entries. The channel also ends a run in order to yield, so the loop may still be behind.
+   * Call it after each run of entries that applyCh has delivered without a wait. A run also ends when applyCh yields to
+   * the event loop, so the apply loop may still be behind.
    */
   onRunEnded(lastApplied: number): void {
     if (this.#busySinceMs === Infinity) return;
@@ -111,7 +112,8 @@ export class ApplySlices {
     this.#checkHeap?.();
     const first = this.#runSlice(steps);
     if (first.done === true) {
-      // Renew the budget when half of it is spent, so that a steady load of small entries never waits for that.
+      // Once half of the budget is spent, schedule an empty job, whose turn renews it. A steady load of small entries
+      // then never has to wait for a renewal.
       if (this.#slicer.spent >= this.#slicer.left) this.#slicer.defer(doNothing);
       onApplied(first.value);
       return undefined;

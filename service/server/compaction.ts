@@ -39,7 +39,10 @@ interface CompactionOptions {
   readonly growsWithState?: boolean;
   readonly maxLogEntries?: number;
   readonly runtime: Runtime;
-  /** A node adds this hook. If it returns a promise, the disk is too full for a plain snapshot: the node compacts. */
+  /**
+   * A node adds this hook. If the disk is too full for a plain snapshot, the node compacts the log in its own way, and
+   * the hook returns a promise for that.
+   */
   readonly [Internal.compactIfTight]?: () => Promise<void> | undefined;
 }
 
@@ -120,7 +123,8 @@ export class Compaction {
     }
     // A snapshot in progress may have begun before `index` was applied, so wait for it and check again.
     if (this.#saving !== null) await this.#saving;
-    // A state that is being replaced needs no snapshot: a restore begins with one, and one follows each rebuild.
+    // A state that is being replaced needs no snapshot. A restore starts from a snapshot, and a new snapshot follows
+    // each rebuild, which is the repair of a diverged replica.
     const refuse = (): Promise<void> | null => (this.#server.isRestoring ? Promise.resolve() : null);
     await this.#server[Internal.access].whenReadable<void>(() => this.#saveUnlessCovered(index), { refuse });
   }

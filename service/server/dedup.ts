@@ -22,11 +22,12 @@ export class Session extends Linked {
   readonly token: string;
   /** The sequence number of the session's last applied command. */
   last: number;
-  /** The log time at which the session was last used. */
+  /** When the session was last used, on the replicated clock that leaders write into the log. */
   usedAtMs: number;
   /**
    * The cached results of the last request that applied a command, ending at sequence number `last`. A client never
-   * needs an older result: it has one request in flight, or each of its entries spans all that are (sequencer.ts).
+   * needs an older result. Either it has one request in flight, or it pipelines them, and then each of its log entries
+   * repeats the sequence numbers of all commands that still await a reply (sequencer.ts).
    */
   results: readonly Result[] = [];
 

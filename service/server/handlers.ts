@@ -31,7 +31,10 @@ import type { NodeSteps, Read, SharedStep, Step, Write } from "./steps.js";
 export class Handlers<C, R, Q, A> implements Leader<Q, A> {
   readonly id: number;
   readonly runtime: Runtime;
-  /** A key/value server replaces the host before it serves its first request. */
+  /**
+   * The hooks through which the particular service takes part in handling requests (host.ts). A key/value server
+   * replaces this default before it serves its first request.
+   */
   host: Host<C, Q, A>;
   readonly #options: HandlerOptions<C, R, Q, A>;
   readonly #state: Sessions<C, R>;
@@ -142,6 +145,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
       try {
         return await this.#checkAccess(write, proceed);
       } finally {
+        // Tell the host that the write which it let through has its reply.
         permit?.();
       }
     }) ?? proceed(write);
@@ -159,12 +163,16 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     return proceed(calls === write.calls ? write : { ...write, calls });
   };
 
+  /** Refuses commands that need a higher state machine version (`rules`) than is in force. */
   readonly #checkVersion: Step<Write<C>> = (write, proceed) => {
     const tooNew = (): Reply | null =>
       refuseTooNew(this.id, this.#options.stateMachine, this.#state.rules, write.calls);
     return tooNew() === null ? proceed(write) : this.#withVersions(() => tooNew() ?? proceed(write));
   };
 
+  /**
+   * While the leader has a backlog of entries to apply, this answers urgent queries, such as keep-alives, ahead of it.
+   */
   readonly #answerEarly: Step<Read<Q>> = (read, proceed) => {
     if (!this.#rsm.isBacklogged || this.proposer.refuseUnlessLeader() !== null) return proceed(read);
     const early = this.#queries.handleEarly(read);
@@ -255,6 +263,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     return this.#screen(request.calls) ?? authorize(this.id, this.#options.guard, request);
   }
 
+  /** Refuses the calls that the service takes from no caller. Returns null if there are none. */
   #screen(calls: readonly (Slot<C> | Q)[]): Reply | null {
     const denials = this.host.screen?.(calls) ?? null;
     return denials && [Status.denied, this.id, denials];

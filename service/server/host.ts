@@ -5,7 +5,10 @@ import type { Caller } from "../../labrpc/internal.js";
 import type { Slot } from "../entries.js";
 import type { Denial } from "../messages.js";
 
-/** A throttled request calls this when it has its reply. */
+/**
+ * A function that `Host.throttle` may give to a request that it lets through. The request calls it once it has its
+ * reply.
+ */
 export type Permit = () => void;
 
 /** A waiting query may resolve to this in place of a result. The client then sends the query again. */
@@ -27,7 +30,10 @@ export interface Host<C, Q, A> {
   hasSmallResult?(command: C): boolean;
   /** Runs after the read barrier. If it returns a promise, the queries are retried after that. */
   prepare?(queries: readonly Q[]): Promise<unknown> | null;
-  /** Answers a query. `mayHold` says whether a plain read may wait for its result (see `Read`). Default: true. */
+  /**
+   * Answers a query. `mayHold` says whether a query that is not a long poll may wait for its result. It is false for an
+   * older client, whose later writes would overtake the query. Default: true.
+   */
   answer(query: Q, caller: Caller | undefined, mayHold?: boolean): A | Promise<A>;
   /**
    * Returns whether a long poll's result only cancels its watches, because this replica has diverged. Such a result

@@ -61,6 +61,7 @@ export interface ServiceOptions<C, R, Q, A> extends ServerOptions, MemberOptions
   readonly maxClusterVersion?: number | undefined;
   /** @internal Set by a node whose groups share one cluster version. */
   readonly clusterView?: ClusterView;
+  /** Converts the entries and snapshots that release 0.1 wrote. */
   readonly old?: OldFormat<C>;
   /** Wraps the replicated state in order to observe it. The wrapper must forward every call unchanged. */
   readonly watch?: (state: Replicated<Entry<C>, Results>) => Replicated<Entry<C>, Results>;

@@ -12,6 +12,7 @@ import type { Results } from "./sessions.js";
 const MAX_BATCH_BYTES = 16 << 10;
 
 interface Waiter<C> {
+  /** The commands of one request. A `bundle` entry holds several such batches. */
   readonly batch: Batch<C>;
   readonly resolve: (reply: Reply) => void;
   readonly reject: (error: unknown) => void;
@@ -34,6 +35,7 @@ export class ProposalBatcher<C, R> {
   }
 
   add(batch: Batch<C>): Promise<Reply> {
+    // Without a way to wait for the end of the tick, batching is off.
     if (this.#atTickEnd === undefined) return this.#proposeAlone(batch);
     const bytes = sizeOf(batch);
     if (this.#bytes + bytes > MAX_BATCH_BYTES) this.#flush();
@@ -61,10 +63,13 @@ export class ProposalBatcher<C, R> {
 
   async #proposeTogether(waiters: readonly Waiter<C>[]): Promise<void> {
     const batches = waiters.map(({ batch }) => batch);
+    // On success, the callback replies to each request and `refusal` is null. Otherwise it is the reply for all of
+    // them.
     const refusal = await this.#proposer.proposeCommands([EntryKind.bundle, batches], (results) => {
       waiters.forEach((waiter, i) => {
         const own = results?.[i] as Results;
-        // The results of the earlier requests have filled the entry.
+        // The replicas stop applying an entry once its results reach a size limit. An empty list means that they
+        // stopped before this request, so it is proposed again in an entry of its own.
         if (own?.length === 0) this.#proposeEach([waiter]);
         else waiter.resolve(this.#proposer.replyTo(own));
       });

@@ -34,8 +34,8 @@ export interface ProposerOptions<C, R> {
 
 export class Proposer<C, R> {
   /**
-   * Replaces the fixed limits. It may build on those in force, so a new leader applies its log before it proposes
-   * anything.
+   * If set, it computes the state's size limits, in place of the fixed ones in the options. It may build on the limits
+   * in force, so a new leader applies its log before it proposes anything.
    */
   limitPolicy: (() => StateLimits) | undefined;
   readonly #rsm: Rsm<Entry<C>, Results>;
@@ -87,7 +87,8 @@ export class Proposer<C, R> {
   }
 
   /**
-   * Like `proposeCommands`, but the entry is in the log when this returns. Returns null, and drops it, if it is not.
+   * Like `proposeCommands`, but it never waits to append. If the entry cannot be appended at once, it is dropped, and
+   * the result is null.
    */
   appendNow<T>(entry: Entry<C>, onResults: (results: Results) => T): Promise<T | Reply> | null {
     const rsm = this.#rsm;
@@ -114,6 +115,7 @@ export class Proposer<C, R> {
    */
   #submit(entry: Entry<C>, isFirst: boolean): Promise<Results> {
     const { state, upgrader } = this.#options;
+    // `rules` is the state machine version. It is below `FIRST_RULES` until the log has a version entry.
     if (state.rules < FIRST_RULES) {
       // Wait until the version entry is applied: with Paxos, a later entry can be chosen even if an earlier one is not.
       return upgrader.begin().then(() => this.#submit(entry, isFirst));

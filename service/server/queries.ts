@@ -145,6 +145,8 @@ export class QueryHandler<Q, A> {
     (caller?.onParked ?? caller?.onRest)?.call(caller);
     return result.then((late): Reply | Promise<Reply> => {
       if (late === ASK_AGAIN) return [Status.retry, this.#leader.id];
+      // A recall only cancels the client's watches, because this replica has diverged. It shows no data, so it need not
+      // wait.
       if (this.#leader.host.isRecall?.(late) === true) return this.#replyAfterWriters(late);
       // The caller may lose its permissions while a long poll waits.
       return this.#leader.whenReadable(() => this.#leader.authorize(read) ?? this.#replyAfterWriters(late));
@@ -171,6 +173,7 @@ export class QueryHandler<Q, A> {
 
   /** Answers a batch of queries, but stops after one time slice of work. The client resends the unanswered ones. */
   #answerAll({ calls: queries, caller, mayHold }: Read<Q>): Reply {
+    // The positions of the queries that get no result here. The client resends each of them as a long poll.
     const open: number[] = [];
     const before = workDone();
     let work = 0;

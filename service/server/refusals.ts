@@ -35,12 +35,14 @@ export function refuseTooNew<C>(
   inForce: number,
   slots: readonly Slot<C>[],
 ): Reply | null {
+  // `rules` is the state machine version in force, and `minRules` returns the version that a command needs.
   const rules = Math.max(inForce, FIRST_RULES);
   if (machine.minRules === undefined || (machine.followsClusterVersion && rules >= CLUSTER_VERSION)) return null;
   const denials: Denial[] = [];
   for (const [index, slot] of slots.entries()) {
     const needed = slot === null ? 0 : (machine.minRules(slot) ?? 0);
     if (needed <= rules) continue;
+    // The final `true` makes the client throw a VersionError.
     denials.push([index, versionTooLow(needed, rules, machine.followsClusterVersion === true), true]);
   }
   return denials.length === 0 ? null : [Status.denied, id, denials];

@@ -24,6 +24,7 @@ interface RegistrarOptions<C, R> {
 /** Opens client sessions on the leader, and shares them out while more clients want one than `maxSessions` allows. */
 export class Registrar<C, R> {
   readonly queue: SessionQueue;
+  /** Counts each user's sessions, to decide who may use the reserve. */
   readonly shares: SessionShares;
   readonly #options: RegistrarOptions<C, R>;
   /** The registrations in progress, by token. */
@@ -49,6 +50,7 @@ export class Registrar<C, R> {
 
   async #openSession(token: string, user: string): Promise<Reply> {
     const { idleMs, maxSessions, proposer, state } = this.#options;
+    // True once this client has been woken from the queue, so that it goes before those that still wait.
     let isNext = false;
     for (;;) {
       const refusal = proposer.refuseUnlessLeader();

@@ -138,7 +138,10 @@ export class Rsm<E, R> {
     return this.#restoring !== null || this.#rebuild !== null;
   }
 
-  /** The end of the restore or the paused entry in progress, if there is one. */
+  /**
+   * A promise that resolves when the state is whole again, or null if it is now. It is not whole during a restore, or
+   * while a large entry has paused halfway to yield to the event loop.
+   */
   get #change(): Promise<void> | null {
     return this.#restoring ?? this.#slices.applying;
   }
@@ -267,6 +270,7 @@ export class Rsm<E, R> {
   }
 
   async #replaceState(source: RebuildSource): Promise<number> {
+    // Keeps the log from sending any snapshot of the wrong state to another server.
     const withhold = (): void => this.log[Internal.withholdSnapshots]?.(this.#lastApplied);
     try {
       withhold();

@@ -43,7 +43,10 @@ interface Run<C> {
   oldestSeq: number;
   /** The number of entries that are proposed and have no outcome yet. */
   proposed: number;
-  /** An entry that is appended in this term is applied only after all commands that the run has proposed. */
+  /**
+   * The term in which the run's next entry may be proposed at once, because it is certain to be applied after all
+   * commands that the run has proposed. Null if the next entry must wait until those are applied.
+   */
   safeTerm: number | null;
 }
 
@@ -87,7 +90,8 @@ export class Sequencer<C, R> {
     for (let next: Waiter<C> | undefined = first; next !== undefined; next = this.#unpark(session, run.nextSeq)) {
       run.nextSeq += next.calls.length;
       run.oldestSeq = Math.max(run.oldestSeq, next.oldestSeq);
-      // A delayed copy must not bring back results that `#isAppliedWhole` has left out of its count.
+      // Use the run's highest `oldestSeq`. A delayed copy has a lower one, so its batch would include old results,
+      // whose size `#isAppliedWhole` has not counted.
       run.waiters.push({ ...next, oldestSeq: run.oldestSeq });
     }
     this.#advance(run);
@@ -111,6 +115,7 @@ export class Sequencer<C, R> {
     return parked.waiter;
   }
 
+  /** A successful reply without results, which makes the client send the request again. */
   get #sendAgain(): Reply {
     return this.#options.proposer.replyTo([]);
   }

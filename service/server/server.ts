@@ -19,7 +19,9 @@ import { NO_LIMITS, type StateLimits } from "../state-machine.js";
 import { FIRST_CLUSTER_VERSION, FIRST_RULES, Upgrader, type Versions } from "../versions.js";
 import { supports } from "../features.js";
 
-/** A private key, so that no member of a user's subclass can collide with it. */
+/**
+ * The key under which a server keeps its RPC handlers. It is a symbol, so that no member of a user's subclass collides.
+ */
 export const HANDLERS = Symbol("handlers");
 /** A healthy server answers a version poll within this time, or within an election timeout if that is longer. */
 const MIN_POLL_TIMEOUT_MS = 1000;
@@ -74,7 +76,9 @@ export class ReplicatedService<C, R, Q, A> {
     return this.#state.limits;
   }
 
-  /** The versions in this server's state. `rules` is 0 before the log's first version entry. */
+  /**
+   * The versions in this server's state. `rules` is the state machine version, and is 0 before the first version entry.
+   */
   get versions(): Versions {
     return { cluster: this.#state.clusterVersion, rules: this.#state.rules };
   }
@@ -178,7 +182,7 @@ export class ReplicatedService<C, R, Q, A> {
     return this.#rsm.snapshot();
   }
 
-  /** @internal See `Sessions`. */
+  /** @internal The number of client commands that were applied since the last snapshot or backup. */
   get [Internal.newCommands](): number {
     return this.#state[Internal.newCommands];
   }

@@ -12,6 +12,7 @@ const RESULTS_PER_CHUNK = 32_768;
 interface CopiedSession {
   readonly id: number;
   readonly token: string;
+  /** The sequence number of the session's last applied command. */
   readonly last: number;
   readonly usedAtMs: number;
   readonly results: readonly Result[];
@@ -23,6 +24,7 @@ type SavedSession = readonly [id: number, token: string, last: number, usedAtMs:
 export function chunksOf(sessions: Iterable<CopiedSession>): SavedSession[][] {
   const chunks: SavedSession[][] = [];
   let chunk: SavedSession[] = [];
+  // The cached results in the current chunk. Infinity makes the first session begin a chunk.
   let count = Infinity;
   for (const { id, token, last, usedAtMs, results } of sessions) {
     if (chunk.length === SESSIONS_PER_CHUNK || count >= RESULTS_PER_CHUNK) {

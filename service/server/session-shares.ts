@@ -9,6 +9,7 @@ const PRUNE_INTERVAL_MS = 1000;
 
 interface SessionTable {
   readonly size: number;
+  /** Whether the session exists and has this token, which is its client's secret. */
   isOwner(id: number, token: string): boolean;
 }
 
@@ -18,6 +19,7 @@ export class SessionShares {
   /** The known sessions of each user, and its registrations from the reserve that are in progress. */
   readonly #counts: Shares;
   readonly #known = new Map<number, { readonly token: string; readonly user: string }>();
+  /** The number of registrations from the reserve that are in progress. */
   #opening = 0;
   #prunedAtMs = -Infinity;
 

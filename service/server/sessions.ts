@@ -76,7 +76,7 @@ const PLAIN: OldFormat<never> = {
 };
 
 export interface SessionsOptions<C> {
-  /** The newest state machine version that this server supports. */
+  /** The newest state machine version that this server supports. In names, "rules" stands for that version. */
   readonly newestRules?: number;
   readonly old?: OldFormat<C>;
   /**
@@ -302,6 +302,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
     session.last = last;
     session.results = results;
     if (this.#resultBytes <= this.#maxResultBytes) return;
+    // Version 0 is a log of release 0.1, which evicted whole sessions instead of their results.
     if (rules === 0) this.#evictSessions(Infinity);
     else this.#evictResults();
   }

@@ -28,6 +28,7 @@ export type ReadableState = Pick<StateAccess, "isReadable" | "whenReadable" | "f
 export class StateAccess {
   readonly #change: () => Promise<void> | null;
   readonly #divergenceListeners = new Set<() => void>();
+  /** Aborts the signals of all views that `freeze` has returned. */
   #views: AbortController | undefined;
 
   /** `change` returns the end of the entry, restore or rebuild in progress, or null if there is none. */

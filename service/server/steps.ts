@@ -32,7 +32,10 @@ export interface Read<Q> {
   readonly calls: readonly Q[];
   readonly caller: Caller | undefined;
   readonly isLongPoll: boolean;
-  /** False for a client of release 0.6.0 or older, whose later writes would overtake a read that waits. */
+  /**
+   * Whether the server may make a query wait although it is not a long poll. It is false for a client of release 0.6.0
+   * or older, whose later writes would overtake such a query.
+   */
   readonly mayHold: boolean;
 }
 

@@ -33,8 +33,8 @@ interface Moment {
 }
 
 /**
- * The result of a poll: an upper bound for its beginning, and a lower one for its end. They are 0 if too few voters
- * have a clock.
+ * The result of a poll. When it `began`, the true time was at most `latestMs`. When it `ended`, the true time was at
+ * least `earliestMs`. Both are 0 if too few voters have a clock.
  */
 interface Bounds {
   readonly term: number;
