@@ -74,7 +74,7 @@ export interface FileInspector {
   stamp(path: string): Promise<FileStamp | null>;
   /** Returns the name of a lock's file. */
   nameOf(lock: DiskLock): string;
-  /** Whether an open file ends where its own preallocation does, if it has one. Call it between writes. */
+  /** Whether an open file still ends where this process has preallocated it to, if it has. Call it between writes. */
   hasOwnLength(file: DiskFile): Promise<boolean>;
 }
 

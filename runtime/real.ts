@@ -51,7 +51,7 @@ function unrefTimer(timer: NodeJS.Timeout | number): void {
 
 class RealTimer {
   #timeout: NodeJS.Timeout | undefined;
-  /** Timers may have become fake by the time that this one is cleared. */
+  /** The global `clearTimeout` from when the timer was set. A test runner may have replaced it by a fake since. */
   #clearTimeout = clearTimeout;
   #waiting: AbortController | undefined;
 
@@ -164,6 +164,9 @@ function secureRandomBytes(count: number): Uint8Array {
 
 /** A smaller step between two clocks is noise. Some systems report their uptime in whole seconds. */
 const MIN_SUSPEND_MS = 1500;
+/**
+ * How far the wall clock was ahead of the monotonic clock at the last reading. `bootOffsetMs` is that for the uptime.
+ */
 let wallOffsetMs: number | undefined;
 let bootOffsetMs = 0;
 let totalSuspendedMs = 0;

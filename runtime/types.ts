@@ -39,8 +39,8 @@ export interface FakeTime {
   /** Calls `listener` after each skip, before the overdue timers fire. Returns a function that removes it. */
   onSkip(listener: () => void): () => void;
   /**
-   * Notes that the test uses the store. Only then do alarms stop the present fake timers, which may be those of another
-   * test.
+   * Notes that a test has called the store under the fake timers that are on now. Until then the clock sets no alarm on
+   * those timers, because they may belong to another test.
    */
   onCall(): void;
   /** Returns a promise if the time has just skipped. A new call must wait for it, in order to see the effects. */

@@ -9,7 +9,9 @@ import { bisect } from "./bisect.js";
 
 /** The longest string that V8 hashes by its content. */
 export const MAX_HASHED_LENGTH = 16_383;
-/** A larger map takes further short keys as they are, because inserting a box takes linear time. */
+/**
+ * Once a map has this many keys, it stores further short keys without a box, because inserting a box takes linear time.
+ */
 const MAX_SMALL_SIZE = 128;
 /** Each step of a binary search reads the keys' common prefix, so hashing a longer key is cheaper. */
 const MAX_SHORT_LENGTH = 256;
@@ -19,7 +21,7 @@ const MIN_PEAK_SIZE = 32;
 /** A key of the inner Map: the string itself, or the boxed string. */
 type Handle = string | { readonly text: string };
 
-/** No map holds this box. */
+/** The handle of a missing key. No map holds this box, so looking it up finds nothing. */
 const ABSENT: Handle = { text: "" };
 
 /** Like a Map, it iterates in insertion order. */

@@ -2,6 +2,7 @@
  * The number of slots in the ring, a power of two. Almost every value is deleted before this many newer ones arrive.
  */
 const RING_SIZE = 1024;
+/** The key of an unused slot. */
 const EMPTY = -(2 ** 30);
 
 /**
@@ -18,6 +19,7 @@ export class RingMap<V> {
    * The key of slot 0. It is reset whenever the map is empty, so that one value at a time always reuses the same slot.
    */
   #base = 0;
+  /** The key that was set last. */
   #last = 0;
   #size = 0;
 

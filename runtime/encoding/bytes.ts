@@ -47,6 +47,7 @@ export class BytePool {
   #slab = new ArrayBuffer(0);
   #used = 0;
 
+  /** Returns a copy of `bytes`, which lies in a slab of this pool if it is short. */
   own(bytes: Uint8Array): Uint8Array {
     const { length } = bytes;
     if (length > LARGEST_POOLED) return lastingCopy(bytes);

@@ -15,8 +15,8 @@ export class EncodeError extends errorOf("ENCODE") {
 }
 
 /**
- * msgpackr writes into an arena and makes each new one as large as the last, so a large arena is replaced by one of
- * this size.
+ * msgpackr writes into a shared buffer, the arena, and makes each new arena as large as the last. So an arena that has
+ * grown beyond `LARGEST_ARENA` is replaced by one of this size.
  */
 const ARENA_BYTES = 64 << 10;
 const LARGEST_ARENA = 1 << 20;

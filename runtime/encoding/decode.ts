@@ -32,8 +32,10 @@ let at = 0;
 /** The remaining budget of values. An array or a map is charged as soon as its length is read. */
 let valuesLeft = 0;
 let valuesAllowed = 0;
+/** True for `decodePooled`. */
 let isPooling = false;
 
+/** A scratch buffer for the eight bytes of a float or a bigint. */
 const eight = new DataView(new ArrayBuffer(8));
 const pool = new BytePool();
 

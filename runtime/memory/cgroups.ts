@@ -28,8 +28,8 @@ export function cgroupMemoryBytes(read: Read): number {
 }
 
 /**
- * Returns the directories of a cgroup and of its ancestors. A container may have only the first, which is then its own
- * cgroup.
+ * Returns the directories of a cgroup and of its ancestors, beginning with the mount point. In a container only the
+ * mount point may exist, and it is then the container's own cgroup.
  */
 function ancestry(mount: string, path: string | undefined): string[] {
   const names = path?.split("/").filter((name) => name !== "");

@@ -55,8 +55,8 @@ export function requestCollection(): ArrayBuffer | null {
 let pacer: GcPacer | null = null;
 
 /**
- * Sets the pacer of this process, which must run no application code, because web APIs such as `fetch` refuse shared
- * bytes.
+ * Sets the pacer of this process. Set one only in a process that runs no application code, because web APIs such as
+ * `fetch` refuse bytes in a SharedArrayBuffer.
  */
 export function setGcPacer(next: GcPacer | null): void {
   pacer = next;

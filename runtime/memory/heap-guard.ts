@@ -15,7 +15,7 @@ import { flaggedOldBytes, HeapTooSmallError, oldGenerationBytes } from "./heap.j
 
 /** The heap that is left for one more step of loading, and for reporting the error. */
 const MARGIN_BYTES = 2 << 20;
-/** A load that has less than this to go may just fit, so it gets the narrow margin. */
+/** If the rest of a load is expected to need less heap than this, it may just fit, so it gets the narrow margin. */
 const MAX_LAST_BYTES = 3 << 20;
 /** Two of V8's pages. Some margin must remain, because the estimate can be wrong. */
 const NARROW_MARGIN_BYTES = 512 << 10;
@@ -32,7 +32,9 @@ type Collect = (options?: { type: "minor" }) => void;
 
 let collect: Collect | undefined;
 let flags: string | undefined;
+/** A lower bound of the old generation's limit, computed once. */
 let leastLimit: number | undefined;
+/** The largest size of the young generation that has been seen so far. */
 let youngBytes = 0;
 
 const nodeFlags = (): string => (flags ??= [process.env.NODE_OPTIONS, ...process.execArgv].join(" "));

@@ -9,6 +9,7 @@ const MAX_YOUNG_BYTES = 192 * MIB;
 const PERCENTAGE_FLAG = /--max[-_]old[-_]space[-_]size[-_]percentage/;
 const OLD_SPACE_FLAG = /--max[-_]old[-_]space[-_]size=(\d+)/g;
 const SEMI_SPACE_FLAG = /--max[-_]semi[-_]space[-_]size=(\d+)/g;
+/** V8's young generation takes this many times the size that --max-semi-space-size gives. */
 const SEMI_SPACES = 3;
 
 /**

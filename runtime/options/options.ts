@@ -23,14 +23,14 @@ const KVRAFT_OPTIONS = words(
 );
 
 /**
- * These options begin with names that mean something else, such as `end` and `EX`, so no hint takes those for
- * abbreviations.
+ * These options begin with a name that means something else, as `endAtReturn` begins with `end`, and `exact` with `EX`.
+ * So a short name is never taken for an abbreviation of one of them.
  */
 const NEVER_ABBREVIATED = words("minRenewalMs endAtReturn exact");
 
 /**
- * The options that each call has gained since 0.7.0. Releases accepted names close to them, so those only cause a
- * warning.
+ * The options that each call has gained since 0.7.0. Earlier releases accepted names that resemble these options, so
+ * such a name still causes only a warning.
  */
 const ADDED_OPTIONS: Readonly<Record<string, readonly string[]>> = {
   list: ["from"],
@@ -107,7 +107,8 @@ const SERVERS = words(
 );
 
 /**
- * Options, and the calls that refuse them unless they take them. An option stands for its names in other libraries too.
+ * Options that would be harmful to ignore, each with the calls that throw if they get it but do not support it. The
+ * names that other libraries use for an option count as that option. Each comment says what ignoring it would do.
  */
 const NEVER_IGNORED: readonly (readonly [options: string, calls: readonly string[] | "all"])[] = [
   // The key or the lock would never expire.

@@ -9,7 +9,7 @@ export interface Quantity {
   /** The unit of a bare number. */
   readonly base: string;
   readonly examples: string;
-  /** How many of the units that `factorOf` counts make one base unit. The default is 1. */
+  /** The milliseconds or bytes in one base unit, such as 1000 for seconds. The default is 1. */
   readonly scale?: number;
   /** Returns the milliseconds or bytes in the named unit, or undefined if the name is unknown or ambiguous. */
   readonly factorOf: (unit: string) => number | undefined;

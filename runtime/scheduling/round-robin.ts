@@ -41,7 +41,7 @@ export class FairSlicer extends TimeSlicer {
     this.defer(this.#runJobs);
   }
 
-  /** Like `pause`, in the holder's turn. */
+  /** Resolves when it is the holder's turn, and leaves the rest of that time slice to the caller. */
   pauseFor(holder: string): Promise<void> {
     return new Promise((resolve) => {
       this.deferFor(holder, () => {

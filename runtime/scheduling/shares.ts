@@ -11,8 +11,8 @@ import { getOrMake } from "../collections/maps.js";
 const RESERVE_FRACTION = 1 / 4;
 
 /**
- * Whether the reserve above `limit` has `amount` for a holder that has `held` of the `total`. Its first item may take
- * all of it.
+ * Whether a holder may take `amount` from the reserve above `limit`. The holder has `held`, and all holders together
+ * have `total`. A holder that has nothing yet may take all that is free in the reserve, and not only half.
  */
 export function fitsReserve(limit: number, total: number, held: number, amount: number): boolean {
   const free = limit * RESERVE_FRACTION - Math.max(0, total - limit);

@@ -14,6 +14,7 @@ export type Steps<T = void> = Generator<void, T, void>;
 /** The work of one slice, which takes about 10 ms. The unit is a visit to one key. */
 export const SLICE_WORK = 32_768;
 
+/** `done` is all work charged so far, and `pauseAt` the value of `done` at which the running slice must pause. */
 const meter = { done: 0, pauseAt: Infinity };
 
 /** Charges a whole number of units. */

@@ -48,6 +48,7 @@ export function isFakeDate(date: DateConstructor): boolean {
   return "clock" in date || "isMock" in date || date.name === "MockDate";
 }
 
+/** The last result of `detect`, with the global `Date` and `setTimeout` for which it holds. */
 let seen: { readonly date: unknown; readonly set: unknown; readonly timers: FakeTimers | null } | undefined;
 
 /** Returns the fake timers that are on now, or null. */

@@ -32,11 +32,13 @@ class FollowingClock implements Clock, FakeTime {
   readonly realClock: Clock;
   readonly #atRealTurnEnd: (fn: () => void) => void;
   readonly #timers = new Set<Timer>();
+  /** Each function returns a time on this clock at which the test runner must stop, such as a call's deadline. */
   readonly #alarms = new Set<() => number>();
   readonly #skipListeners = new Set<() => void>();
   #turnEnd: (() => void)[] = [];
   /** The number of callbacks that wait for the microtasks to finish. The store has not settled until they have run. */
   #waitingCallbacks = 0;
+  /** The fake timers whose time this clock shows, or null while it shows real time. */
   #followed: FakeTimers | null = null;
   #hasFollowed = false;
   /** The last reading of the fake time, and this clock's time at that reading. */
@@ -52,8 +54,8 @@ class FollowingClock implements Clock, FakeTime {
   #settlingSince = 0;
   #hasSkipped = false;
   /**
-   * Holds back the calls that are made between a skip and the next step of settling. Later calls come from the settling
-   * itself.
+   * A promise that holds back the calls that are made between a skip and the next step of settling. Later calls are not
+   * held, because they come from the settling itself.
    */
   #gate: Promise<void> | undefined;
   readonly #gateOpeners: (() => void)[] = [];
