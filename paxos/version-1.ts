@@ -27,6 +27,7 @@ export function upgradeVotes({ head, snapshot, rows }: StoredState, ids: readonl
     const data = Buffer.from(buffer, byteOffset, length);
     const kind = data[0];
     assert(kind !== undefined && kind <= Kind.filler, "the storage holds no votes; was it written by another engine?");
+    // `known` is the commit index. The meaning of `a`, `b` and `c` depends on the kind, as described above.
     const [known, a, b, c] = [1, 7, 13, 19].map((at) => data.readUIntBE(at, 6)) as [number, number, number, number];
     chosen = Math.max(chosen, known);
     if (kind === Kind.mark && a === snapshot?.index) {

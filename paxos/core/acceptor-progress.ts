@@ -6,7 +6,7 @@ import { Progress } from "../../consensus/core/index.js";
 export class AcceptorProgress extends Progress {
   /** The bit that represents this acceptor in `acks`. */
   readonly bit: number;
-  /** Whether the acceptor has durably learned that the leader's members are chosen. */
+  /** Whether the acceptor has durably learned that the member list under which this leader was elected is chosen. */
   knowsMembers = false;
   /** The last instance that the leader did not send because it was already chosen. The acceptor has to fetch it. */
   skippedTo = 0;
@@ -34,8 +34,8 @@ export class AcceptorProgress extends Progress {
   /** Records votes for this leader in instances `first` to `last`. `seq` is the number of the latest request sent. */
   voted(first: number, last: number, seq: number): void {
     this.#hasVoted = true;
-    // A ballot's votes begin after the entry of its members, so `matchIndex` passes that entry only once the acceptor
-    // has learned the entry.
+    // Votes advance `matchIndex` only if they leave no gap. A leader proposes only after the entry that set its
+    // members, so `matchIndex` passes that entry only once the acceptor has learned that it is chosen.
     if (first <= this.matchIndex + 1) this.learned(last, seq);
   }
 

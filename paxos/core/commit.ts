@@ -17,6 +17,7 @@ export function maybeCommit(state: PaxosState): void {
   const { acks, chosenBefore, durableIndex, lastProposed, members } = state;
   const ownBit = members.bitOf(state.me);
   let index = state.commitIndex;
+  // The instances up to `chosenBefore` were chosen under earlier leaders. This server must fetch their values first.
   while (index < lastProposed && index >= chosenBefore) {
     const votes = acks.get(index + 1) ?? 0;
     // The leader's own vote, like any other, counts only once it is durable.

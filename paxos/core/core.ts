@@ -12,6 +12,10 @@ import { PaxosState } from "./state.js";
 import { continueChange, proposeMembers } from "./stop-sign.js";
 import type { Reply, Request } from "./messages.js";
 
+/**
+ * `continueChange` takes the next step of a membership change. It follows each handler that may advance the commit
+ * index.
+ */
 const PAXOS: Protocol<Request, Reply, AcceptorProgress, PaxosState> = {
   requests: { prepare: handlePrepare, accept: handleAccept, learn: handleLearn, takeOver: handleTakeOver },
   replies: {

@@ -14,6 +14,7 @@ export class Instances implements ServerLog {
   #lastIncludedTerm: number;
   #lastIncludedBallot: number;
   #lastIndex: number;
+  /** The last result of `wholeTo`, from which its next search continues. */
   #wholeTo = 0;
 
   constructor(lastIncludedIndex: number, lastIncludedTerm: number, lastIncludedBallot: number) {

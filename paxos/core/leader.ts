@@ -21,6 +21,7 @@ const NO_DATA = new Uint8Array(0);
  * the new members (stop-sign.ts).
  */
 export function becomeLeader(state: PaxosState): void {
+  // `adopted` holds the votes that the promises reported. The instances up to `chosenBefore` were reported as chosen.
   state.preparedAt = -Infinity;
   state.electedAt = state.now;
   const { adopted, log, term: ballot } = state;
@@ -149,7 +150,8 @@ export function handleAcceptReply(state: PaxosState, from: number, message: Acce
   acceptor.answered(message.seq);
   acceptor.knowsMembers = message.commitIndex >= state.campaignMembersIndex;
   if (message.readContext > acceptor.readContext) acceptor.readContext = message.readContext;
-  // An acceptor drops votes only when a snapshot covers them, so a shorter log suggests data loss.
+  // The acceptor's log has no holes up to `wholeTo`. An acceptor drops votes only when a snapshot covers them, so a
+  // value below what it has acknowledged suggests data loss.
   const isShort = message.wholeTo < acceptor.matchIndex;
   if (isShort && state.detectDataLoss(acceptor, message.seq)) forgetVotes(state, acceptor);
   if (!isShort) acceptor.learned(message.commitIndex, state.seq);
@@ -174,8 +176,8 @@ function forgetVotes({ acks, commitIndex }: PaxosState, acceptor: AcceptorProgre
  */
 export function handOver(state: PaxosState, target: number): Request | null {
   if (state.commitIndex < state.log.lastIndex) return null;
-  // The commit index goes first. Otherwise the successor would ask this server for the last values, and it may have
-  // closed by then.
+  // Send the commit index before the request. Otherwise the successor would ask this server for the last chosen values,
+  // and this server may have shut down by then.
   const successor = state.followers.find(({ id }) => id === target);
   if (successor !== undefined && successor.sentCommit < state.commitIndex) sendHeartbeat(state, successor);
   return { type: "takeOver", ballot: state.term, sender: state.me, seq: state.nextSeq() };

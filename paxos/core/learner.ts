@@ -9,7 +9,10 @@ import type { Accept, InstanceVote, Learn, LearnReply, SnapshotChunk } from "./m
 // the source has compacted them, it sends its snapshot in pipelined chunks instead. After a failure the learner tries
 // the next server.
 
-/** The maximum `scale` of a Learn request. `maxInflightBytes` also caps the reply's size. */
+/**
+ * The maximum `scale` of a Learn request, which is the multiple of `maxAppendBytes` that its reply may hold.
+ * `maxInflightBytes` also caps the reply's size.
+ */
 const MAX_SCALE = 1024;
 
 /** On a lossy network, a Learn request counts as lost after this fraction of the election timeout. */
@@ -51,6 +54,7 @@ export function requestChosen(state: PaxosState): void {
     state.learnTimeouts++;
     tryNextSource(state);
   }
+  // `learnFrom` is the server to ask now, and `learnAsked` the one that got the previous requests.
   const { learnFrom } = state;
   const incoming = state.incomingSnapshot?.source === learnFrom ? state.incomingSnapshot : null;
   const received = incoming?.received ?? 0;
@@ -136,7 +140,8 @@ export function handleLearn(state: PaxosState, request: number, message: Learn):
     return state.reply(request, { type: "learnReply", seq, commitIndex, chosen, snapshot: null });
   }
   const empty = { type: "learnReply", seq, commitIndex, chosen: [], snapshot: null } as const;
-  // An empty reply sends the learner to the next server.
+  // The service has found that snapshots up to `withheldIndex` may be wrong. An empty reply makes the learner ask the
+  // next server.
   if (state.snapshotIndex <= state.withheldIndex) return state.reply(request, empty);
   const { slice, ...fields } = chunkFor(state, message);
   state.reply(request, { ...empty, ...fields }, slice);

@@ -49,6 +49,7 @@ const votes: Field<readonly InstanceVote[]> = (value, name) => {
   const flat = list(value, name);
   const found: InstanceVote[] = [];
   let last = 0;
+  // Each vote takes five values: its instance, its ballot, and its entry's term, type and data.
   for (let i = 0; i < flat.length; i += 5) {
     const instance = count(flat[i], "instance");
     if (instance <= last) throw new BadMessageError(`a vote of instance ${instance} cannot follow one of ${last}`);
@@ -83,6 +84,7 @@ export interface Accept {
   readonly leader?: Member;
 }
 
+/** The position of each field in the array that is sent. */
 const AcceptAt = {
   ballot: 0,
   sender: 1,

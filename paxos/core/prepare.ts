@@ -15,7 +15,8 @@ import type { InstanceVote, PrepareReply, TakeOver } from "./messages.js";
  */
 export function prepare(state: PaxosState, handover = 0): void {
   if (state.isLeader()) state.becomeFollower(state.term, null);
-  // An attempt counts as timed out only if a pre-vote has shown that a majority would promise.
+  // `unheardBallots` counts the consecutive attempts that timed out in phase 1, and lengthens the wait for promises. An
+  // attempt counts only if a pre-vote has shown that a majority would promise.
   const isRepeated = state.config.preVote && handover === 0 && state.lastLeaderContact < state.preparedAt;
   state.unheardBallots = isRepeated ? state.unheardBallots + 1 : 0;
   state.preparedAt = state.now;
@@ -49,6 +50,7 @@ export function requestPromise(state: PaxosState, id: number): void {
 }
 
 export function handlePrepareReply(state: PaxosState, from: number, message: PrepareReply): void {
+  // `membersIndex` is the instance of the newest member list that a server knows to be chosen.
   if ((message.membersIndex ?? 0) > state.membersIndex) {
     // The acceptor has refused, and will do so until this server has learned the newer members.
     noteChosen(state, message.commitIndex, from);

@@ -23,6 +23,7 @@ export function handlePrepare(state: PaxosState, request: number, message: Prepa
   checkProposer(message.ballot, message.sender);
   const granted = decidePromise(state, message);
   let votes: InstanceVote[] = [];
+  // A long promise is sent in pages. `next` is the first instance of the next page, or 0 if this is the last.
   let next = 0;
   if (granted && !message.probe) {
     const isNew = message.ballot > state.term;
@@ -125,8 +126,8 @@ function checkValues({ commitIndex, log }: PaxosState, { ballot, entries, first 
 }
 
 /**
- * Only chosen values are paged out, so an acceptor that lacks earlier instances must catch up before its votes fill its
- * memory.
+ * Refuses votes after a hole in the log once they would fill the memory. Only the values that this server knows to be
+ * chosen can be dropped from memory, and a hole stops its commit index, so it must catch up first.
  */
 function checkMemory(state: PaxosState, { entries, first }: Accept): void {
   const { log, memoryBytes } = state;

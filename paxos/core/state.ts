@@ -39,7 +39,7 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
   learnTimeouts = 0;
   /** @internal Stretches the timeout of Learn requests on a lossy network whose replies come late. */
   learnTimeoutFactor = 1;
-  /** The `scale` of the next Learn request. */
+  /** The multiple of the usual batch size that the next Learn request asks for. */
   learnScale = 1;
   /** For each learner, the snapshot being sent to it, which may not be the newest, and the time of its last request. */
   readonly served = new Map<number, { readonly snapshot: Snapshot; readonly at: number }>();
@@ -75,7 +75,9 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
   recoveredTo = 0;
   /** The instance of the membership entry that ends this ballot (the stop sign, see stop-sign.ts), or Infinity. */
   stopAt = Infinity;
-  /** The entry for `stopAt`, while it waits for the instances before it to be chosen. */
+  /**
+   * The encoded member list to propose in instance `stopAt`, while it waits for the instances before it to be chosen.
+   */
   heldMembers: Uint8Array | null = null;
 
   /** The write that records that the members in effect are chosen. */
@@ -104,6 +106,7 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
       return log;
     });
     const chosen = (head?.[HeadAt.chosen] as number | undefined) ?? 0;
+    // `entryAt` throws if storage lacks the value of a chosen instance.
     for (let instance = this.commitIndex + 1; instance <= chosen; instance++) this.log.entryAt(instance);
     if (chosen > this.commitIndex) this.commitIndex = chosen;
     this.updateMembers();
@@ -158,7 +161,10 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
     );
   }
 
-  /** An acceptor's bit depends on the members, so no progress is kept. A new list ends the ballot anyway. */
+  /**
+   * Keeps no acceptor's progress, because its bit in `acks` depends on the member list. A new list ends the ballot
+   * anyway.
+   */
   protected override resetProgress(): void {
     this.acks.clear();
     super.resetProgress();

@@ -14,6 +14,7 @@ import type { PaxosState } from "./state.js";
 
 /** Reserves the next instance for an entry of members. The leader accepts no command from now on. */
 export function proposeMembers(state: PaxosState, data: Uint8Array): void {
+  // `stopAt` is the instance of the stop sign. `heldMembers` keeps its value until all earlier instances are chosen.
   state.stopAt = state.log.lastIndex + 1;
   state.heldMembers = data;
   continueChange(state);
@@ -24,6 +25,7 @@ export function proposeMembers(state: PaxosState, data: Uint8Array): void {
  */
 export function continueChange(state: PaxosState): void {
   if (state.role === "follower") return;
+  // Other members have been chosen since this server began its campaign.
   if (state.membersIndex !== state.campaignMembersIndex) return restartCampaign(state);
   if (state.heldMembers === null || state.commitIndex < state.stopAt - 1) return;
   propose(state, EntryType.members, [state.heldMembers]);

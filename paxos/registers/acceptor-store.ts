@@ -29,6 +29,7 @@ export interface AcceptorStats {
 
 /** All registers of a key. */
 class KeyRegisters {
+  /** The versions below this one have been dropped for good ("trimmed"). */
   trimmedBelow = 0;
   /** The highest version with a vote, or -1 if there is none. */
   top = -1;
@@ -40,6 +41,7 @@ class KeyRegisters {
   readonly chosen = new Set<number>();
 
   note(version: number, { votedBallot }: AcceptorState): void {
+    // Proposer ids start at 1, so a ballot with the id 0 means that there is no vote.
     if (version > this.top && votedBallot.proposerId > 0) this.top = version;
   }
 

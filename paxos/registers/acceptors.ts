@@ -59,6 +59,7 @@ export class Acceptors {
       let left = ends.length;
       const finish = (): void => {
         this.#clock.clearTimeout(timer);
+        // A negative count marks the broadcast as finished, so that later responses are ignored.
         left = -1;
         resolve({ replies, errors });
       };
@@ -86,9 +87,9 @@ export class Acceptors {
   }
 
   /**
-   * Returns the replies after checking them for permanent failures.
-   * @throws TrimmedError if the register was trimmed; QuorumFailedError if errors alone rule out a quorum. Those errors
-   * come from the acceptors, not the network, so a retry would not help.
+   * Returns the replies after checking them for permanent failures. `register` and `maybeApplied` go into the errors.
+   * @throws TrimmedError if the register's version was dropped; QuorumFailedError if errors alone rule out a quorum.
+   * Those errors come from the acceptors, not the network, so a retry would not help.
    */
   untrimmed<Reply>(register: string, responses: Responses<Reply | Trimmed>, maybeApplied: boolean): Reply[] {
     const { replies, errors } = responses;

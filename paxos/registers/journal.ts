@@ -7,7 +7,11 @@ import type { AcceptorState } from "./acceptor.js";
 import type { Ballot } from "./ballot.js";
 import type { Register } from "./messages.js";
 
-/** A journaled request that changed an acceptor's state. Replaying the records in order restores that state. */
+/**
+ * A journaled request that changed an acceptor's state. Replaying the records in order restores that state. A register
+ * is one version of one key. A vote's `author` is the ballot in which its value was first proposed. A trim drops the
+ * versions of a key that are lower than `below`.
+ */
 export type JournalRecord =
   | (Register & { readonly kind: "promise"; readonly ballot: Ballot })
   | (Register & { readonly kind: "vote"; readonly ballot: Ballot; readonly value: unknown; readonly author: Ballot })
@@ -25,10 +29,16 @@ export interface StoredKey {
 const PROMISE = 0;
 const VOTE = 1;
 const TRIM = 2;
+/** The number of fields in a row, by its tag. */
 const LENGTHS = [5, 8, 3];
 /** The position of the key in every record. */
 const KEY_AT = 1;
+/** A register in a snapshot. Each pair of numbers is a ballot: the promised one, the vote's, and the value's author. */
 type StoredRegister = [version: number, number, number, number, number, value: Uint8Array, number, number];
+/**
+ * A vote's row: the tag, the key, the version, the ballot's two numbers, the value, and the author's two numbers. A
+ * promise ends after the ballot. A trim has only three fields, with `below` in the place of the version.
+ */
 type StoredRecord = [
   kind: number,
   string,

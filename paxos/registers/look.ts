@@ -37,6 +37,7 @@ export async function quorumRead(
   const ballot = highestBallot(votes.map(({ votedBallot }) => votedBallot));
   const last = votes.filter(({ votedBallot }) => compareBallots(votedBallot, ballot) === 0);
   const vote = (votes.find(({ isChosen }) => isChosen) ?? last[0]) as VoteReport;
+  // Proposer ids start at 1, so a ballot with the id 0 means that there is no vote.
   const hasVote = vote.votedBallot.proposerId > 0;
   return {
     version: highest,

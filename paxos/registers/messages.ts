@@ -37,6 +37,9 @@ export type Method = (typeof METHODS)[keyof typeof METHODS];
 /** The register's state before the request, or `Trimmed`, in which case the request had no effect. */
 export type PrepareReply = AcceptorState | Trimmed;
 
+/**
+ * `lastBallot` is the acceptor's promise before the request. It has voted unless that is above the request's ballot.
+ */
 export type AcceptReply = { readonly lastBallot: Ballot } | Trimmed;
 
 export interface Trimmed {

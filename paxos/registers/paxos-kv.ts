@@ -201,9 +201,9 @@ class Store implements PaxosKV {
   }
 
   /**
-   * Returns the latest version as of the start of the last quorum read. An earlier read or repair had already decided
-   * it, and a quorum would have shown any higher one. One read is not enough: while it is in flight, a higher version
-   * may be chosen first and this one after it.
+   * Returns the latest version as of the start of the last quorum read. It reads until a read shows no version above
+   * one that was decided before that read began, because a quorum would have shown any higher one. One read is not
+   * enough: while it is in flight, a higher version may be chosen first, and the version that it finds only afterwards.
    */
   async #latest(key: string, signal: AbortSignal): Promise<Versioned | null> {
     let settled: Versioned | null = null;

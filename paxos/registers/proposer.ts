@@ -44,7 +44,10 @@ export interface Outcome {
   readonly ours: boolean;
 }
 
-/** The value for `finish` to propose. A null `author` makes this proposer the author. */
+/**
+ * The value for `finish` to propose. `author` is the ballot in which it was first proposed, which tells equal values of
+ * two writers apart. Null means that the value is new, and this proposer's ballot becomes its author.
+ */
 interface Own {
   readonly value: unknown;
   readonly author: Ballot | null;
@@ -111,6 +114,7 @@ export class Proposer {
     const highest = highestBallot(replies.map(({ lastBallot }) => lastBallot));
     if (promises.length < this.#acceptors.quorum) return { ok: false, highest, found: null };
     const last = promises.reduce((a, b) => (compareBallots(b.votedBallot, a.votedBallot) > 0 ? b : a));
+    // Proposer ids start at 1, so a ballot with the id 0 means that there is no vote.
     const found = last.votedBallot.proposerId === 0 ? null : { value: last.votedValue, author: last.author };
     this.#promised = { ballot, value: found && encodeValue(found.value), author: found && found.author };
     return { ok: true, highest, found };

@@ -11,6 +11,7 @@ type Fields = Readonly<Record<string, unknown>>;
 export function isReplyTo(method: Method, reply: unknown): boolean {
   if (typeof reply !== "object" || reply === null) return false;
   const fields = reply as Fields;
+  // A reply with `trimmedBelow` says only that the requested version has been dropped.
   if (method !== METHODS.versions && fields["trimmedBelow"] !== undefined) return isCount(fields["trimmedBelow"]);
   switch (method) {
     case METHODS.prepare:

@@ -27,6 +27,7 @@ export function runWithDeadline<T>(
   const over = new AbortController();
   return withDeadline(clock, what, options, work(over.signal), (limit) => {
     over.abort();
+    // `limit` builds the TimeoutError or the AbortError.
     return limit(maybeApplied());
   });
 }
