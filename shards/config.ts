@@ -14,8 +14,9 @@ export interface ShardGroup {
   /** The `clusterId` of the group's cluster, if it differs from that of the map's cluster. */
   readonly clusterId?: string;
   /**
-   * The identity of the group's cluster, once the map has recorded it. Nothing that another cluster says at the group's
-   * addresses counts. Placements have it; a configuration never does.
+   * The identity of the group's cluster, once the map has recorded it. If another cluster answers at the group's
+   * addresses, its replies do not count. The groups in a `Placement` have this field, and those in a configuration
+   * never do.
    */
   readonly clusterIdentity?: string;
 }

@@ -206,7 +206,8 @@ export class ShardController {
 
   /**
    * Runs `work` while no shard moves, for example to back up all groups. It first waits for the moves that have begun,
-   * and for any other pause. `timeoutMs` limits that wait. If this process dies, the pause ends with its lease.
+   * and for any other pause. `timeoutMs` limits that wait. If this process dies, the pause ends when its lease in the
+   * shard map expires.
    * @throws MoveBlockedError if the pause was lost and a shard has moved during `work`.
    */
   async whilePaused<T>(work: (state: ShardMapState) => Promise<T>, options: CallOptions = {}): Promise<T> {

@@ -41,9 +41,9 @@ export interface StoreIdentity {
 }
 
 /**
- * The progress of a live move, which copies the shard while its owner serves. It leaves "copying" once, by
- * compare-and-swap. Clients get the next owner and epoch only when that group serves them, because a router takes a
- * group's refusal of an epoch as final.
+ * The progress of a live move, which copies the shard while its owner serves. A compare-and-swap changes "copying" to
+ * either "published" or "cancelled", and that decision is final. Clients get the next owner and epoch only when that
+ * group serves them, because a router takes a group's refusal of an epoch as final.
  */
 export type MovePhase = "copying" | "published" | "cancelled";
 
@@ -53,8 +53,9 @@ export interface Placement {
   /** The group that clients may call, or null before the shard has been created. */
   readonly owner: ShardGroup | null;
   /**
-   * Rises by one with each owner of the shard, and by two if a move is cancelled. A restore or the loss of its group
-   * raises it to the new first revision.
+   * Numbers the periods of the shard's ownership. It rises by one with each new owner. A cancelled move raises it by
+   * two, because its target was given the number in between. A restore or the loss of the shard's group raises it to
+   * the shard's new first revision.
    */
   readonly epoch: number;
   /** The target of the move that has begun, or null. */
@@ -105,6 +106,7 @@ interface StoredPlacement extends Pick<Placement, "owner" | "epoch" | "to" | "ph
   /** The target of the last move and the reason, if that move was cancelled. The next move clears it. */
   readonly cancelled?: { readonly to: string; readonly reason: string };
 }
+/** A dormant leftover is hidden until its group joins again: see `ShardMap.shelve`. */
 type StoredLeftover = Leftover & { readonly isDormant?: true };
 const UNPLACED: StoredPlacement = { owner: null, epoch: 0, to: null };
 

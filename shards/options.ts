@@ -40,8 +40,8 @@ export interface ShardOptions extends Pick<ClerkOptions, "maxBytes" | "onWaiting
 }
 
 /**
- * A group that has left may be switched off after this time. By then its clients have their replies, or have dropped
- * their sessions.
+ * A group that has left may be switched off after this time. By then its clients have their replies, or have stopped
+ * waiting for them (`inDoubtMs`).
  */
 export const LEAVE_GRACE_MS = 30_000;
 

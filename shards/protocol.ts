@@ -53,6 +53,7 @@ export const resumedEpoch = (epoch: number): number => epoch + 2;
 
 /** The id of a sharded store, and a group's name in it. A group refuses the commands of any other store or name. */
 export type Member = readonly [store: string, name: string];
+/** Each constant whose name ends in `At` gives the positions of a tuple's fields. */
 export const ShardMemberAt = { store: 0, name: 1 } as const;
 
 export type Routed<T> = readonly [kind: typeof ShardKind.routed, shard: number, epoch: number, inner: T];
@@ -127,8 +128,8 @@ export type ShardQuery =
   /** Returns a `GroupReport`. */
   | readonly [kind: typeof ShardKind.report]
   /**
-   * Returns an `ExportPart` of a frozen shard, or from cluster version 3 on of a serving one. `needsVote` needs version
-   * 4.
+   * Returns an `ExportPart` of a frozen shard, or from cluster version 3 on of a serving one. With `needsVote`, which
+   * needs version 4, a majority of the group's replicas must confirm the export before its last part.
    */
   | readonly [
       kind: typeof ShardKind.export,
@@ -204,7 +205,7 @@ export interface ShardReport {
   readonly revision: number;
   /** The queries that this server has answered since the shard arrived or the server started. */
   readonly reads: number;
-  /** The attempt that is being installed, or 0. */
+  /** While the shard arrives, the number of the mover's attempt to copy it. Otherwise 0. */
   readonly attempt: number;
 }
 

@@ -7,7 +7,10 @@ import type { GroupReport, ShardReport } from "./protocol.js";
 
 export type ShardSizes = Pick<ShardReport, "bytes" | "heapBytes" | "packed">;
 
-/** Returns a store's sizes for any target. The larger ones are in the fields that a mover of release 0.3.0 reads. */
+/**
+ * Returns a store's sizes for any target. `packed` has those for cluster version 4 and later. `bytes` and `heapBytes`,
+ * which are all that a mover of release 0.3.0 reads, have the larger sizes of earlier versions.
+ */
 export function sizesOf(store: KvStore): ShardSizes {
   return { ...store.memoryIn(SINCE.shards), packed: store.memoryIn(SINCE.packedPages) };
 }

@@ -6,10 +6,9 @@
 // there. The caller may die between any two steps. The next caller fences anew under a higher epoch, which also stops
 // an earlier caller that is still alive. keeper.ts drops the copies that the map never pointed to.
 //
-// If the lost group returns, it cannot take its shards back. One transaction in the map has raised their epochs to the
-// floor, which fences their old owner and any earlier run of the command. Each shard is installed at another group, one
-// epoch higher. The map's leader then freezes the old owner's copies. Until then, a group that is only cut off still
-// serves clients with the old map, so the operator must switch it off first.
+// If the lost group returns, it cannot take its shards back. The epoch of the fence is `floor`, a number above all the
+// group's epochs and revisions. The map's leader freezes the group's copies once it can reach them. Until then, a group
+// that is only cut off still serves clients with the old map, so the operator must switch it off first.
 
 import { KvraftError, type CallOptions } from "../../runtime/index.js";
 import { randomToken, supports } from "../../service/internal.js";
@@ -41,6 +40,7 @@ export interface AbandonRun {
   readonly saved: SavedShards | undefined;
   /** Called once the group is fenced. */
   readonly onFenced: () => void;
+  /** Called when the map points to a shard's new owner. A `Fate` is the plan's decision for one shard (plan.ts). */
   readonly onPlaced: (fate: Fate) => void;
 }
 

@@ -11,6 +11,7 @@ import type { Fate } from "./plan.js";
 export interface RefillFlags {
   /** The time of day at which the backup began, which identifies it. */
   readonly backupAtMs: number | undefined;
+  /** The flag `--above`: a number that the shard's new revisions must exceed. */
   readonly above: number | undefined;
 }
 
@@ -19,7 +20,10 @@ export interface Intent extends RefillFlags {
   readonly lastConfig: number;
   /** The shards of the group that the backup has. */
   readonly savedShards: readonly number[];
-  /** For each lost shard, the backup and the first revision that it has got, or is about to get. */
+  /**
+   * For each lost shard, the backup from which it is refilled, and the `floor` above which its revisions begin. The
+   * refill may still be pending.
+   */
   readonly refills: Readonly<Record<number, { readonly backupAtMs: number | undefined; readonly floor: number }>>;
 }
 

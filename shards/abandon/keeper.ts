@@ -89,7 +89,10 @@ export class AbandonKeeper {
     if (isFinished && checked.length > 0) await new Records(map).check(state, record, checked, limits);
   }
 
-  /** Returns whether the group has replied, and now serves no stale copy. */
+  /**
+   * Freezes a group's stale copies, and drops them unless the group `isAbandoned`. Returns whether the group has
+   * replied, and now serves no stale copy.
+   */
   async #silence(groups: Groups, group: ShardGroup, isAbandoned: boolean, limits: CallOptions): Promise<boolean> {
     const { member, shards } = await groups.report(group, limits);
     const map = await new ShardMap(this.#options.map).read(limits);

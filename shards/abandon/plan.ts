@@ -16,6 +16,7 @@ export type Reports = ReadonlyMap<string, GroupReport>;
 
 export type Size = Pick<ShardReport, "keys" | "bytes" | "heapBytes" | "packed" | "historyBytes">;
 
+/** What the abandon does with one shard. Its `placement` is the shard's owner, epoch and move in the shard map. */
 export type Fate =
   /** Only the lost group had the shard. Another group gets it empty, or from a backup. */
   | { readonly kind: "refill"; readonly placement: Placement; readonly to: string }
@@ -23,7 +24,10 @@ export type Fate =
   | { readonly kind: "complete"; readonly placement: Placement }
   /** A live move was bringing the shard to the lost group. Its owner resumes. */
   | { readonly kind: "cancel"; readonly placement: Placement }
-  /** The same for a move below cluster version 3, whose owner cannot resume. A third group gets the owner's copy. */
+  /**
+   * A move below cluster version 3 was bringing the shard to the lost group. Its owner cannot resume. A third group
+   * gets the owner's copy.
+   */
   | { readonly kind: "divert"; readonly placement: Placement; readonly to: string }
   /** The other end of the shard's move may have the only copy, and does not reply. */
   | { readonly kind: "undecided"; readonly placement: Placement; readonly other: string };

@@ -22,8 +22,9 @@ export class Records {
   }
 
   /**
-   * The point of no return. Each lost shard gets an epoch that its owner never had, so no mover can move it, and no
-   * client that reads the map can use it, even if the group returns. Returns false if `state` is out of date.
+   * Fences the lost group, which cannot be undone. Each lost shard gets an epoch that its owner never had, so no mover
+   * can move it, and no client that reads the map can use it, even if the group returns. Returns false if `state` is
+   * out of date.
    */
   fence(
     state: ShardMapState,

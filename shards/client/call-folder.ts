@@ -32,7 +32,10 @@ export class CallFolders {
   #name = "";
   #folder: string | undefined;
 
-  /** Returns the folder of a call, or the number of its shard if the call names that. @throws KvraftError */
+  /**
+   * Returns the folder of a call, or the number of its shard if the call's `route` is a number. `isExact` says that the
+   * prefix of a watch stands for one key. @throws KvraftError
+   */
   of({ isCommand, what, options: { name = "the call", route, isExact = false } }: Call): string | number {
     if (typeof route === "number") {
       if ((what as StreamQuery)[0] === StreamKind.watch && !isExact)

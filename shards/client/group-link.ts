@@ -19,8 +19,8 @@ export type GroupClient = Client<unknown, unknown, unknown>;
 const BATCHERS = 2;
 
 /**
- * The version gate of routed calls. A group with shards has cluster version 2 at least, so only later versions need a
- * check.
+ * Says which cluster version ("rules") each routed call needs. A group with shards has cluster version 2 at least, so
+ * only later versions need a check.
  */
 export const ROUTED_GATE: ClientOptions["gate"] = {
   minRules: (command: Routed<WriteOp>) => minVersionOfShardCommand(command),
@@ -70,8 +70,8 @@ export class GroupLink {
     this.#group = group;
     this.pool.servers = this.#ends = this.#options.endsOf(group);
     this.#follow(this.#ends);
-    // Another group may have taken the name. It would not know the sessions, and the next writes would fail as if in
-    // doubt.
+    // Another group may have taken the name. It would not know this client's sessions, so the next writes would fail
+    // with an unknown outcome. They get new sessions instead.
     this.pool.retireSessions();
     old.close?.().catch(ignoreExpected);
   }

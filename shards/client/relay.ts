@@ -57,7 +57,8 @@ export class Relay implements CallQueue {
 }
 
 /**
- * The pending commands of one client for one shard, in order. A `goesFirst` query among them holds back those after it.
+ * The pending commands of one client for one shard, in order. The queue may also hold a `goesFirst` query, whose result
+ * must not reflect later commands, so those wait for it.
  */
 export class ShardQueue {
   readonly relays = new Set<Relay>();
@@ -74,7 +75,7 @@ export class Target {
   readonly clients = new WeakMap<CallOwner, GroupClient>();
   readonly relays = new Set<Relay>();
   longPolls = 0;
-  /** The ticks since the group's last reply. */
+  /** The ticks of the router's timer since the group's last reply. */
   silentTicks = 0;
   /** When the map first showed that the group has left. */
   leftAt: number | undefined;

@@ -1,6 +1,6 @@
-// Relays the calls of a clerk to the groups of a sharded store. It lies beneath the clerk's `Client`, which keeps the
-// order of calls on one key, the deadlines and the positions that transactions reserve in that order, as in any store.
-// Each group is reached through a further `Client`.
+// Relays the calls of a clerk to the groups of a sharded store. It lies beneath the clerk's `Client`, which orders the
+// calls on each key, also those of transactions, and enforces their deadlines, as in any store. Each group is reached
+// through a further `Client`.
 //
 // Exactly once: sessions never move, so a write goes to another group only if it was never sent, or if its group has
 // answered `moved`. A timeout is no such proof. A query may go anywhere at any time. In order: a client's writes to one
@@ -51,8 +51,9 @@ export class Router implements CallRouter {
   readonly #directory: Directory;
   readonly #targets = new Map<string, Target>();
   readonly #queues = new WeakMap<CallOwner, Map<number, ShardQueue>>();
-  /** The calls that came before the map was known, and the queries and queues whose shard has no usable owner. */
+  /** The calls that came before the map was known. */
   readonly #unplaced = new Set<Relay>();
+  /** The queries and queues whose shard has no usable owner. */
   readonly #waiting = new Set<Relay | ShardQueue>();
   /** For each shard, the epoch that its owner has refused, and when. */
   readonly #refused = new Map<number, { readonly epoch: number; readonly at: number }>();
@@ -104,7 +105,10 @@ export class Router implements CallRouter {
     if (call.options.goesFirst === true) call.owner.onRouted();
   }
 
-  /** The router is the carrier only of calls that their client still holds back, so it has nothing to cancel. */
+  /**
+   * Called when a call times out or is aborted while its client still holds it back. Nothing has been sent then, so
+   * there is nothing to cancel.
+   */
   onLimit(): void {}
 
   cancel(relay: Relay): void {
@@ -224,6 +228,7 @@ export class Router implements CallRouter {
 
   #onResult(relay: Relay, result: unknown): void {
     this.#leaveTarget(relay).silentTicks = 0;
+    // A string is an `Outcome`: the group's reason for refusing the call. Anything else is the call's own result.
     if (typeof result !== "string") {
       this.#finish(relay);
       return settle(relay.call, result);

@@ -7,7 +7,10 @@ import { Outcome, type ExportPart, type InstallResult } from "../protocol.js";
 
 /** A part below this fraction of the largest one shows that the copy has caught up with the writes. */
 const SMALL_PART = 1 / 4;
-/** Under steady writes no part may be that small. The copy has then caught up once this many were not full. */
+/**
+ * Under steady writes, the parts may never get that small. The copy then counts as caught up after this many parts that
+ * were not full.
+ */
 const MAX_SHORT_PARTS = 3;
 
 /** The owner and the target, as a copy uses them. */
@@ -80,6 +83,7 @@ export class Copy {
       // The source encodes the next part while the target installs this one.
       reading = stops || isLast || bytes.length < ends.partBytes ? undefined : ends.read(end);
       reading?.catch(() => {});
+      // A numeric result is the offset of the next part that the target needs.
       const result = bytes.length === 0 && !isLast ? end : await ends.install(this.offset, part);
       if (result === Outcome.superseded) return "interrupted";
       if (result === Outcome.damaged) throw this.#damaged(`on its way to group ${ends.to}`);

@@ -58,7 +58,10 @@ export class Groups {
     return this.enroll(state, group, options);
   }
 
-  /** Reserves disk space for a shard, if the group's report says that it can. @throws MoveBlockedError */
+  /**
+   * Reserves disk space for a shard. Does nothing if the group reports no disk limit, or its cluster version has no
+   * reservations. @throws MoveBlockedError
+   */
   async claim(
     group: ShardGroup,
     { clusterVersion = 0, freeDiskBytes }: GroupReport,

@@ -3,8 +3,9 @@
 //
 // Each step may be repeated by any mover at any time, so a mover can die between any two. A live move copies while the
 // owner serves, and can be cancelled until it is published; a compare-and-swap in the map decides between cancelling
-// and publishing. It needs cluster version 3 in the map, the owner and the target. Any other move freezes first and
-// only goes forward, so everything that could make it fail is checked before its record.
+// and publishing. It needs cluster version 3 in the map, the owner and the target. Any other move freezes the shard
+// (stops its reads and writes) first and only goes forward, so everything that could make it fail is checked before the
+// move is recorded.
 //
 // Below cluster version 3, a move cannot be cancelled. If the target's disk fills up, the shard stays frozen until
 // there is room. If the target is abandoned (given up as lost), the move needs a third shard group. An abandon then
@@ -222,7 +223,7 @@ export class Move {
     } else if (result === "caughtUp" && copy.offset <= partBytes) result = "interrupted";
     if (result === "caughtUp") result = await copy.finish();
     if (result === "installed") return copy.offset;
-    // To start over on a frozen shard would make the pause as long as the whole copy.
+    // To start the copy over on a frozen shard would make the pause as long as the whole copy.
     if (this.#isFrozen) throw new Cancellation(`group ${owner.name} has lost its copy, as after a change of leader`);
     return null;
   }
@@ -244,8 +245,8 @@ export class Move {
   }
 
   /**
-   * Makes the owner of a cancelled move serve under a new epoch, which also fences a late freeze, and points the
-   * clients to it.
+   * Makes the owner of a cancelled move serve under a new epoch, so that a delayed freeze for the old epoch has no
+   * effect, and points the clients to it.
    */
   async #resume(): Promise<void> {
     const owner = this.#placement.owner as ShardGroup;

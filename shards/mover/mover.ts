@@ -44,8 +44,9 @@ const SILENCE_MS = 1500;
 /** New shards are empty, so a group can create many at once. */
 const CREATIONS_PER_GROUP = 16;
 /**
- * A drop begins with a read, which needs no sync, so that only a group that is up gets the long timeout. For a member
- * of the store, the timeout of that read doubles with each failure.
+ * A drop deletes an old copy of a shard (a leftover). It first probes the group with a read, which needs no disk sync,
+ * so that only a group that is up gets the drop's long timeout. If the group is still in the store, the probe's timeout
+ * doubles with each failure.
  */
 const PROBE_TIMEOUT_MS = 2000;
 const DROP_TIMEOUT_MS = 60_000;
@@ -84,6 +85,7 @@ export class Mover {
   readonly #stop = new AbortController();
   #state: ShardMapState | undefined;
   #failure: { readonly error: unknown } | undefined;
+  /** Whether the map must be read again without a pause, because it or a job has changed since the last read. */
   #isStale = false;
   #wake: (() => void) | undefined;
   #silenceCheckedAt = 0;

@@ -91,7 +91,10 @@ export class Confirmations {
     this.#running.get(store)?.digest.addWrite(op);
   }
 
-  /** The last round runs while the mover learns of the freeze. */
+  /**
+   * Starts the final round of the vote as soon as the shard is frozen, while the reply to the freeze is still on its
+   * way to the mover.
+   */
   onFrozen(store: KvStore): void {
     const running = this.#running.get(store);
     if (running !== undefined) running.digest.isFrozen = true;
@@ -107,7 +110,10 @@ export class Confirmations {
     for (const store of this.#running.keys()) this.delete(store);
   }
 
-  /** Answers the leader. The entry with the token is at `index` or before it. */
+  /**
+   * Answers the leader's request for this replica's digest, with `[digest or null, isPending]`. The token identifies
+   * the log entry that began the hashing, which is at `index` or before it.
+   */
   async answer(args: unknown): Promise<DigestReply> {
     const { replica, runtime } = this.#options;
     const [token, stage, index] = Array.isArray(args) ? (args as unknown[]) : [];
@@ -138,7 +144,7 @@ export class Confirmations {
     return new Vote({ digest, clock, signal, voters, ask, onDissent: () => this.#compare() });
   }
 
-  /** A comparison finds the wrong replica, and has it rebuilt. */
+  /** Makes the replicas compare their whole states, which finds the wrong replica and has it rebuilt. */
   #compare(): void {
     this.#options.replica.compare(false).catch(ignoreExpected);
   }

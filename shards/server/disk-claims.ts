@@ -50,7 +50,10 @@ export class DiskClaims {
     if (this.bytes > 0) this.#expiresAtMs = this.#clock.now() + MAX_IDLE_MS;
   }
 
-  /** An install replaces whatever the group has of the shard. */
+  /**
+   * Returns the further bytes that a shard needs. An install replaces whatever the group has of the shard, so that part
+   * is subtracted.
+   */
   #growthOf(shard: number, bytes: number): number {
     const slot = this.#slotOf(shard);
     return Math.max(0, bytes - (slot?.arrival?.received ?? slot?.store?.bytes ?? 0));

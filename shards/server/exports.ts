@@ -15,7 +15,8 @@ import { Export } from "./transfer.js";
 import type { Vote } from "./vote.js";
 
 /**
- * Writers begin with a credit of this many parts. The constants below count in this unit, which is 1 MiB by default.
+ * The mover reads an export in parts of `partBytes`. Writers begin with a credit of this many parts. The constants
+ * below count in this unit, which is 1 MiB by default.
  */
 const UNIT_PARTS = 4;
 /** The delay of a request of one unit, at a debt of one unit. */
@@ -77,7 +78,10 @@ export class Exports {
     return this.#running.get(store)?.vote;
   }
 
-  /** Encodes a part, and returns a promise if it has to wait for the export's vote. */
+  /**
+   * Encodes a part, and returns a promise if the part must wait for the vote in which the other replicas confirm the
+   * export (vote.ts).
+   */
   untilVoted(store: KvStore, offset: number, maxBytes: number): Promise<void> | null {
     const running = this.#running.get(store);
     if (running?.vote === undefined || offset > running.stream.readBytes) return null;

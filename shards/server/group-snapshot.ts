@@ -15,7 +15,7 @@ const STATES: readonly ShardState[] = ["arriving", "serving", "frozen", "gone", 
 type Row = readonly [shard: number, epoch: number, state: number, attempt?: number, source?: string];
 type Table = readonly [enrollment: [store: string, name: string, count: number, mapAddress: string] | null, ...Row[]];
 
-/** The part of a slot that a snapshot needs. */
+/** The part of a slot (a group's state of one shard) that a snapshot needs. */
 export type SavedSlot = Omit<Slot, "store"> & { readonly store?: Pick<KvStore, "snapshot"> };
 
 /**
@@ -67,7 +67,7 @@ export class RestoredGroup extends RestoredState {
     return super.finish() || [...this.#readers.values()].some((each) => each instanceof RestoredState && each.finish());
   }
 
-  /** Returns the slots, once `finish` has returned false. */
+  /** Returns the slots. Call it once `finish` has returned false, which means that no work is left. */
   slots(storeOf: (restored: RestoredState) => KvStore): (readonly [shard: number, slot: Slot])[] {
     return this.#rows.map(([shard, epoch, state]) => {
       const reader = this.#readers.get(shard);

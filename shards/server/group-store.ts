@@ -207,8 +207,8 @@ export class GroupStore extends KvStore {
   *#createMap(): Steps<Outcome> {
     if (this.#slots.has(MAP_SHARD)) return Outcome.done;
     if (this.enrollment !== null || (yield* this.#isInUse())) return Outcome.inUse;
-    // The map, and through it every shard, begins above the plain store's revisions, so that no fencing token goes
-    // back.
+    // The map, and through it every shard, begins above the plain store's revisions, because clients use revisions as
+    // fencing tokens, which must never decrease.
     const store = this.#newStore();
     void store.restore(emptySnapshot(highestNumberOf(this)));
     this.#set(MAP_SHARD, { epoch: MAP_EPOCH, state: "serving", store });
@@ -262,8 +262,8 @@ export class GroupStore extends KvStore {
       this.#set(shard, { epoch, state: "arriving", arrival: new Arrival(arrival.attempt, "") });
       return Outcome.damaged;
     }
-    // Release 0.2.0 drops the TTL clock and 0.3.0 its deadlines, so all replicas of a group that may run those releases
-    // must.
+    // Release 0.2.0 discards the clock by which a shard's TTLs expire, and 0.3.0 discards its deadlines. If the cluster
+    // version (`rules`) allows those releases, every replica does the same, so that all stay equal.
     const { ttlClock } = restored.keyspace.leases;
     if (!supports(context.rules, "ttlDowntime")) ttlClock.set(0, 0);
     else if (!supports(context.rules, "ttlDeadlines")) ttlClock.set(ttlClock.ms, ttlClock.wallMs);
@@ -284,7 +284,8 @@ export class GroupStore extends KvStore {
     const slot = this.#slots.get(shard);
     if (slot !== undefined && slot.epoch > epoch) return Outcome.done;
     if (slot?.epoch !== epoch || (slot.state !== "serving" && slot.state !== "frozen")) return Outcome.conflict;
-    // As after an install, the leases see a change of leader.
+    // As after an install, term 0 makes the leases act as after a change of leader, so owners that could not renew
+    // during the freeze get their time again.
     (slot.store as KvStore).leases.term = 0;
     this.#set(shard, { ...slot, epoch: resumedEpoch(epoch), state: "serving" });
     return Outcome.done;

@@ -17,6 +17,8 @@ type StoreGuard = Guard<WriteOp, Query>;
  */
 export function withShards(plain: StoreGuard, users: KvGuard, group: GroupStore, isCurrent: () => boolean): StoreGuard {
   const guards = new WeakMap<KvStore, StoreGuard>();
+  // The guards for a shard that is not served here at the call's epoch: one if that epoch is over, and one if it may
+  // yet come.
   let absent: readonly [past: StoreGuard, future: StoreGuard] | undefined;
   const guardOf = ([, shard, epoch]: Routed<unknown>): StoreGuard => {
     const store = group.serving(shard, epoch);

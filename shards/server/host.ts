@@ -58,7 +58,9 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
   /** Whether plain writes wait while the group is empty and not sharded. */
   awaitsShards = false;
   readonly hosted = new Map<number, Hosted>();
-  /** The hub of each shard that has last stopped serving. It may still be detaching its streams. */
+  /**
+   * For each shard that has stopped serving here, its last hub of watch streams. The hub may still be detaching them.
+   */
   readonly #retired = new Map<number, StreamHub>();
   readonly #exports: Exports;
   readonly #plain: StoreHost;
@@ -83,7 +85,10 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     };
   }
 
-  /** Makes this replica confirm moves and recall reads, and returns the service that its peers need for that. */
+  /**
+   * Makes this replica check moving shards against its peers (confirmations.ts), and recall (invalidate) the reads that
+   * a diverged replica has served (recaller.ts). Returns the RPC service that its peers call for both.
+   */
   servePeers(replica: KVServerBase, peers: Peers): Service {
     const { runtime } = this.#options;
     const common = { replica, peers, propose: (command: unknown) => this.#plain.log.propose(command as never) };

@@ -13,7 +13,7 @@ export type Stage = "base" | "final";
 
 /** One replica's digest of a moving shard, from one log entry on. */
 export class MoveDigest {
-  /** The token of that entry. */
+  /** The random id in that log entry, by which the leader asks for this digest. */
   readonly token: string;
   isFrozen = false;
   #base: string | undefined;
@@ -27,7 +27,7 @@ export class MoveDigest {
   *hashing(chunks: Iterable<Uint8Array>): Generator<Uint8Array> {
     const digest = new SnapshotDigest();
     for (const brief of chunks) {
-      // Hashing encodes too, which overwrites the buffer of a chunk.
+      // The chunk lies in the encoder's shared buffer. Hashing also encodes, and would overwrite it, so it is copied.
       const chunk = new Uint8Array(brief);
       digest.add(chunk);
       yield chunk;

@@ -3,14 +3,14 @@
 import type { ClientEnd } from "../../labrpc/internal.js";
 
 /**
- * The service with which a group's replicas confirm moves and recall reads, from cluster version 4 on. Only peers may
- * call it.
+ * The service with which a group's replicas check a moving shard, and invalidate the reads that a diverged replica has
+ * served, from cluster version 4 on. Only peers may call it.
  */
 export const REPAIR_SERVICE = "Repair";
 
 /** The other replicas of a group, as a node knows them. */
 export interface Peers {
   readonly endOf: (id: number) => ClientEnd | undefined;
-  /** Returns whether the last comparison has found replicas that differ, and no majority. */
+  /** Returns whether the replicas differed when they last compared their states, and no majority agreed. */
   readonly hasConflict: () => boolean;
 }

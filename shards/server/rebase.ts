@@ -1,7 +1,7 @@
 // Converts the groups of a backup into those of a new sharded store, which shares nothing with the old one but its
 // keys.
 //
-// Each shard goes to the group with its newest whole copy, so no move is in progress and no leftover remains. The new
+// Each shard goes to the group with its newest whole copy, so no move is in progress and no old copy remains. The new
 // store has another id, so the groups of either store refuse the other's mover. Every shard's epoch becomes the floor,
 // a number above all epochs of the old store, so the groups of either store also refuse the other's placements. The map
 // is written anew, without any old address.
@@ -120,7 +120,8 @@ export class SavedStore {
 
   /**
    * Returns the snapshot with which a group begins in the new store. A group that is no part of the store loses its
-   * shards. `group` is the one that `find` was given, which may be the outline of `whole`.
+   * shards. `whole` has the group's data. `group` is the same group as `find` was given it, which may be its
+   * `outlineOf`.
    */
   snapshotOf(whole: GroupStore, next: NewStore, group: SavedGroup = whole): Iterable<Uint8Array> {
     const { id, floor, address } = next;

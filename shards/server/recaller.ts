@@ -100,7 +100,8 @@ export class Recaller {
       return isLogged;
     };
     poll(clock, { intervalMs: RETRY_MS, signal: this.#stopped.signal }, askLeader).then(
-      // The rebuild skips the entry, and this replica may lead again.
+      // This replica is rebuilt from a snapshot, and so skips the recall's entry. It applies the recall here, because
+      // it may lead again.
       () => replica.whenReadable(() => this.onEntry(index, revisions)),
       () => {},
     );

@@ -106,7 +106,7 @@ export class ShardServer extends KVServerBase {
     return status;
   }
 
-  /** @internal Holds plain writes until the group is sharded, because a single key would keep it from becoming so. */
+  /** @internal Delays unrouted writes until the group is sharded, because only an empty group can become sharded. */
   awaitShards(): void {
     this.#host.awaitsShards = true;
   }
@@ -130,7 +130,7 @@ export class ShardServer extends KVServerBase {
 
   #onSlots(changed?: Slot, old?: Slot): void {
     this.#host.onSlots(changed, old);
-    // A new shard, at epoch 1, is empty.
+    // A drop or an install may be worth a snapshot. An install at epoch 1 is not, because a new shard is empty.
     if (changed?.state === "gone") this.#snapshotSoon(old?.store?.bytes ?? old?.arrival?.received ?? 0);
     else if (changed?.store !== undefined && changed.store !== old?.store && changed.epoch > 1)
       this.#snapshotSoon(changed.store.bytes);

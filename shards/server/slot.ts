@@ -6,6 +6,7 @@ import type { Arrival } from "./transfer.js";
 
 /** The replicated state of one shard in a group. A change of epoch or state makes a new slot. */
 export interface Slot {
+  /** Rises with each move of the shard. A call is served only if it names this epoch. */
   readonly epoch: number;
   readonly state: ShardState;
   /** The shard's keys, while it is installed, serving or frozen. */
@@ -17,6 +18,7 @@ export interface Slot {
 /** A group's membership in a sharded store. It is permanent, like the epochs that the group has seen. */
 export interface Enrollment {
   readonly member: Member;
+  /** The number of shards in the whole store. */
   readonly count: number;
   readonly mapAddress: string;
 }

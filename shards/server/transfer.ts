@@ -28,6 +28,7 @@ const LENGTH_BYTES = 4;
 
 /**
  * A chunk of writes, with the context in which to apply them, and the store's revision and number of keys after them.
+ * `rules` is the cluster version.
  */
 type Changes = readonly [revision: number, keys: number, rules: number, historyBytes: number, ops: WriteOp[]];
 
@@ -192,8 +193,8 @@ export class Arrival {
     const restored = this.#restored;
     if (this.#unreadBytes > 0 || this.#chunkBytes >= 0 || !supports(restored.clusterVersion, "shards")) return null;
     if (this.#replica === undefined) yield* this.#finishSnapshot();
-    // The terms of the old group mean nothing here. With term 0, the move is a change of leader to the leases: each one
-    // that its owner renews gets its whole TTL again, and the others keep what the lease clock has left them.
+    // The terms of the old group mean nothing here. With term 0, the move is a change of leader to the leases: each
+    // lease that a client renews gets its whole TTL again, and the other leases keep their remaining time.
     restored.keyspace.leases.term = 0;
     return restored;
   }

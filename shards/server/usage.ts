@@ -10,8 +10,8 @@ import { isRefusal, Refused, type KvStore, type Refusal } from "../../kvraft/int
 import type { WriteContext, WriteOp, WriteResult } from "../../kvraft/internal.js";
 
 /**
- * When the histories exceed their limit, the longest is cut by this further fraction of it, so that few writes search
- * for it.
+ * When the histories exceed their limit, the longest one is cut by the excess plus this fraction of the limit. So few
+ * writes have to search for the longest history.
  */
 const TRIM_FRACTION = 1 / 256;
 

@@ -10,8 +10,8 @@ import type { MoveDigest, Stage } from "./move-digest.js";
 export type DigestReply = readonly [digest: string | null, isPending: boolean];
 
 /**
- * How long a round waits for a majority, and then for the other voters. The shard still serves during the first round,
- * so that one gives a slower voter the time to dissent.
+ * How long a round waits for a majority, and then (`graceMs`) for the other voters. The shard still serves during the
+ * "base" round, so only that round can afford to wait for a slow voter's dissent.
  */
 const LIMITS = {
   base: { timeoutMs: 20_000, graceMs: 300 },
