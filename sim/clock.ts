@@ -4,7 +4,8 @@ import { EventHeap, type SimEvent } from "./heap.js";
 /** Maximum chain of events at one instant. Each further event in the chain takes time, up to a millisecond. */
 const MAX_INSTANT_CHAIN = 1000;
 /**
- * Ordinary code may yield once for each row of a job, so its events reach that millisecond only after this many more.
+ * With virtual globals, ordinary code may call `setImmediate` once for each row of a long job. So the time that an
+ * event takes rises slowly there, and reaches a millisecond only after this many further events.
  */
 export const VIRTUAL_GLOBALS_RAMP = 400_000;
 

@@ -106,7 +106,8 @@ function stubPatch({ holder, key, name, instead, virtual }: GlobalFunction): Pat
   Object.defineProperties(stub, {
     [IS_VIRTUAL]: { get: () => runningScopes() !== null },
     [REAL_FUNCTION]: { get: () => (runningScopes() === null ? undefined : { standIn: stub, real: real() }) },
-    // These two lead to other functions of the table.
+    // `promisify(setTimeout)` and `process.hrtime.bigint` must still work on a stub. Both lead to functions that have
+    // stubs of their own.
     [promisify.custom]: { get: (): unknown => Reflect.get(real(), promisify.custom), configurable: true },
     bigint: { get: (): unknown => Reflect.get(real(), "bigint") },
   });
@@ -194,6 +195,7 @@ const VIRTUAL_PATCHES = [
 ];
 
 let installed: Patch[] = [];
+/** Whether the stubs stay installed between batches: see `keepGuard`. */
 let keeping: "no" | "from the next run" | "yes" = "no";
 
 /** Hands the globals and all unhandled errors to `run`, until `uninstallGuard` is called. */

@@ -91,7 +91,8 @@ export const HistoryStepAt = { key: 1, value: 2 } as const;
  * | txn       | ""     | steps, if known by then   | [["r", key, value read], ["w", key, new value], ...]   |
  * | others    | prefix | -                         | never: an unrecorded client writes keys of the prefix  |
  *
- * The "info" of a txn has the steps that it may have carried out, unless its invocation has them.
+ * `others` is no real call. Invoke it and never complete it, to declare that clients outside the history write the keys
+ * with that prefix. The "info" of a txn has the steps that it may have carried out, unless its invocation has them.
  *
  * "fail" on anything but cas: it certainly did not happen. "info", or no completion: it may take effect at any later
  * time, or never; its process goes on under a new number. A key starts absent.
@@ -99,6 +100,7 @@ export const HistoryStepAt = { key: 1, value: 2 } as const;
 export interface HistoryEvent {
   readonly process: number;
   readonly type: HistoryEventType;
+  /** The kind of operation. Jepsen calls it the function. */
   readonly f: HistoryFunction;
   readonly key: string;
   readonly value?: HistoryValue | undefined;
@@ -215,7 +217,10 @@ export type HistoryToken = HistoryEvent & { readonly type: "invoke" };
 
 /** A further listener for the recorded operations, such as a RunRecorder. */
 interface OperationLog {
-  /** Clients are numbered from 0; -1 is client 0, -2 client 1. Returns the number of the operation. */
+  /**
+   * `client` is -1 - n for client n, because a recorded run keeps the numbers from 0 up for its servers. Returns the
+   * number of the operation.
+   */
   invoke(client: number, process: number, f: HistoryFunction, key: string, value?: HistoryValue): number;
   return(operation: number, type: "ok" | "fail" | "info", value?: HistoryValue): void;
 }

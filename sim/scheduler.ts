@@ -38,6 +38,10 @@ export interface SchedulerOptions {
   readonly seed: number;
   readonly clock: VirtualClock;
   readonly trace: Trace;
+  /**
+   * The run's virtual globals, with which Node's timers and clocks follow the simulation. Null in strict mode, in which
+   * they throw.
+   */
   readonly scopes: Scopes | null;
   readonly limitMs: number;
   readonly pace: Pace | undefined;
@@ -60,7 +64,10 @@ const realSetImmediate = realFunction(
 const FIRST_BATCH = 256;
 const MIN_BATCH = 16;
 const MAX_BATCH = 2000;
-/** These steps run no event. They leave the batch, or drain a failed run. */
+/**
+ * Each batch queues this many extra callbacks, which run no event. They end the batch, or let the remaining ticks of a
+ * failed run finish.
+ */
 const SPARE_STEPS = 8;
 
 /**

@@ -11,6 +11,7 @@ export function longestWaitMs(reporters: Iterable<WaitReporter>): number {
   return [...reporters].reduce((longest, reporter) => Math.max(longest, reporter[Internal.waitedMs]?.() ?? 0), 0);
 }
 
+/** Describes the last calls that a simulated network could not serve. */
 export function refusalsOf(reporters: Iterable<WaitReporter>): string[] {
   return [...reporters].flatMap((reporter) => reporter[Internal.refusals]?.() ?? []);
 }

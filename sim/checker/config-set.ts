@@ -5,8 +5,9 @@
  * The search's memo of dead-end configurations, keyed by a 64-bit hash that is given as two 32-bit halves.
  *
  * The key covers what must be equal for two configurations to be comparable. Two more fields decide dominance: which
- * optional steps are used (fewer is better) and how far writes are covered (further is better). A dominating
- * configuration can reach everything that the dominated one can.
+ * optional steps (calls that never returned) are used, and how far writes are covered, that is, may count as
+ * overwritten unseen. Fewer used steps and further coverage are better. A dominating configuration can reach everything
+ * that the dominated one can.
  */
 export class ConfigSet {
   /**

@@ -125,6 +125,7 @@ function partitionByKey(operations: readonly Operation[]): Partition[] {
 interface Decision {
   readonly verdict: Verdict;
   readonly nodes: number;
+  /** If there is no valid order, the position of a return that no order gets past. Otherwise -1. */
   readonly stuckAt: number;
 }
 

@@ -43,7 +43,10 @@ export interface Step {
   readonly operation: Operation;
   readonly kind: number;
   readonly call: number;
-  /** The position of the return. NEVER makes the step optional. */
+  /**
+   * The position of the return among all events in time order, as `call` is that of the invocation. NEVER means that
+   * the outcome is unknown, so the search may leave the step out.
+   */
   readonly ret: number;
   readonly expected: string | null;
   readonly value: string | null;

@@ -33,7 +33,10 @@ export interface Operation {
   returnTime: number | null;
 }
 
-/** Returns the indexes of the events sorted by time. Events with equal times keep their order in the list. */
+/**
+ * Returns the indexes of the events sorted by time. Events with equal times keep their order in the list. Returns
+ * undefined if the list is sorted already.
+ */
 function inOrderOfTime(history: readonly HistoryEvent[]): readonly number[] | undefined {
   const time = (index: number): number => (history[index] as HistoryEvent).time;
   const indices = history.map((_, index) => index);

@@ -29,7 +29,10 @@ function mix(value: number): number {
  */
 export class Placement {
   state: number;
-  /** Puts and appends called before this position are covered. */
+  /**
+   * Puts and appends called before this position are covered: a placed put may have overwritten them unseen, so they
+   * can be placed without effect.
+   */
   covered = 0;
   /** The placed steps, in the order in which they were placed. */
   readonly trail: number[] = [];

@@ -77,6 +77,10 @@ export class Replay {
   readonly #choices: Choice[] = [];
   /** The memo of dead-end configurations. */
   readonly #failed = new Set<string>();
+  /**
+   * The rank of the guess that a client outside the history made a revision. It is on the scale of `ToldValues.misfit`,
+   * from 0 to 5, and lower is tried first.
+   */
   readonly #othersMisfit: number;
   #last = 0;
 

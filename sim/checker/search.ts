@@ -54,7 +54,7 @@ export class Search {
   /** Whether pruning 6 applies, and the data that pruning 7 needs. */
   readonly #lazy: boolean;
   readonly #readers: Readers | undefined;
-  /** Some steps that change the state observe it too. */
+  /** Whether any step both observes and changes the state: a swap or a removal. */
   readonly #swaps: boolean;
   /** No lazy step that must return makes the key absent, so that unseen steps may stand before a removal, too. */
   readonly #removalsCover: boolean;
@@ -309,7 +309,8 @@ export class Search {
     let unseen = -1;
     this.#scan += 2;
     for (let i = next[at.writes] as number; i !== at.writes && (call[i] as number) < deadline; i = next[i] as number) {
-      // Pruning 3. A covered step cannot stand in for one that is not: the latter needs its place, the former does not.
+      // Pruning 3. A covered step cannot stand in for one that is not: an uncovered step must take effect where it is
+      // placed, and a covered one need not.
       const scan = (call[i] as number) < at.covered ? this.#scan : this.#scan + 1;
       const id = classOf[i] as number;
       if ((this.#classScan[id] as number) < this.#scan) this.#classCall[id] = call[i] as number;

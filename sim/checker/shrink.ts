@@ -12,7 +12,10 @@ const MOST_SHOWN = 10;
 /** The node budgets of one trial and of all trials. When they run out, the best counterexample so far is reported. */
 const NODES_PER_TRIAL = 50_000;
 const NODES_IN_ALL = 500_000;
-/** The node budget for testing one operation alone. All writes are free then, so each node tries them all. */
+/**
+ * The node budget for testing one operation alone. A node is one state of the search. In this test every write may
+ * happen at any time, so each node tries them all.
+ */
 const NODES_ALONE = 200;
 
 type InitialValue = Pick<Beginning, "value" | "version">;

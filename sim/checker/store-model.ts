@@ -236,6 +236,7 @@ export function differenceOf(operation: Operation, answer: HistoryValue): Differ
   }
 }
 
+/** `told` is the recorded result, and `held` is the model's. */
 function differenceOfLists(told: HistoryList, held: HistoryList): Difference | undefined {
   for (let i = 0; i < Math.max(told.entries.length, held.entries.length); i++) {
     const one = told.entries[i];

@@ -12,6 +12,7 @@ const OVERWRITTEN = Symbol("overwritten");
 const PRESENT = Symbol("present");
 type Told = string | null | typeof OVERWRITTEN | typeof PRESENT;
 
+/** What the results reveal about one key: `values[i]` is what was learned at `revisions[i]`. */
 interface Telling {
   readonly revisions: number[];
   readonly values: Told[];
@@ -50,7 +51,10 @@ export class ToldValues {
     return revisions[at] ?? -1;
   }
 
-  /** Scores how badly a change to `after` at `revision` fits later results. 0 means that a later result needs it. */
+  /**
+   * Scores how badly a change to `after` at `revision` fits later results. The scores run from 0, if the next result
+   * needs the change, to 5, if that result contradicts it.
+   */
   misfit(key: string, revision: number, before: string | null, after: string | null): number {
     const { revisions = [], values = [] } = this.#byKey.get(key) ?? {};
     const next = values[lowerBound(revisions, revision)];

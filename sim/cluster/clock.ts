@@ -117,6 +117,7 @@ export class MachineClock {
     this.#timers.clear();
   }
 
+  /** Returns the time with its drift and jumps. Unlike `now`, it may go backward. */
   #linear(): number {
     if (this.#suspendedAt !== null) return this.#base;
     return this.#base + (this.#simClock.now() - this.#baseSimMs) * this.#rate;

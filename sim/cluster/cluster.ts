@@ -49,7 +49,7 @@ export class Cluster<M extends Machine = Machine> {
     for (const link of this.#linksAlong("heal", [...ways])) link.heal();
   }
 
-  /** A meaningless link causes only a warning, because releases have accepted it. */
+  /** An invalid pair of servers causes only a warning, because earlier releases accepted it. */
   #linksAlong(call: string, ways: readonly Direction[]): Link[] {
     const wrong = ways.find((way) => !this.#isDirection(way));
     if (wrong !== undefined) {

@@ -31,6 +31,7 @@ export class Processor implements Computer {
     return Math.max(0, this.#freeAt - this.#clock.now());
   }
 
+  /** Charges the CPU time for encoding or decoding this many bytes. */
   code(bytes: number): void {
     this.work(bytes / this.#bytesPerMs);
   }

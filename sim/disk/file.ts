@@ -78,6 +78,7 @@ export class Inode {
     for (const change of this.pending.splice(0, count)) this.durable.apply(change);
   }
 
+  /** Forgets all that is not durable, after a power loss. */
   restart(): void {
     this.pending = [];
     this.seen = new Content(this.durable.copy());

@@ -4,7 +4,10 @@
 import type { Random } from "../../runtime/index.js";
 import type { Change, Inode } from "./file.js";
 
-/** The cumulative probabilities of what happens to an unsynced change on power loss. */
+/**
+ * The cumulative probabilities of what happens to an unsynced change on power loss: 30 % are dropped, 30 % kept, 25 %
+ * torn, and the rest leave zeros.
+ */
 const DROPPED = 0.3;
 const WHOLE = 0.6;
 const TORN = 0.85;

@@ -21,12 +21,14 @@ export type { DiskOperation, SimDiskFaults, SimDiskOptions };
 type Names = Map<string, Inode>;
 type NameChange = (names: Names) => void;
 
+/** `seen` has the entries that a process sees, and `pending` the unsynced changes that lead there from `durable`. */
 interface SimDirectory {
   durable: Names;
   seen: Names;
   pending: NameChange[];
 }
 
+/** The number of zeros that `writeSynced` may leave after the end of its data. */
 const AHEAD_BYTES = 64;
 
 /**
@@ -49,7 +51,10 @@ export class SimDisk {
   readonly #directories = new Map<string, SimDirectory>();
   readonly #inodes = new WeakMap<DiskFile, Inode>();
   readonly #locked = new Set<string>();
-  /** Counts power losses. Operations of an earlier boot have no effect and never complete. */
+  /**
+   * Counts power losses and process crashes. A boot is the time between two of them. Operations of an earlier boot have
+   * no effect and never complete.
+   */
   #boot = 0;
   #operations = 0;
   #endAt = Infinity;

@@ -143,8 +143,8 @@ function fenceSockets(): void {
   const net = process.getBuiltinModule("node:net");
   const refuse = refusing(NETWORK_IO, returnsSelf);
   const dialled = new WeakSet<Socket>();
-  // A socket may also be the pipe of a child process, or a fake in memory. One on a Unix socket has dialled, or has a
-  // server.
+  // A `Socket` may also be the pipe of a child process, or a fake in memory, and those are allowed. A connection over a
+  // Unix socket has no remote address, so it is recognized by its call of `connect` or by its server.
   const isOfNetwork = (socket: Socket & { fd?: number; server?: unknown }): boolean => {
     if (isOutput(socket.fd) || socket._write !== net.Socket.prototype._write) return false;
     return dialled.has(socket) || Boolean(socket.server) || socket.connecting || socket.remoteAddress !== undefined;

@@ -130,6 +130,7 @@ function onOwn(name: ListenerMethod, { args }: WrappedCall, scopes: Scopes): unk
   return result === listeners ? process : result;
 }
 
+/** Whether the event reports an error that the simulator threw only to stop code, as after `process.exit`. */
 function reportsUnwinding({ args: [event, error] }: WrappedCall): boolean {
   return (event === "uncaughtException" || event === "unhandledRejection") && isUnwinding(error);
 }

@@ -85,7 +85,8 @@ export function refusalOf(scopes: Scopes, work: typeof REAL_STORE, callee: AnyFu
   const error = errorOf(work, frames);
   if (error === undefined) return undefined;
   scopes.fail(error);
-  // A module whose loading hangs could never be imported again.
+  // The I/O of Node's module loader is let through, although the run has failed. If it hung, that module could never be
+  // imported again.
   return frames[0]?.getFileName()?.startsWith("node:internal/modules/") === true ? undefined : asUnwinding(error);
 }
 

@@ -94,6 +94,7 @@ export function exitError(who: string, code: number): KvraftError {
 /** The scopes of one run. */
 export class Scopes {
   readonly main: Scope;
+  /** The real `process.exitCode` at the start of the run, which belongs to the test runner. */
   readonly realExitCode: number | string | undefined = process.exitCode;
   /** The timers whose number the program has asked for, by that number. */
   readonly numberedTimers = new Map<number, object>();

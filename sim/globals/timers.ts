@@ -50,6 +50,7 @@ export class VirtualTimer {
     this.#report();
   }
 
+  /** Tells the program whether this timer keeps its event loop alive. */
   #report(): this {
     this.#scope.program?.keepAlive(this, this.#hasRef && !this.#isClosed && !this.#hasFired);
     return this;

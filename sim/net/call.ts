@@ -14,10 +14,14 @@ export class LinkCall implements Handled {
   readonly method: string;
   private readonly network: Fabric;
   private readonly link: Link;
+  /** The caller's `boot` when it created its endpoint. If the two differ, the caller has crashed since. */
   private readonly boot: number;
   private readonly bytes: Uint8Array;
   private readonly resolve: (reply: unknown) => void;
   private readonly reject: (error: Error) => void;
+  /**
+   * If it returns false when the request arrives, the target is not the node that the caller meant, and counts as down.
+   */
   private readonly isMeant: (() => boolean) | undefined;
   private request: NetMessage | null = null;
   private isSettled = false;

@@ -86,8 +86,9 @@ export interface Delivery {
 }
 
 /**
- * Derives a message's outcome from three random numbers in [0, 1). Removing a fault changes how the numbers are
- * interpreted, but not which message gets which numbers.
+ * Derives a message's outcome from three random numbers in [0, 1): `place` picks the latency, `luck` the fault, and
+ * `extent` the fault's delay. Removing a fault changes how the numbers are interpreted, but not which message gets
+ * which numbers.
  */
 export function deliveryOf(conditions: LinkConditions, place: number, luck: number, extent: number): Delivery {
   const { loss, slow, late } = conditions;

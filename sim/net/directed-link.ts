@@ -15,6 +15,7 @@ export class DirectedLink {
   readonly #onTimeout: () => void;
   /** The delivery callbacks of the data in flight, in send order. */
   readonly #flying: (() => void)[] = [];
+  /** The earliest time at which further data may arrive. It keeps the data in order. */
   #landsAtMs = 0;
   /** Incremented by `forget`, which cancels pending retransmissions. */
   #epoch = 0;

@@ -24,8 +24,10 @@ export interface Fabric {
     hint?: unknown,
     isMeant?: () => boolean,
   ): Promise<unknown>;
+  /** Samples the delay and the faults of the next message on a link. */
   draw(link: Link): Delivery;
   nextId(): number;
+  /** Mixes a number into the run's hash. */
   note(value: number): void;
 }
 
@@ -133,7 +135,10 @@ export class Host {
   computer: Computer | null = null;
   /** Grows with every crash, and so identifies the current boot. */
   boot = 0;
-  /** Requests in flight from this boot or an earlier one are dropped. */
+  /**
+   * The number of the last boot that has called `recall`, or -1. Requests in flight from that boot or an earlier one
+   * are dropped.
+   */
   recalledLife = -1;
   /** The calls that handlers of the current boot have not finished. */
   readonly handling = new Set<Handled>();

@@ -56,6 +56,7 @@ export class Pipe {
     this.#arm();
   }
 
+  /** Brings `#given` up to the present time. */
   #give(): void {
     const now = this.#clock.now();
     const { length } = this.#transfers;

@@ -174,6 +174,7 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
   chunking: Random | undefined;
   observer: WriteObserver | undefined;
   readonly #stack: TcpStack;
+  /** The direction from this socket to its peer. */
   readonly #way: DirectedLink;
   #other: TcpSocket | null = null;
   /** A closed socket receives nothing and emits no more events. */

@@ -225,6 +225,7 @@ function describeFound(found: readonly unknown[]): string {
   if (typeof first === "boolean") return `${first ? "done" : "not done"}, revision ${String(second)}`;
   if (typeof second === "boolean") return `${second ? "done" : "not done"}, revision ${String(first)}`;
   if (typeof first !== "number") return `${quote(textOf(first as Value), LONGEST_VALUE)} version ${String(second)}`;
+  // A lone number says that the requested revision has been compacted.
   if (found.length === 1) return `the oldest revision is ${first}`;
   if (second === null) return `absent, revision ${first}`;
   if (!Array.isArray(second)) return `${String(second)}, revision ${first}`;

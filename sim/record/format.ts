@@ -41,9 +41,10 @@ export type EventKind = (typeof EventKind)[keyof typeof EventKind];
 
 /**
  * The field names of each kind of message, in wire order. The index of a kind is its number in a record, and
- * replies follow their requests. "entries" are numbers of entries of the record; "votes" are three numbers a vote:
- * instance, ballot, entry; "operations", "results", "content" and "method" are the number of a text; "bytes" are
- * counted.
+ * each reply follows its request. Most fields are stored as they were sent, with these exceptions. "entries" lists log
+ * entries by their index among the record's entries. "votes" has three numbers for each Paxos vote: instance, ballot
+ * and entry. "operations", "results", "content" and "method" are indexes into `texts`. "bytes" is only the length of
+ * the data. "memberList" and "leaderMember" are descriptions in words.
  */
 export const MESSAGE_FIELDS = {
   RequestVote: ["term", "candidate", "seq", "lastLogIndex", "lastLogTerm", "preVote", "transfer"],
@@ -72,12 +73,15 @@ export const MESSAGE_FIELDS = {
   "Register reply": ["status", "server", "results"],
   EndSession: ["session", "token"],
   "EndSession reply": ["status", "server", "results"],
+  // Any other RPC. `purpose`, if present, is "vote" or "replication".
   other: ["content", "method", "purpose"],
   "other reply": ["content", "method"],
   Prepare: ["ballot", "proposer", "seq", "from", "probe", "handover", "membersIndex"],
   "Prepare reply": ["ballot", "requestBallot", "probe", "granted", "commitIndex", "next", "votes", "membersIndex"],
   Accept: ["ballot", "proposer", "seq", "first", "commitIndex", "readContext", "entries", "leaderMember"],
+  // `wholeTo`: the acceptor has a vote or a snapshot for every instance up to this one.
   "Accept reply": ["ballot", "seq", "readContext", "first", "count", "commitIndex", "wholeTo"],
+  // `scale`: the reply may be this many times the usual batch size.
   Learn: ["server", "seq", "from", "snapshotIndex", "offset", "scale"],
   "Learn reply": [
     "seq",
@@ -136,7 +140,7 @@ export interface StepData {
   g?: readonly number[];
   /** The index from which its log was replaced by `e`. */
   f?: number;
-  /** Numbers of entries. */
+  /** The new log entries, each as its index among the record's entries. */
   e?: readonly number[];
   /** Index at which its snapshot ends now; entries up to there are no longer shown. */
   s?: number;

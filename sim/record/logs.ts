@@ -8,7 +8,10 @@ import type { LogChange, StoredLog } from "./recorder.js";
 
 export const HOLE = makeEntry(0, EntryType.noop, new Uint8Array(0));
 
-/** In Paxos the ballot of the vote stands in front of the entry. */
+/**
+ * Returns the entry in a stored row, which is its last three fields. In Paxos, the ballot of the vote comes before
+ * them.
+ */
 export const entryIn = (row: Row | undefined): Entry => (row === undefined ? HOLE : entryOf(row.slice(-3)));
 
 export function storedLog({ head, snapshot, rows }: StoredState): StoredLog {
@@ -29,6 +32,7 @@ export function logChanges(
   const changes: LogChange[] = [];
   for (const effect of effects) {
     if (effect.type !== "persist" || (effect.snapshot === null && effect.firstIndex === 0)) continue;
+    // A foreign snapshot comes from another server, and replaces the whole log.
     const { snapshot, isForeign, firstIndex: first } = effect;
     const firstIndex = snapshot !== null && isForeign ? snapshot.index + 1 : first;
     const entries: Entry[] = [];

@@ -366,6 +366,7 @@ export class RunRecorder {
     return entries.map((entry) => this.#interner.entry(entry));
   }
 
+  /** Appends an event and returns its index. `EventColumns` says what `a`, `b` and `data` mean for each kind. */
   #add(kind: EventKind, a = 0, b = 0, data: unknown = null): number {
     if (this.#options.clock) this.at(this.#options.clock.now());
     this.#time.push(this.#nowUs - this.#writtenUs);

@@ -145,6 +145,7 @@ export class StoreReplica {
     for (const { key } of this.#store.entries()) if (key.startsWith(prefix)) yield key;
   }
 
+  /** The first field of the result is 0 for a set, 1 for an append, and 2 for a delete. */
   #change(key: string, before: ReadResult, now: ReadResult): StoreChange {
     const id = (words: string): number => this.#interner.text(words);
     if (now === null) return [2, id(key), id(""), 0];

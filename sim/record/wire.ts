@@ -59,7 +59,7 @@ export function messageContent(kind: number, method: string, payload: unknown, i
           ),
         );
       case "results":
-        // The only result of a new session is its number.
+        // These two replies hold no results of the store, but a cluster version or the number of a new session.
         if (name === "Rules reply" && Array.isArray(part)) {
           const [, clusterVersion] = part as unknown[];
           return interner.text(`up to cluster version ${String(clusterVersion)}`);
