@@ -68,6 +68,8 @@ export class CallObserver {
   }
 
   #call(made: MethodCall, next: Dispatch): unknown {
+    // `facts` describes the method: `lock` says whether it returns a lock or runs a function under one, and `yields`
+    // marks a watch.
     const { facts, args } = made;
     const name = String(made.name);
     const { counts } = this.#context;

@@ -134,7 +134,8 @@ export class Chaos {
     const trigger: Trigger = {
       moment,
       dropsReply: kind === "isolateApp",
-      // Otherwise a program that works in bursts would be hit only in the first call of each.
+      // Up to three such moments pass first. Otherwise a program that works in bursts would be hit only in the first
+      // call of each burst.
       skips: moment === "lock" ? 0 : Math.floor(sample(random, [1, 5])) - 1,
       canHit: (program) => canHit(kind, program),
       // The timer lets the code that is running reach its next wait, and fires before the reply arrives.

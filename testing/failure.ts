@@ -65,8 +65,8 @@ export function failureError(original: Run, shrunk: Shrunk, recorded: Run, pageD
   const { run } = shrunk;
   const { seed, onlyFaults } = run.plan;
   const source = run.failure?.program === undefined ? "" : ` in ${run.failure.program}`;
-  // Only a recorded run knows the calls that wait. But if the first run did real work, the recorded one may not even
-  // have failed.
+  // Only the recorded run knows the calls in flight. The error still comes from the unrecorded run, because if that one
+  // used real I/O, the recorded run may not have failed.
   const failed = { ...run, waiting: recorded.waiting };
   const thrown = errorLines(failed);
   const lines = [`seed ${seed} failed${source} at ${seconds(run.report.virtualMs)}: ${thrown.join("\n  ")}`];

@@ -126,6 +126,7 @@ function invocationOf(op: WriteOp): Invocation | null {
 function outputOf([kind]: WriteOp, result: unknown): HistoryValue | undefined {
   if (kind === OpKind.delete) return (result as number) > 0;
   if (kind !== OpKind.putIf) return undefined;
+  // `effect` is the key's new version if the write succeeded. Otherwise it is the stored version, negated.
   const [, effect] = result as [revision: number, effect: number];
   return { ok: effect > 0, version: Math.abs(effect) };
 }

@@ -10,7 +10,7 @@ import type { FaultLog } from "./fault-log.js";
 /** A server, a program or a Clerk of the test. */
 export interface Member {
   readonly name: string;
-  /** Its number in the record: a server's own, and a negative one for a client. */
+  /** Its number in a recorded run: a server's own, and a negative one for a client. */
   readonly actor: number;
   readonly host: Host;
 }

@@ -155,7 +155,8 @@ function recordMessages(recorder: RunRecorder, fromMs: number): NetObserver {
   return {
     sent: (message) => (message.sentAtMs < fromMs ? undefined : messages.sent(message)),
     delivered: (message) => messages.delivered(message),
-    // The only intervention is the loss of the reply with which a program is cut off.
+    // An "intervention" here is always a reply that `chaos` drops as it cuts a program off, so the page shows it as a
+    // cut.
     dropped: (message, why) => messages.dropped(message, why === "intervention" ? "cut" : why),
     duplicated: (message) => messages.duplicated(message),
   };

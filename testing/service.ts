@@ -29,7 +29,10 @@ export interface ServiceContext {
   readonly warn: (message: string) => void;
   /** Lets the test wait for something, and names that if the seed times out. */
   readonly wait: <T>(what: string, options: CallOptions, promise: Promise<T>) => Promise<T>;
-  /** Both are called as code of the machine. */
+  /**
+   * `endpoint` returns the process's network state. It and `boot` must be called from code that runs on the service's
+   * machine.
+   */
   readonly endpoint: () => Endpoint;
   readonly boot: (process: Process, context: Pick<BootContext, "print" | "kill" | "warn">) => Boot;
 }

@@ -41,18 +41,21 @@ export interface RunContext extends CallContext {
   readonly log: FaultLog;
   readonly messages: NetObserver;
   readonly output: Output;
+  /** The results that no seed controls, such as generated keys. A repeated run reuses them. */
   readonly journal: Journal;
   readonly sent: Sent;
   /** The names of the programs and of the test's Clerks, by client number. */
   readonly clientNames: string[];
   readonly onSpawnSends: (data: Uint8Array | string) => void;
   readonly warn: ServiceContext["warn"];
+  /** Called when a program uses a Clerk of the test, which escapes the program's crashes and pauses. */
   readonly onBorrowedClerk: () => void;
   readonly onProgramError: (name: string, error: unknown) => void;
 }
 
 /**
- * The implementation of `SimulatedCluster`. It refuses every argument with which a test would run without its fault.
+ * The implementation of `SimulatedCluster`. It throws for an argument that it would otherwise ignore, so that a test
+ * cannot pass without the fault that it asked for.
  */
 export class StoreCluster implements SimulatedCluster {
   readonly seed: number;

@@ -9,6 +9,7 @@ import { asUnwinding, type Host, type Scope, type Scopes, type WriteObserver } f
 import type { Names } from "./names.js";
 import { notSimulated } from "./refusal.js";
 
+/** Reports how an HTTP request ended. "info" means that its outcome is unknown. */
 export type EndRequest = (type: "ok" | "fail" | "info", text: string) => void;
 
 /** Observes the writes to one connection. */

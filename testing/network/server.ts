@@ -22,6 +22,7 @@ export function listen(server: net.Server, args: readonly unknown[], endpoint: E
   return server;
 }
 
+/** Does for one `net.Server` what the operating system would: it holds the port and accepts connections. */
 export class ServerDriver {
   readonly http: HttpConnections | undefined;
   address: net.AddressInfo | null = null;

@@ -18,7 +18,10 @@ export interface Address {
   readonly signal?: AbortSignal;
 }
 
-/** The drivers whose connection to an unknown host or to their own machine is meant for a real server. */
+/**
+ * The npm packages of database clients. If one connects to an unknown host, or to an unused port of its own machine, it
+ * expects a real server, so the seed fails with advice.
+ */
 const DATABASE_DRIVER =
   /^(pg|postgres|mysql2?|mariadb|tedious|oracledb|mongodb|io(redis|valkey)|@redis\/client|memcached|amqplib|kafkajs|@nats-io\/.*)$/;
 const MAX_PORT = 65_535;
@@ -88,6 +91,7 @@ export function setIdleTimeout(socket: NetSocket, ms: number, onTimeout: Callbac
   return Object.assign(socket, { timeout: ms });
 }
 
+/** Connects one `net.Socket` to a simulated TCP socket, in place of the operating system. */
 export class SocketDriver implements Connection {
   /** Called before the socket gets data. */
   onData: (() => void) | undefined;

@@ -51,7 +51,10 @@ export class Boot implements ScopeProgram {
   /** What keeps the event loop from ending. */
   readonly #handles = new Set<object>();
   readonly #cleanUps: (() => void)[] = [];
-  /** The refusal of a hook on `require` that the program has installed. */
+  /**
+   * Set if the program has installed a hook on `require`, which the simulator ignores. If a module is then not found,
+   * this error is reported as the cause.
+   */
   #ignoredHook: Error | undefined;
   #isCheckDue = false;
   #isEvaluating = true;

@@ -40,7 +40,10 @@ export interface BuiltinContext {
 /** These do no I/O, or follow the simulation already. All boots get the real module. */
 const SHARED =
   /^(assert|buffer|constants|diagnostics_channel|events|path|punycode|querystring|readline|stream|string_decoder|timers|url|util\/types|vm)(\/|$)/;
-/** Libraries load these in case they need them. So only a call is refused, unless it has one of these names. */
+/**
+ * Libraries load these in case they need them. So loading them succeeds, and calling one of their functions is refused,
+ * unless its name matches the pattern.
+ */
 const LOADABLE: Readonly<Record<string, RegExp>> = {
   child_process: /^$/,
   dgram: /^$/,

@@ -40,6 +40,7 @@ const SCRIPT_HEAD = `function (exports, require, module, __filename, __dirname, 
 /** Jest runs a test in a realm of its own, and only that realm's timers are virtual. */
 const isMainRealm = runInThisContext("Object") === Object;
 
+/** An empty `source` marks a file of an installed package, which is never read again. */
 const cache = new Map<string, { source: string; compiled: Compiled }>();
 const packageTypes = new Map<string, unknown>();
 

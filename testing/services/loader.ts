@@ -64,7 +64,10 @@ export class Loader {
   /** This is `require.cache`. */
   readonly #cache = Object.create(null) as Record<string, CommonJsModule | undefined>;
   readonly #instances = new Map<string, Instance>();
-  /** A module with a top-level `await` can start at once only after its first step has settled. This is the latest. */
+  /**
+   * A module with a top-level `await` is compiled to an async generator, whose first step publishes its exports. Its
+   * code can start at once only after that step has settled. This is the promise of the latest such step.
+   */
   #linking: Promise<unknown> | undefined;
 
   constructor(options: LoaderOptions) {

@@ -17,7 +17,7 @@ export function viewOf(real: object, own: View = {}, adapt?: (name: string, orig
       adapt !== undefined && typeof member === "function" ? adapt(name, member as Callable) : member;
     const keep = (member: unknown): unknown =>
       Object.defineProperty(view, name, { value: member, enumerable, writable: true, configurable: true });
-    // A getter may load a further module, or warn of a deprecation.
+    // A getter stays lazy, because calling it may load a further module, or warn of a deprecation.
     if (get === undefined) keep(adapted(value));
     else
       Object.defineProperty(view, name, {
