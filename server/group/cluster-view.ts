@@ -11,7 +11,8 @@ export function clusterViewOf(
   groups: ReadonlyMap<string, Group>,
   connections: () => readonly ConnectionInfo[],
 ): ClusterView {
-  // A group above cluster version 1 counts as unused too, because no release without cluster versions has run it.
+  // "Unused" means that no release without cluster versions has run the group. That holds for an empty group, and also
+  // for one above cluster version 1.
   const isUnused = ({ service }: Group): boolean =>
     service.lastApplied === 0 || supports(service.versions.cluster, "versionEntries");
   const isOldPeer = ({ role, protocol }: ConnectionInfo): boolean =>

@@ -20,9 +20,12 @@ import type { Lineage } from "./lineage.js";
 /** The fraction of the thread's time that hashing takes in the background, and while an operator waits. */
 const BACKGROUND_SHARE = 1 / 64;
 const URGENT_SHARE = 1 / 4;
-/** A slow replica can still be compared this many comparisons later. */
+/** A replica keeps this many of its digests, so that a slow peer can still ask for an earlier one. */
 const KEPT_DIGESTS = 16;
-/** The result of an urgent comparison stays the latest for this long, so that the operator's client sees it. */
+/**
+ * The result of an urgent comparison, one that an operator has asked for, stays the latest for this long, so that the
+ * operator's client sees it.
+ */
 const RESULT_MS = 3000;
 /** The entry of a comparison may wait for two syncs of a slow disk. */
 const COMMIT_MS = 8000;
@@ -33,7 +36,7 @@ interface DigestReply {
   readonly digest: string | null;
   /** Whether the replica has no digest for the entry yet, but will have one. */
   readonly isPending: boolean;
-  /** The sources of the state that was hashed. Release 0.3.0 names none. */
+  /** The nodes from which the hashed state was copied. Release 0.3.0 names none. */
   readonly sources?: Sources;
 }
 
@@ -44,7 +47,7 @@ export interface Digests {
   readonly voters: readonly number[];
   /** The voters that have the digest of a plain majority. It is empty if there is no such digest. */
   readonly majority: readonly number[];
-  /** Whether that majority holds without copies. */
+  /** Whether those voters are still a majority if each copy counts as one with its source. */
   readonly isConclusive: boolean;
   /** Whether a voter is still working on its digest, and whether one has not answered. */
   readonly isPending: boolean;
@@ -192,8 +195,8 @@ export class Comparer {
   /** Runs inside `apply`, where the state is exactly that of the entry. */
   #onEntry(index: number, isUrgent: boolean): void {
     const { group, logger, replica } = this.#options;
-    // A slow replica skips a comparison, or it would never finish one. One that replays its log skips the old ones,
-    // because a quiet log may hold thousands.
+    // A replica that is still hashing skips the new comparison, or it might never finish any. A replica that replays
+    // its log skips the old comparisons, because a quiet log may hold thousands.
     const isSkipped = replica.isCaughtUp ? this.#latest?.isDone === false : index < this.#log.status().commitIndex;
     if (this.#isStopped || (!isUrgent && isSkipped)) return;
     this.#cancel.abort();
@@ -245,8 +248,8 @@ export class Comparer {
   }
 
   /**
-   * Polls the voters until a majority agrees, or none can add anything. A voter that returns may still replay the
-   * entry.
+   * Polls the voters until a majority agrees, or none can add anything. A silent voter is polled on, because it may
+   * restart and replay the entry.
    */
   async #judge(comparison: Comparison, digest: string, signal: AbortSignal): Promise<void> {
     const { group, logger, onConfirmed, onDiverged, replica } = this.#options;

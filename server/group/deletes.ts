@@ -10,6 +10,7 @@ type Shards = Pick<NodeShardServer["group"], "serving">;
 export function addsNoKeys(command: WriteOp | ShardCommand, shards: Shards): boolean {
   if (command[0] === ShardKind.install) return false;
   if (command[0] !== ShardKind.routed) return !addsData(command as WriteOp);
+  // A routed command wraps an ordinary write, `inner`, for one shard. `MAP_SHARD` holds the shard map.
   const [, shard, epoch, inner] = command;
   // The client of a shard that has moved must be told of the move, because the shard's new group may have room.
   return shard === MAP_SHARD || shards.serving(shard, epoch) === undefined || !addsData(inner);

@@ -9,7 +9,9 @@ import { extendChecksum } from "../../storage/index.js";
  */
 const SLICE_MS = 2;
 const SLICE_BYTES = 4 << 20;
-/** A stalled process inflates the measured time. */
+/**
+ * A pause is proportional to the measured time of the work. It is capped, because a stalled process inflates that time.
+ */
 const MAX_PAUSE_MS = 1000;
 
 export interface DigestOptions {

@@ -7,6 +7,7 @@ import type { EngineName } from "../config/settings.js";
 /** A consensus algorithm as a node sees it: how to run it, and how to read what it has stored. */
 export interface Engine {
   readonly make: MakeLog;
+  /** Puts the engine's stored state into words. Its `head` gets the hard state, such as Raft's term and vote. */
   readonly describer: Describer;
   /**
    * Converts state stored by version 0.1 to the current format. That version named servers by their index in the list

@@ -79,6 +79,7 @@ export class Group {
   readonly servers = { peer: new Server(), client: new Server() };
   /** An in-process RPC endpoint for this node's replica of the group. */
   readonly localEnd: ClientEnd;
+  /** Gives up leadership over a bad disk, and before a shutdown. */
   readonly resignation: Resignation;
   /** @internal */
   readonly suspension: Suspension = new Suspension(() => this.raft);
@@ -194,6 +195,7 @@ export class Group {
       myid,
       replica: this.service,
       storage: options.storage,
+      // A `maxRaftState` of -1 turns snapshots off.
       takesSnapshots: options.service.maxRaftState !== -1,
       endOf,
       clock: runtime.clock,
@@ -338,6 +340,7 @@ export class Group {
     this.#options.listener.onFailure(this.name, error);
   }
 
+  /** Wraps the storage, so that the group's other parts and its listener learn of each write and snapshot. */
   #withEvents(inner: Storage): Storage {
     const { listener } = this.#options;
     return withWrite(inner, (write, done) => {
@@ -345,6 +348,7 @@ export class Group {
       inner.write(write, this.resignation.track(write, done));
       this.onWrite?.();
       if (write.snapshot === null) return;
+      // `isForeign` means that the snapshot was received from another node.
       const { isForeign, snapshot } = write;
       listener.onSnapshot(this.name, snapshot.index, snapshot.data.length, isForeign);
     });

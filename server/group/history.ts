@@ -17,7 +17,10 @@ const EVICTED =
   "the history has lost revisions that no client has compacted, because memory is short or one write changed too many keys; " +
   "compact more often, set historyRetention, or give the node more memory";
 
-/** The history lasts until it is compacted in the group that etcd's API serves, unless `maxHistoryBytes` is set. */
+/**
+ * Returns how much history a group keeps. The group that etcd's API serves keeps it until a client compacts it, unless
+ * `maxHistoryBytes` is set.
+ */
 export function retentionOf(
   config: ResolvedNode,
   { name, runtime, logger }: Pick<GroupOptions, "name" | "runtime" | "logger">,
@@ -42,7 +45,8 @@ function evictionWarning(group: string, clock: Clock, logger: Logger): Retention
 export function savedHistoryBytes(server: KVServer, space: GroupSpaceGate): number {
   const { historyBytes, limits } = server.status();
   const isLasting = server.store[Internal.hooks].retention?.lastsUntilCompacted === true;
-  // Release 0.2.0 restores all the history in a snapshot, whether or not it has the memory.
+  // Release 0.2.0 restores all the history in a snapshot, whether or not it has the memory. So a history that lasts
+  // until compaction is saved whole only once the cluster version excludes that release.
   const maySaveAll = !isLasting || supports(server.versions.cluster, "memoryBudget");
   if (maySaveAll && space.hasRoomForHistory(historyBytes)) return Infinity;
   const limited = limits.historyBytes ?? 0;

@@ -57,6 +57,7 @@ export class Integrity {
     this.#lineage = storage?.lineage ?? new Lineage(null);
     const logNoop = (this.logNoop = async (): Promise<unknown> => {
       const leader = options.endOf(replica.raft.leaderHint() ?? -1);
+      // Closing a session that was never opened adds an entry and changes nothing.
       return leader?.call(`${replica.service.name}.${Method.endSession}`, NEVER_OPENED);
     });
     const durable = storage?.durable as ScrubberOptions["storage"] | undefined;
@@ -102,7 +103,7 @@ export class Integrity {
     if (sender !== undefined && this.#options.replica.state.isComparable) this.#onCopied(sender, index);
   }
 
-  /** See `Comparer.request`. */
+  /** Asks the leader for a comparison. Resolves to the index of its entry, or to null if no leader has taken it. */
   verify(): Promise<number | null> {
     return this.#comparer.request();
   }
@@ -148,6 +149,7 @@ export class Integrity {
     this.#stopped.abort();
   }
 
+  /** Records that the state was copied from `node`, and asks that node from which nodes its own state was copied. */
   #onCopied(node: number, index: number): void {
     const { signal } = this.#stopped;
     const resolve = async (): Promise<void> => {
@@ -172,8 +174,8 @@ export class Integrity {
   }
 
   /**
-   * Asks for at most one extra comparison per interval, or a replica that always goes wrong would rebuild without
-   * pause.
+   * Asks for a comparison that confirms a rebuilt state. It does so at most once per interval, or a replica that always
+   * goes wrong would rebuild without pause.
    */
   async #confirmSoon(): Promise<void> {
     const { clock, intervalMs } = this.#options;

@@ -19,7 +19,10 @@ export const PREFERENCE_CHECK_MS = 1000;
 export const PREFERENCE_SERVICE = "Preference";
 const HEALTHY_FOR_MS = 10_000;
 const PAUSE_MS = 600_000;
-/** A transfer stalls writes, so one that fails, or a preferred node that keeps crashing, must not cause many. */
+/**
+ * The minimum time between transfers. Each stalls writes, so a failing transfer or a preferred node that keeps crashing
+ * must not cause many.
+ */
 const MIN_INTERVAL_MS = 60_000;
 
 export interface PreferenceOptions {
@@ -110,6 +113,7 @@ export class LeaderPreference {
     const { system: _, ...node } = status;
     if (notReady({ ...node, groups: { [this.#options.group]: replica } }).length > 0) return false;
     if (prefersOthers(status.id, status.preferredLeaders)) return false;
+    // In `slow`, a null peer stands for the disk.
     if ((status.diskSpace ?? "ok") !== "ok" || status.slow?.some(({ peer }) => peer === null)) return false;
     return status.peers.every(
       ({ id, connection }) => connection === "ready" || !voters.some((voter) => voter.id === id),

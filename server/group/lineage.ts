@@ -16,12 +16,12 @@ import type { Directory } from "../../storage/index.js";
 import type { Sources } from "../protocol/comparison.js";
 
 const PREFIX = "copy-of-";
-/** Stands for the sources of a source that has not named them. */
+/** Takes the place of an id if the state came from a node that has not said which nodes it had copied from. */
 const UNKNOWN = "unknown";
 
 export class Lineage {
   readonly #directory: Directory | null;
-  /** The endings of the files that the directory should have, and of those that it has. */
+  /** The sources (ids or `UNKNOWN`) for which the directory should have a file, and those for which it has one. */
   readonly #wanted = new Set<string>();
   readonly #stored = new Set<string>();
   /** The nodes that have yet to name their own sources. */

@@ -72,6 +72,7 @@ interface Batch {
   readonly firstIndex: number;
   readonly lastIndex: number;
   readonly startedAt: number;
+  /** Whether the batch's commit latency has been reported. */
   isCounted: boolean;
 }
 
@@ -135,6 +136,7 @@ export class GroupWatch implements GroupWatcher {
    * are left out, because they never reach the state machine.
    */
   #trackWrite({ firstIndex, rows }: StorageWrite, startedAt: number): void {
+    // A `firstIndex` of 0 means that the write has no entries.
     if (firstIndex === 0) return;
     const hasCommand = (row: StorageWrite["rows"][0]): boolean =>
       row !== undefined && (fieldsOf(row).at(-1) as Uint8Array).length > 0;

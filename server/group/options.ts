@@ -44,6 +44,7 @@ export interface GroupSettings extends Pick<
 
 /** A group's interface to its node's disk space; see ../space/. */
 export interface GroupSpaceGate {
+  /** Returns the middleware step that refuses writes while the disk is full, except those that add no data. */
   stepFor<C>(group: string, addsNoData: (command: C) => boolean): Step<Write<C>> | undefined;
   hasRoomForHistory(bytes: number): boolean;
   compactIfTight(group: string): Promise<void> | undefined;
@@ -70,7 +71,10 @@ export interface GroupPeerOptions {
   readonly members: MemberOptions;
   /** Filters the consensus messages between this node and its peers. */
   readonly admission: AdmissionFilter;
-  /** Whether the group must not begin with `ids` as its members; see ../membership/group-starts.ts. */
+  /**
+   * Whether the group must not begin with `ids` as its members, because it was added to the cluster later; see
+   * ../membership/group-starts.ts.
+   */
   readonly isFenced: () => boolean;
   /** @internal Tells the peers that this leader has paused the preference for other leaders. */
   readonly announcePause?: () => void;

@@ -90,6 +90,7 @@ export class Rebuilder {
     await Promise.all([rebuilt, this.#avoidLeading()]);
     logger.warn({ group }, "this replica has the state of the majority, and serves again; check this machine's memory");
     await replaceFiles();
+    // If another rebuild has begun meanwhile, the marker must stay.
     if (number === this.count) this.#mark((directory) => directory.remove([DIVERGED_FILE]));
     await this.#options.onRebuilt();
   }
@@ -114,6 +115,7 @@ export class Rebuilder {
     });
   }
 
+  /** Retries until it has a copy of the state at an index above `after`. Resolves to null if it is stopped. */
   async #fetch(after: number): Promise<StateCopy | null> {
     const { signal } = this.#stopped;
     for (let pauseMs = MIN_RETRY_MS; !signal.aborted; pauseMs = Math.min(2 * pauseMs, MAX_RETRY_MS)) {
@@ -131,7 +133,7 @@ export class Rebuilder {
     if (leader === null || leader === myid) return undefined;
     if (!this.#trusted.includes(leader)) await this.#findMajority();
     if (!this.#trusted.includes(leader)) return undefined;
-    // In an idle group, the copy would be no later than the snapshots of the wrong state.
+    // The copy must have a higher index than any snapshot of the wrong state, so an idle group needs a new entry.
     await logNoop();
     const copy = await copyFrom(leader, this.#stopped.signal, this.#store);
     onCopied(leader, copy.index);

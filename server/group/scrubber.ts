@@ -12,8 +12,8 @@ const URGENT_BYTES_PER_MS = 200_000;
 const MIN_RETRY_MS = 1000;
 const MAX_RETRY_MS = 60_000;
 /**
- * A segment can go only once the log has passed its highest index, truncated entries included. So each attempt logs
- * more entries.
+ * A damaged log segment can be dropped only once the log has passed the highest index in it, truncated entries
+ * included. So each attempt at a repair logs this many times more no-op entries than the last.
  */
 const NOOP_GROWTH = 16;
 const MAX_NOOPS = 1024;
@@ -69,7 +69,10 @@ export class Scrubber {
     return known + (storage.stats().damagedFilesFound ?? 0) - before;
   }
 
-  /** Replaces all files by a snapshot of the present state, and keeps them aside. @throws the reason of `stop` */
+  /**
+   * Replaces all files by a snapshot of the present state, and keeps the old files under other names. @throws the
+   * reason of `stop`
+   */
   replaceAll(): Promise<void> {
     this.#options.storage.condemn();
     return this.#startRepair();

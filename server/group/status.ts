@@ -34,6 +34,7 @@ export function replicaStatus(
   };
 }
 
+/** `isGone` means that the group's files were deleted or moved under the running node. */
 export function diskStatus(durable: DurableStorage, dir: string, isGone: boolean): GroupStatus["disk"] {
   return {
     ...durable.stats(),
@@ -83,6 +84,7 @@ function originOfLimit(status: KVServerStatus): Pick<StoreStatus, "limitedBy" | 
 
 export function shardingStatus(server: NodeShardServer): ShardingStatus {
   const { enrollment, mapOf } = server.group;
+  // A shard is "gone" once it has moved to another group.
   const held = server.shards().filter(({ state }) => state !== "gone");
   return {
     store: enrollment?.member[ShardMemberAt.store] ?? mapOf ?? "",

@@ -95,7 +95,7 @@ export class GroupStorage {
     if (!(durable instanceof DeferredStorage)) return;
     await poll(this.#options.runtime.clock, { intervalMs: RETRY_MS, signal }, async () => {
       try {
-        // The state that had diverged has gone aside with the files.
+        // The damaged files were moved aside, and any diverged state with them, so its marker no longer applies.
         await this.directory.remove([DIVERGED_FILE]);
         await durable.open(() => this.#open());
         return true;
