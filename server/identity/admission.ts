@@ -33,9 +33,9 @@ export class DataLostError extends KvraftError {
 
   /**
    * `hasServed` means that the node was allowed to vote with this directory. The error then says to move it aside
-   * first, and never to delete it, because the witness may be the one that is wrong. `flags` are further flags that the
-   * next start needs. `beganAlone` means that the node is its cluster's only member, so this directory may instead be
-   * the only copy of the data.
+   * first, and never to delete it, because the witness, the peer that knows the other directory, may be the one that is
+   * wrong. `flags` are further flags that the next start needs. `beganAlone` means that the node is its cluster's only
+   * member, so this directory may instead be the only copy of the data.
    */
   constructor(
     directory: string,
@@ -132,10 +132,10 @@ export class AdmissionFilter {
   }
 
   /**
-   * Wraps the end to a member, so that outgoing messages carry the incarnations. An id stands for a bootstrapped voter.
-   * `toCaller` leads to the node that has last called under that id: a Paxos server that lags fetches values from a
-   * leader that it does not know. No other request goes there, because the caller may be the empty successor of a
-   * voter.
+   * Wraps the end to a member, so that outgoing messages carry the incarnations. If `member` is only an id, it is a
+   * voter of the cluster's first member list. `toCaller` leads to the node that has last called under that id: a Paxos
+   * server that lags fetches values from a leader that it does not know. No other request goes there, because the
+   * caller may be the empty successor of a voter.
    */
   end(inner: ClientEnd, member: Pick<Member, "id" | "incarnation"> | number, toCaller = inner): ClientEnd {
     const identity = this.#identity;
@@ -209,7 +209,8 @@ export class AdmissionFilter {
 }
 
 /**
- * A peer's reply to `Meet`. Only member lists name the incarnation of a peer that `isJoining`, so it is not recorded.
+ * A peer's reply to `Meet`. The incarnation of a peer that `isJoining` is not recorded, because only the member lists
+ * say whether it counts.
  */
 export type Meeting = MeetReply & { readonly isJoining?: boolean };
 
@@ -419,6 +420,7 @@ async function mayReplace(
   return names.length > 0 && results.every((isGood) => isGood);
 }
 
+/** Checks the conditions of `mayReplace` for the group `name`. */
 async function isComplete(
   { myid, transfer }: AdmissionOptions,
   name: string,
@@ -439,6 +441,7 @@ async function isComplete(
     others.every(({ active, matchIndex }) => active && matchIndex >= target.index);
   if (!isGood) return false;
   const ours = leader.followers.find(({ id }) => id === myid);
+  // `hasStored` says whether the leader has had an acknowledgement from this node.
   if (ours?.hasStored === false) return true;
   await transfer((intact[at] as NodeStatus).id, name, (others[0] as { id: number }).id);
   return false;

@@ -56,6 +56,7 @@ export interface Content extends StoredState {
   readonly damaged?: readonly string[];
 }
 
+/** The fields that a file from an earlier release may lack. */
 type Added = "incarnation" | "admitted" | "peers";
 export type StoredContent = Omit<Content, Added> & Partial<Pick<Content, Added>>;
 
@@ -64,8 +65,8 @@ export const FILE = "node.json";
 export const UNFINISHED = "of an unfinished restore; run kvraft restore again";
 
 /**
- * The first line has the CRC-32 of the other lines. A checksum counts only in this place: release 0.2.0 keeps the field
- * when it changes the file, but gives it a line of its own.
+ * The first line has the CRC-32 of the other lines. Only a checksum on that line is verified. When release 0.2.0
+ * rewrites the file, it keeps the stale field, but moves it to a later line.
  */
 const CHECKSUM_LINE = /^\{ "checksum": ".*",\n/;
 
@@ -81,8 +82,8 @@ export function decode(text: string): StoredContent | null {
   const hasChecksum = CHECKSUM_LINE.test(text);
   const secondLineAt = text.indexOf("\n") + 1;
   const isRestIntact = text.slice(0, secondLineAt).includes(`"${checksumOf(text.slice(secondLineAt))}"`);
-  // If only the rest is intact, the damage is in the first line, and must not make the file pass for an earlier
-  // release's.
+  // Two cases are damage: a checksum that does not match, and a matching checksum in a malformed first line. The second
+  // must not pass for a file of an earlier release, which has no checksum.
   if (hasChecksum !== isRestIntact) return null;
   try {
     const { checksum: _, ...content } = JSON.parse(text) as StoredContent & { checksum?: string };

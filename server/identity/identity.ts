@@ -50,7 +50,7 @@ export class Identity {
   #lastChange: Promise<unknown> = Promise.resolve();
   /** The text that node.json should have. */
   #text: string | null = null;
-  /** The damage in node.json, while the file is still in its place. */
+  /** Describes what is wrong with node.json itself. It is null if nothing is, or once the file has been moved aside. */
   #ownDamage: string | null = null;
   /** Whether the content is only in memory. A damaged node changes nothing on disk until its cluster can replace it. */
   #isTentative = false;
@@ -172,7 +172,7 @@ export class Identity {
     return Object.entries(this.#content.addresses ?? {}).map(([id, address]) => ({ id: Number(id), address }));
   }
 
-  /** The instance that this node names in handshakes. */
+  /** The instance id that this node names in handshakes. A new, empty node matches any instance. */
   get announcedInstance(): string | null {
     return this.#content.blank === true && !takesPart(this.#state) ? ANY_INSTANCE : this.instanceId;
   }
@@ -224,15 +224,16 @@ export class Identity {
   }
 
   /**
-   * Enters the state that follows from `event` at once. It is for the events that a node finds again after a restart.
+   * Enters the state that follows from `event` at once. Nothing is persisted, so it suits only events that the node
+   * would detect again after a restart.
    */
   observe(event: MemberEvent): void {
     this.#state = nextState(this.#state, event) ?? this.#state;
   }
 
   /**
-   * Persists, once, which groups this founder has or has had, and returns them; see group-starts.ts. Resolves to null
-   * if the node is not one of the cluster's first members.
+   * Persists, once, which groups this founder has or has had, and returns them; see ../membership/group-starts.ts.
+   * Resolves to null if the node is not one of the cluster's first members.
    * @throws as `advance`
    */
   async seal(running: readonly string[]): Promise<readonly string[] | null> {

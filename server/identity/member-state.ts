@@ -23,6 +23,11 @@ export type MemberState = Phase & {
   readonly firstGroups: readonly string[] | null;
 };
 
+/**
+ * What a node learns about itself. Its peers have `confirmed` that it has lost no data, or one has `contradicted` that.
+ * A member list has `listed` it, or a peer's cluster lacks it (`unlisted`). It has its intended role in every group
+ * (`placed`) or not (`unplaced`), or it was removed (`dropped`).
+ */
 export type MemberEvent =
   | { readonly type: "confirmed" | "placed" | "unplaced" | "dropped" }
   | { readonly type: "listed"; readonly generation: number }
@@ -150,7 +155,10 @@ export function mayBeAdded({ name }: MemberState): boolean {
   return name === "waiting" || name === "replacing" || name === "rejoining";
 }
 
-/** Whether a peer has refused this data directory. The node then helps no other to begin a cluster. */
+/**
+ * Whether a peer has refused this data directory. Such a node does not count towards the majority with which new nodes
+ * begin a cluster.
+ */
 export function wasRefused(state: MemberState): boolean {
   return state.name === "replacing" ? state.wasRefused : "by" in state;
 }

@@ -19,6 +19,7 @@ export interface NamingOptions {
   /** Whether this node leads the system group, at a cluster version that has identities. */
   readonly mayPropose: () => boolean;
   readonly propose: (clusterIdentity: string) => Promise<unknown>;
+  /** Returns a new random identity. */
   readonly draw: () => string;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -36,7 +37,7 @@ export async function nameCluster(options: NamingOptions): Promise<void> {
 
 async function step(options: NamingOptions): Promise<boolean> {
   const { identity, committed, mayPropose, propose, draw, logger, signal } = options;
-  // A sole founder and the nodes of a restore have the identity before the log does.
+  // A node that began its cluster alone, and the nodes of a restore, have the identity before the log does.
   if (committed() === null && mayPropose()) await propose(identity.clusterIdentity ?? draw());
   const clusterIdentity = committed();
   if (clusterIdentity === null || signal.aborted) return false;
