@@ -48,6 +48,7 @@ interface Unaware {
    * Whether the node's replica of the system group is current. A node that has left it sees no further acknowledgement.
    */
   readonly isCurrent?: boolean;
+  /** Whether a client that is connected to the node lacks the address. */
   readonly clients: boolean;
   /** Whether clients may be waiting to reconnect to the node. That matters only if it is about to leave. */
   readonly reconnecting?: boolean;
@@ -62,13 +63,15 @@ interface Question {
   readonly removes?: (id: number) => boolean;
 }
 
-/** An inquiry names members of one cluster, which has fewer than this. */
+/** The most addresses that one `Unaware` RPC may ask about. No cluster has this many members. */
 const MAX_ADDRESSES = 64;
 
 /** The state of the question for one step. */
 interface Inquiry {
   readonly beganAtMs: number;
+  /** When the leader last asked for the step. An inquiry that it no longer asks for is dropped. */
   askedAtMs: number;
+  /** When the peers' replies last allowed the step. */
   allowedAtMs: number;
 }
 
@@ -156,7 +159,8 @@ export class Announcements {
     const replies = await Promise.all(
       asked.map((id) => peers.call<Unaware>(id, `${ANNOUNCEMENTS_SERVICE}.Unaware`, addresses)),
     );
-    // A node of release 0.2.0 never answers. Any other may have clients.
+    // Assume that a silent node has unaware clients, unless the cluster version still admits release 0.2.0, which never
+    // answers this RPC.
     const silent: Unaware = { map: false, clients: this.#hasAnnouncements };
     const answers = [this.#unaware(addresses), ...replies.map((reply) => reply ?? silent)];
     const nowMs = runtime.clock.now();

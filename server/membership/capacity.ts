@@ -45,8 +45,8 @@ export function shortageOf(
     const what = `has memory for ${stateBytes} bytes of state, but the cluster's groups hold ${state}`;
     return `${what}; give it more memory, and raise its maxMemoryBytes and maxStateBytes if they are set`;
   }
-  // A snapshot stays on disk until its successor is complete. A node that has lost only one group overwrites its other
-  // files.
+  // A snapshot stays on disk until its successor is complete. The joiner's present files count as room, because it
+  // overwrites them. It has some if it has lost only one group.
   const needed = total(leader.status, ({ snapshotBytes, logBytes }) => 2 * snapshotBytes + logBytes);
   const room = freeDiskBytes + total(joiner.status, ({ snapshotBytes, logBytes }) => snapshotBytes + logBytes);
   if (needed <= room) return null;

@@ -84,7 +84,7 @@ const POLL_INTERVAL_MS = 100;
  */
 export class ClusterMembers {
   readonly #cluster: MemberAccess;
-  /** The target behind each result, and the nodes that its change concerns. */
+  /** For each result, the desired members (the target) and the nodes that its change concerns. */
   readonly #accepted = new WeakMap<MemberChange, Goal>();
 
   constructor(cluster: MemberAccess) {
@@ -215,7 +215,8 @@ export class ClusterMembers {
     if (reply.ok) return reply.change as MemberReply;
     const refusal = REFUSALS.find((code) => code === (reply.exactCode ?? reply.code));
     if (refusal !== undefined) {
-      // A node that stays silent must give this refusal, so the next attempt has to end within the caller's time.
+      // A refusal over a silent node is retried. If the node stays silent, the caller should get this refusal and not a
+      // timeout, so retry only if another attempt fits into the caller's time.
       const attemptMs = clock.now() - sentAtMs + 2 * STATUS_TIMEOUT_MS;
       call.retriesUntilMs = Math.min(call.retriesUntilMs ?? Infinity, clock.now() + STALL_MS);
       call.refusedAtMs ??= clock.now();
@@ -261,8 +262,10 @@ export class ClusterMembers {
 
 /** The state of one call, from which its timeout is explained. */
 interface Call {
+  /** Whether the caller's timeout or signal has ended the call. */
   isOver: boolean;
   maybeApplied: boolean;
+  /** What the call is waiting for, in words. */
   state: string;
   /** Until when a refusal over a silent node is retried. */
   retriesUntilMs?: number;

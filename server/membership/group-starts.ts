@@ -91,6 +91,7 @@ export class GroupStarts {
       const what = `only ${sealed.length} of ${members.length} nodes have stored that the members may change, and another does not answer`;
       throw new MemberChangeError("NO_MAJORITY", `${what}; check the others and their disks, and try again`);
     }
+    // A founder that has not answered may have run any group.
     const mayHaveBegun = (name: string): boolean =>
       name !== USERS_GROUP && founders.isMajority(replies.filter((reply) => reply?.includes(name) ?? true).length);
     await this.#record([...new Set(sealed.flat())].filter(mayHaveBegun));
@@ -112,6 +113,7 @@ export class GroupStarts {
     return await peers.callAt<string[]>(node, `${JOINING_SERVICE}.Seal`, member.incarnation, timeoutMs);
   }
 
+  /** Has the system group record the first members of these groups. */
   async #record(names: readonly string[]): Promise<void> {
     const { clients, groups } = this.#parts;
     if (names.length > 0)

@@ -191,9 +191,9 @@ export class Joining {
   }
 
   /**
-   * Whether the founders' round must be finished, although the cluster version has risen since it began. A leader that
-   * has recorded this incarnation takes this node for the member already, and would answer a request to replace it by
-   * changing nothing.
+   * Whether the founders' round must be finished, although the cluster version has risen since it began. In that round
+   * the other founders confirm this node, which needs no change of members. A leader that has recorded this incarnation
+   * takes this node for the member already, and would answer a request to replace it by changing nothing.
    */
   #isHalfConfirmed({ newest, reports, silent }: View): boolean {
     const isUnchanged = newest.generation === 0 && reports.every(({ desired }) => (desired?.generation ?? 0) === 0);
@@ -266,6 +266,7 @@ export class Joining {
   async #requestReplacement(view: View): Promise<void> {
     const { config, peers, clock } = this.#options;
     const { reports } = view;
+    // This call only logs an error if no majority has its data.
     this.#hasMajority(view);
     const nowMs = clock.now();
     if (nowMs < this.#requestedAtMs + CHECK_MS || reports.some(({ desired }) => namesExactly(desired, this.#self)))
@@ -369,11 +370,11 @@ export class Joining {
   async meet(id: number, incarnation: string, replace: boolean, meant?: string): Promise<Meeting> {
     const { identity, config, peers } = this.#options;
     const { state } = identity;
-    // This node may have forgotten its peers, so its reply could help empty nodes to begin a cluster in place of its
-    // own.
+    // A damaged node may have forgotten its peers. Its reply could then help empty nodes to begin a new cluster that
+    // takes the place of the real one.
     if (identity.isDamaged && !this.#hasFoundCluster) throw new UnavailableError("its files are damaged");
-    // The handshake cannot tell a new cluster on a reused machine from the caller's. Recording the caller would shut
-    // out a founder.
+    // This node may be founding a new cluster on a machine that the caller's cluster has used, which the handshake
+    // cannot detect. If it recorded the caller, it would later refuse its own founder with the caller's id.
     if (identity.clusterIdentity === null && meant !== undefined && meant !== identity.incarnation) {
       throw new UnavailableError("it has another data directory than the caller knows");
     }

@@ -201,7 +201,7 @@ async function admit(node: NodeAddress, isVoter: boolean, survey: Survey): Promi
   }
   const mismatch = mismatchOf(probe.status, survey.own);
   if (mismatch !== null) throw new MemberChangeError("NODE_MISMATCH", `node ${id} at ${address} ${mismatch}`);
-  // A member keeps its data if it has moved, or if its unfinished removal is undone.
+  // A node with data is accepted if it is a known member: one that has moved, or whose unfinished removal is undone.
   const known = [...survey.target.members, ...survey.present].find((each) => each.id === id && isServer(each, probe));
   const { incarnation } = probe;
   if (known !== undefined) return { ...known, incarnation, address, isVoter };
@@ -232,6 +232,7 @@ function mismatchOf(theirs: NodeStatus, ours: NodeStatus): string | null {
   );
   if (has !== needs) return `has the groups ${has}; start it with the cluster's groups: ${needs}`;
   for (const [name, { failure, newestRules = Infinity }] of Object.entries(theirs.groups)) {
+    // `rules` is the version of the group's state machine.
     const { rules = 1 } = ours.groups[name] ?? {};
     if (failure !== null) return `cannot run group ${name}: ${failure}`;
     if (newestRules < rules) return `has version ${newestRules} of state machine ${name}; upgrade it to ${rules}`;
@@ -270,8 +271,8 @@ async function problemOf(member: DesiredMember, survey: Survey): Promise<string 
 }
 
 /**
- * Whether the node that answered holds the data of `member`. If a founder's incarnation is unknown, any node with a
- * vote does.
+ * Whether the node that answered holds the data of `member`. If a founder's incarnation is unknown, any node that is
+ * not waiting to be added counts as that founder.
  */
 function isServer({ incarnation, hasJoined }: DesiredMember, probe: Probe): boolean {
   return incarnation === "" && hasJoined !== true ? !probe.isWaiting : incarnation === probe.incarnation;

@@ -42,8 +42,8 @@ export class MemoryReports {
 
   poll(): void {
     this.#askPeers();
-    // A sole voter may get no report, although the default limits in its log come from other nodes or from another
-    // heap.
+    // A peer's report triggers an update, but a sole voter may have no peer. It must update too, because the default
+    // limits in its log may date from former members, or from a run with another heap size.
     for (const server of this.#led.keys())
       if (server.raft.status().members.length === 1 && server.limits.heapBytes !== undefined) this.#update(server);
   }

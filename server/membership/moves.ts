@@ -23,7 +23,7 @@ export class Moves {
   /** Asks the cluster to log an address. Without a leader the request fails, and the next check repeats it. */
   readonly #request: (node: NodeAddress) => void;
 
-  /** `isSilent` says whether a member does not answer this node as its leader. */
+  /** `isSilent` says whether this node leads a group in which that member does not answer. */
   constructor({ peers, cluster, logger }: JoiningOptions, isSilent: (id: number) => boolean) {
     this.#peers = peers;
     this.#isSilent = isSilent;

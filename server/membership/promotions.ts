@@ -28,7 +28,10 @@ export class Promotions {
     this.#inBackground = singleFlight(reportTo(parts, "asking a learner for its progress has failed"));
   }
 
-  /** Answers from the learner's last status, and asks for a new one if that does not allow the promotion. */
+  /**
+   * Returns whether learner `id` may be promoted. It answers from the learner's last status, and asks for a new one if
+   * that does not allow the promotion.
+   */
   allows(id: number): boolean {
     const ageMs = this.#parts.runtime.clock.now() - (this.#caughtUpAtMs.get(id) ?? -Infinity);
     if (ageMs < validityMs(this.#parts.config.electionTimeout)) return true;

@@ -113,6 +113,7 @@ function needsOldLimit({ logged, store }: LimitFacts, electorates: readonly Elec
   if (logged?.keepsOldLimit === false) return false;
   const threshold = logged === undefined ? 1 : NEARLY_FULL;
   const fullnessIn = (room: Room): number => Math.max(store.bytes / room.stateBytes, store.heapBytes / room.heapBytes);
+  // A voter that has not reported may have more memory than all the others.
   const mayHaveLarger = electorates.some(({ known, size }) => known.length < size);
   const voters = electorates.flatMap(({ known }) => known);
   return voters.some((leader) => {

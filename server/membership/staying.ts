@@ -175,7 +175,8 @@ export class Staying {
   /**
    * Stops a node that lost its data and then founded a new cluster, while its old cluster still calls it as a member.
    * It knows none of those callers, and would otherwise serve forever. So this check trusts another cluster's report.
-   * A single node sees the same if empty nodes that list it have founded a cluster, so its error names both cases.
+   * An intact single node gets the same calls if empty nodes that list it have founded a cluster, so the error for a
+   * single node names both cases.
    * @throws DataLostError
    */
   #checkLoss(report: Report): void {

@@ -60,8 +60,8 @@ export class System {
   }
 
   /**
-   * Notes a peer's desired members. A node that the system group has dropped may still lead a group, and has no other
-   * source.
+   * Notes a peer's desired members. A node that the system group has dropped may still lead another group, and can
+   * learn them only from its peers.
    */
   hear(desired: DesiredMembers): void {
     if (desired.generation <= (this.#newest()?.generation ?? 0)) return;
@@ -91,7 +91,7 @@ export class System {
     const promotions = new Promotions(this.#parts, () => this.starts.begun.map(({ name }) => name));
     const mayPromote = (id: number): boolean => {
       const address = this.#newest()?.members.find((member) => member.id === id)?.address ?? "";
-      // Both are asked each time, so that their inquiries overlap.
+      // Call both without short-circuiting, so that their background RPCs run in parallel.
       return [promotions.allows(id), this.announcements.allows(id, address)].every(Boolean);
     };
     const mayRemove = (): boolean => this.announcements.allowsRemoval(this.#newest());
@@ -218,7 +218,10 @@ export class System {
     }
   }
 
-  /** During this node's replacement, the target lists its id with the address of its successor. */
+  /**
+   * Whether `node` is this very node. The id is not enough: during this node's replacement, the target lists its id
+   * with the address of its successor.
+   */
   #isThisNode(node: NodeAddress, { members }: Target): boolean {
     const { id, identity, transport } = this.#parts;
     const listed = members.find((member) => mayBe(member, { id, incarnation: identity.memberIncarnation }));
@@ -227,7 +230,8 @@ export class System {
   }
 
   /**
-   * A node cannot call a successor that has its own id, so another node must lead. Unless `dryRun`, this method throws.
+   * Transfers leadership before this node is replaced, because it cannot call a successor that has its own id. Unless
+   * `dryRun`, it then throws, so that the caller retries at the new leader.
    */
   async #handOver({ raft }: Group, dryRun: boolean): Promise<void> {
     if (!raft.status().followers.some(({ active, isVoter }) => active && isVoter)) {
