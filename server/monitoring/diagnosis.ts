@@ -74,7 +74,7 @@ function expected(error: unknown): KvraftError {
   throw error;
 }
 
-/** `home` is the cluster with the map. It may be a shard group too, and then has its findings already. */
+/** `home` is the cluster with the map. If it is this shard group too, its findings have been listed already. */
 function groupFindings(group: ShardGroup, health: Health | KvraftError, home: Health): Finding[] {
   const label = `shard group ${group.name}`;
   const groups = home.samples.flatMap(({ status }) => Object.values(status?.groups ?? {}));
@@ -93,7 +93,10 @@ function groupFindings(group: ShardGroup, health: Health | KvraftError, home: He
   }));
 }
 
-/** The map may still have the addresses from before the cluster moved. */
+/**
+ * Returns the advice if the map's own cluster does not answer as a shard group. The map may still have its old
+ * addresses.
+ */
 function rejoinAdvice({ name, group }: ShardGroup, { samples }: Health): string {
   const servers = samples.map(({ address, status }) => status?.advertised ?? address).join(",");
   const flags = group === undefined ? [] : ["--group-name", group];

@@ -32,7 +32,7 @@ const GAUGES: Readonly<Record<string, readonly [help: string, read: (figures: Fi
     ({ group }) => Math.max(0, group.lastIndex - group.commitIndex),
   ],
   etcd_server_quota_backend_bytes: ["size at which the store is full", quotaOf],
-  // The history gives way to the keys, so it must not count toward the quota.
+  // The history is evicted when the keys need its memory, so it must not count toward the quota.
   etcd_mvcc_db_total_size_in_bytes: ["size of the store, without its history", ({ store }) => store.bytes],
   etcd_mvcc_db_total_size_in_use_in_bytes: ["size of the store, without its history", ({ store }) => store.bytes],
   etcd_debugging_mvcc_keys_total: ["keys in the store", ({ store }) => store.keys],

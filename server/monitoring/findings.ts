@@ -74,7 +74,10 @@ export function isMemoryLastCopy(health: Health): boolean {
   return !health.electorates.every(hasMajority) || (isWhole(health) && !overviewOf(health).hasMajority);
 }
 
-/** Returns the findings if memory may hold the last copy. They omit all other advice, which mostly needs a restart. */
+/**
+ * Returns the findings if files were deleted under running nodes, so that memory may hold the last copy of the data.
+ * They omit all other advice, which mostly needs a restart.
+ */
 function rescueFindings(health: Health): Finding[] {
   const advice = `move the same files back, or run "kvraft backup FILE" with the nodes' secret or certificate; see "Files that are gone" in docs/operate/recovery.md`;
   const effects = [...outageOf(health), ...nodeErrors(health, true)].map(({ severity, text, node }) => ({
@@ -131,7 +134,7 @@ function nameFindings(samples: readonly Sample[]): Finding[] {
   return findings;
 }
 
-/** If both ends report a slow link, it gets one finding. */
+/** Reports slow disks and links. If both ends report a slow link, it gets one finding. */
 function slowFindings(samples: readonly Sample[]): Finding[] {
   return samples.flatMap(({ id, status }) =>
     (status?.slow ?? []).flatMap((slowness): Finding[] => {
@@ -172,6 +175,7 @@ function capacityOf(name: string, store: StoreStatus): Finding[] {
   const { keys, maxKeys, maxBytes, limitedBy } = store;
   const isByKeys = keys / (maxKeys ?? Infinity) === fraction;
   const room = (maxBytes ?? Infinity) - store.bytes;
+  // The store also counts as full if a key of average size no longer fits.
   const isFull =
     keys >= (maxKeys ?? Infinity) || store.bytes >= FULL * (maxBytes ?? Infinity) || room < store.bytes / keys;
   const used = isByKeys

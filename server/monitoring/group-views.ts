@@ -16,6 +16,7 @@ export function groupViews(samples: readonly Sample[]): GroupView[] {
   // Older releases report no members. All their nodes vote.
   const listed = new Set([...samples, ...samples.flatMap(({ status }) => status?.peers ?? [])].map(({ id }) => id));
   const founders = [...listed].map((id) => ({ id, incarnation: "", address: "", isVoter: true }));
+  // Among nodes with the same commit index, prefer a leader that has committed an entry of its term (`isSettled`).
   const rank = ({ commitIndex, isSettled }: GroupStatus): number => commitIndex + (isSettled ? 0.5 : 0);
   for (const [name, status] of samples.flatMap((sample) => Object.entries(allGroups(sample.status)))) {
     const best = views.get(name);
@@ -39,6 +40,7 @@ export function changeOf(
 ): "adding" | "promoting" | "replacing" | "moving" | "removing" | null {
   if (wanted === undefined) return member === undefined ? null : "removing";
   if (member === undefined) return "adding";
+  // An incarnation is the id of a node's data directory. It is "" if unknown, and then shows no replacement.
   const isUnknown = wanted.incarnation === "" || (member.incarnation === "" && wanted.hasJoined !== true);
   if (!isUnknown && member.incarnation !== wanted.incarnation) return "replacing";
   if (member.isVoter !== wanted.isVoter) return wanted.isVoter ? "promoting" : "replacing";

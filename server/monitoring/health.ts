@@ -36,7 +36,7 @@ export interface NodeHealth {
 interface Electorate {
   readonly group: string;
   readonly voters: readonly number[];
-  /** The voters that count, each with those of them that it is connected to in both directions. */
+  /** Maps each ready voter to the other ready voters that it is connected to in both directions. */
   readonly links: ReadonlyMap<number, readonly number[]>;
 }
 
@@ -105,7 +105,10 @@ export function reaches({ status }: Sample, id: number): boolean {
   return status?.peers.some((peer) => peer.id === id && works(peer)) === true;
 }
 
-/** A deposed leader may not know it yet, so it counts only while no voter has a later term. */
+/**
+ * Whether a group has a leader. A deposed leader may not know it yet, so it counts only while no node knows a leader in
+ * a later term.
+ */
 function isLed(name: string, samples: readonly Sample[]): boolean {
   const groups = samples.flatMap(({ status }) => allGroups(status)[name] ?? []);
   const isDeposed = ({ term }: GroupStatus): boolean => groups.some((each) => each.term > term && each.leader !== null);
@@ -157,7 +160,8 @@ export function canElect({ voters, links }: Electorate, lost: readonly number[])
 
 /** Returns how many voters may fail, whichever they are, or -1 if the group is not sure to elect a leader even now. */
 function spareVotersOf(electorate: Electorate): number {
-  // A group has about nine voters at most, so there are some hundred sets.
+  // Try every set of failed voters, by growing size. A group has about nine voters at most, so there are only some
+  // hundred sets.
   let sets: number[][] = [[]];
   for (let size = 0; ; size++) {
     if (!sets.every((lost) => canElect(electorate, lost))) return size - 1;

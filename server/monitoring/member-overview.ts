@@ -13,7 +13,7 @@ export interface MemberStatus {
   readonly address: string;
   /** A node counts as a voter while it votes in any group. */
   readonly role: "voter" | "learner";
-  /** The groups that the node leads, except for the cluster's own. */
+  /** The groups that the node leads, except for the internal system group. */
   readonly leads: readonly string[];
   /** Why the node takes no part at the moment, or null if it does. */
   readonly problem: string | null;
@@ -120,6 +120,7 @@ function stepOf(view: GroupView, id: number, target: DesiredMembers, samples: re
   const { commitIndex } = view.status;
   const lag = lagOf(view, id, sample) ?? commitIndex;
   const state = sample?.error ? `does not answer: ${sample.error}` : `is catching up: ${lag} entries behind`;
+  // Catching up covers the progress from 0.1 to 0.9.
   return { fraction: 0.9 - (0.8 * lag) / Math.max(commitIndex, 1), message: `node ${id} ${state}` };
 }
 

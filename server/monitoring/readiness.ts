@@ -75,7 +75,8 @@ export function stopVerdict(health: Health, id: number): StopVerdict {
   const members = new Set([...health.samples, ...statuses.flatMap(({ peers }) => peers)].map((member) => member.id));
   if (!members.has(id)) throw new ConfigError("node", `there is no node ${id}; known are ${[...members].join(", ")}`);
   const lacking = [...obstaclesTo(health, id)];
-  // An unlisted system group is named only if it is the sole problem.
+  // The internal system group, if the nodes do not list it among their `groups`, is named only if it is the sole
+  // problem.
   const listed = lacking.filter(([name]) => statuses.some(({ groups }) => name in groups));
   const reasons =
     statuses.length === 0 ? ["no node answers"] : (listed.length > 0 ? listed : lacking).map(([, reason]) => reason);

@@ -77,7 +77,8 @@ export class SlownessWatch {
   }
 
   /**
-   * Reports the time that `needed` samples have reached. Hysteresis keeps a time near the limit from filling the log.
+   * Reports a link, or the disk if `peer` is null, as slow if `needed` samples have reached `limitMs`. It then stays
+   * slow down to 80 % of the limit. This hysteresis keeps a time near the limit from filling the log.
    */
   #judge(peer: number | null, samples: readonly number[], needed: number, limitMs: number): Slowness[] {
     const ms = Math.round(samples.toSorted((a, b) => b - a)[needed - 1] ?? 0);
