@@ -103,6 +103,7 @@ export class PaxosNode extends EventEmitter<PaxosNodeEvents> implements AsyncDis
       ...this.#settings,
       groups: [],
       stateMachines: named((machine) => machine),
+      // A `maxRaftState` of -1 turns snapshots off.
       groupSettings: named(({ hasSnapshots }) => (hasSnapshots ? settings : { ...settings, maxRaftState: -1 })),
     });
     node.on("error", (error, group) => this.emit("failure", error, groupIdOf(group)));
