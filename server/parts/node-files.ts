@@ -7,7 +7,7 @@
 //    on a storage that leaves their files alone. It does not answer nodes that are founding a cluster, so it cannot
 //    help them.
 // 2. Once a majority with data has answered, it stores the incarnation and asks to be replaced (joining.ts). Until
-//    then, a passing fault of most disks does no harm.
+//    then, nothing on disk has changed, so a temporary fault that hits most nodes' disks does no harm.
 // 3. When a member list names that incarnation, `Identity` moves the files aside, and the groups get new logs and catch
 //    up. The node records its admission last, so a crash repeats this step.
 //
@@ -244,6 +244,8 @@ export class NodeFiles {
     await this.space.keeper.open();
     const isSuperseded = config.replaceLostData && (await isOutdated(identity, config.address, this.#options.peers()));
     if (isSuperseded) await identity.noteOutdated(runtime);
+    // This is the error for a needless `replaceLostData`. It is thrown only if opening the groups finds no damage
+    // either.
     const nothingLost = config.replaceLostData ? await identity.replaceLost(groups, runtime) : null;
     if (isSuperseded) logger.warn({ dir: identity.directory }, OUTDATED);
     else if (identity.isDamaged) logger.error({ dir: identity.directory }, `${identity.damage}; ${OUTLOOK}`);

@@ -102,7 +102,8 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
     engine: parts.config.engine,
     memberState: state.name,
     foundsAlone: parts.config.nodes.length === 1,
-    // An operator who has replaced a disk waits for this before stopping the next node, so it includes the promotion.
+    // An operator who has replaced a disk waits for this field before stopping the next node. So it stays false until
+    // the node has been promoted.
     isAdmitted: takesPart(state) && state.name !== "catching-up",
     isClosing: parts.isClosing,
     groups: Object.fromEntries([...parts.listed].map(([name, group]) => [name, statusOf(group)])),

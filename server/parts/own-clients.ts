@@ -79,6 +79,7 @@ export class OwnClients {
       if (group.own === null) {
         throw new InvalidArgumentError(`group "${group.name}" is a key/value group; use clerkOf("${group.name}")`);
       }
+      // "Rules" are versions of the state machine: the one that a command needs, and the one that this node has active.
       const gate = {
         minRules: (command: unknown) => group.stateMachine?.minRules?.(command),
         localRules: () => group.service.versions.rules,
@@ -126,7 +127,8 @@ export class OwnClients {
       const ids = [peers.myid, ...peers.ids];
       const onChange: ChangingServers["onChange"] = (listener) => {
         peers.onChange(() => listener(list()));
-        // The clerk of a shard map subscribes only with its first call.
+        // The members may have changed since this list was made, because the clerk of a shard map subscribes only at
+        // its first call.
         if (String(ids.slice(1)) !== String(peers.ids)) listener(list());
       };
       return Object.assign(servers, { ids, onChange });

@@ -15,8 +15,8 @@ import { BatcherPool, Client, type ClientOptions, type ServiceCallOptions } from
  */
 const BATCHERS = 1;
 /**
- * On a slow disk or a long link, waiting for that round trip costs more than further requests do. Each batcher needs a
- * session, so the pool keeps to `BATCHERS` if the leader runs out of sessions.
+ * The number of batchers on a slow disk or a long link, where waiting for a round trip costs more than further requests
+ * do. Each batcher needs a session, so the pool keeps to `BATCHERS` if the leader runs out of sessions.
  */
 const SLOW_WRITE_BATCHERS = 32;
 /**
