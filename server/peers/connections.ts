@@ -46,7 +46,10 @@ export class PeerConnections {
     return connection;
   }
 
-  /** Opens a connection that shows no identity, which a node of another cluster accepts. The caller must close it. */
+  /**
+   * Opens a connection whose handshake names no cluster identity, so that a node of another cluster accepts it. The
+   * caller must close it.
+   */
   anonymous({ id, host, port }: NodeAddress): NodeEnd {
     return connectTo({ ...this.#options, host, port, expectNodeId: String(id), clusterIdentity: () => null });
   }
@@ -58,7 +61,8 @@ export class PeerConnections {
   }
 
   /**
-   * Redials node `id` without waiting out the backoff. The address is not compared, because this node may use a proxy.
+   * Redials node `id` without waiting out the backoff. It redials at every address of that id, because this node may
+   * reach it through a proxy.
    */
   skipBackoff(id: number): void {
     for (const connection of this.#open.values()) if (connection.id === id) connection.end.skipBackoff();

@@ -72,8 +72,8 @@ export class Peers {
   readonly #membershipListeners = new Set<() => void>();
   readonly #connections: PeerConnections;
   /**
-   * The address that each peer has last announced. A peer does so once per connection, and an outdated list may replace
-   * its hint.
+   * The address that each peer has last announced. It is kept apart from `#hints`, where an outdated member list may
+   * overwrite it, because a peer announces it only once per connection.
    */
   readonly #callers = new Map<number, NodeAddress>();
   readonly #config: ResolvedNode;
@@ -109,7 +109,8 @@ export class Peers {
       },
     };
     const caller = { as: { nodeId: String(myid) }, advertised: addressText(address), instanceId, clusterIdentity };
-    // A connection brings the boot id of a member, and node.json the identity of the cluster.
+    // `membership` changes with a new connection, which brings a member's boot id (the id of its process), and with
+    // node.json, which has the cluster's identity.
     const onChange = (): void => {
       this.#announce();
       for (const { id, end } of this.#peers) {
@@ -267,8 +268,8 @@ export class Peers {
   }
 
   /**
-   * Fills in the addresses and incarnations that `list` lacks and this node knows. `own` is needed if it was given port
-   * 0.
+   * Fills in the addresses and incarnations that `list` lacks and this node knows. `own` is this node's address. Pass
+   * it if the configured port is 0.
    */
   complete(list: MemberList, own: Omit<NodeAddress, "id"> = this.#config.address): MemberList {
     const identity = this.#identity;

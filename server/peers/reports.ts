@@ -37,7 +37,7 @@ export function reportsOfIntended(
 ): Report[] {
   const seeds = reports.filter(({ node }) => configured.some((each) => keyOf(each) === keyOf(node)));
   const identityOf = ({ clusterIdentity = null }: Report): string | null => clusterIdentity;
-  // A node of release 0.2.0 does not say where it calls.
+  // `callsAt` is the address at which the reporter calls this node as a member. Release 0.2.0 omits it.
   const callers = reports.filter(({ callsAt }) => callsAt === undefined || callsAt === addressText(address));
   const asked = seeds.length > 0 ? seeds : callers;
   if (asked.length === 0 && known === null) return [];
