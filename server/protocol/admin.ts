@@ -14,8 +14,8 @@ export const PEER_SERVICE = "Peer";
 
 /**
  * Whether an RPC, forwarded or not, is an admin call that may be slow: it works on a large state, or waits behind one
- * that does. Only its caller's `timeoutMs` and the loss of the connection end it. A status is never slow, and is
- * polled.
+ * that does. Such a call has no RPC timeout: it fails early only by its caller's `timeoutMs`, or if the connection is
+ * lost. A status is never slow, and is polled.
  */
 export const isSlowAdminCall = (method: string): boolean =>
   method.includes(`/${NODE_SERVICE}.`) && !method.endsWith(".Status");
@@ -40,6 +40,7 @@ export type AdminReply =
       /** Whether the caller is an operator. A node of release 0.6.0 or earlier omits it. */
       readonly isOperator?: boolean;
       readonly change?: MemberReply;
+      /** The result of checking a cluster that is to join a sharded store. */
       readonly admission?: Admission;
       /** By group, the index of the entry at which the replicas compare their states. */
       readonly comparisons?: Readonly<Record<string, number>>;
@@ -57,10 +58,11 @@ export type AdminReply =
 export interface UsersOverview {
   /** The nodes' public key for new secrets. */
   readonly nodesKey: Uint8Array;
-  /** The node's wall-clock time, from which an overlap counts. */
+  /** The node's wall-clock time, from which the overlap counts: the time for which a user's old secret stays valid. */
   readonly timeMs: number;
   /** The users whose secret may recognize nodes by an earlier secret of the nodes. */
   readonly toReissue: readonly string[];
+  /** The sealed signing keys of the nodes' earlier secrets. */
   readonly retiredKeys: readonly Uint8Array[];
 }
 

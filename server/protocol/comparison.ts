@@ -6,8 +6,8 @@
 export const REPLICA_SERVICE = "Replica";
 
 /**
- * The outcome of a comparison for one replica. From cluster version 4 on, a copy and its source count once towards a
- * majority.
+ * The outcome of a comparison for one replica. From cluster version 4 on, a replica whose state was copied from another
+ * counts as one with that source towards a majority.
  * - `agrees`: a majority of the voters have the same state as this replica.
  * - `differs`: a majority have the same state as each other, and this replica has another. It stops serving and
  *   rebuilds.
@@ -76,7 +76,9 @@ export function isConclusive(
   return 2 * families.length > voters || (agreeing.length === voters && voters > 0);
 }
 
-/** `right` is the digest that a majority has established, if any. */
+/**
+ * Returns the verdict on the replica that has `digest`. `right` is the digest that a majority has established, if any.
+ */
 export function verdictOn(digest: string, digests: ReadonlyMap<number, string>, right: string | undefined): Verdict {
   if (right !== undefined) return right === digest ? "agrees" : "differs";
   return [...digests.values()].every((other) => other === digest) ? "unconfirmed" : "conflict";

@@ -74,8 +74,8 @@ export class Followers implements PollObserver {
   }
 
   /**
-   * Whether a connected client has yet to learn of a member. `member` is undefined if this node has not learned of it
-   * either.
+   * Whether a connected client has yet to learn of a member, with its address and the id of its current process
+   * (`bootId`). `member` is undefined if this node has not learned of it either.
    */
   someLack(member: Member | undefined): boolean {
     const nowMs = this.#clock.now();

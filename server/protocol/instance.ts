@@ -13,7 +13,10 @@ import { NAMED_RESTORE, type InstanceId } from "../../transport/index.js";
 
 const RANDOM_BYTES = 8;
 
-/** The kinds of restore: of a backup with an identity, of one without, and as a copy that no client may follow. */
+/**
+ * The kinds of restore: "successor" is of a backup that has its cluster's random identity, "named" of a backup without
+ * one, and "trial" makes a copy that no client may follow.
+ */
 export type RestoreKind = "successor" | "named" | "trial";
 
 /** A trial's id starts with a negative number, so that clients of older releases take it for an earlier instance. */

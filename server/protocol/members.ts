@@ -28,7 +28,10 @@ export interface MapAck {
 }
 
 export interface Member extends NodeAddress {
-  /** The boot id in this member's handshakes, as the replying node last saw it, or "" if it has seen none. */
+  /**
+   * The id of this member's current process, from its handshakes, as the replying node last saw it, or "" if it has
+   * seen none.
+   */
   readonly bootId: string;
 }
 
@@ -49,8 +52,8 @@ export interface Membership {
 }
 
 /**
- * Returns a checksum of a member list, so that a client can say which one it has. It leaves out `hasLeader`, because an
- * election is no news.
+ * Returns a checksum of a member list, so that a client can say which one it has. It leaves out `hasLeader`, so that an
+ * election does not wake every long poll.
  */
 export function digestOf({ generation, members, cluster }: Membership): number {
   return crc32(JSON.stringify([generation, members, cluster?.identity, cluster?.instanceId]));
@@ -65,7 +68,10 @@ export interface MembershipSource {
 
 /** Sees the polls of each client, which it knows by the remote address of the connection. */
 export interface PollObserver {
-  /** `extraMs` is how much longer than usual the node may hold this poll. */
+  /**
+   * `proven` is the current list if the poll shows that the client has it. Returns the list that the client is known to
+   * have. `extraMs` is how much longer than usual the node may hold this poll.
+   */
   onPoll(address: string, proven: readonly Member[] | undefined, extraMs?: number): readonly Member[] | undefined;
   onReply(address: string, members: readonly Member[]): void;
 }
@@ -74,7 +80,7 @@ export interface PollObserver {
 export const POLL_MS = 2000;
 /** With more clients, the time grows in proportion, so that the rate of polls stays level. */
 const POLL_MS_PER_CLIENT = 6;
-/** The longest time for a poll that may have an RPC timeout, and for one that says it has none. */
+/** The longest time for which a node holds a poll. The second limit is for a client that says it has no RPC timeout. */
 const MAX_TIMED_POLL_MS = 12_000;
 const MAX_UNTIMED_POLL_MS = 60_000;
 

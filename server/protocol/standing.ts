@@ -34,6 +34,7 @@ export interface Standing {
   readonly callsAt?: string | null;
   /** Whether the node leads a group. */
   readonly isLeading?: boolean;
+  /** Whether the node may take part in consensus with its data directory. */
   readonly isAdmitted: boolean;
   /** Whether the node is not admitted, and was started to be added: with `join` or `replaceLostData`. */
   readonly isWaiting: boolean;
@@ -44,7 +45,7 @@ export interface Standing {
   /** Whether the node became a member by being added, and not by bootstrapping. */
   readonly hasJoined: boolean;
   readonly clusterVersion: number;
-  /** The incarnation with which the node first met the caller, or null if it has not. */
+  /** The caller's incarnation as the node has recorded it when they first met, or null if it has not. */
   readonly known: string | null;
   /** The committed and the latest members of each of its groups. */
   readonly lists: readonly MemberList[];
@@ -61,14 +62,17 @@ export function newestOf(lists: readonly MemberList[]): MemberList {
 }
 
 /**
- * Returns the members that a peer's cluster has, or is changing to. During a replacement, its lists may have neither
- * node.
+ * Returns the members that a peer's cluster has, or is changing to. During a replacement, the groups' lists may have
+ * neither the old node nor the new one.
  */
 export function intendedOf({ lists, desired }: Standing): MemberList {
   return newestOf(desired === null ? lists : [...lists, desired]);
 }
 
-/** Whether `list` has exactly this incarnation. An unknown one does not count: it may stand for a disk that is lost. */
+/**
+ * Whether `list` has exactly this incarnation. A member whose incarnation is unknown ("") does not count: it may stand
+ * for a disk that is lost.
+ */
 export function namesExactly(list: MemberList | null, self: Self): boolean {
   return list?.members.some((member) => isExactly(member, self)) === true;
 }

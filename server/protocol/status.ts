@@ -49,10 +49,11 @@ export interface GroupStatus {
    * versions.
    */
   readonly isCaughtUp?: boolean;
-  /** Present while leadership does not move to a preferred leader: how long that still lasts. */
+  /** Present while transfers to the `preferredLeaders` are paused: the time that is left of the pause. */
   readonly preferencePausedMs?: number;
-  /** The cluster version and the state machine version at `appliedIndex`. */
+  /** The cluster version at `appliedIndex`. */
   readonly clusterVersion?: number;
+  /** The version of the state machine at `appliedIndex`. */
   readonly rules?: number;
   /** The newest version of a custom state machine that this node can apply. */
   readonly newestRules?: number;
@@ -61,11 +62,13 @@ export interface GroupStatus {
   /** Whether the group has not reached the desired members yet. */
   readonly isChangingMembers?: boolean;
   /**
-   * This replica's part in the latest comparison, or null if there was none. Release 0.2.0 omits this and the next
-   * three.
+   * This replica's part in the latest comparison of the replicas' state checksums, or null if there was none. Release
+   * 0.2.0 omits this and the next three.
    */
   readonly comparison?: ComparisonStatus | null;
-  /** Whether a majority has contradicted this replica, so that it serves nothing until it has copied their state. */
+  /**
+   * Whether this replica's state differs from a majority's, so that it serves nothing until it has copied their state.
+   */
   readonly isRebuilding?: boolean;
   /** The rebuilds since the node started. */
   readonly rebuilds?: number;
@@ -93,7 +96,7 @@ export interface GroupStatus {
   readonly snapshotBytes: number;
   /** The replication progress of each follower. It is empty unless this node is the leader. */
   readonly followers: readonly FollowerStatus[];
-  /** The storage statistics, or null if the node has no persistence. */
+  /** The storage statistics, or null if the node has no persistence. `recovered` says what the start had to repair. */
   readonly disk: (StorageStats & { readonly dir: string; readonly recovered: string | null }) | null;
   /** The status of the key/value store, or null if the group has a custom state machine. */
   readonly store: StoreStatus | null;
@@ -257,6 +260,7 @@ export interface NodeStatus {
   /** Whether the node has learned that it is no longer a member. */
   readonly isRemoved?: boolean;
   readonly peers: readonly PeerStatus[];
+  /** The number of client connections. */
   readonly clients: number;
   /** Set while the file system of the data directory can create no file. */
   readonly isOutOfInodes?: boolean;
@@ -264,7 +268,7 @@ export interface NodeStatus {
   readonly filesGone?: string;
   /** Present if the disk or a link stays slow. */
   readonly slow?: readonly Slowness[];
-  /** The setting of this name, if it is set. */
+  /** The setting `preferredLeaders`, if it is set. */
   readonly preferredLeaders?: readonly number[];
   /** Names each certificate in use that has expired, or soon will. */
   readonly expiryWarnings?: readonly string[];
@@ -309,7 +313,7 @@ export function withGroups(status: NodeStatus, change: (name: string, group: Gro
 
 /** The disk counts as hung if it completes no operation within this time, plus an allowance for large writes. */
 const HANG_TIMEOUT_MS = 5000;
-/** A write may wait for an earlier one, and then for a new segment. */
+/** A write can take several syncs: it may wait for an earlier write, and then for a new log segment. */
 const MAX_SYNCS_PER_WRITE = 8;
 /** The lowest disk throughput that is assumed when the timeout for a hung disk is extended for a large write. */
 const MIN_BYTES_PER_MS = 1000;
@@ -346,7 +350,7 @@ function problemOf(
 
 /** The time that even a slow disk needs at most for a write of this size, given the time of its last sync. */
 export function diskHangTimeoutMs(bytes = 0, lastSyncMs = 0): number {
-  // A longer sync was a hang itself.
+  // A sync that took `HANG_TIMEOUT_MS` or more was a hang itself, so it does not extend the timeout.
   const slowMs = lastSyncMs < HANG_TIMEOUT_MS ? MAX_SYNCS_PER_WRITE * lastSyncMs : 0;
   return Math.max(HANG_TIMEOUT_MS, slowMs) + bytes / MIN_BYTES_PER_MS;
 }
@@ -377,5 +381,8 @@ export type MemberStateName =
   | "removed"
   | "displaced";
 
-/** Comes before any other advice while files are gone, and no majority is known to have the data. */
+/**
+ * The warning that comes before any other advice while the files of running nodes have been deleted, and no majority is
+ * known to have the data.
+ */
 export const LAST_COPY = "memory may be the last copy of the data, because files are gone: keep every node running";

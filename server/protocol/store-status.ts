@@ -20,8 +20,8 @@ export interface StoreStatus {
   /** The watches and lock waiters of kvraft's own clients that this node holds. It is absent before 0.5.0. */
   readonly watches?: number;
   /**
-   * How long the earliest lease or TTL that has not expired yet is overdue. It is 0 on a follower, and absent before
-   * 0.5.0.
+   * How far expiry lags: the time since the earliest deadline of a lease or TTL that still awaits its expiry. It is 0
+   * on a follower, and absent before 0.5.0.
    */
   readonly expiryLagMs?: number;
   /**
@@ -34,7 +34,8 @@ export interface StoreStatus {
    */
   readonly limitedBy?: { readonly node: number; readonly kind: "heap" | "memory" };
   /**
-   * Present while only the leader's memory limits the store, because it was too large for a majority at its upgrade.
+   * Present while only the leader's memory limits the store, because the store was too large for a majority's memory
+   * when the cluster was upgraded.
    */
   readonly keepsOldLimit?: true;
 }
