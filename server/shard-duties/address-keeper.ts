@@ -1,6 +1,7 @@
 // A background task of the node that leads a shard map (node-mover.ts starts it). The map lists each shard group, a
 // cluster that holds shards, with its addresses and its identity, the cluster's random id. This task updates both, and
-// then sends the group an acknowledgement, which its promotions wait for (../membership/announcements.ts).
+// then sends the group an acknowledgement, which the group awaits before it promotes a new member to a voter
+// (../membership/announcements.ts).
 
 import { ignoreExpected, onAbort, type CallOptions, type Clock } from "../../runtime/index.js";
 import { groupsOf, type ShardGroup, type ShardMapState } from "../../shards/internal.js";
@@ -41,8 +42,9 @@ export class AddressKeeper {
   readonly #connections = new Map<string, GroupConnection>();
   /** Runs one task at a time for each group, so that a dead group delays no other. */
   readonly #inBackground: SingleFlight<GroupConnection>;
-  /** The summary of each group at its last acknowledgement. */
+  /** The `summaryOf` each group at its last acknowledgement. */
   readonly #confirmed = new WeakMap<GroupConnection, string>();
+  /** Whether something has changed since the current update began, so that the next one follows without a pause. */
   #isStale = false;
   #wake: (() => void) | undefined;
 
@@ -158,6 +160,7 @@ export class AddressKeeper {
     }
   }
 
+  /** Opens a connection to each group of the map, and closes those to groups that have left or changed. */
   #follow(state: ShardMapState): void {
     const groups = [...groupsOf(state).values()];
     const wanted = new Set(groups.map((group) => JSON.stringify(group)));

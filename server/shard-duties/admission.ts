@@ -53,7 +53,10 @@ const NO_USERS: Users = { own: { users: [], removed: [] }, theirs: { users: [], 
  * version.
  */
 const STEP_MS = 4000;
-/** The limit for a step that writes. The group has answered by then, so it is only slow if it takes long. */
+/**
+ * The limit for a step that writes. It is generous, because the group has answered by then: a delay means that it is
+ * slow, and not that it is down.
+ */
 const WRITE_MS = 20_000;
 const POLL_MS = 100;
 /** One request copies users for about this long, which keeps it within the RPC timeout. */
@@ -76,6 +79,7 @@ export async function admitGroup(context: AdmissionContext, given: ShardGroup, d
     const report = await controller.admit(met, { ...limits, dryRun: true });
     checkShards(state, given, report);
     const users = await readUsers(context, client, state.store.id);
+    // `member` is null if the group is not enrolled in a store yet.
     if (report.member === null) checkUsers(given, users);
     const group = { ...given, servers: connection.currentServers() };
     if (dryRun) return { group, isComplete: true, ...(clusterIdentity !== undefined && { clusterIdentity }) };
@@ -84,7 +88,8 @@ export async function admitGroup(context: AdmissionContext, given: ShardGroup, d
     if (users.own.users.length > 0) await client.users.addRetiredKeys(context.retiredKeys, WRITE_MS);
     const isIdentified =
       !context.keepsIdentities || (await identifyAdmitted(controller, state, { ...met, ...group }, writing));
-    // The map's leader sends all further acknowledgements. This one is there before the group has a shard.
+    // Tell the group which of its addresses the map has, so that its changes of members wait for the map even before it
+    // has a shard. The map's leader sends all further such acknowledgements.
     const isFollowed =
       !context.keepsIdentities ||
       clusterIdentity === undefined ||
@@ -149,8 +154,8 @@ async function readUsers({ users }: AdmissionContext, client: KvClient, store: s
 }
 
 /**
- * A new cluster's own users would gain access to the store's keys if they stayed, and lose their access if they were
- * replaced.
+ * Refuses a joining cluster that has users of its own. They would gain access to the store's keys if they stayed, and
+ * lose their access if they were replaced.
  */
 function checkUsers(given: ShardGroup, { own, theirs }: Users): void {
   const byName = new Map(own.users.map((user) => [user.name, user]));

@@ -29,8 +29,8 @@ export function missingShard(
 
 /**
  * Records the identity of a group that has passed the join check (admission.ts). Returns false if the map has changed
- * since `state`. If the configuration has the name at other addresses, the record waits for the admission that follows
- * the new configuration.
+ * since `state`. If the configuration has the name at other addresses, nothing is recorded yet: the join check runs
+ * again once the new addresses are stored.
  */
 export async function identifyAdmitted(
   controller: ShardController,

@@ -55,6 +55,7 @@ export class NodeMover {
     return group.holdsMap && group.isLeader && group.failure === null;
   }
 
+  /** After `ms`, starts or stops the mover, whichever is due by then. */
   #checkIn(ms: number): void {
     const { clock, signal } = this.#options;
     if (signal.aborted || this.#isWanted === (this.#running !== undefined)) return;

@@ -24,7 +24,7 @@ export interface UserKeeperOptions {
   readonly users: () => Promise<UserTable>;
   /** Returns the sealed signing keys of the nodes' earlier secrets, on which the secrets of older users rest. */
   readonly retiredKeys: () => readonly Uint8Array[];
-  /** Returns the state of this node's log of the users. */
+  /** Returns the indexes of this node's log of the users, which show whether a change is in flight. */
   readonly usersLog: () => LogPositions | undefined;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -109,7 +109,7 @@ export class UserKeeper {
 
 /**
  * Whether a node's cluster is this shard group, and serves no other store. An address may lead to another cluster by
- * now. And if a cluster serves two stores, neither can decide its users alone.
+ * now. And if a cluster serves two stores, neither store may overwrite its users.
  */
 function servesOnly(store: string, { name, group = DEFAULT_GROUP }: ShardGroup, { groups }: NodeStatus): boolean {
   const stores = Object.values(groups).flatMap(({ sharding }) => sharding?.store ?? []);
