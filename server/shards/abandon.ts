@@ -34,6 +34,7 @@ import type { AbandonReport, LostShard, PlannedMove, ShardPlan, ShardProgress } 
 
 export interface AbandonRequest {
   readonly name: string;
+  /** The backup that refills the shards, as bytes or as a file name. */
   readonly from: BackupBytes | string | undefined;
   readonly above: number | undefined;
   readonly withoutBackup: boolean;
@@ -46,7 +47,10 @@ const REPORT_MS = 5000;
 const RECHECK_MS = 10_000;
 
 export class Abandoning {
-  /** Whether the group's shards have been given up, so that only repeating the call assigns them to other groups. */
+  /**
+   * True from the fence until all shards have been reassigned. If the call fails in between, the operator must repeat
+   * it. The flag is then reset, although the fence itself stays.
+   */
   isFenced = false;
   readonly #access: ShardsAccess<unknown>;
   readonly #request: AbandonRequest;
@@ -122,7 +126,7 @@ export class Abandoning {
     return { backupAtMs: saved?.header.createdAtMs, above: this.#request.above };
   }
 
-  /** A repeated command inherits `above`. */
+  /** The operator's bound on the lost group's revisions. A repeated command inherits it from the intent record. */
   get #above(): number | undefined {
     return this.#request.above ?? this.#intent?.above;
   }
@@ -139,6 +143,7 @@ export class Abandoning {
     return { lastConfig, backupAtMs, savedShards, above: this.#above, refills };
   }
 
+  /** Creates the temporary storage for the shards that are read from the backup. */
   #makeSpool(): Spool {
     const retryAdvice = "then repeat the command, or set TMPDIR to another directory";
     return new Spool({ directory: tmpdir(), disk: nodeDisk, runtime: this.#access.runtime, retryAdvice });
@@ -154,6 +159,7 @@ export class Abandoning {
     return withDeadline(this.#access.runtime.clock, "shards.leave", this.#call, read());
   }
 
+  /** Plans, fences and reassigns the group's shards. It starts over whenever the map has changed meanwhile. */
   async #giveAway(group: ShardGroup, saved: SavedCopies | undefined): Promise<ShardPlan & { revision: number }> {
     const { name, dryRun, withoutBackup, onProgress } = this.#request;
     const controller = this.#access.routes.controller();
@@ -204,7 +210,7 @@ export class Abandoning {
     }
   }
 
-  /** A group that was silent a moment ago is not waited for again. */
+  /** Asks the other groups for reports on their shards. A group that was silent in `earlier` is not asked again. */
   async #sampleOthers(state: ShardMapState, earlier: readonly GroupSample[] = []): Promise<GroupSample[]> {
     const silent = earlier.filter(({ report }) => report === null);
     const skipped = [this.#request.name, ...silent.map(({ group }) => group.name)];
@@ -216,7 +222,8 @@ export class Abandoning {
 
   /**
    * Returns the first revision of the refilled shards. The lost group's last revision is unknown, so the result is
-   * derived from the time of day, as in a restore. It exceeds every known revision and epoch.
+   * derived from the time of day, as in a restore. It exceeds every known revision and epoch, so that the fencing
+   * tokens of locks, which are revisions, never go back.
    */
   #floorOf(state: ShardMapState, reports: Reports, saved: SavedCopies | undefined): number {
     const above = this.#above;
@@ -227,7 +234,8 @@ export class Abandoning {
       ...[...state.placements, ...(state.abandoned ?? [])].map(({ epoch }) => epoch),
       ...copies.map(({ epoch, revision }) => Math.max(epoch, revision)),
     ];
-    // A cancelled move uses the next two epochs, and an earlier command the next one.
+    // Leave room for epochs that may be in use without being recorded. A cancelled move takes up to two epochs above
+    // the known ones, and an earlier run of this command takes one.
     const known = numbers.reduce((highest, each) => Math.max(highest, each), above ?? 0) + 2;
     const nowMs = timeOfDay(runtime);
     const floor = revisionOfClock(nowMs, known);
@@ -238,7 +246,10 @@ export class Abandoning {
   }
 }
 
-/** Returns the moves of the shards that lose nothing. One that has left the lost group has its size at its target. */
+/**
+ * Returns the moves of the shards that lose nothing. If a shard has already arrived at another group, its size comes
+ * from that group's report.
+ */
 function movesWithData(
   state: ShardMapState,
   { config, fates }: AbandonPlan,

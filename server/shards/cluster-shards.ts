@@ -34,8 +34,8 @@ import type { Admission } from "../protocol/shards.js";
 import { statusOf, type ShardsStatus } from "./store-status.js";
 
 /**
- * The options of a change to a sharded store. If the call ends early, the mover still finishes a change that was
- * stored.
+ * The options of a change to a sharded store. If the call ends early, the leader of the shard map (the mover) still
+ * finishes a change that was stored.
  */
 export interface ShardChangeOptions extends CallOptions {
   /** Runs the checks and returns the plan, but changes nothing. */
@@ -74,9 +74,11 @@ export interface ShardLeaveOptions extends ShardChangeOptions {
 
 /** The place of a key in a sharded store. `to` is the target of a move that has begun. */
 export interface KeyPlace {
+  /** The part of the key that decides its shard. */
   readonly folder: string;
   readonly shard: number;
   readonly owner: ShardGroup | null;
+  /** A number that grows with each move of the shard. */
   readonly epoch: number;
   readonly to: ShardGroup | null;
 }
@@ -145,8 +147,9 @@ export class ClusterShards<Client = unknown> {
       wasKnown ??= known !== undefined;
       if (known !== undefined && !wasKnown && !known.servers.some((each) => admitted?.servers.includes(each)))
         throw new GroupInUseError(`another group has just joined as "${name}", at ${known.servers.join(",")}`);
-      // Only the group's answer can show that another group's claim to one of its addresses is out of date.
-      // If the dry run fails, the claim stands, and `configWith` reports the shared address.
+      // The map may list one of the joining group's addresses for another group. Only a dry run of the join check can
+      // show that this entry is out of date. If the dry run fails, the entry stays, and `configWith` reports the shared
+      // address.
       const checked = sharesAddress(config, given) ? await this.#admit(given, true, call).catch(() => null) : null;
       const configWith = (joining: ShardGroup): ShardConfig => {
         const freed = withoutTakenOver(state, joining, checked);
@@ -159,8 +162,8 @@ export class ClusterShards<Client = unknown> {
       configWith(given);
       return configWith((admitted ??= (await this.#admit(given, others.dryRun === true, call)).group));
     };
-    // A user that changed during the admission may have been copied too early, and its operator did not see the group
-    // in the map yet.
+    // Copy the users again once the group is in the map. An operator who changed a user after the first copy did not
+    // see the group yet, and so did not send it the change.
     return this.#change("shards.join", others, next, (call) => this.#admit(given, false, call));
   }
 
@@ -385,6 +388,7 @@ export class ClusterShards<Client = unknown> {
     }
   }
 
+  /** Has a node of the map's cluster check a joining group and, unless `dryRun`, enroll it and copy the users to it. */
   async #admit(given: ShardGroup, dryRun: boolean, call: CallOptions): Promise<Admission> {
     const { admit, clock, group: mapGroup } = this.#access;
     for (let lost = 0; ;) {
@@ -393,8 +397,8 @@ export class ClusterShards<Client = unknown> {
         const admission = await withDeadline(clock, "shards.join", call, reply);
         if (admission.isComplete) return admission;
       } catch (error) {
-        // If the node that ran the checks has died or closed, another one repeats them. A verdict is a
-        // RequestRefusedError.
+        // If the node that ran the checks has died or closed, another one repeats them. A failed check is a
+        // RequestRefusedError, and is not retried.
         const isClosing = error instanceof KvraftError && NODE_CLOSING.includes(error.code) && !call.signal?.aborted;
         if (!(error instanceof UnavailableError || isClosing) || ++lost > MAX_LOST_REQUESTS) throw error;
         await this.#sleep(RETRY_MS, call);
@@ -402,7 +406,7 @@ export class ClusterShards<Client = unknown> {
     }
   }
 
-  /** Leaves no timer behind if the call is aborted. */
+  /** Sleeps, and leaves no timer behind if the call is aborted. */
   async #sleep(ms: number, call: CallOptions): Promise<void> {
     const { clock } = this.#access;
     let wake = (): void => {};

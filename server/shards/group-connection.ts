@@ -16,8 +16,8 @@ import { NODE_SERVICE, type AdminReply } from "../protocol/admin.js";
 import { ANNOUNCEMENTS_SERVICE, type MapAck } from "../protocol/members.js";
 
 /**
- * Calls are retried for this long before a refusal fails them. Meanwhile their router reads the shard map again: the
- * group may have left, and another cluster may have its addresses now.
+ * If the group's nodes refuse the connection, calls are retried for this long before they fail. Meanwhile their router
+ * reads the shard map again: the group may have left, and another cluster may have its addresses now.
  */
 const REFUSAL_GRACE_MS = 1000;
 
@@ -83,8 +83,8 @@ export class GroupConnection {
   }
 
   /**
-   * Returns the identity of the cluster that this connection has met, unless a release that shows none could still run
-   * it.
+   * Returns the identity of the cluster that this connection has met, unless its cluster version still admits a release
+   * that has no identities.
    */
   async lastingIdentity(timeoutMs: number): Promise<string | undefined> {
     const reply = await this.#call<AdminReply>(`${NODE_SERVICE}.Status`, [], timeoutMs);
@@ -93,8 +93,9 @@ export class GroupConnection {
   }
 
   /**
-   * Tells the cluster that the map has these addresses of it, so that it may promote the members among them. Null says
-   * that the map no longer follows it. Returns whether the cluster has logged that. @throws TimeoutError
+   * Tells the cluster that the map has these addresses of it, so that it may promote the learners at those addresses to
+   * voters. Null says that the map no longer follows it. Returns whether the cluster has logged
+   * that. @throws TimeoutError
    */
   async sendReceipt(
     { store, revision }: ShardMapState,
@@ -164,6 +165,7 @@ export class GroupConnection {
     return (this.#closing ??= this.discovery.close());
   }
 
+  /** Returns the error with which calls should fail, or null if they should be retried. */
   #fatalError(hasJoined: boolean): Error | null {
     if (this.#owner.isClosed()) return new StoppedError("the client was closed before this call completed");
     if (this.#closing !== undefined) return null;

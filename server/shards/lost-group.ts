@@ -13,7 +13,7 @@ import type { GroupProbe, ShardsAccess } from "./access.js";
 /** A group gets this long to reply, which is enough for an election. */
 const REPLY_MS = 4000;
 const ADMIT_MS = 20_000;
-/** The verdicts of the map's node that say nothing about the group. */
+/** The error codes from the map's node that do not show whether it can reach the group. */
 const INCONCLUSIVE = ["BUSY", "ABORTED", "CLOSED", "STOPPED", "TIMEOUT"];
 
 export const MAP_IS_LOST =
@@ -30,6 +30,7 @@ export async function checkLost(
   call: CallOptions,
 ): Promise<string[]> {
   const { name, servers } = group;
+  // `reports` asks every group of the map that it is given, so give it a map with only this group.
   const alone = { ...state, config: { ...state.config, groups: [group] }, placements: [] };
   const asking = Promise.all([
     access.routes.controller().reports(alone, { ...call, timeoutMs: REPLY_MS }),
@@ -62,8 +63,8 @@ async function statusesOf(client: GroupProbe): Promise<NodeStatus[]> {
 }
 
 /**
- * Returns whether the cluster that has replied is the group. Without an identity, only its shards tell it from a wiped
- * one.
+ * Returns whether the cluster that has replied is the group. If the map has the group's identity, the connection has
+ * checked that already. Otherwise only its shards tell the group from a wiped cluster.
  */
 function isGroup({ member, shards }: GroupReport, { store, placements }: ShardMapState, group: ShardGroup): boolean {
   if (group.clusterIdentity !== undefined) return true;

@@ -70,7 +70,8 @@ export class StoreRoutes {
   }
 
   /**
-   * Creates the router of some clerks. `onRestored` gets a test for the keys whose leases a restored group has lost.
+   * Creates the router of some clerks. `onRestored` is called when a group has been restored from a backup. Its
+   * argument says whether a key was in that group, and so has lost its lease.
    */
   router(onRestored: (isLost: (key: string) => boolean) => void): CallRouter {
     return makeRouter({ ...this.#shardOptions(), onRestored, endsOf: (group) => this.open(group).ends(true) });

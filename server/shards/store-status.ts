@@ -17,11 +17,13 @@ export interface ShardFigures {
 export interface ShardStatus extends ShardFigures {
   readonly shard: number;
   readonly owner: string | null;
+  /** A number that grows with each move of the shard. */
   readonly epoch: number;
   /** The target of the move that has begun, or null. */
   readonly to: string | null;
   /** The group that the shard is moving to or should move to, or null if it is where it belongs. */
   readonly target: string | null;
+  /** The reason why the shard's move makes no progress, or null. */
   readonly problem: string | null;
   /** Whether the shard takes at least 10 calls a second, and over four times the mean of the other shards. */
   readonly isHot: boolean;
@@ -115,8 +117,8 @@ export function statusOf(
 }
 
 /**
- * A group remembers the epoch of a shard that has moved on. So a shard that it does not know has been lost, or this is
- * another group.
+ * Describes the shards that a group owns but lacks, or returns null. A group remembers even a shard that has moved
+ * away, with its epoch. So a missing shard means lost data, or another cluster at the group's addresses.
  */
 function lossOf(owned: readonly ShardStatus[], reports: readonly ShardReport[]): string | null {
   const epochs = new Map(reports.map(({ shard, epoch }) => [shard, epoch]));
