@@ -30,6 +30,7 @@ export interface OwnerFacts {
   readonly pid: number;
   /** The incarnation in node.json. */
   readonly incarnation: string;
+  /** Whether the owner is a `kvraft` command, and not an application. */
   readonly isCommand: boolean;
   readonly heapBytes: number;
   readonly limits: Readonly<Record<string, string>>;
@@ -56,7 +57,8 @@ export class SharedDirectory {
     const missing: string[] = [];
     for (let each = path; !existsSync(each) && each !== dirname(each); each = dirname(each)) missing.unshift(each);
     await makeDirectory(path, nodeDisk);
-    // If an application of root creates the dataDir itself, the store is root's.
+    // Under root, a new directory gets the owner of its parent. But if an application creates the dataDir itself, that
+    // directory stays root's.
     (isCommand ? missing : missing.slice(-1)).forEach(inheritOwner);
     // A deployment may point a symbolic link elsewhere, and the process may change its working directory.
     return new SharedDirectory(await fs.realpath(dirname(path)));

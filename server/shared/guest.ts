@@ -10,7 +10,10 @@ import type { Announcement } from "./directory.js";
 import { OWNER_SERVICE, SOCKET_CLUSTER_ID, type Link, type Sharing } from "./link.js";
 import { localSockets } from "./sockets.js";
 
-/** The kernel reports the death of the owner, and nothing can replace one that is only silent. So no timeout helps. */
+/**
+ * The connection has no timeouts. If the owner dies, the kernel closes the socket. If it is only silent, it still holds
+ * the directory's lock, so no other process could take over.
+ */
 const LIMITS = { handshakeMs: MAX_TIMEOUT_MS, idleMs: MAX_TIMEOUT_MS, pingMs: 10_000 };
 
 /**
@@ -30,6 +33,7 @@ export async function joinOwner(
   const end = connectTo({
     runtime,
     sockets: localSockets(addresses.prefix + owner.socket),
+    // The host and port are placeholders, because `localSockets` ignores them.
     host: "127.0.0.1",
     port: 1,
     as: "client",

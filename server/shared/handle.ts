@@ -95,7 +95,7 @@ function sharingOf({ node, limits, isCommand }: SharedOptions, directory: Shared
 async function untilOpen(participant: Participant): Promise<void> {
   const { runtime, isCommand } = participant.sharing;
   while (participant.link === undefined && participant.failure === undefined) {
-    // A command has a timeout to keep.
+    // A `kvraft` command waits less, because it has its own timeout.
     await Promise.race([participant.nextChange(), runtime.clock.sleep(isCommand ? OPEN_WAIT_MS / 4 : OPEN_WAIT_MS)]);
     if (!participant.isLoading) return;
   }

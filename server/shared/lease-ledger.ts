@@ -26,7 +26,10 @@ interface Moment {
 }
 
 interface Renewal extends Moment {
-  /** Set if no owner has seen a renewal: there was none from this moment to the end of that term. */
+  /**
+   * Set if no owner has ever seen a renewal of the lease. It is the last election term up to which the lease is known
+   * not to have been renewed since this moment.
+   */
   readonly idleThroughTerm?: number | undefined;
 }
 
@@ -135,7 +138,10 @@ export class LeaseLedger implements RenewalRecord {
   }
 }
 
-/** The TTL of a key is a lease too, but has its own rules for downtime. */
+/**
+ * Whether a process holds the lease and renews it. A key's TTL is a lease too (`isOwn`), but has its own rules for
+ * downtime, unless the key is that of a lock or job.
+ */
 function hasHolder(lease: Granted): boolean {
   return !lease.isOwn || [LOCKS, JOBS].some((prefix) => lease.keyFrom("")?.startsWith(prefix));
 }

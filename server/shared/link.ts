@@ -45,6 +45,7 @@ export interface Link {
   /** The services of the store, and those of its node. */
   readonly store: ClientEnd;
   readonly node: ClientEnd;
+  /** Present only if this process is the owner. */
   readonly readLocally?: LocalReads["answer"];
   /** Resolves when the link should be closed. An error means that this process has failed as the owner. */
   readonly ended: Promise<Error | undefined>;

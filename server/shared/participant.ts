@@ -36,9 +36,15 @@ const MIN_BACKOFF_MS = 4;
 const MAX_BACKOFF_MS = 80;
 /** A process that would be a poor owner leaves a free directory to the others for this long. */
 const RELUCTANCE_MS = 300;
-/** The same for a command that has handed over, and for a process that has failed as the owner. */
+/**
+ * A command that has handed over, and a process that has failed as the owner, leave a free directory alone for this
+ * long.
+ */
 const ABSTENTION_MS = 2000;
-/** The two locks of a killed owner are not released at the same instant. A holder that does not share outlasts this. */
+/**
+ * The two locks of a killed owner are not released at the same instant. So a process counts as having opened the store
+ * without `shared` only once it has held the log's lock alone for this long.
+ */
 const UNSHARED_MS = 200;
 /** The bounds of the backoff after an attempt that has failed. */
 const MIN_RETRY_MS = 50;
@@ -95,6 +101,7 @@ export class Participant {
   #unsharedSinceMs: number | undefined;
   /** A process offers its larger heap only once, because each change of owner stalls all calls. */
   #hasOfferedHeap = false;
+  /** Set while this process waits for the lock's holder to respond. It does not try the lock meanwhile. */
   #isProbing = false;
   #stop = new AbortController();
   #snapshotMs: number | undefined;
@@ -147,6 +154,7 @@ export class Participant {
       about: () => this.#about(),
       call: <R>(method: string, args: unknown, hint?: Parameters<ClientEnd["call"]>[2]): Promise<R | null> => {
         const { link, failure } = this;
+        // Only the owner's own link has `readLocally`.
         if (link?.readLocally !== undefined) return link[part].call<R>(method, args, hint);
         if (link !== undefined) return link[part].call<R>(method, args, hint).then(this.#onReply);
         // The client notes on each error whether its write may have been applied, so calls cannot share one.
@@ -274,7 +282,10 @@ export class Participant {
     return this.#hasOfferedHeap;
   }
 
-  /** Test and test-and-set, because two contenders for the lock may both give up. */
+  /**
+   * Takes the lock, but first checks that it is free (test and test-and-set), because two processes that try it at once
+   * may both give up.
+   */
   async #tryLock(signal: AbortSignal): Promise<DiskLock | undefined> {
     const { path } = this.sharing.directory;
     let lock: DiskLock | undefined;

@@ -35,7 +35,10 @@ export class Presence {
     this.#lock = lock;
   }
 
-  /** If not even the reserve has room for the announcement, the owner serves only its own process until there is. */
+  /**
+   * Announces the owner, and begins the checks. If the disk is so full that not even the reserved space holds the
+   * announcement, the owner serves only its own process until there is room.
+   */
   start(host: Host, signal: AbortSignal): Promise<void> {
     const first = this.#publish(host).catch((error: unknown) => {
       if (!isDiskFull(error)) throw error;
