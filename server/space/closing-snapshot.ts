@@ -31,8 +31,9 @@ export function isWorthSnapshot(log: LogSize, sizes: Sizes, timeoutMs = MAX_WAIT
 const canWriteWithin = (timeoutMs: number, sizes: Sizes): boolean => WRITE_FACTOR * loadNsOf(sizes) <= timeoutMs * 1e6;
 
 /**
- * Replaces the log with a snapshot if that is worth it, and trims the reserve. The snapshot is an ordinary one, so a
- * crash at any moment leaves either it or the log. @throws TimeoutError, AbortError, or what the snapshot throws
+ * Replaces the log with a snapshot if that is worth it, and trims the reserve of preallocated disk space. The snapshot
+ * is an ordinary one, so a crash at any moment leaves either it or the log. @throws TimeoutError, AbortError, or what
+ * the snapshot throws
  */
 export async function compactBeforeClose(
   keeper: SpaceKeeper,

@@ -39,6 +39,7 @@ export interface GateOptions extends Pick<KeeperOptions, "reserve" | "dir" | "cl
 /** A request with commands that add data. */
 interface Pending {
   readonly group: Group;
+  /** The positions of those commands in the request. */
   readonly indexes: readonly number[];
   readonly bytes: number;
   /** Whether it only has parts of arriving shards, which may use the space that is claimed for them. */
@@ -50,7 +51,7 @@ interface Pending {
 
 export class SpaceGate {
   readonly keeper: SpaceKeeper;
-  /** The RPC with which peers report their space. */
+  /** The RPC with which peers report their space: a `DiskSpace` state, or their room in bytes. */
   readonly service: Service;
   readonly #options: GateOptions;
   /** The peers that are short of space, by id. */
@@ -179,6 +180,7 @@ export class SpaceGate {
     return true;
   }
 
+  /** Decides on a write of `bytes`. An object is a refusal, with its reason. */
   #verdictOn(group: Group, bytes: number, heedsClaims = false): "admit" | "wait" | { why: string } {
     const { myid } = this.#options;
     const { keeper } = this;
@@ -214,6 +216,7 @@ export class SpaceGate {
     return id === this.#options.myid ? this.keeper.state : (this.#reports.get(id)?.state ?? "ok");
   }
 
+  /** Decides the waiting writes again, in their order. */
   #release(): void {
     const held = new Set<Group>();
     this.#waiting = this.#waiting.filter((write) => {

@@ -43,8 +43,9 @@ export class GroupSpace {
   readonly takesSnapshots: boolean;
   readonly replay: ReplayCheck;
   /**
-   * True while a compaction takes its own snapshot. It stays true if that throws, so that the next plain snapshot
-   * reports the error to its caller, or stops the group.
+   * True while a compaction takes its own snapshot, so that keeper.ts does not turn that "plain" snapshot into another
+   * compaction. It stays true if that throws, so that the next plain snapshot reports the error to its caller, or stops
+   * the group.
    */
   allowsPlainSnapshot = false;
   readonly #storage: DurableStorage;
@@ -138,8 +139,8 @@ export class GroupSpace {
   }
 
   /**
-   * Whether a snapshot may free `bytes`. After a delete it frees more than the log. With `isSure`, a log does not count
-   * as far as it has added to the state.
+   * Whether a snapshot may free `bytes`. After a delete it frees more than the log. With `isSure`, the growth of the
+   * state is subtracted, because the snapshot must hold it.
    */
   mayFree(bytes: number, isSure: boolean): boolean {
     const last = this.#last;
@@ -231,7 +232,10 @@ export class GroupSpace {
     this.#compactedIndex = this.#snapshotIndex;
   }
 
-  /** A segment can go only once the log has passed its highest index, truncated entries included. */
+  /**
+   * Logs no-op entries, because a segment can be deleted only once the log has passed its highest index, truncated
+   * entries included.
+   */
   #logNoops(count: number): void {
     const logNoop = (): Promise<unknown> => this.group.integrity.logNoop().catch(ignoreExpected);
     Promise.all(Array.from({ length: Math.min(count, MAX_NOOPS) }, logNoop)).catch(this.#report);

@@ -69,6 +69,7 @@ export interface KeeperOptions {
 
 export class SpaceKeeper {
   state: DiskSpace = "ok";
+  /** Whether space is not ample, so that a write is admitted only if the reserve covers it. */
   isTight = false;
   /** The largest write for which the last check could make room, if it failed to meet the demand. */
   largestWrite = Infinity;
@@ -241,7 +242,8 @@ export class SpaceKeeper {
     if (!this.isTight) return this.#follow(freeBytes === Infinity ? 0 : needed + 2 * margin);
     const wanted = WRITE_FACTOR * demand();
     let spare = await this.#fill(wanted);
-    // A node that is well may use one of its two margins, and one that was short must regain both.
+    // A node in the state "ok" stays there while it has one of its two margins left. A node that was short must regain
+    // both.
     if (this.state === "ok" && !this.#isBlocked() && spare >= wanted - margin) {
       this.largestWrite = Infinity;
       this.#compactEarly(freeBytes ?? Infinity, margin);
@@ -281,7 +283,7 @@ export class SpaceKeeper {
     }
     // The snapshots may have finished a repair, which has set more files aside.
     await giveUpKeptFiles();
-    // This comes last, because it restarts the transfer to a follower.
+    // Closing old snapshots comes last, because a follower that is receiving one must then start over.
     if (spare < wanted) {
       for (const group of this.groups) await group.closeSuperseded();
       spare = await this.#fill(wanted);
@@ -320,8 +322,8 @@ export class SpaceKeeper {
   }
 
   /**
-   * Fills the reserve for the snapshots, two margins and `extra`. Returns by how much it exceeds the first two, or
-   * falls short.
+   * Fills the reserve for the snapshots, two margins and `extra`. Returns the bytes that it has beyond the snapshots
+   * and the margins, which are negative if it falls short.
    */
   async #fill(extra: number): Promise<number> {
     const { reserve } = this.#options;
@@ -374,7 +376,8 @@ export class SpaceKeeper {
   #logFloor(): number {
     if (!this.isTight || this.#hasNoFloor) return 0;
     const needed = this.groups.reduce((sum, group) => sum + (group.isSaving ? 0 : group.neededBytes), 0);
-    // Kept files can go only after a comparison, which needs the log. Their space then serves the next snapshot.
+    // Files that a repair has kept may have to wait for a comparison of the replicas, which needs a log entry. Their
+    // space then serves the next snapshot.
     const kept = this.kept.reduce((sum, { expendableBytes }) => sum + expendableBytes, 0);
     return Math.max(0, needed + Math.ceil(marginOf(needed) / 4) - kept);
   }

@@ -16,7 +16,10 @@ import type { NodeStatus } from "../protocol/status.js";
 const MAX_LISTED = 10;
 /** Writes wait at most this long for a repair or a confirmation that would let files go, and are refused afterwards. */
 const MAX_WAIT_MS = 10_000;
-/** A comparison hashes the whole state on every node, so the requests for one back off exponentially. */
+/**
+ * A comparison of the replicas, which confirms a rebuild, hashes the whole state on every node, so the requests for one
+ * back off exponentially.
+ */
 const MIN_COMPARE_MS = 2000;
 const MAX_COMPARE_MS = 600_000;
 

@@ -2,8 +2,8 @@
 // delete.
 //
 // So a group also takes a snapshot once its files have been several times larger than its state and history for a few
-// seconds. That writes at most a third of what it frees, and cannot repeat by itself. The reserve then follows the
-// files (keeper.ts).
+// seconds. That writes at most a third of what it frees, and cannot repeat by itself. The reserve of preallocated disk
+// space then shrinks with the files (keeper.ts).
 //
 // For example, the files take 100 MB, and deletes leave 20 MB of state and history. The files are over four times as
 // large, so 5 s later a snapshot writes about 20 MB and frees 80 MB. With 30 MB left, the files would stay.

@@ -21,7 +21,10 @@ export interface LogSize {
   readonly commands: number;
 }
 
-/** A command may be a transaction of many writes, so the log is also divided by the mean size of a key. */
+/**
+ * Estimates the number of writes in the log. A command may be a transaction of many writes, so the count is at least
+ * the log's size divided by the mean size of a key with its value.
+ */
 function writesIn(log: LogSize, { keys, bytes }: Sizes): number {
   const itemBytes = keys === 0 ? 0 : bytes / keys - ITEM_BYTES;
   return Math.max(log.commands, log.bytes / (itemBytes + WRITE_OVERHEAD_BYTES));
