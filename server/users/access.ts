@@ -48,6 +48,7 @@ export class Access {
     command: (caller, op) =>
       op[0] === OpKind.grant ? this.#grantDenial(caller) : this.#denial(caller, op, touchedByWrite),
     question: (caller, query) => this.#denial(caller, query, touchedByQuery),
+    // The name "" is that of a caller with all permissions.
     writablePrefix: (name, key) =>
       name === "" ? "" : this.users.find(name)?.write.find((each) => key.startsWith(each)),
     operator: (caller) => {

@@ -14,7 +14,9 @@ const MAX_ADVISED = 8;
 /** Returns the folder of all locks or of all jobs, if the key belongs to one of them. */
 const rootOf = (key: string): string | undefined =>
   [LOCKS, JOBS].find((each) => key.startsWith(each) && key.lastIndexOf("/") >= each.length);
-/** The caller of a lock or job has named no key, and needs all the keys under that name. */
+/**
+ * Returns the prefix to grant for a key. A lock or job uses several keys in one folder, so it needs the whole folder.
+ */
 const prefixFor = (key: string): string => (rootOf(key) ? key.slice(0, key.lastIndexOf("/") + 1) : key);
 
 /** Returns the flag that adds those of `keys` which the `held` prefixes do not cover, or no words if there are none. */

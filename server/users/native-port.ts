@@ -22,8 +22,8 @@ export async function confirmUsers(users: UserStore, clock: Clock, signal: Abort
 }
 
 /**
- * Returns the users for the handshake. `followers` hears of each login that may be refused because they are not
- * current.
+ * Returns the users for the handshake. `followers`, which tracks the clients that poll the member list, hears of each
+ * login that may be refused because the users are not current.
  */
 export function usersOfPort(users: UserStore, followers: Followers): Users {
   return {

@@ -16,8 +16,8 @@ import type { ResolvedEtcdTls, ResolvedTls, TlsSetting } from "../config/tls-con
 
 const DAY_MS = 86_400_000;
 /**
- * A node warns this long before a certificate expires. A short-lived one is renewed late, so it must also be in its
- * last tenth.
+ * A node warns this long before a certificate expires. A short-lived certificate is renewed late, so the warning also
+ * waits for the last tenth of its lifetime.
  */
 const WARNING_MS = 14 * DAY_MS;
 const WARNING_FRACTION = 1 / 10;

@@ -41,7 +41,7 @@ export class Rotation {
   #examined: SigningKeys | undefined;
   #missing: Uint8Array | null = null;
   readonly #share: (keys: SigningKeys) => Promise<boolean>;
-  /** The secrets of which no shard group needs the previous one. */
+  /** The node's secrets at the time when all shard groups were found not to need the previous secret any more. */
   #shared: SigningKeys["secrets"] | undefined;
 
   /**
@@ -189,6 +189,7 @@ export class Rotation {
     return this.#parts.keyring.signingKeys(this.#parts.users?.retiredKeys);
   }
 
+  /** Returns the sealed signing keys that the system group has yet to store, or null if it has all. */
   #missingRecord(): Uint8Array | null {
     const keys = this.#signingKeys();
     if (keys !== this.#examined) this.#missing = keys.missingRecord();

@@ -126,6 +126,7 @@ export class SystemState extends UserStore {
    * to four more.
    */
   override snapshot(): Uint8Array[] {
+    // Chunks are identified by position, so an empty chunk is left out only if all later ones are too.
     const removed = this.removed.length === 0 ? [] : [encode(this.removed)];
     const retired = this.retiredKeys.length === 0 && removed.length === 0 ? [] : [encode(this.retiredKeys)];
     const mapAcks = this.#mapAcks.size === 0 && retired.length === 0 ? [] : [encode([...this.#mapAcks])];

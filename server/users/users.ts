@@ -21,7 +21,7 @@ export const MAX_PREFIX_LENGTH = 1024;
 const VERIFIER_BYTES = 32;
 export const USER_NAME = /^(?!\d+$)[\w.@-]{1,64}$/;
 
-/** The kinds in between belong to `SystemState`. */
+/** The kinds 3 to 6 belong to `SystemState`. */
 const OpKind = { set: 1, remove: 2, retireKeys: 7, alignRemoved: 8 } as const;
 
 /** A change to the users. This tuple is stored in the log, so its layout must not change. */
@@ -287,6 +287,7 @@ export function describeFailure([kind, given]: UserCommand): string {
 /** Validates a command before a node proposes it. */
 export function isUserCommand(command: unknown): boolean {
   if (!Array.isArray(command)) return false;
+  // The names fit `set`. In `retireKeys`, `name` is the record. In `alignRemoved`, `name` and `role` are the two lists.
   const [kind, name, role, read, write, verifier, details] = command as unknown[];
   if (kind === OpKind.retireKeys) return command.length === 2 && isSealedRecord(name);
   if (kind === OpKind.alignRemoved) return command.length === 3 && [name, role].every(areNames);
