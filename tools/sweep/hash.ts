@@ -1,7 +1,7 @@
 import { crc32 } from "node:zlib";
 
-// States and entries can be megabytes, and the oracles hash each several times. Native code is faster at that than a
-// loop.
+// States and entries can be megabytes, and the simulation's invariant checkers hash each several times. Native code is
+// faster at that than a loop.
 
 export function hashBytes(bytes: Uint8Array): number {
   return crc32(bytes);

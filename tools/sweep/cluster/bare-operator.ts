@@ -32,8 +32,14 @@ export class BareOperator implements Operator, ClusterObserver {
   #destroyed: DesiredMember | null = null;
   /** The highest index at which any server has stored members. */
   #lastChangeIndex = 0;
-  /** The members at the highest commit index that any server has reported. A restarted server has forgotten its own. */
+  /**
+   * The members at the highest commit index that any server has reported. They are kept here because a restarted server
+   * has forgotten its commit index.
+   */
   #committed: { readonly index: number; readonly members: readonly Member[] } = { index: 0, members: [] };
+  /**
+   * The number of incarnations (a server on one disk) so far. The invariant checkers can track only a limited number.
+   */
   #incarnations: number;
   #isOver = false;
 
@@ -71,7 +77,7 @@ export class BareOperator implements Operator, ClusterObserver {
 
   // ---- changes ------------------------------------------------------------------------------------------------------
 
-  /** Makes a change as soon as that is safe, unless the chaos phase ends first. */
+  /** Makes a change as soon as that is safe, unless the chaos phase (the part of the run with faults) ends first. */
   #request(change: MemberChange): void {
     if (!this.#isOver && !this.#attempt(change)) this.#sim.clock.setTimeout(() => this.#request(change), LOOK_MS);
   }
@@ -245,7 +251,10 @@ function memberOf({ number, incarnation, isJoining }: KvMachine, isVoter: boolea
   return { id: number, incarnation, address: serverName(number), isVoter, hasJoined: isJoining };
 }
 
-/** The bootstrapped list names no incarnations. */
+/**
+ * Whether both are the same server on the same disk. In a cluster's first list the incarnation is "", which matches
+ * only a server that has not joined later.
+ */
 function isSameDisk(own: Member, wanted: DesiredMember): boolean {
   return own.id === wanted.id && (own.incarnation === "" ? !wanted.hasJoined : own.incarnation === wanted.incarnation);
 }

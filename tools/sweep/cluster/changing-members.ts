@@ -16,6 +16,7 @@ export interface Identified {
   readonly host: Host;
   readonly boot: number;
   readonly incarnation: string;
+  /** How often the disk has been replaced. */
   readonly wipes: number;
   readonly isJoining: boolean;
 }
@@ -51,7 +52,7 @@ export function reconcile({ clock, me }: Process, kv: KVServer, { desiredAt, onE
   const reconciler = new Reconciler({
     log: kv.raft,
     clock,
-    // The members change only after the upgrade, because the oracle of upgrades follows the first members alone.
+    // The members change only after the upgrade, because the check in upgrades.ts tracks only the initial members.
     desired: () => (kv.versions.cluster >= CLUSTER_VERSION ? desiredAt(me) : null),
     electionTimeoutMs: resolveReplicaConfig(plan.raft).electionTimeoutMinMs,
     onError: (error) => onError(me, error),

@@ -30,6 +30,7 @@ export type Watch = <Q extends RequestMessage, A extends Message, S extends Repl
 /** The engine-specific part of a sweep. Everything else is shared by the engines. */
 export interface SweepEngine {
   makeLog(options: LogOptions, watch: Watch): ReplicatedLog;
+  /** `first` is the number of servers that begin the cluster. */
   makeOracle(servers: number, fail: (rule: Invariant, message: string) => void, first: number): ClusterObserver;
   /** Creates the counter of rare states, both engine-specific and shared ones. */
   makeCoverage(plan: Plan): Coverage;

@@ -13,7 +13,8 @@ const POLL_MS = 20;
  */
 export function hideLeader(sim: SimulatedCluster): void {
   const { clock, core, program } = sim;
-  // Changes of members may have left no other healed node that could forward the calls.
+  // `core` lists the servers that are healed when the faults end. Changes of members may have left only one, and then
+  // no node could forward the calls.
   if (core.servers.length < 2) return;
   let cut: Link[] = [];
   const follow = (): void => {

@@ -11,6 +11,7 @@ type Hook = Extract<Fault, { kind: "hook" }>;
 interface Armed {
   readonly number: number;
   readonly fault: Hook;
+  /** The hook fires when its point has been reached this many more times. */
   left: number;
 }
 
@@ -29,6 +30,7 @@ export class HookWatch {
   readonly #sim: SimulatedCluster;
   readonly #strike: (number: number, fault: Hook, machine: KvMachine) => void;
   readonly #armed = new Map<HookName, Armed[]>();
+  /** The term that each server leads, or 0. */
   readonly #leads = new Map<number, number>();
   readonly #reaches = new Map<number, Reach>();
 
@@ -139,10 +141,12 @@ export class HookWatch {
 
   #fire(number: number, fault: Hook, server: number): void {
     const machine = this.#sim.cluster.machine(server);
+    // The leader's requests in flight are dropped, so that the append reaches no further follower.
     if (fault.hook === "appendReached") machine.host.recall();
     const isOnDisk = fault.hook === "snapshot" || fault.hook === "write";
     if (!isOnDisk || fault.count === 0) return this.#strike(number, fault, machine);
     const { boot } = machine;
+    // For these hooks, `count` is the number of disk operations before the crash.
     machine.disk.endLifeAfter(fault.count, "killProcess", () => {
       if (machine.boot === boot) this.#strike(number, fault, machine);
     });

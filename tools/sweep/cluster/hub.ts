@@ -19,6 +19,7 @@ const TYPES: readonly ClusterEventType[] = [
  * observers. Counting is all that `emit` costs then.
  */
 export class Hub {
+  /** The number of the latest event. */
   seq = 0;
   readonly #clock: Clock;
   readonly #listeners = new Map<ClusterEventType, Listener[]>();

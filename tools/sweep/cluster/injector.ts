@@ -199,6 +199,7 @@ function isolateLeader({ way, clients }: FaultOf<"isolateLeader">, targets: Targ
 /** Returns the links between each client and the servers outside its side of the partition. */
 function sidesOf({ groups, clients }: FaultOf<"partition">, targets: Targets): NetLink[] {
   return clients.flatMap((side, client) => {
+    // `side` is an index into `groups`. A negative one means that the client reaches all servers.
     const away = side < 0 ? [] : groups.filter((_, i) => i !== side).flat();
     return away.flatMap((server) => targets.clientLinks(client, targets.machines[server] as Machine));
   });

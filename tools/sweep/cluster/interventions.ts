@@ -52,7 +52,10 @@ export class Interventions {
     return intervention;
   }
 
-  /** Ends the chaos phase: restores the links' usual speed, and starts no more open-ended faults. */
+  /**
+   * Ends the chaos phase, the part of the run with faults: restores the links' usual speed, and starts no more
+   * open-ended faults.
+   */
   stop(): void {
     this.#isOver = true;
     for (const link of [...this.#slow.keys()]) this.#setSpeed(link, null);

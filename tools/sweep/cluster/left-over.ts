@@ -12,7 +12,10 @@ const SPARE_BYTES = 1000;
 const CONTROL_BYTES = 60;
 /** The approximate log size of a worker's transaction. */
 const TRANSACTION_BYTES = 300;
-/** A write of a scale load takes about this much. A clerk may send all of them in one entry. */
+/**
+ * A write of a scale load (a bulk workload, see plan/scale.ts) takes about this much. A clerk may send all of them in
+ * one entry.
+ */
 const WRITE_BYTES = 30;
 
 /** The leak check: describes a resource that is still held although all clients are done, or returns null. */
@@ -71,7 +74,8 @@ function mostLogBytes(plan: Plan, snapshotBytes: number): number {
   const largest = Math.max(most, ...clients.flatMap(({ operations }) => operations.map(({ bytes = 0 }) => bytes)));
   // A node's log grows by the size of the last snapshot before the next one begins, and further while that is taken.
   const part = nodes === true ? 2 : 1.5;
-  // The same amount is retained for a lagging server, which may then keep most of it until more writes arrive.
+  // Up to a snapshot's size of entries is retained for a lagging server. Most of them may stay until more writes
+  // arrive.
   const behind = faults.length > 0 ? snapshotBytes : 0;
   return part * Math.max(kv.maxRaftState, snapshotBytes) + behind + 2 * largest + SPARE_BYTES;
 }

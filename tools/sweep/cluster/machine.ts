@@ -53,7 +53,10 @@ export interface MachineContext extends MembersContext {
   readonly network: LinkNetwork;
   /** The program to run, or null for the bare key/value server. */
   readonly program: Program | null;
-  /** When the first server began to apply each entry, in a plan whose entries pause. */
+  /**
+   * When the first server began to apply each entry, by index. It is filled only if the plan applies entries in slices
+   * (`applySlice`).
+   */
   readonly begunAtMs: Map<number, number>;
   /** Starts the bare server in place of `startKVServer`. */
   readonly startServer?: ((options: KVServerOptions, machine: KvMachine) => KVServer) | undefined;
@@ -356,6 +359,7 @@ export class KvMachine extends Machine {
         stepped: (input, effects, state: ReplicaState) => {
           if (this.boot !== boot) return;
           const seq = hub.next();
+          // Mixes the term and the commit index into the hash by which runs are compared for determinism.
           runtime.note(state.term * 4096 + state.commitIndex);
           if (stepped.length === 0) return;
           const event = { type: steps, seq, atMs: clock.now(), server, input, effects, state };
@@ -431,8 +435,8 @@ export class KvMachine extends Machine {
           if (taking === begun) taking = null;
           if (this.boot === boot) hub.emit("snapshotTaken", { server, index: at, bytes, stateBytes, isWhole });
         });
-        // The reference for `isWhole` cannot wait, because a node's free space decides how much history a snapshot
-        // gets.
+        // `isWhole` compares the snapshot with a second one. On a whole node the second is taken at once, because the
+        // free disk space, which may change, decides how much history a snapshot gets.
         if (plan.nodes === true && stateBytes !== undefined) begun.beforeChange();
         taking = begun;
         return begun;

@@ -22,6 +22,7 @@ export class Nemesis {
   readonly #hooks: HookWatch;
   readonly #active = new Map<number, { readonly fault: Fault; readonly end: () => void }>();
   #isOver = false;
+  /** The number of faults injected beyond the plan's. They are numbered after those. */
   #extra = 0;
 
   constructor(sim: SimulatedCluster) {

@@ -40,8 +40,8 @@ function connectOperator(sim: OperatedCluster, program: Program): MemberCommands
 }
 
 /**
- * Runs the `member replace` that a waiting node logs. Even in a plan with fixed members, a node waits if it was
- * replaced before, and a crash has ended its next start with `replaceLostData` too early.
+ * Runs the `member replace` that a waiting node logs. A node can wait to be added even in a plan with fixed members.
+ * That happens if it was replaced before, and then crashes early in its next start with `replaceLostData`.
  */
 export async function replaceWaitingNode(sim: OperatedCluster, program: Program, server: number): Promise<void> {
   const commands = connectOperator(sim, program);
@@ -87,7 +87,10 @@ export class NodeOperator implements Operator {
     return null;
   }
 
-  /** A node that loses files asks for its own replacement, which plans without changes cover. */
+  /**
+   * Permits no loss of files. A node that loses files asks for its own replacement, and the plans with fixed members
+   * test that.
+   */
   permitLoss(): boolean {
     return false;
   }

@@ -45,8 +45,8 @@ export interface Operator {
 }
 
 /**
- * Gives the final members the fates that the plan has for their machines, as long as a majority of the voters stays
- * healed.
+ * Decides which of the final members are healed. A member stays faulty if the plan lists its machine in `others`, as
+ * long as a majority of the voters is healed.
  */
 export function finalCore(members: readonly Member[], planned: CorePlan): CorePlan {
   let spare = (members.filter(({ isVoter }) => isVoter).length - 1) >> 1;

@@ -73,6 +73,7 @@ export interface ProgramWatch {
   storage(inner: Storage, durable: DurableStorage | null): Storage;
   state<E, R>(inner: Replicated<E, R>): Replicated<E, R>;
   engine(make: MakeLog): MakeLog;
+  /** Reports the key/value server once it has started. */
   begun(kv: KVServer | null): void;
   failed(error: Error): void;
   /** The server has learned that it is no member any more, and exits. */

@@ -133,12 +133,16 @@ export class SimulatedCluster implements ClusterState {
     return statuses.every((status) => status?.appliedIndex === commitIndex && status?.commitIndex === commitIndex);
   }
 
-  /** Notes that a piece of the planned work is done. A run must have only finitely many. */
+  /**
+   * Notes that a piece of the planned work is done. In a slow plan that extends the liveness bound, so a run must call
+   * it only finitely often.
+   */
   readonly onProgress = (): void => void (this.#progressAtMs = this.clock.now());
 
   /**
-   * Starts the liveness bound, and returns a function that ends it. In a slow plan it counts from the latest progress,
-   * or from `oldestCallAtMs` if that is earlier. `onLate` gets the beginning of a message.
+   * Starts the liveness bound, and returns a function that ends it. In a slow plan (one with lasting slow disks or
+   * links) it counts from the latest progress, or from `oldestCallAtMs` if that is earlier. `onLate` gets the beginning
+   * of a message.
    */
   boundLiveness(onLate: (late: string) => void, oldestCallAtMs = (): number => Infinity): () => void {
     const { clock, plan } = this;
@@ -239,6 +243,7 @@ export class SimulatedCluster implements ClusterState {
         continue;
       }
       machine.start();
+      // A deaf server keeps only its outgoing links, and a mute one only its incoming links.
       cluster.cut(cluster.linksOf(server).filter(([from]) => fate !== (from === server ? "deaf" : "mute")));
     }
   }

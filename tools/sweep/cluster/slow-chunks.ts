@@ -6,6 +6,7 @@ import { joinChunks, SnapshotChunks, type Replicated } from "../../../service/in
 import type { Computer } from "../../../sim/internal.js";
 import { hashBytes } from "../hash.js";
 
+/** The simulated processor, or null if work takes no time. `code(n)` spends the time to encode or decode n bytes. */
 type Worker = Pick<Computer, "code"> | null;
 type State = Pick<Replicated<never, unknown>, "snapshot">;
 
@@ -26,7 +27,7 @@ export class Taking implements Iterable<Uint8Array> {
     this.#onTaken = onTaken;
   }
 
-  /** The state is about to change. */
+  /** Call this before the state changes. The first call hashes the state, for the comparison with the chunks. */
   beforeChange(): void {
     this.#hash ??= hashBytes(concatBytes(joinChunks(this.#state.snapshot())));
   }

@@ -58,6 +58,7 @@ export class Upgrades implements ClusterObserver {
   applied({ server, index, entry }: ClusterEventOf<"applied">): void {
     if (index <= this.#lastApplied) return;
     this.#lastApplied = index;
+    // A rules entry with four fields carries the cluster version.
     if (entry[0] === EntryKind.rules && entry.length === 4) {
       this.#version = entry[TaggedRulesEntryAt.clusterVersion];
       // A server that has been removed no longer holds the version back.

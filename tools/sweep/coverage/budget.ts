@@ -53,6 +53,7 @@ export class Budget implements ClusterObserver {
   #healedAtMs = Infinity;
   /** The time since which a client has been waiting for the first reply after the chaos phase. */
   #waitsSinceMs = Infinity;
+  /** Whether a call has been answered since the chaos phase ended. */
   #hasHealed = false;
   /** For each server, when its clock runs again after a backward jump. That fault can outlast the chaos phase. */
   readonly #stalledUntilMs = new Map<number, number>();
@@ -138,7 +139,7 @@ export class Budget implements ClusterObserver {
       this.#fail("slowest", `one took ${Math.round(this.#slowestMs)} ms`);
     }
     const heartbeats = (2 * (servers - 1) * nowMs) / (raft.heartbeatMs ?? Infinity);
-    // Like heartbeats, these grow with time and not with the operations.
+    // The messages with which calls look for the first leader are not counted either. Like heartbeats, they grow with time and not with the operations.
     const searches = (2 * servers * this.#searchedMs) / SEARCH_MS;
     const messages = (this.#traffic.messages - heartbeats - searches) / Math.max(1, this.#answers);
     if (messages > (limits.messagesPerOperation ?? Infinity)) {

@@ -14,9 +14,10 @@ interface Seen {
   isOn: boolean;
   role: string;
   term: number;
-  /** The last term in which this boot has led. */
+  /** The last term in which the server has led since its last start. */
   led: number;
   writesInFlight: number;
+  /** The last index of the latest write of entries. It is an index, not a count. */
   entriesInFlight: number;
   snapshotIndex: number;
   /** The number of committed voters, the generation of the latest members, and whether those are uncommitted. */
@@ -176,7 +177,7 @@ export class Coverage implements ClusterObserver {
 
   #requested(index: number, entry: Batch<unknown>, answers: Results): void {
     if (answers === null) return this.mark("sessionExpired");
-    // All other answers of the store are numbers.
+    // An answer in bytes counts as a refusal, because the answer to a plain successful write is a number.
     if (answers.some((answer) => answer instanceof Uint8Array)) this.mark("refused");
     const [, session, , firstSeq] = entry;
     const key = session * 8192 + firstSeq;

@@ -26,6 +26,7 @@ interface Acceptor {
   readonly votes: Map<number, Vote>;
   /** Its own votes up to here are durable. */
   durableTo: number;
+  /** The server from which it fetches chosen values, or null. */
   learnFrom: number | null;
   /** The snapshot that is arriving. */
   incoming: object | null;
@@ -41,6 +42,7 @@ const newAcceptor = (): Acceptor => ({
   incoming: null,
 });
 
+/** Returns the promised ballot that a write stores, or 0. */
 const promiseIn = ({ head }: StorageWrite): number => (head?.[0] as number | undefined) ?? 0;
 
 /** Counts the rare states of Paxos too. */

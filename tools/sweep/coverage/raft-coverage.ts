@@ -33,7 +33,7 @@ const newLog = (): Log => ({
 /** Counts the rare states of Raft too. */
 export class RaftCoverage extends Coverage {
   readonly #logs: Log[];
-  /** The candidates of each term. */
+  /** The latest candidate of each term. */
   readonly #candidates = new Map<number, number>();
 
   constructor(plan: Plan) {
@@ -149,6 +149,7 @@ export class RaftCoverage extends Coverage {
     this.effectMarks(effects, input, state.config.leaseReads);
     for (const effect of effects) {
       if (effect.type === "persist") {
+        // `isForeign` means that the snapshot came from another server.
         if (effect.snapshot !== null) this.mark(effect.isForeign ? "snapshotReplacedLog" : "snapshotTaken");
         if (effect.firstIndex > 0) this.#truncationMarks(log, effect.firstIndex, effect.rows.map(entryOf));
       } else if (effect.type === "commit") {
@@ -175,7 +176,7 @@ export class RaftCoverage extends Coverage {
     if (log.committedIn === term) return;
     log.committedIn = term;
     const first = log.terms[log.commitIndex + 1];
-    // The first is the no-op of this term where nothing was left to commit.
+    // If earlier terms left nothing to commit, the first newly committed entry is this term's no-op.
     if (first !== undefined && first !== term) this.mark("commitOfOldTerm");
   }
 

@@ -1,6 +1,6 @@
 // The canary is a key that steps/divergence.ts makes some replicas store wrongly. This class checks that no rebuild or
 // shard move destroys its last right copy. No checked client reads the key, because a wrong replica serves what it has
-// until a comparison finds it.
+// until a comparison of the replicas' hashes finds it.
 //
 // A fleet is a simulated run with several clusters and an operator; a `Site` is one of its clusters. A `Service` is one
 // node.
@@ -11,9 +11,13 @@ import { nameOf, type Service, type Site } from "./inventory.js";
 
 export class Canary {
   readonly key: string;
+  /** The value that the client has written. A wrong replica stores "wrong" instead. */
   readonly right: string;
   readonly shard: number | null;
-  /** The group to which the shard is to move, unless a fault may make a running voter unreachable meanwhile. */
+  /**
+   * The group to which the key's shard is to move. It stays unset, so that the move is not checked, if a fault may make
+   * a running voter unreachable meanwhile.
+   */
   target: Site | undefined;
   readonly #fleet: Fleet;
   readonly #site: Site;

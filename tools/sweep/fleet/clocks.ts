@@ -10,6 +10,7 @@ import { foldersOf } from "./verdict.js";
 const LASTING_TTL_MS = 10 * MAX_CLOCK_ERROR_MS;
 
 const lastingKeysOf = (store: Store): string[] => foldersOf(store, "lasting").map((folder) => `${folder}/key`);
+/** A cluster that `isHeld` is pinned to cluster version 2, so its store is exempt from these checks. */
 const hasDeadlines = ({ sites }: Store): boolean => sites.every(({ isHeld }) => !isHeld);
 
 export class FleetClocks {
@@ -70,6 +71,7 @@ export class FleetClocks {
   #viewOf(store: Store): CheckedStore {
     const fleet = this.#fleet;
     const { clock, pool } = fleet;
+    // The voters that are not alone in their cluster.
     const outvoted = store.sites.flatMap(({ voters }) => (voters.length > 1 ? voters : []));
     const minority = outvoted[this.#plan.machine % outvoted.length];
     return {

@@ -55,8 +55,8 @@ export class Corrupter {
     const blockBytes = kind === "flipped bit" || kind === "unreadable sector" ? 1 : pick(random, BLOCK_BYTES);
     const position = blockBytes * Math.floor(random.int(0, limit - 1) / blockBytes);
     const right = disk.peek(path).subarray(position, Math.min(position + blockBytes, limit));
-    // A temporary file keeps its damage when it gets its name. A new file of the same name may have the wrong bytes by
-    // right.
+    // The damage is tracked by inode, because a temporary file keeps it when it is renamed. A new file of the same name
+    // may legitimately hold the same bytes.
     const inode = disk.inodeOf(path);
     const existing = (): string[] => this.#paths().filter((each) => disk.inodeOf(each) === inode);
     if (kind === "unreadable sector") {
@@ -102,7 +102,8 @@ export class Corrupter {
 
   /**
    * Returns how many of a file's bytes may be damaged. That leaves out the last records of the log, as the manual does.
-   * Until a later record or a seal is durable, damage there looks like a write that a power loss has torn.
+   * Until a later record or a seal (a record that vouches for the earlier ones) is durable, damage there looks like a
+   * write that a power loss has torn.
    */
   #limitOf(path: string): number {
     const { dir: directory, base: name } = posix.parse(path);

@@ -18,6 +18,7 @@ export function startFleetDns(fleet: Fleet, dns: DnsPlan): void {
   if (outage === undefined) return;
   clock.setTimeout(() => {
     fleet.note(`fault for ${outage.forMs} ms: DNS ${outage.fails ? "fails" : "answers"} after ${outage.delayMs} ms`);
+    // `calmAtMs` is the time at which the last fault ends.
     fleet.calmAtMs = Math.max(fleet.calmAtMs, clock.now() + dnsDelayMs({ lookupMs, outage }, 0));
   }, outage.atMs);
 }

@@ -44,7 +44,7 @@ export class StepFaults {
     }
   }
 
-  /** Injects a fault into a cluster, its joiners included. It lasts until the caller ends it. */
+  /** Injects a fault into a cluster, including the nodes that wait to join it. It lasts until the caller ends it. */
   inject(fault: Fault, random: Random, site: Site): Pick<ActiveFault, "end"> {
     const { clock, pool, operatorHost } = this.#fleet;
     const services = [...site.members, ...site.joiners];
@@ -90,6 +90,7 @@ export class StepFaults {
       case "transfer":
         (targets.leader() as FleetMachine | null)?.node?.transferLeadership(group).catch(ignore);
         return { end: ignore };
+      // A fleet's plan has none of these three kinds.
       case "hook":
       case "lost":
       case "stepDown":

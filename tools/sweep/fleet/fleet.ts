@@ -68,10 +68,13 @@ export class Fleet {
   calmAtMs = 0;
   /** The time at which the last failing DNS lookup ends. Like a stopped node, it explains failed commands. */
   lookupFailsAtMs = -Infinity;
-  /** The time that each sync takes in addition by now. */
+  /** The extra time that each disk sync takes, once `slowDown` has been called. */
   slowSyncMs = 0;
   #stoppedAtMs = -Infinity;
-  /** When a replica last learned that it is wrong. It then recalls its reads, which fails the backups that it sends. */
+  /**
+   * When a replica last learned that it is wrong. It then withdraws ("recalls") what it has served, so a backup that it
+   * is sending fails.
+   */
   #recalledAtMs = -Infinity;
   #break: () => void = () => {};
   #hosts = 0;
@@ -216,7 +219,8 @@ export class Fleet {
     const what = `"${name}" on ${site.name}`;
     let state = "it has reported nothing";
     const attempt = async (signal: AbortSignal, onStep: () => void): Promise<T> => {
-      // A new client needs the address of a present member, and the replacement of the only one may have finished.
+      // A new client needs the address of a present member. If an earlier attempt has replaced the only member, its
+      // successor is still listed among the joiners.
       const haveLeft = site.members.every((member) => member.isRemoved && this.pool.machineOf(member).node === null);
       const successors = haveLeft ? Array.from(site.joiners, ({ address }) => textOf(address)) : [];
       const client = this.connect(site, { secret, nodes: [...site.addresses, ...successors] });

@@ -21,6 +21,7 @@ const DNS_BOUNDS = { withinMs: 15_000, deadNameMs: 5000, mayStaySlow: false };
 export function generateFleetPlan(seed: number, engine: EngineName = "raft"): FleetPlan {
   const root = forkRandom(new SeededRandom(seed), "fleet");
   const random = forkRandom(root, "stores");
+  // The probability that a cluster is held.
   const holdRate = pick(random, [0, 0, 0, 0.6]);
   const isSharded = chance(random, 0.45);
   const stores = [isSharded ? generateShardedStore(random, holdRate) : generateStore(random, holdRate)];
@@ -37,7 +38,7 @@ export function generateFleetPlan(seed: number, engine: EngineName = "raft"): Fl
     electionTimeout: pick(random, [500, 1000, 1000]),
     maxRaftState: pick(random, [2000, 2000, LARGE_LOG_BYTES]),
     verifyInterval: pick(forkRandom(root, "verify"), [1000, 3000, 8000]),
-    // Loss comes as a fault only, because TCP turns it into delays that are close to an election timeout.
+    // Packets are lost only during a fault, because TCP turns it into delays that are close to an election timeout.
     network: { ...generateNetwork(forkRandom(root, "network")), loss: 0, slow: 0 },
     disk: { ...generateDisk(forkRandom(root, "disk")), slowRate: 0 },
     stores,

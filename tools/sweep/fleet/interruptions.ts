@@ -34,6 +34,7 @@ export class Interruptions {
     for (let count = 0; ; count++) {
       const interrupt = new AbortController();
       const delayMs = random.int(0, pick(random, SCALES_MS));
+      // The number of the attempt's steps after which the interruption's timer starts. 0 starts it at once.
       let stepsLeft = count < MAX_INTERRUPTIONS && chance(random, RATE) ? pick(random, [0, 0, 1, 1, 2, 3]) : Infinity;
       const onStep = (): void => {
         if (stepsLeft-- === 0) this.#clock.setTimeout(() => interrupt.abort(), delayMs);

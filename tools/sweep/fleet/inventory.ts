@@ -27,7 +27,8 @@ export interface Service {
   /** Whether the operator has removed some of the node's files, so that it may exit with advice. */
   hasLostData: boolean;
   /**
-   * Whether an earlier directory of the node has returned. The node exits if no majority confirms that at its start.
+   * Whether an earlier directory of the node has returned. The node exits at its start if no majority confirms that it
+   * may use the directory.
    */
   mayBeOutdated?: boolean;
 }
@@ -81,6 +82,7 @@ export class Site {
 /** A user other than the programs' own. */
 export interface Guest {
   readonly secret: string;
+  /** The key prefixes that the user may write. */
   readonly write: readonly string[];
 }
 
@@ -112,10 +114,14 @@ export class Store {
   restores = 0;
   /** For each shard that was lost with its group, when it had an owner again. */
   readonly lostUntilMs = new Map<number, number>();
-  /** Whether a step has made replicas differ. Until then, a comparison that says so is a false alarm. */
+  /** Whether a step has made replicas differ. Until then, a node's report that replicas differ is a false alarm. */
   mayDiverge = false;
-  /** Whether a step has filled disks. Writes may have been refused since, and snapshots may lack the history. */
+  /**
+   * Whether a step has filled disks. Writes may have been refused since, and snapshots may lack the history of changes
+   * that watches read.
+   */
   hasFullDisks = false;
+  /** The steps and circumstances that have touched this store, for the coverage report. */
   readonly features = new Set<Feature>();
 
   constructor(name: string, plan: StorePlan) {

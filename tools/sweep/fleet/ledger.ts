@@ -16,6 +16,7 @@ export class Ledger {
   readonly #writes = new Map<string, Write[]>();
   /** The highest fencing token that a program has got. */
   highestToken = 0;
+  /** All fencing tokens of the store's lock that programs have got. */
   readonly tokens = new Set<number>();
 
   get keys(): string[] {

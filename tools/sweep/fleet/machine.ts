@@ -72,7 +72,7 @@ export class FleetMachine extends Machine {
     this.crash(power);
   }
 
-  /** Moves the running node's directory away. It returns before the next start at the latest. */
+  /** Moves the running node's directory away. `moveFilesBack` restores it, and so does a crash. */
   moveFilesAway(): void {
     this.#context.onStop();
     this.#moveBack = this.disk[Internal.moveAway](directoryOf(this.service as Service));
@@ -165,7 +165,10 @@ export class FleetMachine extends Machine {
     this.#startSoon();
   }
 
-  /** Half of the removed nodes are prepared to be added again, as the message advises. The rest keep their data. */
+  /**
+   * Handles the exit of a removed node. Half of these nodes are wiped and restarted with `join`, as the exit message
+   * advises. The rest keep their data.
+   */
   #onRemoved(service: Service, reason: string): void {
     this.#context.note(`${nameOf(service)} exits: ${reason}`);
     if (!service.isRemoved) return this.#context.fail("noExit", `${nameOf(service)} has exited: ${reason}`);

@@ -99,6 +99,7 @@ export class Operator {
     if (sites.length === 0) return fleet.note(`step ${kind} fits no cluster`);
     const random = forkRandom(fleet.runtime.random, `step ${choices}`);
     const site = pick(random, sites);
+    // The clusters that the step's faults may hit. The step can change this list while it runs.
     const involved = [site];
     const aims = forkRandom(random, "faults");
     fleet.note(`step ${kind} on ${site.name}`);

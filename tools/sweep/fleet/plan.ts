@@ -22,7 +22,10 @@ import { STEP_KINDS } from "./features.js";
 /** The servers in a step's faults are numbered below this. The run maps them to the machines that the step concerns. */
 export const FAULT_SERVERS = 4;
 
-/** Lost files are a step here, and the other two kinds need hooks into the engine. */
+/**
+ * The kinds of fault that a step can have. `lost` (lost files) is a step of its own here, and `hook` and `stepDown`
+ * need access to the consensus engine.
+ */
 export const FLEET_FAULTS = FAULT_KINDS.filter((kind) => !["lost", "hook", "stepDown"].includes(kind));
 
 const cluster = allOf({
@@ -65,7 +68,7 @@ const step = allOf({
   pauseMs: ms,
   /** If true, the next step does not wait for this one, unless both need the same cluster. */
   overlaps: boolean,
-  /** Their times count from the start of the step. */
+  /** The faults during the step. Their times count from its start. */
   faults: listOf(fault, "faults"),
 });
 export type StepPlan = Of<typeof step>;

@@ -15,7 +15,7 @@ export class Pool {
   readonly machines: readonly FleetMachine[];
   /**
    * The machines that no cluster needs, the most recently returned one last. They may still run a retired node, or a
-   * trial.
+   * trial restore of a backup.
    */
   readonly free: FleetMachine[];
   #directories = 0;

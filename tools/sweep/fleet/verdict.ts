@@ -58,8 +58,8 @@ export function comparisonProblem(fleet: Fleet, site: Site): string | null {
 }
 
 /**
- * Checks that no group promotes a new node while another has sent it nothing. Resolves once the node has entries of
- * all.
+ * Checks that no Raft group makes a new node a voter while another group has sent it nothing. Resolves once the node
+ * has entries of all groups.
  */
 export async function watchJoiner(fleet: Fleet, joiner: Service): Promise<void> {
   const { id } = joiner.address;
@@ -93,8 +93,8 @@ export async function usersProblem(fleet: Fleet, store: Store): Promise<string |
 }
 
 /**
- * Describes a cluster that remembers other removed users than the one with the shard map. Below version 3 it remembers
- * none.
+ * Describes a cluster that remembers other removed users than the one with the shard map. A cluster below cluster
+ * version 3 remembers none, and is exempt.
  */
 async function removedProblem(fleet: Fleet, { sites }: Store): Promise<string | null> {
   if (sites.length < 2) return null;

@@ -5,6 +5,7 @@ import { fieldsOf, type Row, type StorageWrite, type StoredState } from "../../.
 
 /** Stored entries by index, from `base` on. Earlier ones exist only in a snapshot installed from another server. */
 interface Content {
+  /** The hard state. Its first field is the term, or the promised ballot in Paxos. */
   head: Row | null;
   base: number;
   rows: (Row | undefined)[];
@@ -80,6 +81,7 @@ export class DurableState implements Content {
 function apply(content: Content, write: StorageWrite, count: number): void {
   const { head, snapshot, isForeign, cutFrom, firstIndex, rows } = write;
   content.head = head ?? content.head;
+  // `isForeign` means that the snapshot came from another server.
   if (snapshot !== null && isForeign) {
     content.base = snapshot.index;
     // A snapshot's metadata begins with the term of its last entry, like a stored entry.

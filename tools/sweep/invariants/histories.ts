@@ -18,6 +18,7 @@ export class Histories implements ClusterObserver {
   readonly #revisions = new Map<number, number>();
   /** The first revision after each snapshot that may lack its history. */
   readonly #cuts = new Set<number>();
+  /** The hash of the first history seen at each place in the log. A shortened history has a key of its own. */
   readonly #hashes = new Map<string, number>();
 
   constructor(storeOf: (server: number) => KvStore | undefined, fail: (message: string) => void) {

@@ -28,7 +28,10 @@ export abstract class LogOracle implements ClusterObserver {
   /** The highest index that any server has committed. */
   maxCommitted = 0;
   protected readonly fail: (rule: Invariant, message: string) => void;
-  /** The disk of each incarnation, by its slot. A wiped disk stays here, because its replies may still be in flight. */
+  /**
+   * The disk of each incarnation, by its slot (the number that `MemberOracle` gives it). A wiped disk stays here,
+   * because its replies may still be in flight.
+   */
   protected readonly disks: DurableState[];
   protected readonly members: MemberOracle;
   /** The hashes of the snapshots that services took at each index. A correct run has one per index. */
@@ -52,7 +55,8 @@ export abstract class LogOracle implements ClusterObserver {
 
   /**
    * Checks that no election that the disks allow now could lose a committed entry, whether or not it ever takes place.
-   * It examines every disk, so no event triggers it; the cores' random schedules call it after each step.
+   * It examines every disk, so no event triggers it. The randomized tests of the consensus cores call it after each
+   * step.
    */
   abstract checkPossibleElections(): void;
 
@@ -159,7 +163,7 @@ export abstract class LogOracle implements ClusterObserver {
         `server ${server} has stored a snapshot up to (${index}, term ${term}), never committed`,
       );
     } else if (data.isInMemory && !this.snapshots.get(index)?.has(hashBytes(concatBytes(data.parts)))) {
-      // One that is only in its file is checked when it is restored.
+      // A snapshot that is not in memory is checked when it is restored.
       this.fail("snapshotWhole", `server ${server} has stored a snapshot at ${index} that no server took`);
     }
   }

@@ -56,7 +56,7 @@ export class MemberOracle {
     return this.#slots[server] as number;
   }
 
-  /** Returns the slot of the incarnation that a list names. An unknown incarnation is the bootstrapped one. */
+  /** Returns the slot of the incarnation that a list names. The incarnation "" stands for the server's first one. */
   slotOf({ id, incarnation }: Member): number {
     if (incarnation === "" || this.#wiped.size === 0) return id;
     return this.#wiped.get(`${id} ${incarnation}`) ?? this.slot(id);
@@ -100,8 +100,8 @@ export class MemberOracle {
   // ---- rules --------------------------------------------------------------------------------------------------------
 
   /**
-   * Checks a change that `leader` proposes. `isSettled` says that it has committed an entry of its term, and the last
-   * change.
+   * Checks a change that `leader` proposes. `isSettled` says that the leader has committed both an entry of its own
+   * term and the previous change.
    */
   checkChange(leader: number, before: MemberList, next: MemberList, isSettled: boolean): void {
     const what = `leader ${leader} goes from ${describeMembers(before)} to ${describeMembers(next)}`;

@@ -23,7 +23,10 @@ export interface EtcdState {
   /** The revision, including the changes of the transaction so far. */
   revision(): number;
   readonly compacted: number;
-  /** Returns all keys in byte order. For an earlier revision a logged transaction gets null. 0 means the present. */
+  /**
+   * Returns all keys in byte order. Revision 0 means the present. For any other revision, a transaction that runs from
+   * the log gets null, because that range is read afterwards.
+   */
   rows(revision: number): readonly EtcdRow[] | null;
   hasLease(lease: Int64): boolean;
   put(key: ByteString, value: Value, lease: Int64): void;

@@ -45,6 +45,7 @@ export interface Known extends Stored {
 
 interface Lease {
   readonly ttlMs: number;
+  /** Whether the lease was made for a single key's TTL, and so ends with its last key. */
   readonly isOwn: boolean;
 }
 
@@ -82,9 +83,11 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
   compacted = 0;
   /** Called with each of etcd's commands that is applied. */
   onEtcd: (op: EtcdOp, result: number | EtcdTxnResult | Failed) => void = () => {};
-  /** The state machine version in force. */
+  /** The cluster version in force. */
   rules = 0;
+  /** The highest version of any deleted key. A new key's version begins above it. */
   #deletedVersion = 0;
+  /** The term of the latest lease checkpoint. Expiries from earlier terms are ignored. */
   #leaseTerm = 0;
   #draft: Draft = { before: new Map(), after: new Map() };
 
@@ -393,6 +396,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
   #holds([key, field, relation, operand]: Condition): boolean {
     const item = this.items.get(key);
     const found = [item?.version ?? 0, item?.created ?? 0, item?.modified ?? 0, item?.value ?? null][field] ?? null;
+    // Field 3 is the value, which can only be equal or unequal.
     const order = field === 3 ? (isEqual(found, operand) ? 0 : NaN) : Math.sign((found as number) - Number(operand));
     return relation === "=" ? order === 0 : relation === "!=" ? order !== 0 : order === (relation === "<" ? -1 : 1);
   }

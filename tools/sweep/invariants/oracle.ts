@@ -65,7 +65,7 @@ export class Oracle extends LogOracle {
   /** For each server, the candidates of the votes that it has granted but not yet sent. */
   readonly #askers: readonly Map<number, number>[];
   readonly #entries: KnownEntry[][] = [];
-  /** In index order. */
+  /** The entries of members that leaders have appended, in index order. */
   readonly #changes: Change[] = [];
   protected readonly committed: Committed[] = [];
 
@@ -258,7 +258,8 @@ export class Oracle extends LogOracle {
     if (matchIndex >= nextIndex) {
       this.fail("matchDurable", `leader ${server} sends from ${nextIndex} on what server ${from} has to ${matchIndex}`);
     }
-    // This holds only until the follower learns of a later leader, which may truncate its log.
+    // The follower's disk must hold the entry at `matchIndex`, but only until the follower learns of a later leader,
+    // which may truncate its log.
     const member = this.#membersOf(server, state).members.find(({ id }) => id === from);
     const disk = this.disks[member === undefined ? from : this.members.slotOf(member)] as DurableState;
     if (matchIndex === 0 || matchIndex < log.lastIncludedIndex || disk.term > term) return;

@@ -24,7 +24,7 @@ export function wrongPastIn(store: KvStore, model: ModelStore): string | null {
   return null;
 }
 
-/** The size of a value decides where a page ends, and encoders trust it. */
+/** Compares each key's value, version and recorded size. The size decides where a page ends, and encoders trust it. */
 function wrongKeyAt({ view }: KvStore, model: ModelStore, revision: number): string | null {
   for (const { key, value, version } of model.at(revision, "")) {
     const stored = supports(view.clusterVersion, "byteKeys") ? bytesOf(key) : view.encodeKey(key);

@@ -197,8 +197,8 @@ export class PaxosOracle extends LogOracle {
     if (known === undefined && entry.type === EntryType.members) {
       this.#stops.push(instance);
       this.members.commit(instance, decodeMembers(entry.data));
-      // Later instances belong to the new members. No server has learned what the old ones voted for there, behind a
-      // hole.
+      // Later instances belong to the new members. What the old members voted for there no longer counts. No server has
+      // learned it, because this instance was still a hole.
       this.chosen.length = instance + 1;
     }
     for (const [other, { entry: value }] of this.#proposals[instance] as Map<number, Proposal>) {
@@ -410,7 +410,10 @@ export class PaxosOracle extends LogOracle {
   }
 }
 
-/** The author's ballot identifies a command within an instance, and comparing the bytes confirms it. */
+/**
+ * An entry's `term` is the ballot that first proposed it, its "author". That identifies a command within an instance,
+ * and comparing the bytes confirms it.
+ */
 function isSame(a: Entry | undefined, b: Entry): boolean {
   if (a === b) return true;
   return a !== undefined && a.term === b.term && a.type === b.type && haveSameData(a, b);

@@ -125,7 +125,7 @@ export class ReferenceModel extends FastClocks implements StoreModel {
     const since = Math.max(grant.atMs, ledSince);
     if (atMs - since >= grant.ttlMs * (1 - SPEEDS) || this.wasFastSince(since)) return;
     const keys = [...(this.store.revisions.at(-1)?.after.keys() ?? [])].join(", ");
-    // These keys meet a majority of wrong clocks, and have an oracle of their own.
+    // The keys in this folder may meet a majority of wrong clocks, so workload/clock-check.ts checks them instead.
     if (keys.startsWith(`${CLOCK_FOLDER}/`)) return;
     this.#fail("leaseTime", `${keys} had ${grant.ttlMs} ms to live, but expired after ${Math.floor(atMs - since)} ms`);
   }

@@ -7,7 +7,8 @@ import { CLUSTER_VERSION } from "../../../service/internal.js";
 import { describeMembers, type MemberCommands, type MembersReport } from "../index.js";
 
 /**
- * Returns the operator's calls. `running` holds the node of each machine's latest boot. The calls add to `removals`.
+ * Returns the operator's calls. `running` holds the node of each machine's latest boot. The calls add the id of each
+ * node that they remove to `removals`.
  */
 export function commandsOf(
   client: KvClient,
@@ -18,7 +19,10 @@ export function commandsOf(
 ): MemberCommands {
   const at = (server: number): NodeAddress => nodes[server] as NodeAddress;
   const options = { wait: false, timeoutMs: 3000 };
-  /** The newest generation that a call has returned. The nodes that have applied it may all be down. */
+  /**
+   * The newest generation (the version of the desired members) that a call has returned. The nodes that have applied it
+   * may all be down.
+   */
   let accepted = 0;
   const note = ({ generation }: { readonly generation: number }): void => void (accepted = generation);
   return {

@@ -1,7 +1,10 @@
 import type { KVServer } from "../../../kvraft/internal.js";
 import { Internal } from "../../../runtime/index.js";
 
-/** A node takes an early snapshot after about 50,000 writes, which this makes five. */
+/**
+ * A node takes an early snapshot, to keep its restart short, after about 50,000 writes. Counting each write this many
+ * times makes that five writes.
+ */
 const WRITE_WEIGHT = 10_000;
 
 /** Makes a node overestimate the time to replay this server's log, so that a short run has early snapshots. */

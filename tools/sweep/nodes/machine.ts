@@ -3,8 +3,8 @@ import { Machine, type Process } from "../../../sim/internal.js";
 import { SECRET } from "./addresses.js";
 
 /**
- * The node options other than those that the machine provides. By default `nodes` are the founders, and `myid` is the
- * machine's. With `allowUnauthenticated` the node has no secret.
+ * The node options other than those that the machine provides. By default `nodes` are the nodes that begin the cluster,
+ * and `myid` is the machine's. With `allowUnauthenticated` the node has no secret.
  */
 export type NodeSettings = Partial<Omit<NodeOptions, "runtime" | "disk" | "sockets">>;
 

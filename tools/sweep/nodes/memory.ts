@@ -49,6 +49,7 @@ function limitProblem(node: KvNode, heapsMib: Heaps): string | null {
   if (!isWorking || service.isRestoring || !service.isCaughtUp) return null;
 
   const stores = Object.values(node.status().groups).filter(({ kind }) => kind === "kv").length;
+  // The voters whose heap is large enough for the limit: after 32 MiB, a third of the heap is shared by the stores.
   const holders = voters.filter((id) => (heapOf(heapsMib, id) - 32 * MIB) / 3 / stores >= heapBytes);
   if (holders.includes(node.id) && holders.length > voters.length / 2) return null;
   // A leader whose entries are stuck cannot change the limits.

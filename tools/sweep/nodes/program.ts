@@ -60,7 +60,7 @@ export function nodeProgram(plan: Plan): Program {
       const own = { myid, join, replaceLostData, nodes: join ? nodes : nodes.slice(0, members?.first) };
       const node = await startNode({ ...settings, ...limits, ...own, ...environment });
       node.on("error", (error) => {
-        // A founder that is removed before its admission stops with this error instead of the event.
+        // An initial member that is removed before its admission stops with this error instead of the `removed` event.
         const isOutsider = (error as { code?: string }).code === "NOT_A_MEMBER";
         if (isOutsider && !join && removals.has(myid)) watch.removed();
         else watch.failed(error);

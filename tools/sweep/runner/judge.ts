@@ -32,7 +32,7 @@ export interface Drawing extends Readonly<Partial<Record<SweepMode, boolean | un
 /** Minimum disk bandwidth. A node considers its disk hung if one write takes longer than an election timeout. */
 const LEAST_BYTES_PER_MS = 4 << 10;
 
-/** A client notices a cut link after two pings, and may just have begun an attempt that waits as long. */
+/** A client notices a cut link after two pings, and may just have begun an attempt that waits as long again. */
 const NOTICE_CUT_MS = 4000;
 
 export function planOf(seed: number, drawing: Drawing): Plan {
@@ -63,6 +63,7 @@ function fastPlanOf(seed: number, { engine, nodes, shards }: Drawing): Plan {
 
 /** Adds the seed's DNS, and the time that its lookups may take, unless the plan measures latency or load. */
 function withDns(plan: Plan): Plan {
+  // Every plan may have the first three limits. Any other one means that the plan measures latency or load.
   const { livenessMs, eventsPerSecond, firstAnswerMs, ...measured } = plan.limits;
   const dns = generateDns(plan.seed, { withinMs: plan.chaosMs, deadNameMs: 10_000, mayStaySlow: true });
   if (dns === undefined || Object.keys(measured).length > 0) return plan;
@@ -117,7 +118,10 @@ export async function checkPlanRun(plan: Plan, checks: Checks): Promise<Outcome>
   return compared(await runPlan(plan, { program }), checks, () => runPlan(plan, { program, oracles: false }));
 }
 
-/** The second run has a log, so that it shows that `--replay` repeats the first. */
+/**
+ * Runs a fleet's plan. The determinism check repeats it with logging on, as `--replay` does, to show that logging
+ * changes nothing.
+ */
 export async function checkFleetRun(plan: FleetPlan, checks: Checks): Promise<Outcome> {
   const { runFleet } = await import("../fleet/index.js");
   return compared(await runFleet(plan), checks, () => runFleet(plan, { onLine: () => {} }));

@@ -81,6 +81,7 @@ class PoolWorker {
     }
   }
 
+  /** Asks the thread for its code coverage, and passes that to `onCode`. */
   async #tellCode(worker: Worker): Promise<void> {
     const { onCode } = this.#options;
     if (onCode === undefined) return;

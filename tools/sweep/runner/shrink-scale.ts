@@ -1,5 +1,5 @@
 // Tells shrink.ts how to reduce the optional parts of a failing plan (the JSON description of a simulated run): its
-// scale loads (plan/scale.ts), its clock faults and its sharded part.
+// scale loads (bulk workloads, see plan/scale.ts), its clock faults and its sharded part.
 
 import type { Plan } from "../index.js";
 
@@ -62,7 +62,7 @@ export const SCALE_LISTS = [
   listIn("shards", "strikes"),
   listIn("shards", "scans"),
   listIn("shards", "changes"),
-  // A sharded store needs one mover, so the first one stays.
+  // A sharded store needs one mover (the process that moves shards), so the first one stays.
   shardList(
     ({ movers }) => movers.slice(1),
     (shards, kept) => ({ ...shards, movers: shards.movers.filter((mover, i) => i === 0 || kept.includes(mover)) }),

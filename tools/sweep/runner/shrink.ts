@@ -69,6 +69,7 @@ class Shrinker {
         const found = list(this.#plan);
         if (found !== undefined) await this.#reduce(found.items, (items) => found.with(this.#plan, items));
       }
+      // Each reduction is repeated until it no longer applies, or the failure disappears.
       for (const smaller of SMALLER_LOADS) while (await this.#try(smaller(this.#plan)));
       for (const plainer of PLAINER) await this.#try(plainer(this.#plan));
     }

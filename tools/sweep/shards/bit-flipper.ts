@@ -15,6 +15,7 @@ export class BitFlipper {
   readonly #damages: readonly Damage[];
   readonly #random: Random;
   readonly #onDamage: () => void;
+  /** The parts seen so far: read from the old owner (`export`), and sent to the new one (`install`). */
   readonly #parts = { export: 0, install: 0 };
 
   constructor(damages: readonly Damage[], random: Random, onDamage: () => void) {

@@ -35,7 +35,10 @@ export class Decisions {
     }
   }
 
-  /** Checks a group that begins to serve a shard after the move from `epoch`, as its target or as its owner. */
+  /**
+   * Checks a group that begins to serve a shard after the move from `epoch`, as the move's target, or as the old owner
+   * if `isResumed`. A move without a `phase` is not live.
+   */
   onServing(group: string, shard: number, epoch: number, isResumed: boolean): void {
     const { phase } = this.recordOf(shard, epoch) ?? {};
     if (isResumed ? phase === "cancelled" : phase === "published" || phase === undefined) return;

@@ -154,7 +154,7 @@ function generateGroup(random: Random, setting: Setting, holdsShards: boolean): 
     readMode: chance(random, 0.15) ? "log" : "barrier",
     ...(chance(random, 0.2) && { snapshotPartMs: pick(random, [1, 10]) }),
     ...(historyBytes !== undefined && { historyBytes }),
-    // A part of a shard takes half of a reply.
+    // A shard is copied in parts of half this size, so a small limit gives many parts.
     ...(holdsShards && chance(random, 0.7) && { maxReplyBytes: pick(random, [100, 200, 600]) }),
     ...(holdsShards && hasLimits && { limits }),
   };
@@ -211,8 +211,8 @@ function generateLoad(random: Random, { chaosMs, size }: Setting, folders: reado
 }
 
 /**
- * Generates a client that pipelines appends just after each change of the configuration, so that some are in flight at
- * the freeze.
+ * Generates a client that pipelines appends just after each change of the configuration, so that some are in flight
+ * when the old owner freezes a shard, that is, stops serving it.
  */
 function generateBursts(
   random: Random,
@@ -284,6 +284,7 @@ function generateChanges(
     const before = config;
     const inside = members.filter((number) => before.groups.some(({ name }) => name === groupName(number)));
     const outside = members.filter((number) => !inside.includes(number));
+    // A shard that the previous change has moved, and that can move back, or -1.
     const back = previous.shards.findIndex(
       (name, shard) => name !== before.shards[shard] && inside.some((number) => groupName(number) === name),
     );

@@ -20,6 +20,7 @@ export class MoverProcess {
   /** The faults that are still to come, and how often the point of the first one has been reached. */
   readonly #faults: MoverFault[];
   #count = 0;
+  /** How long the process stays down after it has died. */
   #downMs = 0;
 
   constructor(store: ShardedStore, number: number, client: number, plan: MoverPlan) {
@@ -78,6 +79,7 @@ export class MoverProcess {
 
   #reach(point: MoverFault["at"]): void {
     const [fault] = this.#faults;
+    // `isCalm` means that the run's faults have ended.
     if (this.#store.isCalm || fault?.at !== point || ++this.#count < fault.nth) return;
     this.#faults.shift();
     this.#count = 0;

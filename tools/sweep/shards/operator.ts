@@ -59,6 +59,7 @@ export class ShardOperator {
     }
   }
 
+  /** Whether the operator must poll the map, because a leaving or destroyed group waits to be dealt with. */
   get #isWatching(): boolean {
     return this.#leaving.size > 0 || this.#store.destroyed !== undefined;
   }
@@ -100,8 +101,8 @@ export class ShardOperator {
   }
 
   /**
-   * Takes a destroyed group out of the store. A move that freezes first cannot be cancelled, so its target has to come
-   * back.
+   * Takes a destroyed group out of the store. A move without a `phase` freezes the shard before it copies it, and
+   * cannot be cancelled. The target of such a move is switched on again instead.
    */
   async #giveUp(group: number, { placements }: ShardMapState): Promise<void> {
     const store = this.#store;

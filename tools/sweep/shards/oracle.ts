@@ -68,11 +68,11 @@ export class ShardOracle {
   readonly #context: OracleContext;
   readonly #decisions: Decisions;
   /**
-   * The commands that the state machine has executed for the current entry. The session has answered its other
-   * commands.
+   * The commands that the state machine has executed for the current entry. The entry's other commands were answered by
+   * the session layer, as retries are.
    */
   readonly #executed = new Set<unknown>();
-  /** Each shard with each group that has given it away. */
+  /** "SHARD GROUP" for each group that has given a shard away. */
   readonly #owned = new Set<string>();
 
   constructor(shards: number, groups: number, context: OracleContext) {
@@ -93,8 +93,8 @@ export class ShardOracle {
   }
 
   /**
-   * Whether a replica is the first to execute the `count`th command of an entry. Replicas may overtake each other
-   * within one.
+   * Whether a replica is the first to execute the `count`th command of an entry. An entry is applied in slices, so
+   * replicas may overtake each other within it.
    */
   isFirst(group: number, index: number, count: number): boolean {
     const ledger = this.#ledger(group);
@@ -105,6 +105,7 @@ export class ShardOracle {
 
   /** Follows one command of the map's group, when the first replica has executed it. */
   onMapWrite(store: GroupStore, op: WriteOp | ShardCommand, { rules }: ApplyContext): void {
+    // `rules` is the cluster version in force.
     this.#decisions.onCommand(store, op, rules);
   }
 
@@ -173,6 +174,7 @@ export class ShardOracle {
     const copy = this.copiesOf(group).get(shard);
     const isServing = copy?.state === "serving" && copy.epoch === epoch;
     const name = groupName(group);
+    // A string result means that the group has refused the write.
     if (isServing === (typeof result === "string")) {
       const what = isServing ? `answers "${String(result)}" to` : "applies";
       return this.#failOwner(shard, `${name} ${what} a write at epoch ${epoch}`);

@@ -171,7 +171,8 @@ export class ShardedRun {
     for (const event of events) {
       if (event.type === "invoke") current.set(event.process, this.#shardsOfCalls.get(event));
       const shard = current.get(event.process);
-      // The notice that other clients write keys with a prefix belongs to no operation, and applies to every shard.
+      // An "others" event tells the checker that unrecorded clients write under a prefix. It has no shard, so every
+      // shard's history gets it.
       for (const part of shard === undefined ? parts : parts.slice(shard, shard + 1)) part.push(event);
     }
     return parts;

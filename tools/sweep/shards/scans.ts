@@ -9,7 +9,7 @@ import type { ShardedStore } from "./store.js";
 
 /**
  * Runs the planned scans of the whole store. Each must be in key order, and show every shard at a revision that it had
- * meanwhile.
+ * during the scan. `hurried` resolves when the faults end, and cuts the pauses short.
  */
 export async function runScans(store: ShardedStore, client: number, hurried: Promise<void>): Promise<void> {
   const { home, oracle, plan } = store;

@@ -18,6 +18,7 @@ export interface ModelContext {
   now(): number;
   fail(rule: Invariant, message: string): void;
   mark(mark: Mark): void;
+  /** Whether some server's clock may have run too fast since `atMs`, which excuses an early expiry. */
   wasFastSince(atMs: number): boolean;
 }
 
@@ -37,8 +38,8 @@ export class ShardModel implements StoreModel {
   /** The earliest time from which each lease's TTL may count. */
   readonly #leases = new Map<Int64, { sinceMs: number; readonly ttlMs: number }>();
   /**
-   * The leases that were granted or renewed in the newest term. Their owners may have renewed them just before a
-   * freeze.
+   * The leases that were granted or renewed in the newest term. Their owners may have renewed them just before the
+   * shard was frozen for a move.
    */
   readonly #renewed = new Set<Int64>();
   #leaseTerm = 0;
@@ -147,6 +148,7 @@ export class ShardModel implements StoreModel {
   #checkExpiry(group: string, id: Int64): void {
     const { sinceMs = -Infinity, ttlMs = 0 } = this.#leases.get(id) ?? {};
     const livedMs = this.#context.now() - sinceMs;
+    // `SPEEDS` is the fraction by which a healthy clock may run fast.
     if (livedMs >= ttlMs * (1 - SPEEDS) || this.wasFastSince(sinceMs)) return;
     this.#fail(
       "shardLease",

@@ -61,6 +61,7 @@ export class ShardedStore {
   destroyed: number | undefined;
   #isCalm = false;
   readonly #bitFlipper: BitFlipper;
+  /** How often each step of a move has occurred, over all moves. */
   readonly #steps = { recorded: 0, frozen: 0, part: 0, installed: 0 };
 
   constructor(whole: Plan, plan: ShardsPlan<GroupPlan>, runtime: SimRuntime, options: StoreOptions) {
@@ -93,7 +94,7 @@ export class ShardedStore {
   readonly mark = (mark: Mark): void => this.home.hub.emit("reached", { mark });
   readonly note = (text: string): void => this.home.hub.emit("noted", { text });
 
-  /** Whether the chaos phase is over. */
+  /** Whether the chaos phase, the part of the run with faults, is over. */
   get isCalm(): boolean {
     return this.#isCalm;
   }
@@ -147,7 +148,10 @@ export class ShardedStore {
     return { runtime, map, endsOf: ({ name }) => endsOf(this.numberOf(name)), inDoubtMs: this.plan.inDoubtMs };
   }
 
-  /** Clients of a map shard begin as those of a plain store do, and route once the servers have told them to. */
+  /**
+   * If the map is kept in a shard of its own, clients begin as those of an unsharded store, and start routing when the
+   * servers tell them to.
+   */
   #makeClerks(client: number, runtime: Runtime): ClerkMaker {
     const options = this.optionsOf(client, runtime);
     const servers = this.plan.map === "plain" ? [] : this.home.cluster.clientEnds(client);

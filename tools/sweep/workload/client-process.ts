@@ -18,6 +18,7 @@ export class ClientProcess {
   /** Resolves when this boot is over. */
   ended: Promise<void> = Promise.resolve();
   #end: () => void = () => {};
+  /** The number of the current boot, that is, of the run of the process since its last crash. */
   boot = 0;
   isAsleep = false;
   /** The time at which the process last resumed from a pause. */

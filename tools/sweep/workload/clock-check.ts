@@ -13,7 +13,7 @@ const LONG_TTL_MS = 600_000;
 const SLACK_MS = 700;
 /** The clocks are read in whole milliseconds. */
 export const ROUNDING_MS = 5;
-/** A write makes the leader poll the wall clocks if its last poll is this old. The poll ends within the second time. */
+/** A write makes the leader poll the wall clocks if its last poll is this old. The poll finishes within `POLL_MS`. */
 const POLL_AGE_MS = 1100;
 const POLL_MS = 500;
 
@@ -49,6 +49,7 @@ export async function checkClocks(store: CheckedStore, check: ClockCheck): Promi
 
   let written = await writeBoth();
   const correct = setClocks(isMinority ? [minority] : machines, check.errorMs);
+  // Crashes the machines and restarts them at once, so that they start under the wrong clocks.
   if (check.isAtStart) stop(machines)();
   await write(store, "unchecked", LONG_TTL_MS);
   correct();

@@ -32,7 +32,7 @@ export interface WorkloadContext {
   failBy(who: string, error: unknown): void;
   /** Like `failBy`, for a write that began at `sinceMs`, and that a full disk may therefore have refused. */
   failByWrite(who: string, error: unknown, sinceMs: number): void;
-  /** What the lock of this name protects. */
+  /** Returns the resource that the lock of this name protects. `places` is the lock's number of permits. */
   resource(name: string, places: number): Resource;
   /** Checks that a list shows all keys of one revision, which is not older than the request. */
   checkList(prefix: string, found: { before: number; revision: number; entries: readonly Entry[] }): void;

@@ -120,6 +120,7 @@ export class Coordination implements WorkloadContext {
   /** Describes what the workload still waits for, or is null. */
   get missing(): string | null {
     for (const { missing } of this.#loads) if (missing !== null) return missing;
+    // A key with a lease, which has yet to expire.
     const passing = this.#models.all.flatMap(({ store }) => [...store.items.values()]).find(({ lease }) => lease !== 0);
     if (passing !== undefined) return `${passing.key} has a time to live, and is still there`;
     return this.#watchers.map(({ missing }) => missing).find((missing) => missing !== null) ?? null;
@@ -188,7 +189,7 @@ function bytesSince({ revisions }: ModelStore, revision: number): number {
   let bytes = 0;
   for (const one of revisions.slice(revision - 1)) {
     for (const [key, before] of one.before) {
-      // All texts are short and of one byte for each letter.
+      // Keys and values are short and take one byte per character, so their lengths are their sizes.
       bytes += 100 + (before === null ? 2 * key.length : ITEM_BYTES + key.length + before.value.length);
     }
   }

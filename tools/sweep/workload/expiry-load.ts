@@ -20,7 +20,10 @@ import { ignoreTooNew, TTL_WRITES, type TtlWrite } from "./ttl-calls.js";
 const POLL_MS = 20;
 /** The encoded size of a lease id, for all but a few small ones. */
 const ID_BYTES = 9;
-/** A batch that holds fewer leases than this, or than fill half an entry, must have taken all that were due. */
+/**
+ * An expiry entry is a "partial batch" if it has fewer leases than this, and fills less than half of the largest entry.
+ * It must then have taken all leases that were due.
+ */
 const FULL_BATCH = 100;
 
 /** The expiry entries of one leader. */
@@ -86,8 +89,8 @@ export class ExpiryLoad implements ScaleLoad, ClusterObserver {
   }
 
   /**
-   * Waits for the keys to expire, and restarts the leaders if the plan says so. Half of the time that they serve must
-   * count.
+   * Waits for the keys to expire, and restarts the leaders if the plan says so. At least half of the time for which
+   * leaders serve must count towards a TTL.
    */
   async #awaitExpiry(): Promise<void> {
     const { leaderMs } = this.#plan;

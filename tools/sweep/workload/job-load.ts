@@ -22,7 +22,7 @@ export class JobLoad implements ScaleLoad {
   readonly #plan: JobPlan;
   readonly #processes: readonly ClientProcess[];
   readonly #jobs: Job[] = [];
-  /** The token of each period's latest run. */
+  /** The fencing token of each period's latest run, by the period's due time. */
   readonly #tokens = new Map<number, number>();
   #latestDueMs = -Infinity;
   /** The true time at which a period last ran for the first time. */
@@ -46,7 +46,7 @@ export class JobLoad implements ScaleLoad {
     return START_MS + Math.floor(this.#all.clock.now());
   }
 
-  /** Like every fault, a clock error ends at healing. */
+  /** The present error of the first machine's wall clock. It is 0 once the run's faults have ended ("healing"). */
   get #errorMs(): number {
     const nowMs = this.#all.clock.now();
     const error = this.#plan.clockErrors.find(({ atMs, forMs }) => nowMs >= atMs && nowMs < atMs + forMs);

@@ -55,6 +55,7 @@ export class Load {
     });
     if (sim.plan.hasRevisions === true && hasCoordination(sim.plan)) {
       const prefixes = sim.plan.etcdLoad === undefined ? OTHERS : [...OTHERS, ETCD_KEYS];
+      // "others" tells the checker that clients outside the history write under this prefix.
       for (const prefix of prefixes) this.history.invoke(this.nextProcess(), "others", prefix);
     }
     this.clients = sim.plan.clients.map((plan, number) => new Client(this, number, plan));
@@ -100,7 +101,10 @@ export class Load {
     return this.history.events;
   }
 
-  /** A transaction that has lost may join a wait queue, whose revisions no operation of the history claims. */
+  /**
+   * Tells the checker to expect unrecorded writes under "locks/". A transaction that has lost a conflict may join a
+   * wait queue there, which uses up revisions.
+   */
   allowLocks(): void {
     if (!this.#allowsLocks) this.history.invoke(this.nextProcess(), "others", "locks/");
     this.#allowsLocks = true;

@@ -18,6 +18,7 @@ export const CLOCK_CHECK_MS = 60_000;
 
 /** Adds the seed's clock plan, unless the plan measures latency or load. */
 export function withClocks(plan: Plan): Plan {
+  // Every plan may have these three limits. Any other one means that the plan measures latency or load.
   const { livenessMs: _liveness, eventsPerSecond: _events, firstAnswerMs: _first, ...measured } = plan.limits;
   const clocks = generateClocks(plan.seed, plan.chaosMs);
   if (clocks === undefined || Object.keys(measured).length > 0) return plan;
@@ -46,7 +47,7 @@ export async function checkNodeClocks(sim: SimulatedCluster, { checks, machine }
     call: (_, act) => act(clerk),
     fail: (message) => sim.fail("ttlDeadline", message),
   };
-  // Names are looked up when the client starts, and after each of two restarts.
+  // DNS names are looked up when the client starts, and after each of two restarts.
   const { dns, limits, servers, slow } = sim.plan;
   const slowMs = slow === undefined ? 0 : 2 * limits.livenessMs;
   const limitMs = CLOCK_CHECK_MS + slowMs + (dns === undefined ? 0 : 3 * dnsDelayMs(dns, servers));

@@ -2,8 +2,8 @@
 //
 // The reference model knows the key's state at every revision. A read is linearizable if it shows a revision that was
 // current while it was in flight. It keeps its Clerk's order if that revision also includes the Clerk's earlier
-// acknowledged writes, and none of its later ones. Most reads do not ask for their revision, because a client may
-// answer those in another way.
+// acknowledged writes, and none of its later ones. Most reads do not ask for their revision, because a client may serve
+// reads that do not ask in a different way.
 
 import { TimeoutError } from "../../../runtime/index.js";
 import {
@@ -185,7 +185,10 @@ function revisionBefore({ result, revision = NaN }: Answered): number {
   return "isChange" in result && result.isChange ? revision - 1 : revision;
 }
 
-/** A touch needs a newer cluster version, and appends can make the number too long for an increment. */
+/**
+ * Whether the store may rightly refuse this call. A touch may need a newer cluster version, and appends can make the
+ * number too long for an increment.
+ */
 function isRefusalOf({ kind }: PopularCall, error: unknown): boolean {
   if (kind === "touch") return error instanceof VersionError;
   return kind === "increment" && (error instanceof NotIntegerError || error instanceof OverflowError);

@@ -11,8 +11,8 @@ import { sleepInChaos, type ScaleLoad } from "./scale-load.js";
 const NAME = "queue";
 
 /**
- * A long queue at one lock or semaphore. The resource checks exclusion and FIFO order, and the liveness bound that all
- * are served.
+ * A long queue at one lock or semaphore. The resource checks exclusion and FIFO order. The run's time limit checks that
+ * all waiters are served.
  */
 export class QueueLoad implements ScaleLoad {
   readonly #all: WorkloadContext;

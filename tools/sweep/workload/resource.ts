@@ -102,5 +102,8 @@ export function mayNotKnow(process: ClientProcess, model: StoreModel, sinceMs: n
   return process.isAsleep || process.wokeAtMs >= sinceMs || model.wasFastSince(sinceMs);
 }
 
-/** Reading `aborted` would itself notify the holder, and so hide a missing timer. */
+/**
+ * Whether a holder still believes that it has the lock. It avoids `signal.aborted`, because reading that would itself
+ * notify the holder, and so hide a missing timer.
+ */
 const isHolding = ({ lock, process, boot }: Holder): boolean => process.boot === boot && !wasAborted(lock.signal);

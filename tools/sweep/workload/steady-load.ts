@@ -16,11 +16,13 @@ const PREFIX = "steady/";
 const PERMANENT = `${PREFIX}permanent`;
 const LONG_TTL_MS = 3_600_000;
 /**
- * A call may wait for its clerk's previous request. Each may be forwarded, and wait for the leader's previous round.
+ * The round trips that a call may take. It may wait for its clerk's previous request. Each of the two requests may be
+ * forwarded, and wait for the leader's previous round of replication.
  */
 const ROUND_TRIPS = 8;
 /**
- * Each of those two requests waits for the sync in progress and for its own, and perhaps for four that begin a segment.
+ * The syncs that a write may take. Each of those two requests waits for the sync in progress and for its own, and
+ * perhaps for four that begin a log segment.
  */
 const WRITE_SYNCS = 12;
 /** With the tiny logs of a sweep, each of them may also wait for a snapshot. */

@@ -38,7 +38,8 @@ export class WatchLoad implements ScaleLoad {
     const { watches, writes } = this.#plan;
     this.#isRunning = true;
     const written = Promise.all(writes.map((one) => this.#write(one)));
-    // The watches that are still to come at healing wait for the writes, so that they meet the whole history.
+    // The watches that have not begun when the faults end (`hurried`) wait for the writes, so that they meet the whole
+    // history.
     const begun = watches.map(async (watch, i) => {
       await Promise.race([this.#all.clock.sleep(watch.atMs), this.#all.hurried.then(() => written)]);
       await this.#begin(watch, `late watch ${i}`);

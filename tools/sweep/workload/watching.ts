@@ -29,7 +29,7 @@ export class Watching {
   /** The store's revision when the watch began. */
   #begunAt = 0;
 
-  /** `after`: it begins with the revision after this one, whatever the plan says. */
+  /** If `after` is given, the watch begins with the next revision after it, whatever the plan says. */
   constructor(all: WorkloadContext, name: string, plan: WatcherPlan, process: ClientProcess, after?: number) {
     this.#all = all;
     this.#model = all.modelOf(plan.prefix);
@@ -95,8 +95,8 @@ export class Watching {
         if (paceMs > 0 && !this.#all.isCalm()) await this.#pause(clock, paceMs);
       }
     } catch (error) {
-      // The end of the faults also wakes the reader of a process that has died, which then finds its watch's last
-      // error.
+      // The end of the faults also wakes this loop from its pause if its process has died meanwhile. The loop then
+      // finds the last error of the dead process's watch.
       if (this.#process.boot !== boot && error instanceof CompactedError) return;
       if (error instanceof CompactedError) return this.#onCompacted(error.oldest);
       if (!(error instanceof AbortError && signal.aborted)) this.#all.failBy(this.#name, error);

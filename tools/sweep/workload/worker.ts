@@ -51,6 +51,7 @@ export class Worker {
     }
   }
 
+  /** Schedules the task's client fault, if it has one, unless the run's faults have ended (`isCalm`). */
   #befall({ trouble: clientFault }: Task): void {
     const { clock, isCalm } = this.#all;
     if (clientFault === undefined || isCalm()) return;
@@ -197,5 +198,6 @@ export class Worker {
 
 const limitOf = ({ timeoutMs }: Task): { timeoutMs?: number } => (timeoutMs === 0 ? {} : { timeoutMs });
 
+/** Whether the task's own timeout explains the error. */
 const isLimit = (error: unknown, { timeoutMs }: Task): boolean =>
   timeoutMs > 0 && (error instanceof TimeoutError || error instanceof AbortError);

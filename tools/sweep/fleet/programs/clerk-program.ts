@@ -20,7 +20,10 @@ export class ClerkProgram extends Program {
   readonly #plan: ProgramPlan;
   /** The value of the key as of the last event of the watch. */
   #watched = "";
-  /** The last append that has been acknowledged, and that no restore can have undone. */
+  /**
+   * The last acknowledged append, with the store's number of restores and the time when it was sent. The watch must
+   * show it, unless a restore or the loss of its shard may have undone it since.
+   */
   #expected = { text: "", restores: 0, sinceMs: 0 };
   /** The store's number of restores when the client was last known to use the newest cluster. */
   #restores: number;
@@ -66,7 +69,8 @@ export class ClerkProgram extends Program {
       return [pick(random, addresses)];
     }
     const outdated = former.map(textOf).filter((address) => !addresses.includes(address));
-    // A client takes the cluster of most of its addresses, so the members must outnumber the former one.
+    // A client chooses the cluster to which most of its addresses belong. The former member's address may belong to
+    // another cluster by now, so the members must outnumber it.
     const isOutdated = this.#plan.addresses === "outdated" && addresses.length > 1 && outdated.length > 0;
     return isOutdated ? [pick(random, outdated), ...addresses] : addresses;
   }

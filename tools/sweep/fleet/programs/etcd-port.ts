@@ -40,7 +40,7 @@ export function etcdPortOf(process: Process): (options: ListenOptions) => Promis
     const handle = async ({ method, token, request }: EtcdCall): Promise<EtcdReply> => {
       const credentials = { token, certificate: undefined, address: "" };
       try {
-        // A login has no rights yet, and must not use them.
+        // The caller of `authenticate` has no token yet, so it is not identified and has no rights.
         const identified = method === "authenticate" ? undefined : services.identify(credentials);
         const { signal } = new AbortController();
         const rights = typeof identified === "function" ? await identified(signal) : identified;

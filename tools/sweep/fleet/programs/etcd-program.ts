@@ -22,8 +22,9 @@ const EQUAL = 0;
 const MOD_REVISION = 2;
 
 /**
- * A program that logs in to the etcd port, and appends by compare-and-swap. etcd's clients know no identity, so the
- * operator keeps their endpoints up to date, and no call reaches a node other than the one it was meant for.
+ * A program that logs in to the etcd port, and appends by compare-and-swap. etcd's clients do not check a cluster's
+ * identity, so the operator keeps their endpoints up to date, and no call reaches a node other than the one it was
+ * meant for.
  */
 export class EtcdProgram extends Program {
   readonly #random: Random;
@@ -65,7 +66,7 @@ export class EtcdProgram extends Program {
       const success = [{ requestPut: put, requestRange: null, requestDeleteRange: null, requestTxn: null }];
       return (await this.#call("txn", { compare: [compare], success, failure: [] }))?.succeeded === true;
     });
-    // Only another node can have missed that write.
+    // The next read picks a node anew, because only a different node could return a value without this write.
     this.#endpoint = undefined;
   }
 
@@ -91,7 +92,8 @@ export class EtcdProgram extends Program {
     this.#endpoint = undefined;
     this.#lastProblem = `${method} at ${machine.host.name}: ${reply?.message ?? "no reply"}`;
     if (reply === null || PASSING.includes(reply.status)) return null;
-    // A token from before cluster version 3 rests on the nodes' secret. etcd's clients log in again.
+    // A token from before cluster version 3 begins with "u", and becomes invalid when the nodes' secret is rotated.
+    // etcd's clients then log in again.
     if (
       this.fleet.secret !== SECRET &&
       call.token.startsWith("u") &&

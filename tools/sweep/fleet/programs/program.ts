@@ -74,6 +74,7 @@ export abstract class Program {
     if (problem !== null) this.fleet.fail("rightCluster", `${this.name} reads that ${problem}`);
   }
 
+  /** Describes why the program's calls do not succeed, for the message of a violation. */
   protected abstract whyNot(): string;
 
   /**

@@ -48,7 +48,8 @@ export class Programs {
   }
 
   /**
-   * A new client counts only the addresses that answer, so the members can outnumber a stranger only while they are up.
+   * Waits until the faults are over and all members run. A new client chooses the cluster to which most of its
+   * responding addresses belong, and an outdated address may belong to another cluster by now.
    */
   #untilReachable({ home }: Store): Promise<void> {
     const fleet = this.#fleet;

@@ -66,7 +66,7 @@ export const abandonGroup: Step = {
 /** Begins a move from or to the group, and returns at some moment of it. */
 async function beginMove(fleet: Fleet, site: Site, random: Random): Promise<void> {
   const { store } = site;
-  // Below cluster version 3, a shard on its way to a lost group needs a third one, as the manual says.
+  // Below cluster version 3 (`isHeld`), a shard on its way to a lost group needs a third group, as the manual says.
   const mayReceive = store.groups.length > 2 || ![store.plan.home, ...store.plan.groups].some(({ isHeld }) => isHeld);
   const others = store.groups.filter((other) => other !== site);
   const { name } = mayReceive && chance(random, 0.5) ? site : pick(random, others);
@@ -78,8 +78,8 @@ async function beginMove(fleet: Fleet, site: Site, random: Random): Promise<void
 }
 
 /**
- * Returns the shards that may lose writes: those of the group, and those that a mover can still give it without its
- * help.
+ * Returns the shards that may lose writes: those that the group owns, and those on their way to it whose move can
+ * finish without the group's help.
  */
 async function doomedShards(fleet: Fleet, { store, name }: Site): Promise<number[]> {
   const { placements } = await fleet.command(store.home, "shards", ({ shards }) => shards.controller().state());
@@ -100,7 +100,7 @@ async function abandon(fleet: Fleet, site: Site, options: ShardLeaveOptions, ran
         onProgress: (progress) => report(JSON.stringify(progress)),
       });
     } catch (error) {
-      // A fault can make the other groups miss the command's question.
+      // A fault can keep the command from reaching the other groups. UNAVAILABLE makes the operator repeat it.
       throw codeOf(error) === "MOVE_BLOCKED" ? new KvraftError("UNAVAILABLE", (error as Error).message) : error;
     }
   };
@@ -145,7 +145,7 @@ async function bringBack(fleet: Fleet, site: Site): Promise<void> {
     });
     return problems[0] ?? null;
   });
-  // The map's leader logs this advice. Left running, the group would take a new node on one of its machines for its
-  // own, wiped one.
+  // The operator stops the group, as the map's leader advises in its log. Left running, the group would mistake a new
+  // node on one of its machines for its own member with a wiped disk.
   for (const member of site.members) pool.stop(member, false);
 }

@@ -25,7 +25,7 @@ export async function takeBackup({ fleet, involved }: StepContext, store: Store)
   }));
 }
 
-/** Writes the clusters of a backup to the machines that `machinesOf` gives each, and starts them. */
+/** Writes the clusters of a backup to the machines that `machines` lists for each, and starts them. */
 async function restoreTo(
   { fleet, random, involved }: StepContext,
   store: Store,
@@ -54,7 +54,7 @@ async function restoreTo(
   );
   const writtenFor = (site: Site): RestoredCluster =>
     report.shardClusters?.find((cluster) => cluster.shardGroups?.some(({ name }) => name === site.name)) ?? report;
-  // The directories have the addresses, so a node needs no other than its own.
+  // The restored directories hold all members' addresses, so a node's settings need only its own.
   const knowsAll = chance(random, 0.5);
   const install = async (member: Service): Promise<void> => {
     const { directory = "" } = writtenFor(member.site).nodes.find(({ id }) => id === member.address.id) ?? {};
@@ -77,7 +77,8 @@ export const backup: Step = {
 const clustersOf = ({ sites, backup: taken }: Store): number => Math.max(sites.length, taken?.sites.length ?? 0);
 
 /**
- * Stops a store, and restores it on its own and on other machines. Programs follow, if it keeps one of their addresses.
+ * Stops a store, and restores it on its own and on other machines. The simulated applications keep running if the store
+ * keeps one of the addresses that they know. Otherwise they are restarted.
  */
 export const restore: Step = {
   fits: (site, { pool }) => isHome(site) && site.store.sites.length + pool.free.length >= clustersOf(site.store),
@@ -88,7 +89,8 @@ export const restore: Step = {
     const taken = store.backup !== null && chance(random, 0.7) ? store.backup : await takeBackup(context, store);
     await programs.served(store);
     const known = store.home.addresses;
-    // A client may not have reached a new learner yet, and follows no restore to an address that it has not verified.
+    // The machine that the store keeps is a voter's. A client follows a restore only to an address that it has
+    // verified, and it may not have reached a new learner yet.
     const kept = chance(random, 0.7) ? pool.machineOf(pick(random, store.home.voters)) : undefined;
     for (const member of store.sites.flatMap(({ members }) => members)) {
       pool.stop(member, chance(random, 0.5));

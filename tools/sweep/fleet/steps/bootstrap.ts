@@ -10,6 +10,7 @@ import { APP_PREFIX, APP_USER } from "../programs/program.js";
 /** Starts the nodes of a new cluster, with ids from 1. */
 export function startCluster(fleet: Fleet, store: Store, { size, isHeld }: ClusterPlan, random: Random): Site {
   const { pool } = fleet;
+  // `groupsMade` numbers all clusters of a store, also of one without shards.
   const site = new Site(`${store.name}${store.shardMap.groupsMade++}`, store, isHeld);
   for (let id = 1; id <= size; id++) site.members.push(pool.makeService(site, id, pool.take(random)));
   for (const member of site.members) {

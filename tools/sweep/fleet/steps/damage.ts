@@ -54,7 +54,8 @@ async function strike(fleet: Fleet, member: Service, random: Random): Promise<Co
     if (corruption !== null) {
       fleet.note(`${nameOf(member)} gets a ${corruption.kind} in ${corruption.path} at byte ${corruption.position}`);
       struck.push(corruption);
-      // The block may hold a whole earlier identity. The node cannot tell that from the return of an earlier volume.
+      // The block may hold a whole earlier version of the node's identity file. The node cannot tell that from the
+      // return of an earlier volume.
       if (corruption.kind === "stale block" && corruption.path.endsWith("/node.json")) member.mayBeOutdated = true;
     }
     if (restart === "after") machine.crash(chance(random, 0.5));

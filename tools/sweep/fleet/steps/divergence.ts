@@ -1,6 +1,7 @@
 // The step in which a minority applies one write wrongly, under ordinary circumstances: a node is down and then needs a
 // snapshot, a node joins, the shard moves, a backup runs, or a program follows the key. The operator acts only on a
-// conflict that involves a copy.
+// conflict (a comparison of the replicas' hashes without a majority) that involves a replica whose state was copied
+// from another.
 //
 // A fleet is a simulated run with several clusters and an operator. A step is one of the operator's procedures, and a
 // `Site` is one cluster. The canary is the key of that write.
@@ -34,6 +35,7 @@ export const diverge: Step = {
   async run(site, context) {
     const { fleet, random } = context;
     while (site.voters.length < MIN_VOTERS) await promote.run(site, context);
+    // The members that will apply the write wrongly.
     const wrong = await minorityOf(fleet, site, random);
     const folder = folderIn(fleet, site);
     if (folder === undefined) return;
@@ -87,7 +89,8 @@ async function misapply(site: Site, context: StepContext, canary: Canary, wrong:
   const hadConflict = await settle(fleet, site, canary);
   if (target !== undefined) await move(fleet, canary, target);
 
-  // A replica that restarts, or is replaced, never learns what it has given out.
+  // A wrong replica must make its clients read again. That is checked only in an undisturbed run, because a replica
+  // that restarts, or is replaced, never learns that it has served a wrong value.
   if (isCalm && away === undefined && !joins && target === undefined && !hadConflict) {
     const stored = canary.valueOn(source);
     await fleet.until("wrongValueRecalled", () =>
@@ -98,7 +101,8 @@ async function misapply(site: Site, context: StepContext, canary: Canary, wrong:
 }
 
 /**
- * A new node that has copied a wrong leader may tie the votes. It catches up once the operator lets a right one lead.
+ * Adds a node. If it copies a wrong leader's state, right and wrong replicas may tie in the comparison. The node then
+ * catches up once the operator lets a right replica lead.
  */
 async function addDespiteConflict(site: Site, context: StepContext, canary: Canary): Promise<void> {
   const { fleet } = context;

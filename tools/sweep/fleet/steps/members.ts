@@ -133,7 +133,8 @@ export const replace: Step = {
     if (how === "wiped") return replaceWiped(context, old);
     doom(context, old);
     const seeds = site.members.filter((member) => member !== old);
-    // The only member of a cluster is the one that its successor has to ask.
+    // `startJoiner` gives the new node the address of a member that is not marked as removed. So a cluster's only
+    // member is marked only afterwards.
     old.isRemoved = seeds.length > 0;
     const joiner = startJoiner(
       context,
@@ -152,8 +153,8 @@ export const replace: Step = {
 };
 
 /**
- * Below cluster version 3 no change waits for the shard map. If that has no leader, the manual says to repeat the
- * group's join.
+ * Below cluster version 3 no change waits for the shard map. If the map's cluster has no leader, it may miss a group's
+ * new address, and the manual says to repeat `shards join`.
  */
 function mapMayHaveMissed(site: Site, { pool }: Fleet): boolean {
   const { home } = site.store;
@@ -200,8 +201,8 @@ export const moveMachine: Step = {
 };
 
 /**
- * Asks a cluster to add a node that serves another cluster. It must refuse, and its advice must not take that node
- * away.
+ * Asks a cluster to add a node that serves another cluster. It must refuse, and its error must not advise wiping that
+ * node without removing it from its cluster first.
  */
 export const mistake: Step = {
   fits: (site, fleet) => site.members.length < MAX_MEMBERS && fleet.sites.length > 1,

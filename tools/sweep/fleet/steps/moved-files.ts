@@ -13,6 +13,7 @@ const MAX_AWAY_MS = 5500;
 /** The node must notice, take no part while the files are away, and then resume without help. */
 export const moveFiles: Step = {
   fits: () => true,
+  // No other step may change this cluster meanwhile.
   claims: itself,
   async run(site, { fleet, random }) {
     const settled = (): Promise<void> => fleet.until("membersReached", () => membersProblem(fleet, site));

@@ -78,13 +78,14 @@ export const readdress: Step = {
     // Each node takes the machine at its place in this list, and the last machine returns to the pool.
     const isSwap = own.length > 1 && chance(random, 0.4);
     const machines = isSwap ? [...own.slice(1), ...own.slice(0, 1), spare] : [spare, ...own];
-    // Running programs would know no address any more, so they get new ones. Without an identity they cannot verify a
-    // new learner.
+    // If all nodes move, the simulated applications know no valid address, so they are restarted. The same holds if
+    // only the learners of a held cluster stay: it has no identity by which a client could verify a new learner.
     const leavesOnlyLearners = site.isHeld && site.voters.every((voter) => moving.includes(voter));
     const restartsPrograms = (isAll || leavesOnlyLearners) && isHome(site);
     if (restartsPrograms) await programs.served(site.store).then(() => programs.stop(site.store));
     if (!isAll && site.former.length > 0) await untilOthersAreKnown(context, moving[0] as Service);
-    // Until the members have changed, the other nodes call only the addresses in their settings.
+    // The log holds addresses only after the first change of members. Until then, nodes use the addresses in their
+    // settings, so all must restart.
     const restarting = hasLoggedAddresses(fleet, site) ? moving : site.members;
     if (isSwap || spare.wasUsed) site.store.features.add("reusedMachine");
     for (const member of moving) pool.stop(member, false);

@@ -16,9 +16,10 @@ const reporting = (report: (progress: string) => void, signal: AbortSignal): Sha
   onProgress: (progress) => report(JSON.stringify(progress)),
 });
 
+/** Returns the object that stands for the store's shard map. A step `claims` (locks) it to keep other steps out. */
 const mapOf = ({ store }: Site): object[] => [store.shardMap];
 
-/** Lets a new cluster join, or the map's own. */
+/** Adds a shard group: a new cluster, or the home cluster if that is no group yet. */
 export const joinGroup: Step = {
   fits: (site, { pool }) =>
     isHome(site) && site.store.isSharded && site.store.sites.length < MAX_CLUSTERS && pool.free.length > 0,
@@ -27,7 +28,9 @@ export const joinGroup: Step = {
     const { store } = home;
     if (!home.isGroup && chance(random, 0.3)) return join(fleet, home);
     const size = Math.min(pick(random, [1, 1, 2, 3]), fleet.pool.free.length);
+    // A cluster that `isHeld` is pinned to cluster version 2.
     const site = startCluster(fleet, store, { size, isHeld: home.isHeld && chance(random, 0.5) }, random);
+    // `involved` lists the clusters that the step's faults may hit.
     involved.push(site);
     await awaitCluster(fleet, site);
     await join(fleet, site);
@@ -35,7 +38,10 @@ export const joinGroup: Step = {
   },
 };
 
-/** Lets a group leave. Unless it holds the map, its machines return to the pool at once, switched off or running. */
+/**
+ * Lets a group leave. Unless it holds the map, its machines return to the pool of free machines at once, switched off
+ * or running.
+ */
 export const leaveGroup: Step = {
   fits: (site) => site.isGroup && site.store.groups.length > 1,
   claims: (site) => [site, ...mapOf(site)],

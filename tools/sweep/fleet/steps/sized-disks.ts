@@ -19,6 +19,7 @@ const DATA_BYTES = VALUES * VALUE.length;
 /** The programs add at most this much history during the step. */
 const GROWTH_BYTES = 100_000;
 const OVERWRITES = 5;
+/** A disk gets this many times the size of the state, plus a full log for each of a node's `GROUPS` Raft groups. */
 const STATE_FACTOR = 3;
 const GROUPS = 2;
 /** This much space holds the smallest reserve and a small state, but not the values. */
@@ -128,7 +129,10 @@ class SizedDisks {
     this.#fleet = fleet;
   }
 
-  /** The space that is in use already comes on top, because most of it belongs to earlier nodes. */
+  /**
+   * Leaves each member's disk `bytes` of free space. The space in use does not count, because most of it belongs to
+   * earlier nodes.
+   */
   limit(members: readonly Service[], bytes: number): void {
     this.#fleet.note(`the disks of ${members.map(nameOf).join(", ")} have ${bytes} bytes`);
     for (const member of members) void this.#keepLimit(member, bytes);

@@ -59,7 +59,8 @@ export const fillDisks: Step = {
     await fleet.until("spaceReturns", () => {
       const short = members.find((member) => {
         const status = pool.machineOf(member).node?.status();
-        // The manual exempts a node whose log the others have outgrown, because it cannot receive the deletes.
+        // The manual exempts a node whose disk filled up while the others kept writing, because it cannot receive the
+        // deletes.
         const isOutgrown = grows && member.site.members.length > 1 && status?.groups["kv"]?.disk?.health === "full";
         return status?.diskSpace !== "ok" && !isOutgrown;
       });

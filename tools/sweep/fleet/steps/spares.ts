@@ -12,7 +12,7 @@ import { wholeStore, type Step } from "./step.js";
 
 const LASTING = { atMs: 0, forMs: Infinity };
 
-/** The faults that may last through the step, so that the cluster has to count them in. */
+/** The faults that may last through the step, so that the cluster must allow for them in `failuresTolerated`. */
 const HANDICAPS: readonly Fault[] = [
   { kind: "cut", links: [[0, 1]], ...LASTING },
   { kind: "partition", groups: [[0], [1]], clients: [], ...LASTING },
@@ -67,6 +67,7 @@ async function awaitService(fleet: Fleet, site: Site, cause: string): Promise<vo
   });
   const client = fleet.connect(store.home, { secret: store.secret, connectTimeoutMs: Infinity });
   const writes = Promise.all(
+    // The applications' prefix is "p", so these folders begin with "probe". There is one in each shard.
     foldersOf(store, `${APP_PREFIX}robe`).map((folder) => client.clerk.put(`${folder}/key`, "")),
   );
   await fleet.within("spareVoters", () => `${cause}, and a new client is not served; ${client.whyNot()}`, writes);

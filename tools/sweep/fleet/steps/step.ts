@@ -32,8 +32,9 @@ export interface Step {
   run(site: Site, context: StepContext): Promise<void>;
 }
 
+/** Whether this is the cluster to which a store's clients connect. In a sharded store it holds the shard map. */
 export const isHome = (site: Site): boolean => site === site.store.home;
 export const itself = (site: Site): object[] => [site];
 export const wholeStore = ({ store }: Site): object[] => store.whole;
-/** A claim of a store itself also covers the clusters that it gets meanwhile. */
+/** Claims everything. The `Store` objects are included, which also locks the clusters that a store gains meanwhile. */
 export const wholeFleet = (_: Site, { stores }: Fleet): object[] => stores.flatMap((store) => [store, ...store.whole]);

@@ -13,8 +13,8 @@ import { itself, type Step } from "./step.js";
 const REPLACEMENT_MS = 1500;
 
 /**
- * The node replaces itself on its empty mount point, or begins to. It must then rejoin from its outdated directory
- * without help.
+ * The node finds an empty mount point, so it replaces itself as a member that has lost its data, or begins to. When the
+ * volume returns, the node must rejoin from that outdated directory without help.
  */
 export const returnVolume: Step = {
   fits: ({ voters, members }, { pool }) =>

@@ -12,7 +12,10 @@ import type { ModelStore } from "../../invariants/model-store.js";
 import { chance, pick } from "../../plan/random.js";
 import { ETCD_KEYS, SHARED_KEYS } from "../../plan/scale.js";
 
-/** The keys that the Clerk uses too. The last two sort differently in UTF-8 and in UTF-16. */
+/**
+ * The keys that the workload also writes through kvraft's own client, the Clerk. The last two sort differently in UTF-8
+ * and in UTF-16.
+ */
 export const TEXT_KEYS = ["a", "a/1", "b", "z", "é", "\uff5e", "😀"].map((name) => SHARED_KEYS + name);
 const KEYS = [...TEXT_KEYS.map(bytesOf), ...["\xc3", "\xff", "\xff\0"].map((bytes) => ETCD_KEYS + bytes)];
 const LEASES: readonly Int64[] = [1, -1, 2 ** 53 - 1, 2n ** 53n, 2n ** 53n + 1n, 2n ** 63n - 1n, -(2n ** 63n)];
@@ -33,7 +36,8 @@ export class Draw {
   /** Draws a transaction whose first step writes. */
   write(): EtcdOp {
     const [compares, success, failure] = this.#branches(1, () => this.#step());
-    // Only a put that needs a deleted key fails after earlier steps have run.
+    // To test rollback, some transactions end with a delete and a put that keeps its key's value or lease. Only such a
+    // put can fail after earlier steps have run.
     const last: EtcdStep[] = chance(this.#random, 0.06)
       ? [[StepKind.delete, ...this.range(), false], this.#put(1)]
       : [];

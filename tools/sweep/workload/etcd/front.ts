@@ -67,7 +67,7 @@ export class Front {
   /** Resolves when the server has crashed. */
   readonly crashed: Promise<null>;
   readonly crash: () => void;
-  /** Whether the server belongs to the majority that is healed after the chaos phase. */
+  /** Whether the server belongs to the majority that is healed when the run's faults end. */
   readonly isHealed: () => boolean;
   /** The highest revision that a write has returned through this front. */
   answered = 0;

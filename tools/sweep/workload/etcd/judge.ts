@@ -34,8 +34,12 @@ export interface Floor {
 export class Judge {
   readonly #all: WorkloadContext;
   readonly #store: ModelStore;
+  /** Whether the servers' history is large enough to keep every revision of the run. */
   readonly #keepsAll: boolean;
-  /** The commands that the model has applied, in order. A reply claims one, which then becomes null. */
+  /**
+   * The commands that the model has applied, in order. A command becomes null once a reply has matched it, so that it
+   * explains no second reply.
+   */
   readonly #applied: ({ readonly op: string; readonly result: number | EtcdTxnResult | Failed } | null)[] = [];
 
   constructor(all: WorkloadContext, historyBytes: number) {

@@ -59,6 +59,7 @@ export class EtcdLoad implements ScaleLoad, ClusterObserver {
    * upgrade.
    */
   get #isUpgraded(): boolean {
+    // `rules` is the cluster version in force.
     return supports(this.#all.model.store.rules, "etcdApi");
   }
 
@@ -139,7 +140,7 @@ export class EtcdLoad implements ScaleLoad, ClusterObserver {
     else front.answered = Math.max(front.answered, typeof reply === "number" ? reply : reply[0]);
   }
 
-  /** Returns whether the read got a reply. A serializable read must see only the writes that its front has answered. */
+  /** Returns whether the read got a reply. A serializable read need only see the writes that its front has answered. */
   async #read(front: Front | undefined, random: Random, isLinearizable: boolean): Promise<boolean> {
     if (front === undefined) return false;
     const { store } = this.#all.model;
@@ -177,7 +178,8 @@ export class EtcdLoad implements ScaleLoad, ClusterObserver {
             ["delete", other],
           ],
         ),
-      // The upgrade changes the order of the keys, so a list that overlaps it has two correct results.
+      // Cluster version 2 changes the sort order of keys. A list that overlaps the upgrade would have two correct
+      // results, so lists are made only afterwards.
       () => this.#isUpgraded && list(),
     ];
     return pick<() => unknown>(random, calls)();

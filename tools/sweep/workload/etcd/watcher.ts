@@ -75,8 +75,8 @@ export class EtcdWatcher {
   }
 
   /**
-   * Resolves when the stream has ended. The watcher stays on a healed server, so that moving cannot hide a stalled
-   * watch.
+   * Resolves when the stream has ended. Once the faults have ended, the watcher stays on a healthy server, so that
+   * moving cannot hide a stalled watch.
    */
   async #watch(front: Front): Promise<void> {
     const random = this.#random;
@@ -115,6 +115,7 @@ export class EtcdWatcher {
     later(() => stream.onRequest({ ...NO_REQUEST, progressRequest: {} }));
     const stays = (): boolean => this.#all.isCalm() && front.isHealed();
     const moved = sleepInChaos(this.#all, random.int(200, 6000)).then(() => (stays() ? closed : undefined));
+    // The outcome is null if the server has crashed.
     const outcome = await Promise.race([closed, moved, front.crashed]);
     isOpen = false;
     if (outcome !== null) stream.onClose();
