@@ -71,7 +71,9 @@ export interface ClusterEvents {
     readonly term: number;
     readonly entry: KvEntry;
     readonly answers: Results;
-    /** When the first server began to apply it, if entries pause. */
+    /**
+     * When the first server began to apply it. It is set only if the plan makes the apply loop pause within entries.
+     */
     readonly begunAtMs?: number | undefined;
   };
   /** `isWhole` is true if no write that was applied while the chunks were taken leaked into the snapshot. */
@@ -87,7 +89,7 @@ export interface ClusterEvents {
   /** A periodic hash of the service's full state, after entry `index`. */
   stateHash: { readonly server: number; readonly index: number; readonly hash: number };
 
-  /** `id` numbers all operations of the run; `process` is the history's. */
+  /** `id` numbers all operations of the run; `process` is the caller's number in the linearizability history. */
   invoked: { readonly id: number; readonly client: number; readonly process: number; readonly operation: Operation };
   returned: { readonly id: number; readonly client: number; readonly process: number; readonly end: HistoryEvent };
 
@@ -100,7 +102,7 @@ export interface ClusterEvents {
   membersChanged: { readonly server: number; readonly latest: MemberList; readonly committed: MemberList };
   /** A user's action has been applied. */
   intervened: { readonly intervention: ClusterIntervention };
-  /** A client that coordinates with others has come to a rare state. */
+  /** The run has reached a mark: a rare state that is counted for coverage. */
   reached: { readonly mark: Mark };
   /** A step of a sharded store, or a fault in one of its other groups, in words. */
   noted: { readonly text: string };
@@ -131,7 +133,10 @@ export interface ServerView {
   readonly reaches: readonly boolean[];
 }
 
-/** The servers of a run. They may be inspected during an event callback, and while the run's `pace` pauses it. */
+/**
+ * The servers of a run. They may be inspected during an event callback, and while the option `pace` of `runPlan` pauses
+ * the run.
+ */
 export interface ClusterState {
   look(key?: string): readonly ServerView[];
 }

@@ -9,6 +9,7 @@ export interface Violation {
   /** The details: which server or client, where, and what was found instead. */
   readonly message: string;
   readonly atMs: number;
+  /** The number of the run's latest event at the time of the violation. */
   readonly seq: number;
 }
 

@@ -220,8 +220,8 @@ class Run {
     const { clock, cluster, plan } = sim;
     const machines = sim.core.servers.map((server) => cluster.machine(server));
     const hasWatches = (): boolean => machines.some(({ kv }) => kv?.status().watchers);
-    // The leader learns only by a timeout that a stream's client has crashed, or that a late copy of a request has
-    // opened one.
+    // A watch's stream may outlive its client: the client has crashed, or a late duplicate of a request has opened the
+    // stream. The leader drops such a stream only after a timeout.
     let streamsEndAt = hasWatches() ? clock.now() + STREAM_TIMEOUT_MS : undefined;
     while (clock.now() < (streamsEndAt ?? 0) && hasWatches()) await clock.sleep(LOOK_MS);
     // The copies that a client has resent may still be queued on a thin link, and each of them is logged.
@@ -273,7 +273,7 @@ class Run {
     if (new Set(hashes).size > 1) return sim.fail("stateEqual", "healed servers end in different states");
     for (const server of sim.core.servers) sim.histories?.compare(server, "the end");
     this.#coordination?.checkPast();
-    // One history in a hundred thousand takes a minute.
+    // The search budget is large, because one history in a hundred thousand takes a minute to check.
     const { verdict, explanation } = checkLinearizable(load.history.events, {
       maxNodes: 1e8,
       othersDelete: this.#coordination !== null,

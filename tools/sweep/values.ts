@@ -9,7 +9,10 @@ import type { Invariant } from "./invariant-list.js";
 const PAD = "~";
 const LAST_DIGIT = "9".charCodeAt(0);
 
-/** `text` repeated up to this length. A function of the operation, so padding can be checked and need not be kept. */
+/**
+ * `text` repeated up to this length. The padding depends only on the operation, so it can be checked without being
+ * stored.
+ */
 function padded(text: string, length: number): string {
   if (length <= text.length) return text;
   const unit = text + PAD;

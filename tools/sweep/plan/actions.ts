@@ -6,6 +6,7 @@ import { allOf, InvalidArgumentError, mustBe, oneOf, integer, boolean, type Chec
 import { arrows } from "./faults.js";
 import { kinds, links, ms, server, text, type Of } from "./shape.js";
 
+/** The kinds of operation that a user can start by hand. */
 const handKind = oneOf(["get", "read", "put", "append", "putIf", "delete"]);
 
 /** `get` returns "" for an absent key, so no operation may write the empty string. */

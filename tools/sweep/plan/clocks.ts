@@ -28,7 +28,9 @@ const errorMs = integer(-MAX_CLOCK_ERROR_MS, MAX_CLOCK_ERROR_MS);
 const clockFault = allOf({ atMs: ms, forMs: ms, hitsAll: boolean }, { errorMs });
 export type ClockFault = Of<typeof clockFault>;
 
-/** A check of the healed cluster: wall clocks are wrong for a while, and then all machines stop for `gapMs`. */
+/**
+ * A check after the run's faults have ended: wall clocks are wrong for a while, and then all machines stop for `gapMs`.
+ */
 const clockCheck = allOf({
   errorMs,
   hitsAll: boolean,
@@ -40,7 +42,7 @@ const clockCheck = allOf({
 export type ClockCheck = Of<typeof clockCheck>;
 
 export const clockPlan = allOf({
-  /** The machine that is hit unless all are. It wraps around. */
+  /** The machine that is hit unless `hitsAll` is set, modulo the number of machines. */
   machine: integer(),
   faults: listOf(clockFault, "clock faults"),
   checks: listOf(clockCheck, "clock checks"),

@@ -23,7 +23,10 @@ export const dnsPlan = allOf(
 );
 export type DnsPlan = Of<typeof dnsPlan>;
 
-/** The backoff of a failed name, an attempt at an outdated address, and the backoff of the connection. */
+/**
+ * The longest time to reconnect. It adds up the backoff of a failed name, an attempt at an outdated address, and the
+ * backoff of the connection.
+ */
 const REDIAL_MS = 2000 + 3000 + 1000;
 
 export interface DnsBounds {
@@ -75,7 +78,7 @@ export function describeDns(dns: DnsPlan | undefined): string[] {
   return [parts.join(", ")];
 }
 
-/** For the shrinkers: returns the plan without its DNS, or null if it has none. */
+/** Helps to minimize a failing plan: returns the plan without its DNS, or null if it has none. */
 export function withoutDns<P extends { readonly dns?: DnsPlan }>({ dns, ...plan }: P): Omit<P, "dns"> | null {
   return dns === undefined ? null : plan;
 }

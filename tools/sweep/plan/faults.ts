@@ -147,9 +147,9 @@ const hookName = oneOf([
   "beforeReply",
   /** New entries have reached exactly `count` followers (acceptors); copies in flight to others are lost. */
   "appendReached",
-  /** A snapshot was handed to the storage; `count` disk operations later. */
+  /** `count` disk operations after a snapshot was handed to the storage. */
   "snapshot",
-  /** A segment or group is being written; `count` disk operations later. */
+  /** `count` disk operations after log entries were handed to the storage. */
   "write",
 ]);
 export type HookName = Of<typeof hookName>;
@@ -395,8 +395,8 @@ export type Fault = Of<typeof fault>;
 
 /** Generates a fault of this kind. */
 export function generateFault(kind: FaultKind, random: Random, context: FaultContext, when: Times): Fault {
-  // The spreads come last, here and elsewhere: V8 (of Node 20) gives every object that begins with one, and then gets
-  // new fields, a hidden class of its own. That makes each read of such a field slow.
+  // The spreads come last, here and elsewhere. If an object literal begins with a spread and then adds fields, V8 (of
+  // Node 20) gives each such object a hidden class of its own. That makes reading its fields slow.
   return { kind, ...when, ...FAULTS[kind].generate(random, context, when) } as Fault;
 }
 

@@ -31,8 +31,9 @@ const ETCD_SHARE = 0.28;
 const ETCD_STREAM = "etcd load 30";
 
 /**
- * Generates the plan of `seed`, which is the same for each engine except for one limit. `scenario` overrides the seed's
- * choice. "general" leaves the kind to the seed, but adds no scale load.
+ * Generates the plan of `seed`, which is the same for each engine except for `limits.firstAnswerMs`. `scenario`
+ * overrides the seed's choice. "general" lets the seed choose a scenario, but adds no scale load (a bulk workload, see
+ * scale.ts).
  */
 export function generatePlan(seed: number, name: EngineName = "raft", scenario?: ScenarioName | "general"): Plan {
   const root = new SeededRandom(seed);

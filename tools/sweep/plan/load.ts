@@ -82,7 +82,7 @@ export type ClientPlan = Of<typeof clientPlan>;
 /** Terminates each string that clients write, so that an appended value can be split again. */
 export const MARK = ";";
 
-/** Texts of a single byte, for the first writes of a plan; no digit and no mark is among them. */
+/** Values of a single byte, for the first writes of a plan. They include neither a digit nor `MARK`. */
 const SHORTEST = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 
 export const MOST_CLIENTS = 5;
@@ -101,8 +101,9 @@ export const MIXES: readonly Mix[] = [
 const READER: Mix = { get: 1 };
 
 /**
- * Generates the clients' operations, enough for a worthwhile run and spread over the chaos phase. `boots` multiplies
- * their number and adds keys, because a key with many writes of unknown outcome is expensive to check.
+ * Generates the clients' operations, enough for a worthwhile run and spread over the chaos phase. `boots` is the number
+ * of rounds of a long run. It multiplies the operations, and the keys too, because a key with many writes of unknown
+ * outcome is expensive to check.
  */
 export function generateClients(random: Random, chaosMs: number, boots = 1): ClientPlan[] {
   const clients = random.int(2, MOST_CLIENTS);
@@ -123,6 +124,7 @@ export function generateClients(random: Random, chaosMs: number, boots = 1): Cli
 export interface LoadSettings {
   readonly chaosMs: number;
   readonly keys: number;
+  /** The number of operations of each client. */
   readonly each: number;
   readonly mix: Mix;
   readonly gaveUpRate: number;

@@ -30,7 +30,10 @@ export const membersPlan = allOf(
     changes: listOf(change, "changes"),
   },
   {
-    /** By server: how late it learns of new desired members, as if its system group lagged. Default: at once. */
+    /**
+     * By server: how late it learns of new desired members, as if it lagged in the Raft group that stores them.
+     * Default: at once.
+     */
     lagMs: listOf(ms, "times"),
   },
 );
@@ -40,7 +43,8 @@ export type MembersPlan = Of<typeof membersPlan>;
 export const LEAST_POOL = 5;
 
 /**
- * Generates changes for a pool of machines. They come in bursts, so that a new target often replaces an unfinished one.
+ * Generates changes for a pool of machines. They come in bursts, so that the desired members often change again before
+ * they are reached.
  */
 export function generateMembers(random: Random, pool: number, chaosMs: number): MembersPlan {
   // An even number of voters lets two changes have disjoint majorities (Ongaro, raft-dev, 2015).

@@ -3,6 +3,7 @@
 import { forkRandom, integer, listOf, SeededRandom } from "../../../runtime/index.js";
 import { chance, pick } from "./random.js";
 
+/** The fraction of the seeds whose nodes have limited heaps. */
 const SHARE = 2 / 3;
 const HEAPS_MIB = [128, 256, 1024, 4096];
 const NODES = 7;

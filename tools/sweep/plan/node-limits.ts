@@ -18,7 +18,8 @@ export function effectiveKv({ kv, nodes }: Plan): Plan["kv"] {
 }
 
 /**
- * Whether the plan can make a whole node leave the history out of a snapshot, as it does while it is short of space.
+ * Whether the plan can make a whole node leave the store's earlier revisions out of a snapshot, as it does while it is
+ * short of space.
  */
 export function mayOmitHistory({ faults, kv, nodes }: Plan): boolean {
   return nodes === true && (kv.historyBytes ?? 0) > 0 && faults.some(({ kind }) => kind === "diskFull");

@@ -9,8 +9,8 @@ const SHARE = 1 / 8;
 const STREAM = "pauses 92787";
 
 /**
- * In some plans the servers pause within nearly every entry, as they do in a large one. Plans that measure speed keep
- * theirs.
+ * In some plans the servers pause while they apply nearly every entry, as they normally do only for a large entry.
+ * Plans that measure speed are left unchanged.
  */
 export function withPauses(plan: Plan): Plan {
   const random = forkRandom(new SeededRandom(plan.seed), STREAM);

@@ -121,7 +121,9 @@ const processor = allOf({
   entryMs: ms,
 });
 
-/** The final state of a server outside the healed majority. */
+/**
+ * The final state of a server outside the healed majority. A "deaf" one can only send, and a "mute" one only receive.
+ */
 const fate = oneOf(["dead", "cut", "deaf", "mute"]);
 export type MessageOutcome = Of<typeof fate>;
 
@@ -131,7 +133,10 @@ export type CorePlan = Of<typeof core>;
 /** Each optional limit is an invariant that holds only in some scenarios, and is checked if it is set. */
 const limits = allOf(
   {
-    /** All operations must finish within this time after the majority is healed. In a slow plan, the next one must. */
+    /**
+     * All operations must finish within this time after the majority is healed. In a plan with `slow`, the time starts
+     * anew whenever an operation finishes.
+     */
     livenessMs: ms,
     /** More events in a simulated second than this are a storm. */
     eventsPerSecond: number(1, 1e9),

@@ -50,10 +50,13 @@ export function withScaleLoad(root: Random, plan: Plan, name?: ScaleScenarioName
   return chosen === undefined ? plan : SCALE_SCENARIOS[chosen](forkRandom(random, chosen), withCapacity(plan));
 }
 
-/** Gives some sharded plans a scale load. Their groups keep their settings, except for the size of a moving part. */
+/**
+ * Gives some sharded plans a scale load. Their groups keep their settings, except for `maxReplyBytes`, which also sizes
+ * the parts in which a shard is copied.
+ */
 export function withShardedScaleLoad(plan: Plan): Plan {
   const { kv, seed, shards } = plan;
-  // The reference model knows no limits.
+  // Scale loads are checked against a reference model, which does not implement the store's size limits.
   if (shards === undefined || [plan, ...shards.groups].some((group) => group.kv.limits !== undefined)) return plan;
   const loaded = withScaleLoad(new SeededRandom(seed), plan);
   if (loaded === plan) return plan;
@@ -114,7 +117,8 @@ function addExpiryLoad(random: Random, plan: Plan): Plan {
   });
   const bursts = Array.from({ length: random.int(1, 2) }, () => burst(random.int(0, chaosMs), random.int(50, 2500)));
   const leaderMs = random.int(MIN_LEADER_MS, 1000);
-  // These are judged after healing: a TTL that no single leader outlasts, and a short one that must not wait behind it.
+  // These bursts are checked after the faults have ended: a TTL that no single leader outlasts, and a short one that
+  // must not wait behind it.
   bursts.push(burst(chaosMs, random.int(2 * leaderMs, 3 * leaderMs)));
   if (chance(random, 0.5)) bursts.push(burst(chaosMs, random.int(50, 300)));
   return {

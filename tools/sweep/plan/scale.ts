@@ -21,7 +21,7 @@ export const SHARED_KEYS = `${ETCD_KEYS}/`;
 /** A history of this size holds all changes of a run with the etcd load. */
 export const WHOLE_HISTORY_BYTES = 1 << 20;
 
-/** A leader that serves this long has written checkpoints for more than half of the time. */
+/** A leader that serves this long has logged more than half of that time in its checkpoints of the TTLs. */
 export const MIN_LEADER_MS = 800;
 
 const count = integer(1, 10_000);
@@ -41,9 +41,9 @@ const clockError = allOf({ atMs: ms, forMs: ms, byMs: offsetMs });
 export type ClockError = Of<typeof clockError>;
 
 /**
- * The servers have wall clocks, and that of `server` has the `clockErrors`. After healing, the cluster is down for
- * `outageMs`. Meanwhile one clock is off by `outageErrorMs`: the last leader's if that is negative, and otherwise that
- * of `server`.
+ * The servers have wall clocks, and that of `server` has the `clockErrors`. After healing (the end of the faults), the
+ * cluster is down for `outageMs`. Meanwhile one clock is off by `outageErrorMs`: the last leader's if that is negative,
+ * and otherwise that of `server`.
  */
 const downtime = allOf({
   server: integer(),

@@ -75,6 +75,7 @@ const everybody = (servers: number): Plan["core"] => ({
 
 /** Makes a long run: several rounds of faults and load, one after another. */
 function makeLong(random: Random, plan: Plan): Plan {
+  // The number of rounds.
   const boots = random.int(4, 8);
   const chaosMs = plan.chaosMs * boots;
   const clients = generateClients(forkRandom(random, "load"), chaosMs, boots);
@@ -194,7 +195,8 @@ function makeCoordinated(random: Random, plan: Plan): Plan {
     workers: generateWorkers(forkRandom(random, "workers"), chaosMs),
     watchers: generateWatchers(forkRandom(random, "watchers"), chaosMs),
     faults: faults.filter(({ kind }) => hasClocks || (kind !== "clockRate" && kind !== "clockJump")),
-    // Both of the others may be at a server that does not answer when the first worker gets its answer.
+    // The first reply has no deadline here. When the first worker gets its answer, both ordinary clients may still be
+    // waiting at a server that does not answer.
     limits: { livenessMs: limits.livenessMs + 30_000, eventsPerSecond: limits.eventsPerSecond },
   };
 }

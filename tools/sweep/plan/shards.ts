@@ -77,7 +77,10 @@ const optional = { holds: listOf(hold, "holds"), damages: listOf(damage, "damage
 
 const fields = {
   count: integer(1, 64),
-  /** The map is a plain store, or the map shard of its group. A "member" group holds other shards too. */
+  /**
+   * Where group 0 keeps the map: in an unsharded store ("plain"), in a shard that is its only one ("own"), or in a
+   * shard beside data shards ("member").
+   */
   map: oneOf(["plain", "own", "member"]),
   /** The groups of the first configuration. */
   first: listOf(group, "groups"),

@@ -119,7 +119,7 @@ function generateActs(random: Random, queues: readonly FaultKind[][], context: F
   return faults;
 }
 
-/** A sweep may also generate a partition into one group, or no link to cut. */
+/** The fault generators may return a partition into one group, or no link to cut. Such a fault would show nothing. */
 function hasEffect(fault: Fault): boolean {
   return "groups" in fault ? fault.groups.length > 1 : !("links" in fault) || fault.links.length > 0;
 }

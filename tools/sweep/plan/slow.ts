@@ -10,12 +10,14 @@ import type { Task } from "./workers.js";
 
 const SHARE = 0.15;
 const SYNC_MS = [400, 700, 1100, 3000];
-/** Every operation takes seconds, which cost heartbeats, so the clients have only a few. */
+/** Every operation takes seconds, whose heartbeats are costly to simulate. So each client has only a few operations. */
 const MAX_OPERATIONS = 10;
 // A step is a sync and two round trips.
 /** The next piece of work must finish within this many more steps. It may need a restart, an election and an expiry. */
 const PROGRESS_STEPS = 40;
-/** A lease must outlast its own grant and an election, and a leader must get to write checkpoints. */
+/**
+ * A lease must outlast its own grant and an election, and a leader must get to write checkpoints of the running TTLs.
+ */
 const LEASE_STEPS = 8;
 const STEADY_STEPS = 16;
 const ROUNDS_PER_STEP = 4;
@@ -62,7 +64,8 @@ function withLongerLeases(plan: Plan, byMs: number): Plan {
 }
 
 /**
- * Makes a group read as a node does. If the movers' polls went through the log, they alone would overload its disks.
+ * Makes a group read as a node does. The processes that move shards poll the groups. If those reads went through the
+ * log, they alone would overload the disks.
  */
 function withBarrierReads<T extends GroupPlan>(group: T): T {
   return { ...group, kv: { ...group.kv, readMode: "barrier" } };

@@ -59,8 +59,8 @@ export function addStress(random: Random, plan: Plan): Plan {
     },
     ...(delayMs > 0 && !isEveryoneFar && { far: [{ server: random.int(0, plan.servers - 1), delayMs }] }),
     processor,
-    // Slow messages make healing slow too, so the first reply has no deadline. An operation may need a new session, and
-    // each of the two takes two round trips.
+    // Slow messages make healing slow too, so the first reply has no deadline. An operation may first have to open a
+    // session. Both the opening and the operation take two round trips.
     limits: {
       livenessMs:
         limits.livenessMs +

@@ -5,6 +5,7 @@ import { CLUSTER_VERSION } from "../../../service/internal.js";
 import { chance } from "./random.js";
 import type { Plan } from "./plan.js";
 
+/** The limits that any plan may have. A plan with another one measures performance. */
 const RECOVERY_LIMITS = ["livenessMs", "eventsPerSecond", "firstAnswerMs"];
 
 /** Adds a rolling upgrade to a third of the plans. The other plans run the newest cluster version from the start. */

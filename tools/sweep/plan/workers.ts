@@ -15,6 +15,7 @@ const clientFault = allOf({ kind: oneOf(["dies", "sleeps", "cutOff"]), afterMs: 
 
 /** Each task begins after `thinkMs`, and is abandoned after `timeoutMs`. A timeout of 0 means none. */
 const every = { thinkMs: ms, timeoutMs: ms };
+/** The optional fields of every task. */
 const may = { trouble: clientFault };
 
 const task = kinds(

@@ -101,7 +101,7 @@ async function misapply(site: Site, context: StepContext, canary: Canary, wrong:
 }
 
 /**
- * Adds a node. If it copies a wrong leader's state, right and wrong replicas may tie in the comparison. The node then
+ * Adds a node. If it copies a wrong leader's state, the comparison may find no majority. The node then
  * catches up once the operator lets a right replica lead.
  */
 async function addDespiteConflict(site: Site, context: StepContext, canary: Canary): Promise<void> {
