@@ -27,7 +27,9 @@ const PAGES = [
   { name: "inspector", from: ["tools/inspector/page"], to: "dist/tools/inspector/page.html" },
   { name: "dashboard", from: ["tools/dashboard"], to: "dist/server/monitoring/page.html" },
 ];
-/** In dist/, a bundle takes the place of this module. The module's own comment says why. */
+/**
+ * This module is not compiled into dist/. The dashboard's bundle writes a module with the page inlined in its place.
+ */
 const REPLACED = "server/monitoring/page.ts";
 /** As in tsconfig.json, only imports that are marked as types are removed. */
 const OPTIONS = { target: "es2023", sourcemap: true, typescript: { onlyRemoveTypeImports: true } };
@@ -60,7 +62,7 @@ if (stale.length > 0 || stalePages.length > 0 || areChunksStale) {
   // Logs to standard error, because standard output belongs to the command that follows.
   process.stderr.write("compiling ...\n");
   await Promise.all([compile(stale), ...stalePages.map(bundle)]);
-  // The chunks are made from the other outputs.
+  // The bundles of the library, called chunks, are made from the compiled modules and pages, so they come last.
   if (areChunksStale) {
     await bundle({ name: "esm" });
     await bundle({ name: "cjs" });

@@ -9,6 +9,7 @@ import { existsSync } from "node:fs";
 
 // `npm install --omit=dev` leaves the compiler out.
 const hasCompiler = existsSync("node_modules/typescript");
-// npm sets this variable only in its temporary clone. A user's own clone keeps the links that `prepack` removes.
+// npm sets this variable only in its temporary clone. A user's own clone gets only `build`, because `prepack` also
+// removes the manual's links to source files.
 const script = "_PACOTE_NO_PREPARE_" in process.env ? "prepack" : "build";
 if (process.env.npm_command === "install" && hasCompiler) execSync(`npm run --silent ${script}`, { stdio: "inherit" });

@@ -166,7 +166,10 @@ const builtins = rewrite("builtins", (code) =>
 );
 
 const DEPENDENCIES = /^(edn-data|protobufjs)\b/;
-/** The parsers of `cluster.run` are large, so the ES chunks use the CommonJS copies. */
+/**
+ * The simulator's `cluster.run` parses a user's program with these two. They are large, so the ES chunks share the
+ * CommonJS copies.
+ */
 const PARSERS = { acorn: "../cjs/acorn.cjs", sucrase: "../cjs/sucrase.cjs" };
 
 const forNode = {
@@ -204,7 +207,8 @@ function chunksIn(format: "esm" | "cjs", extension: string): OutputOptions {
     chunkFileNames: `[name]-[hash].${extension}`,
     codeSplitting: { groups },
     keepNames: true,
-    // Names and lines stay. ASCII halves the memory of a chunk's text, and compression saves a twentieth of CommonJS.
+    // Names and line breaks stay. Pure ASCII halves the memory that a chunk's text takes, and compression makes the
+    // CommonJS chunks 5% smaller.
     minify: { compress: format === "cjs", mangle: false, codegen: { removeWhitespace: false, asciiOnly: true } },
     minifyInternalExports: false,
     // The declarations have the doc comments.

@@ -30,7 +30,10 @@ if (process.argv[2] === "remove") {
   console.error('Packing edits the links in the manual. If it fails, restore them with "npm run postpack".');
 }
 
-/** Only the first link to a file says where that is. */
+/**
+ * Returns the page with its links to unpacked files turned into text. The first link to each file also gets the file's
+ * path.
+ */
 function withoutSourceLinks(page) {
   const named = new Set();
   return read(page).replaceAll(/\[([^[\]]+)\]\(([\w./-]+)(?:#[\w-]*)?\)(\w*)/g, (link, text, target, suffix) => {

@@ -40,6 +40,7 @@ function commentLinesOf(path, text) {
 function fill(text, firstPrefix, laterPrefix) {
   const lines = [];
   let line = "";
+  // "\0" stands for a space at which the line must not break.
   for (const word of text.replaceAll(/ (?=(?:[-*]|\d+\.) |@\w)/g, "\0").match(WORD)) {
     const prefix = lines.length === 0 ? firstPrefix : laterPrefix;
     if (line !== "" && `${prefix}${line} ${word}`.length > WIDTH) {

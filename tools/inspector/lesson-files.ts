@@ -128,9 +128,10 @@ export async function reportLesson(lesson: Lesson): Promise<LessonReport> {
   const lines = [lesson.title];
   for (let event = 0; event < run.length; event++) {
     const kind = run.kind[event] as number;
-    // The rest of the run only lets the servers converge.
+    // The last phase, "liveness", comes after the script and only lets the servers converge.
     if (kind === EventKind.phase && eventText(run, event).includes("liveness")) break;
     const at = `${String(Math.round(run.timeAt(event))).padStart(6)} ms  `;
+    // A step has the field `h` if it changes the server's shard.
     const isOfShard = kind === EventKind.step && run.step(event).h !== undefined;
     if (TOLD.has(kind) || isOfShard || told.has(event)) lines.push(at + eventText(run, event));
     const number = events.indexOf(event);

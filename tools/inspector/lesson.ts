@@ -174,6 +174,7 @@ export function planOfScenario(
   }
   for (const name of Object.keys(far)) checkNames(name, "far", cast);
   checkSharding(scenario, script);
+  // The length of the plan's phase with faults and operations.
   const chaosMs = lastMs + CALM_MS;
   script.finish(chaosMs);
   return checkStagePlan({
@@ -186,7 +187,8 @@ export function planOfScenario(
     disk: { writeMs: [0, 0], syncMs: [0, 0], slowRate: 0, slowMs: [0, 0], blockBytes: 4096 },
     network: { ...quietConditions, delayMs: [DELAY_MS, DELAY_MS], noticeMs: [5 * DELAY_MS, 5 * DELAY_MS] },
     far: Object.entries(far).map(([name, delayMs]) => ({ server: Number(name.slice(1)), delayMs })),
-    // The mover and the viewer are two more clients, which have no operations of their own.
+    // A sharded lesson has two more clients without scripted operations: the mover, which moves the shard, and the
+    // page's viewer.
     clients: script.clients(cast.clients + (sharded ? 2 : 0)),
     ...(sharded && { sharding: { mover: cast.clients, moves: script.moves } }),
     faults: script.faults,
@@ -260,6 +262,7 @@ export function findMoments(lesson: Lesson, run: Run): Moments {
   let event = -1;
   for (const [i, parts] of momentsIn(lesson).entries()) {
     const before = event;
+    // The parts of the condition that have been true at some event, for the error message.
     const held = new Set<Part>();
     const isMoment = (at: number): boolean => {
       const scene = { run, event: at, servers: states.at(at) };

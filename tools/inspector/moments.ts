@@ -72,6 +72,7 @@ const ofMessage =
     return message.from === actorOf(from) && message.to === actorOf(to);
   };
 
+/** Holds at an event of this kind on this server. `run.a` is the column that has such an event's server. */
 const onServer =
   (kind: number, server: string): Moment =>
   ({ run, event }) =>

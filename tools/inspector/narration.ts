@@ -85,6 +85,7 @@ class Narrator {
   /** Describes a client's write when the first server applies it. */
   #commit(event: number): string | null {
     const run = this.#run;
+    // In an `apply` event, column `a` is the server and `b` the log index. Only a client's write names a session.
     const index = run.b[event] as number;
     const command = run.subjectOf(event);
     if (index <= this.#committedIndex || !command.includes(" · session ")) return null;

@@ -82,7 +82,7 @@ class PlanRecorder {
       title: this.#title,
       seed: plan.seed,
       servers: plan.servers,
-      // An extra client reads every key at the end of the run.
+      // The 1 is an extra client that reads every key at the end of the run.
       clients:
         plan.clients.length +
         1 +
@@ -92,7 +92,8 @@ class PlanRecorder {
         shardClientCount(plan),
       ...(options.replay !== undefined && { replay: options.replay }),
     });
-    // This observer runs first, so that the others record under the current event's time and sequence number.
+    // This observer runs first, so that the others record under the current event's time and sequence number. `any` is
+    // called for every kind of event.
     const clock: ClusterObserver = { any: ({ atMs, seq }) => this.#recorder.at(atMs, seq) };
     this.observers = [clock, this.#network(), this.#servers(), this.#clients(), this.#clusterEvents()];
     if (plan.sharding === undefined) return;

@@ -36,7 +36,10 @@ export class Script {
     return [...all("S", this.#cast.servers), ...all("c", this.#cast.clients)].filter((name) => !names.includes(name));
   }
 
-  /** Returns the reason to refuse an event that can have no effect. Lessons may have such events. */
+  /**
+   * Handles an event that can have no effect. A script of the demo refuses it, so this returns `reason`. A lesson
+   * allows it, so this returns undefined.
+   */
   pointless(reason: string): string | undefined {
     return this.#cast.genre === "script" ? reason : undefined;
   }
@@ -70,8 +73,8 @@ export class Script {
   }
 
   /**
-   * Returns an error text if a letter is written twice to a key with appends. The invariants would take that for an
-   * append that was applied twice.
+   * Returns an error text if a letter is written twice to a key with appends. The simulator's checks would take that
+   * for an append that was applied twice.
    */
   #repetitionIn(key: string): string | undefined {
     const own = this.#operations.map(({ operation }) => operation).filter((operation) => operation.key === key);

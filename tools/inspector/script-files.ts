@@ -129,9 +129,9 @@ function parseEvent(line: string, place: string, previousMs: number): ScriptEven
 }
 
 /**
- * The sweep takes a repeated letter in a value for an append that was applied twice, except in keys that an
- * intervention has used. So if a script repeats a character, one more client reads each key with appends in an
- * intervention at the start. The linearizability checker still covers those keys.
+ * The simulator's checks take a repeated letter in a value for an append that was applied twice. They exempt the keys
+ * that an intervention (an action added by hand) has used. So if a script repeats a character, one more client reads
+ * each key with appends in an intervention at the start. The linearizability checker still covers those keys.
  */
 function allowRepeatedValues(plan: Plan): Plan {
   const operations = plan.clients.flatMap((client) => client.operations);

@@ -25,8 +25,8 @@ export function leaderOf(servers: readonly ServerView[]): ServerView["log"] {
 }
 
 /**
- * "The old leader" is the server that "the leader" has meant last, and so is "the leader" that restarts. `planUpTo`
- * plans the events before an index.
+ * "The old leader" is the server that "the leader" last stood for. "The leader restarts" means that server too, because
+ * it is down and no longer leads. `planUpTo` plans the events before an index.
  * @throws InvalidArgumentError if there is no such server
  */
 export async function nameLeaders(

@@ -1,8 +1,9 @@
 // Simulates a lesson of the visualizer about a sharded store. It runs the real shard servers, clerks and mover (the
 // client that moves shards) on the simulated cluster of the sweep, kvraft's randomized fault testing.
 //
-// The sweep's faults, clients and interventions work unchanged. Its oracles do not apply, because they take all servers
-// for one group. A run passes if the product throws nothing, every call and move ends, and the history is linearizable.
+// The sweep's faults, clients and interventions work unchanged. Its checks of invariants do not apply, because they
+// assume that all servers form one Raft group. A run passes if the product throws nothing, every call and move ends,
+// and the history is linearizable.
 import { makeClerk, type Clerk } from "../../kvraft/internal.js";
 import { makeRaft } from "../../raft/internal.js";
 import { forkRandom, InvalidArgumentError, type Runtime } from "../../runtime/index.js";
@@ -53,6 +54,7 @@ export async function runShardedPlan(
 
 async function play(sim: SimulatedCluster, load: Load, sharding: Sharding): Promise<void> {
   const { clock, cluster, hub, plan } = sim;
+  // The nemesis injects the plan's faults, and `load` runs its clients.
   const nemesis = new Nemesis(sim);
   hub.emit("phase", { phase: "chaos" });
   for (const machine of cluster.machines) machine.start();

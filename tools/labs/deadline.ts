@@ -5,7 +5,7 @@ import type { Promised } from "./promises.js";
 
 /**
  * Awaits `task`. If that takes more than `ms` of the run's time, the test fails with the message that `complain`
- * returns.
+ * returns. `broken` names the guarantee that the report then cites as violated.
  */
 export async function within<T>(
   lab: Lab,

@@ -10,7 +10,7 @@ import { titleFor, type Subject } from "./subjects.js";
 
 export { LabError };
 
-/** What a cluster reports for the line of a passed test, and how it is taken down. */
+/** A cluster as a run sees it: the source of the statistics that a passed test prints, and a way to shut it down. */
 export interface Meter {
   readonly servers: number;
   readonly net: Network;
@@ -33,7 +33,7 @@ export interface Figures {
 /** A generous time for an election to settle (the labs' RaftElectionTimeout); no server is set to it. */
 export const ELECTION_MS = 1000;
 
-/** The labs' limit of one test, read in the time of the run: virtual seconds in a simulation. */
+/** The labs' time limit for one test, by the run's clock. In a simulation that is virtual time. */
 export const LIMIT_MS = 120_000;
 
 interface Totals {
@@ -83,7 +83,7 @@ export class Lab {
     this.#since = this.#totals();
   }
 
-  /** Ends the run: an error in a background task must not wait for the test to look (the labs end the process). */
+  /** Ends the run: an error in a background task fails the test at once, as in MIT's Go tester, which exits. */
   fail(error: unknown): void {
     this.#over = true;
     this.#fail(error);
@@ -133,7 +133,10 @@ export class Lab {
     this.#meters.push(meter);
   }
 
-  /** The labs print some tests as several: this begins such a stage, whose figures `endStage` records. */
+  /**
+   * Some tests have stages, each of which is printed like a test. This begins a stage, and `endStage` records its
+   * figures.
+   */
   beginStage(title: string): void {
     this.#title = titleFor(this.subject, title);
     this.#since = this.#totals();
@@ -162,7 +165,7 @@ export class Lab {
   #totals(): Totals {
     const totals = { at: this.clock.now(), rpcs: 0, bytes: 0, operations: 0 };
     for (const meter of this.#meters) {
-      // Calls to nowhere count too.
+      // Calls that reach no server count too.
       totals.rpcs += meter.net.getTotalCount();
       totals.bytes += meter.net.getTotalBytes();
       totals.operations += meter.operations();

@@ -122,7 +122,7 @@ export class RaftCluster implements Meter {
     for await (const msg of raft.applyCh) {
       if (this.#cluster.nodes[i]?.raft === raft) this.#journal?.applied(i, msg);
       if (this.#cluster.nodes[i]?.raft === raft) this.#check(this.#applied(i, raft, msg));
-      // One message may be in flight while its server is killed; it still must not contradict anybody.
+      // One message may be in flight while its server is killed; it must still match what the others have committed.
       else if (msg.type === "command") this.#check(this.#record.agrees(i, msg));
     }
   }
@@ -141,6 +141,7 @@ export class RaftCluster implements Meter {
   /** A wrong apply ends the run: going on would hide the corruption that follows. */
   #check(wrong: string | null): void {
     if (!wrong) return;
+    // These words in CommitRecord's message mean a wrong command, and not a wrong order.
     const isDifferent = /differs|holds/.test(wrong);
     const hint = snapshotHint(wrong);
     this.#lab.fail(

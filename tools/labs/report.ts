@@ -48,7 +48,7 @@ export function explain(error: unknown, places: readonly Place[], journal: Journ
   if (isThrown) lines.push(...describePlaces(places));
   if (error instanceof LabError && error.details.length > 0)
     lines.push("", ...error.details.map((line) => `  ${line}`));
-  // An exception says by itself what is wrong.
+  // An exception from the student's code already says what is wrong, so it gets no hints.
   if (journal === null || isThrown) return lines;
   const hints = hintsOf(journal, error);
   if (hints.length > 0)
@@ -110,7 +110,7 @@ interface Line {
   count: number;
 }
 
-/** The latest calls with what became of them; those that say the same are one line. */
+/** Lists the latest calls with their outcomes. Calls with the same content and outcome share one line. */
 function lastMessages(facts: readonly Fact[], showsClients: boolean): string[] {
   const ends = new Map<ObservedCall, string>();
   const sent: { readonly call: ObservedCall; readonly at: number }[] = [];

@@ -20,8 +20,8 @@ export interface RunOptions {
   /** Called with the lab before the test begins; its journal will tell what happened. */
   readonly onLab?: (lab: Lab) => void;
   /**
-   * Whether to pause often, so that an uncaught error ends the run at once. Pauses are costly in a thread without
-   * `keepGuard`.
+   * Whether to pause often, so that an uncaught error ends the run at once. Pauses are costly unless the thread has
+   * called `keepGuard`, which leaves the simulator's guard against real time installed between them.
    */
   readonly isPaced?: boolean;
 }
@@ -36,7 +36,7 @@ export interface Outcome {
   readonly skipped?: string;
 }
 
-/** Node reports the errors that nobody caught only during a pause. */
+/** Makes the simulation yield to Node's event loop, because only then does Node report uncaught errors. */
 const BREATHE: Pace = { everyMs: 50, pause: async () => {} };
 
 /**

@@ -14,13 +14,14 @@ interface Member {
   isUp: boolean;
   /** The highest term in which the server has led or delivered a reply. It must have persisted that term. */
   durableTerm: number;
+  /** How often the server has been started. */
   boots: number;
 }
 
 /** A vote, or a victory that implies votes. */
 interface Choice {
   readonly candidate: number;
-  /** By voter, how often it had been started at the time. */
+  /** Each voter's `boots` at the time. If two choices differ in it, the voter has restarted between them. */
   readonly voters: ReadonlyMap<number, number>;
 }
 
@@ -34,11 +35,11 @@ interface Committed {
 export class SafetyMonitor {
   readonly #elections: Elections;
   readonly #members = new Map<number, Member>();
-  /** By term. */
+  /** The winner of each term. */
   readonly #leaders = new Map<number, Choice>();
   /** By voter and term. */
   readonly #votes = new Map<string, Choice>();
-  /** By index. */
+  /** The first entry that any server applied at each log index. */
   readonly #committed = new Map<number, Committed>();
 
   constructor(members: readonly number[]) {
@@ -48,7 +49,7 @@ export class SafetyMonitor {
     }
   }
 
-  /** Takes the next fact of the journal, and returns the violation that it shows, or null. */
+  /** Takes the next fact (event) of the run's journal, and returns the violation that it shows, or null. */
   check(fact: Fact): LabError | null {
     if (!this.#elections.concerns(fact)) return null;
     this.#elections.add(fact);
@@ -105,6 +106,7 @@ export class SafetyMonitor {
     const message = `term ${term} has two leaders: S${first.candidate} and S${server}`;
     // Two majorities always share a server.
     const voter = voters.findLast((each) => first.voters.has(each)) as number;
+    // `undecided` makes a hint that lists possible causes, and leaves out those that are false.
     const hint = undecided("", ["Count only the replies that grant a vote.", ...rulesOfVotes(voter, first, second)]);
     return new LabError(message, "oneLeader", { hint });
   }
@@ -142,6 +144,8 @@ export class SafetyMonitor {
     member.durableTerm = Math.max(member.durableTerm, this.#elections.termOf(call) ?? 0);
     const campaign = this.#elections.campaignOf(call);
     const ballot = campaign?.requests.get(call);
+    // A ballot is the reply to a vote request. `isCertain` means that `isGranted` was read from a field with a known
+    // name, and is no guess.
     if (!campaign || !ballot?.isCertain || !ballot.isGranted || ballot.term !== campaign.term) return null;
     return this.#checkVote(ballot.voter, campaign.term, campaign.candidate);
   }

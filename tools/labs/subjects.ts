@@ -62,11 +62,11 @@ export interface Sizes {
 export const LAB_SIZES: Sizes = { logBytes: 2000, logMargin: 8 };
 
 /**
- * The engines that ship write an entry of one random integer in 14 bytes. A log may hold up to nine entries that no
- * snapshot covers yet, a batch of fourteen, and one or two of `one()`: 25 x 14 = 350 bytes. In half of the tests of 3B
- * a log that is never trimmed would stay below the labs' limit (5,000 to 7,000 bytes where 8,000 are allowed). A server
- * that trims keeps to maxRaftState, except for entries that it cannot commit while it is cut off, so the limit is twice
- * that.
+ * The engines that ship write an entry of one random integer in 14 bytes. In the tests of 2D, a log may hold up to nine
+ * entries that no snapshot covers yet, a batch of fourteen, and one or two that the test waits for: 25 x 14 = 350
+ * bytes. In half of the tests of 3B a log that is never trimmed would stay below the labs' limit (5,000 to 7,000 bytes
+ * where 8,000 are allowed). A server that trims keeps to maxRaftState, except for entries that it cannot commit while
+ * it is cut off, so the limit is twice that.
  */
 const TIGHT_SIZES: Sizes = { logBytes: 500, logMargin: 2 };
 

@@ -5,7 +5,8 @@ import type { Random } from "../../runtime/index.js";
 const ALPHABET = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
 /**
- * A command that nobody has proposed before: 53 random bits. It takes nine bytes on the wire, as the labs' do in gob.
+ * A command that nobody has proposed before: 53 random bits. It takes nine bytes on the wire, as the commands of MIT's
+ * Go tester do in Go's encoding, gob.
  */
 export function randomCommand(random: Random): number {
   return random.int(0, Number.MAX_SAFE_INTEGER - 1);

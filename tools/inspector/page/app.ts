@@ -40,7 +40,9 @@ export class App {
   loaded: Loaded;
   cursor = 0;
   selection: Selection | null = null;
+  /** The events that match the search. */
   hits: readonly number[] = [];
+  /** The first event in which a fork (a rerun with a change) differs from the original run. */
   divergence: number | null = null;
   /** A second run, which is drawn below this one on the same time axis. */
   other: Loaded | null = null;
@@ -57,6 +59,7 @@ export class App {
   readonly #events: EventList;
   readonly #darkness = matchMedia("(prefers-color-scheme: dark)");
   #theme: Theme = themeOf(this.#darkness.matches);
+  /** Whether a redraw is scheduled. */
   #isDue = false;
 
   constructor(loaded: Loaded) {
@@ -91,7 +94,7 @@ export class App {
     byId("fold").textContent = isFolded ? "Show servers" : "Hide servers";
     this.onFold();
     this.redraw();
-    // The servers are below the programs, which may fill the view. This runs after the redraw.
+    // The servers' lanes are below those of a test's own programs, which may fill the view. This runs after the redraw.
     requestAnimationFrame(() => byId("lanes").scrollTo(0, isFolded ? 0 : this.timeline.height));
   }
 

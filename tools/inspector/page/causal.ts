@@ -45,6 +45,7 @@ class Tracer {
   /** The texts of the requests that carry the operation. */
   readonly #texts = new Set<string>();
   readonly #entries = new Set<number>();
+  /** The log index of the operation's entry, or 0 until it is appended. */
   #index = 0;
   #committed = false;
 
@@ -77,6 +78,7 @@ class Tracer {
         this.#step(event);
         break;
       case EventKind.apply:
+        // In an `apply` event, column `a` is the server and `b` the log index.
         if (run.b[event] === this.#index && this.#index > 0) {
           this.#add(event, "apply", `${actorName(run.a[event] as number)} applies it`);
         }
@@ -146,6 +148,7 @@ class Tracer {
   #step(event: number): void {
     const run = this.#run;
     const who = actorName(run.a[event] as number);
+    // In this step the server stored the entries `e` from index `f` on, and its commit index became `c`.
     const { f, e = [], c } = run.step(event);
     const at = e.findIndex((entry) => this.#entries.has(entry) || this.#holdsRequest(run.entryText(entry)));
     if (f !== undefined && at >= 0) {
@@ -177,7 +180,8 @@ class Tracer {
     const verb = { get: "read", read: "read", cas: "put", putif: "put" }[f] ?? f;
     const value = argument.startsWith('"') ? argument.slice(0, argument.lastIndexOf('"') + 1) : "";
     const call = `${verb} ${key}${value === "" ? "" : ` ${value}`}`;
-    // The sweep may pad the value "7;" to "7~7~7;", and its history shows the value without that padding.
+    // The simulator's workload may pad the value "7;" to "7~7~7;", and its history shows the value without that
+    // padding.
     return text.includes(call) || (value !== "" && text.includes(`${call.slice(0, -2)}~`));
   }
 

@@ -8,7 +8,7 @@ export function actorName(actor: number): string {
   return actor >= 0 ? `S${actor}` : `c${-1 - actor}`;
 }
 
-/** Like `actorName`, but a program goes by its own name. */
+/** Like `actorName`, but a client that is a named program of a user's test gets that name. */
 export function nameOf(run: Run, actor: number): string {
   return run.record.clientNames?.[-1 - actor] ?? actorName(actor);
 }
@@ -197,6 +197,7 @@ function carriedBy(message: Message): readonly Carried[] {
 }
 
 function replyGist(name: string, status: number, results: string): string {
+  // `status` is the service's status code. 0 is success, and the others are indexes into the list below.
   if (status === 0) return `${name}: ${results || "done"}`;
   const words = ["", "not the leader", "session expired", "try again", "stopped"][status] ?? "unknown";
   return `${name}: ${words}${results === "" ? "" : `, ${results}`}`;
@@ -251,6 +252,7 @@ export const VERBS = {
 
 /** Describes an event in one line. */
 export function eventText(run: Run, event: number): string {
+  // For a server's event, column `a` is the server, and `b` is a log index if the event has one.
   const data = run.data[event];
   const message = run.messageOf(event);
   const operation = run.operationOf(event);

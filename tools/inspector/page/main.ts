@@ -19,6 +19,7 @@ class Page {
   #inspector: Inspector | null = null;
 
   constructor(lessons: Lessons) {
+    // The callback opens an event in the timeline view. A `take` is the recording that the animated view is playing.
     this.#stage = new Stage(lessons, (take, event) => {
       this.#front("inspector");
       if (this.#inspector === null) this.#inspector = this.#makeInspector(take.loaded);

@@ -10,7 +10,9 @@ const CLICK_PX = 4;
 
 interface Press {
   readonly x: number;
+  /** Whether the press began on the time axis, so that dragging moves the cursor. */
   readonly isScrub: boolean;
+  /** The start of the visible time range when the press began. */
   readonly fromMs: number;
   moved: boolean;
 }

@@ -8,9 +8,12 @@ import { checkRecord, EventKind, RoleCode, type RunRecord, type StepData } from 
 export interface Message {
   /** The message's index in `Run.messages`. */
   readonly number: number;
+  /** The event that sent the message. */
   readonly sent: number;
+  /** A server (0, 1, ...) or a client (-1, -2, ...), as is `to`. */
   readonly from: number;
   readonly to: number;
+  /** An index into `MESSAGE_KINDS`. */
   readonly kind: number;
   /** For a reply, the index of its request in `Run.messages`. It is null for a request. */
   readonly request: number | null;
@@ -21,15 +24,18 @@ export interface Message {
    */
   readonly ends: number[];
   reply: number | null;
+  /** How many duplicates the network has made. */
   copies: number;
   isLost: boolean;
 }
 
 export interface Operation {
   readonly number: number;
+  /** The event that began the operation. `returned` is the one that completed it. */
   readonly invoked: number;
   readonly client: number;
   readonly process: number;
+  /** The operation's name, such as "get". */
   readonly f: string;
   readonly key: string;
   readonly argument: string;
@@ -90,6 +96,7 @@ export class Run {
     this.seq = new Float64Array(length);
     this.#messageOf = new Int32Array(length).fill(-1);
     this.#operationOf = new Int32Array(length).fill(-1);
+    // The record stores each time (in microseconds) and sequence number as the difference from the previous event's.
     for (let i = 0, us = 0, number = 0; i < length; i++) {
       us += time[i] as number;
       number += seq[i] as number;
@@ -187,6 +194,7 @@ export class Run {
           this.operationOf(i)?.deliveries.push(i);
           break;
         case EventKind.step: {
+          // The server's new role and commit index, if the step changed them.
           const { r, c } = this.step(i);
           if (r === RoleCode.leader) this.marks.election.push(i);
           if (c !== undefined && c > committed) {

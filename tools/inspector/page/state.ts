@@ -16,8 +16,10 @@ export class ServerState {
   /** An index into `ROLES`. */
   role: number = RoleCode.follower;
   term = 0;
+  /** A server's number, or -1 for none, as in `leader`. */
   votedFor = -1;
   leader = -1;
+  /** This and the next two are log indexes: the last one that is committed, applied, and synced to disk. */
   commit = 0;
   applied = 0;
   durable = 0;
@@ -29,9 +31,9 @@ export class ServerState {
   shard: ShardFigures | null = null;
   snapshotIndex = 0;
   snapshotTerm = 0;
-  /** The record's numbers of the log entries, from `snapshotIndex + 1` on. */
+  /** The log from `snapshotIndex + 1` on. Each number is a position in the record's table of entries. */
   log: number[] = [];
-  /** The store's values, by the record's text id of their key. */
+  /** The store's values, by key. A key is a position in the record's table of texts, which `Run.text` reads. */
   store = new Map<number, Stored>();
 
   copy(): ServerState {
@@ -67,7 +69,9 @@ export class ServerState {
       this.voters = step.m;
       this.learners = step.n ?? [];
     }
+    // `s` and `st` are a snapshot's last index and term. `x` is 1 if the snapshot replaces the whole log.
     if (step.s !== undefined) this.#snapshot(step.s, step.st ?? 0, step.x === 1);
+    // The entries `e` replace the log from index `f` on.
     if (step.f !== undefined) {
       this.log.length = Math.max(0, Math.min(this.log.length, step.f - this.snapshotIndex - 1));
       for (const entry of step.e ?? []) this.log.push(entry);
@@ -114,8 +118,10 @@ export class States {
   /** The highest log index that any server has held. */
   readonly lastIndex: number;
   readonly #run: Run;
+  /** The checkpoints: the servers' state before every STRIDE-th event. */
   readonly #kept: (readonly ServerState[])[] = [];
   #current: ServerState[];
+  /** The last event that `#current` includes. */
   #at = -1;
 
   constructor(run: Run) {
@@ -152,10 +158,12 @@ export class States {
     return this.#current;
   }
 
-  /** Applies an event to `servers`. Returns the server whose lane may have changed, or null. */
+  /** Applies an event to `servers`. Returns the server whose role, term, health or log may have changed, or null. */
   #play(servers: readonly ServerState[], event: number): number | null {
     const run = this.#run;
     const kind = run.kind[event] as number;
+    // The kinds from `start` to `restore` are the events of one server. In them, column `a` is the server. In `apply`
+    // and `restore`, column `b` is the log index.
     if (kind < EventKind.start || kind > EventKind.restore) return null;
     const number = run.a[event] as number;
     const server = servers[number];
@@ -195,11 +203,13 @@ export class States {
   #apply(server: ServerState, changes: readonly StoreChange[]): void {
     for (const [kind, key, text, version] of changes) {
       const value = this.#run.text(text);
+      // Kind 0 sets the value, 1 appends to it, and 2 deletes the key.
       if (kind === 2) server.store.delete(key);
       else server.store.set(key, { value: kind === 1 ? (server.store.get(key)?.value ?? "") + value : value, version });
     }
   }
 
+  /** `row` has three numbers for each key: the text of the key, the text of the value, and the version. */
   #restore(server: ServerState, row: readonly number[]): void {
     server.store = new Map();
     for (let i = 0; i < row.length; i += 3) {

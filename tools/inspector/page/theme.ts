@@ -24,6 +24,7 @@ const COLORS = {
   snapshot: ["#c79bf2", "#8a4fd0"],
   client: ["#56c596", "#1d9565"],
 } as const;
+/** The colours through which Raft's terms cycle, for the dark and the light theme. */
 const TERMS = [
   ["#6aa7e8", "#e3b04b", "#6cc28b", "#cf8bd6", "#4fc0c4", "#e58e73", "#a79cf0", "#b5bd5a"],
   ["#2f74bd", "#b07a10", "#2f8f56", "#9a4ba3", "#12868b", "#bd5a3c", "#6757cc", "#7a8220"],

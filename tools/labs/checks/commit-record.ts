@@ -47,13 +47,13 @@ export function snapshotHint(problem: string): string | null {
 
 /**
  * Everything that any server has ever reported as committed, over all incarnations: no server may apply another command
- * at the same index (State Machine Safety, figure 3). Since each server applies without gaps, what a server has
- * recorded is a prefix, so its length is enough. An engine that fills holes with no-ops must skip the same indices on
- * every server.
+ * at the same index (State Machine Safety, figure 3). Each server applies without gaps, so this class keeps one shared
+ * list of entries, and for each server only how far it has come. An engine that fills holes with no-ops must skip the
+ * same indices on every server.
  */
 export class CommitRecord {
   readonly #agreed: (Agreed | undefined)[] = [undefined];
-  /** Server i has recorded 1..#recorded[i]; it survives restarts, as in the labs. */
+  /** Server i has applied the indexes 1 to #recorded[i]. The number survives restarts, as in the labs' Go tester. */
   readonly #recorded: number[];
   /** Highest index delivered to the present incarnation of server i. */
   readonly #lastApplied: number[];

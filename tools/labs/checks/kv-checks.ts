@@ -62,7 +62,10 @@ interface Sizes {
   readonly persisters: readonly Persister[];
 }
 
-/** With snapshots the log must stay near their limit; without, there must be none. */
+/**
+ * If `maxRaftState` is positive, the log may take at most `logMargin` times that many bytes. Otherwise snapshots are
+ * off, and no server may have one.
+ */
 export function checkSizes({ sizes, persisters }: Sizes, maxRaftState: number, group?: string): void {
   const { server, size } = largest(persisters, maxRaftState > 0 ? "raftStateSize" : "snapshotSize");
   const name = group === undefined ? server : `${server} of group ${group}`;

@@ -32,7 +32,8 @@ export function assertLinearizable(events: readonly HistoryEvent[]): void {
 }
 
 /**
- * Fails the test unless the history is linearizable. An undecided history fails too, although the course lets it pass.
+ * Fails the test unless the history is linearizable. The test also fails if the checker reaches no verdict, although
+ * MIT's own tester lets that pass.
  */
 export function assertHistory(events: readonly HistoryEvent[]): void {
   const result = checkLinearizable(events);

@@ -31,8 +31,9 @@ export class VersionedHistory {
   readonly #lab: Lab;
   readonly #values: HistoryRecorder;
   /**
-   * The same operations on a register that holds only the version. The checker's `putif` needs the stored version to
-   * judge a refusal, which ErrVersion does not report. Here a refusal is a failed compare-and-swap.
+   * The same operations on a register that holds only the version. `#values` records a put as the checker's `putif`,
+   * whose refusal must name the stored version. ErrVersion does not report that version, so this second history checks
+   * such a refusal, as a failed compare-and-swap.
    */
   readonly #numbers: HistoryRecorder;
   readonly #versions = new Map<string, Version>();
@@ -104,6 +105,7 @@ export class VersionedHistory {
       this.#numbers.ok(ofNumber);
       this.#saw(key, version + 1);
     } else if (result === "ErrMaybe") {
+      // `info` records an unknown outcome, as in Jepsen.
       this.#values.info(ofValue);
       this.#numbers.info(ofNumber);
     } else {

@@ -65,7 +65,7 @@ export class ClerkLink {
     };
   }
 
-  /** Returns the last recorded requests for a report. Those that say the same are one line. */
+  /** Returns the last recorded requests for a report. Requests with the same content and outcome share one line. */
   describe(): string[] {
     const lines = new Map<string, { at: number; count: number }>();
     for (const { at, method, args, outcome } of this.#requests) {

@@ -48,6 +48,7 @@ export class Interceptor {
 
   /** Reports calls to `observer` as the servers experience them, including the time for which they are held. */
   report(network: Network, observer: Journal): void {
+    // Maps the network's object for a call to the one that `#call` has already reported to the observer.
     const known = new WeakMap<ObservedCall, ObservedCall>();
     this.#observer = observer;
     network.observe({

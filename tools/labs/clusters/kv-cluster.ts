@@ -178,7 +178,7 @@ export abstract class StoreCluster<C> implements Meter {
   /** Creates a clerk with its own endpoints to every server, in random order. Only those to `reachable` work. */
   makeClerk(reachable: readonly number[] = this.all, link?: ClerkLink): C {
     if (link !== undefined) this.hasFaults = true;
-    // The order is shuffled, so that no clerk can take a position for the number of a server.
+    // The order is shuffled, so that a clerk cannot assume that `ends[i]` leads to server i.
     const ends = this.#cluster.clientEnds(shuffled(this.#random, this.servers), reachable);
     return this.clerkOn(link?.wrap(ends) ?? ends);
   }

@@ -26,7 +26,10 @@ export class KVSrvCluster implements Meter {
     lab.addMeter(this);
   }
 
-  /** Creates a clerk with its own endpoint. Its calls count as operations, and its ErrMaybe must have a reason. */
+  /**
+   * Creates a clerk with its own endpoint. Its calls count as operations, and a put may return ErrMaybe (outcome
+   * unknown) only if the clerk had to resend it.
+   */
   makeClerk(link?: ClerkLink): VersionedClerk {
     const { subject, runtime } = this.#lab;
     const end = this.net.makeEnd(`c${this.#clerks++}>0`, "server-0");

@@ -8,7 +8,7 @@ import type { Raft } from "../contract.js";
 /** What runs on one server of a ServiceCluster. */
 export interface Node {
   readonly raft: Raft;
-  /** Registered beside Raft's own, if there is one. */
+  /** The node's other RPC handlers, such as those of a key/value server. They are registered beside Raft's. */
   readonly service?: Service;
   kill(): void;
 }
@@ -34,8 +34,12 @@ export class ServiceCluster<N extends Node> {
   readonly #ends: (string[] | undefined)[];
   readonly #clientEnds: string[] = [];
   #clients = 0;
-  /** Servers reach those with the same number. */
+  /**
+   * Each server's side of the partition. Servers on the same side reach each other. A negative side has only one
+   * server.
+   */
   readonly #side: number[];
+  /** A counter that makes the names of endpoints unique. */
   #names = 0;
 
   constructor(runtime: Runtime, size: number, startNode: (context: NodeContext) => N) {
@@ -125,7 +129,7 @@ export class ServiceCluster<N extends Node> {
     return this.#side[i] === 0;
   }
 
-  /** Servers reach those with the same number. */
+  /** Returns the server's side of the partition. Servers on the same side reach each other. */
   side(i: number): number {
     return this.#side[i] as number;
   }

@@ -66,6 +66,7 @@ export function compileHandIn({ path: folder }: HandIn, file: string): Program {
     const root = realpathSync(folder);
     const entry = findFile(folder, file);
     const compile = (): Program => compileProgram(entry, { admit: admitting(root) });
+    // The context serves only for its timeout, which can interrupt synchronous code.
     program = runInNewContext("compile()", { compile }, { timeout: MAX_COMPILE_MS }) as Program;
   } catch (error) {
     if (error instanceof CompileError || error instanceof NotGradable) throw error;

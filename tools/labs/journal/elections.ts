@@ -134,6 +134,7 @@ export class Elections {
     campaign.called.add(to);
     const isRepeated = (first: ObservedCall): boolean =>
       first.method === call.method && Buffer.compare(first.request, call.request) === 0;
+    // A call is a vote request if it is sent as the campaign begins, or repeats such a call.
     if (at !== campaign.at && ![...campaign.requests.keys()].some(isRepeated)) return;
     campaign.requests.set(call, null);
     this.#campaigns.set(call, campaign);

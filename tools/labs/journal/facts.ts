@@ -3,7 +3,11 @@
 import type { ApplyMsg } from "../../../consensus/index.js";
 import type { ObservedCall, RemoteError } from "../../../labrpc/internal.js";
 
-/** An event of a run that can be observed from outside the servers. */
+/**
+ * An event of a run that can be observed from outside the servers. A call is "sent", has "arrived", is "replied" to by
+ * its handler, and is "answered" when that reply reaches the caller. "sides" gives each server's side of a partition.
+ * "accepted" means that start() took a command. "invoked" and "returned" are a client's operation, whose name is `f`.
+ */
 export type Seen =
   | { readonly type: "sent"; readonly call: ObservedCall }
   | { readonly type: "arrived"; readonly call: ObservedCall }
@@ -16,7 +20,7 @@ export type Seen =
   | { readonly type: "state"; readonly server: number; readonly term: number; readonly isLeader: boolean }
   | { readonly type: "accepted"; readonly server: number; readonly index: number }
   | { readonly type: "applied"; readonly server: number; readonly msg: ApplyMsg }
-  /** A shipped service has applied its log up to `index`. The entries themselves cannot be seen. */
+  /** One of kvraft's own services has applied its log up to `index`. The entries themselves cannot be seen. */
   | { readonly type: "advanced"; readonly server: number; readonly index: number }
   | {
       readonly type: "invoked";

@@ -13,7 +13,7 @@ export { nameOf, pathOf, type Fact } from "./facts.js";
 /** What a journal sees of a cluster. */
 export interface Watched {
   readonly nodes: readonly ({ readonly raft: Raft } | undefined)[];
-  /** Servers reach those with the same number. */
+  /** Returns the server's side of the partition. Servers on the same side reach each other. */
   side(server: number): number;
 }
 
@@ -68,7 +68,10 @@ export class Journal implements CallObserver {
     return this.now - (this.facts[0]?.at ?? this.now);
   }
 
-  /** Whether a server's `applied` is known. A student's own kind of `applyCh` under a service cannot be observed. */
+  /**
+   * Whether a server's `applied` is known. It is unknown if a service consumes `applyCh`, and the student has made that
+   * channel from a class of their own.
+   */
   knowsApplied({ raft }: Sight): boolean {
     return this.consumesApplyCh || raft?.applyCh instanceof Channel || raft?.applyCh instanceof ApplyChannel;
   }
@@ -81,7 +84,7 @@ export class Journal implements CallObserver {
     return fact;
   }
 
-  /** Notes what has changed since the last look. */
+  /** Polls the servers and the partition, and records what has changed since the last call. */
   look(): void {
     if (this.#isClosed) return;
     for (const [server, sight] of this.servers.entries()) this.#lookAt(server, sight);

@@ -57,7 +57,8 @@ function timelyBallots(campaign: Campaign): Ballot[] {
 
 function sameTerm({ journal, members, elections }: Evidence): string | null {
   const hasCalled = ofType(journal, "sent").some((fact) => elections.concerns(fact));
-  // Pre-votes leave the term alone until one succeeds.
+  // A Raft with pre-vote stays in term 0 until a pre-vote succeeds. So term 0 is a mistake only if a server leads, or
+  // reaches a majority and has had time.
   const hadChance = members.some(
     (i) => journal.servers[i]!.isLeader || (journal.ageMs >= RECENT_MS / 2 && reachesMajority(journal, i)),
   );
@@ -65,7 +66,7 @@ function sameTerm({ journal, members, elections }: Evidence): string | null {
   return "Every server is still in term 0. A candidate increments currentTerm before it requests votes, and getState() returns it (§5.2).";
 }
 
-/** A leader keeps its term although it gets requests from a later one. */
+/** A server keeps its term although it gets requests from the leader of a later term. */
 function ignoredTerm({ journal, members, elections }: Evidence): string | null {
   for (const server of members) {
     const { term, isLeader } = journal.servers[server]!;

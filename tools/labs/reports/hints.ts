@@ -15,7 +15,10 @@ import type { Promised } from "../promises.js";
  */
 const STUCK_MS = 1000;
 
-/** The failures that failed elections and slow handlers can cause. */
+/**
+ * The violated guarantees that failed elections or slow handlers can explain. `undefined` is a failure that names no
+ * guarantee.
+ */
 const LIVENESS: ReadonlySet<Promised | undefined> = new Set([
   undefined,
   "elects",
@@ -97,7 +100,9 @@ function repeatedWrite(journal: Journal): string | null {
   ]);
 }
 
-/** A server that applied only a repetition of the command with this text, because a snapshot covered the first. */
+/**
+ * Returns a server that applied only a repetition of the command with this text, because a snapshot covered the first.
+ */
 function secondAfterSnapshot(journal: Journal, text: string): number | null {
   const indices = new Set<number>();
   const own = journal.servers.map(() => new Set<number>());
@@ -114,7 +119,10 @@ function secondAfterSnapshot(journal: Journal, text: string): number | null {
   return null;
 }
 
-/** A server that answers a read from the log applies something for it, at the latest the read itself. */
+/**
+ * Finds a read that bypassed the log. If a read goes through the log, its server applies at least one entry between the
+ * call and the reply.
+ */
 function readFromMemory(journal: Journal): string | null {
   // The applied entries are seen only if applyCh is a Channel.
   if (ofType(journal, "applied").length === 0) return null;

@@ -25,8 +25,8 @@ const CAUSES: Partial<Record<Promised, string>> = {
 
 /** Returns a hint about the log of a failed run, or null. */
 export function logHint(journal: Journal, broken: Promised | undefined): string | null {
-  // Under a service, the test does not call start() itself, and the same guarantees are more often broken by the
-  // service.
+  // If the test has given no command to start(), a service such as the store may be running on Raft. That service is
+  // then the likelier cause, so most hints about the log would mislead.
   if (!journal.hasCommands && broken !== "agrees" && broken !== "sameLogs") return null;
   if (broken === "inOrder" || broken === "indices") return wrongIndex(journal);
   if (broken === "sameLogs") return lostEntryHint(ofType(journal, "crashed").length > 0);

@@ -11,7 +11,10 @@ import { replyOf } from "./recording.js";
 
 type Call = Pick<ObservedCall, "method" | "request">;
 
-/** The method already says the type, and the counters would make equal heartbeats look different. */
+/**
+ * The method already says the type, and the counters `seq` and `readContext` would make equal heartbeats look
+ * different.
+ */
 const HIDDEN_FIELDS: ReadonlySet<string> = new Set(["type", "seq", "readContext"]);
 
 /** Returns a call's arguments for display. */

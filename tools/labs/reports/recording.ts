@@ -8,6 +8,7 @@ import { hintsOf } from "./hints.js";
 import { pathOf, type Fact, type Journal } from "../journal/journal.js";
 import { Roles } from "./roles.js";
 
+/** The maximum length of a command's description, in characters. */
 const LONGEST = 200;
 /** Stands for a snapshot among the commands that a server has applied. */
 const SNAPSHOT = "(snapshot)";
@@ -144,7 +145,7 @@ class Recording {
   /** Records each partition as a fault of the servers that do not reach a majority. */
   #partition(sides: readonly number[]): void {
     const text = describeSides(sides);
-    // Other numbers can stand for the same partition.
+    // Different side numbers can describe the same partition, so the texts are compared.
     if (text === this.#lastSides) return;
     this.#lastSides = text;
     if (this.#isPartitioned) this.recorder.faultEnds(this.#partitions, text);
@@ -162,7 +163,8 @@ class Recording {
   }
 
   /**
-   * What a server has applied is committed. The page shows no more than that of a run that was recorded from outside.
+   * Records a server's state. Its commit index cannot be seen from outside, so the applied index stands in as a lower
+   * bound.
    */
   #step(server: number): void {
     this.recorder.step(server, { ...this.#roles.of(server), commitIndex: this.#applied[server]!, durableIndex: 0 });

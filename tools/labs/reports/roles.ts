@@ -2,9 +2,9 @@
 // term and whether a server leads.
 //
 // A server is a candidate from the start of its campaign until it wins, leaves the term, or is called by the term's
-// leader. Its votes are its own and the grants that have reached it. The run is over when the page is made, so a reply
-// whose fields have unknown names can be compared with known grants: the replies of a winner that received only one
-// kind.
+// leader. Its votes are its own and the grants that have reached it. A student may name a reply's fields freely, so a
+// grant can be hard to recognize. But the run is over when the page is made. If a winner received only one kind of
+// reply, that kind is a grant, and the other replies are compared with it.
 import type { ObservedCall } from "../../../labrpc/internal.js";
 import { decode, getOrMake } from "../../../runtime/index.js";
 import { Elections, type Ballot, type Campaign } from "../journal/elections.js";
@@ -47,7 +47,8 @@ export class Roles {
   }
 
   /**
-   * Returns what a call between peers is for, if its sender's role tells. The fact that sent it must have been added.
+   * Returns what a call between peers is for, if its sender's role tells. The call's "sent" event must have been passed
+   * to `add`.
    */
   purposeOf(call: ObservedCall): "vote" | "replication" | undefined {
     if (this.#voteRequests.has(call)) return "vote";
@@ -120,6 +121,7 @@ export class Roles {
 
 /** Returns the vote requests that were granted. */
 function grantsOf(journal: Journal, requests: ReadonlyMap<ObservedCall, Campaign>): Set<ObservedCall> {
+  // A ballot is what is known of a vote's reply. `leaves` has the reply's primitive values by their paths.
   const replies = new Map<ObservedCall, { ballot: Ballot; leaves: Map<string, unknown> }>();
   for (const { call, reply } of ofType(journal, "replied")) {
     const ballot = requests.get(call)?.requests.get(call);
@@ -132,10 +134,12 @@ function grantsOf(journal: Journal, requests: ReadonlyMap<ObservedCall, Campaign
   // The verdict is in a reply's flags, or else in the fields that hold neither the voter's term nor its number.
   const paths = [...new Set(all.flatMap(({ leaves }) => [...leaves.keys()]))];
   const flags = paths.filter((path) => all.some(({ leaves }) => typeof leaves.get(path) === "boolean"));
+  // The paths of the fields that tell a grant from a refusal.
   const telling = flags.length > 0 ? flags : paths.filter((path) => !holds(path, "term") && !holds(path, "voter"));
   const verdictOf = (call: ObservedCall): string =>
     telling.map((path) => String(replies.get(call)?.leaves.get(path))).join();
 
+  // For each campaign that was won, the distinct verdicts that the candidate had received by then.
   const beforeWins = new Map<Campaign, Set<string>>();
   for (const { call, at } of ofType(journal, "answered")) {
     const campaign = requests.get(call);
@@ -143,6 +147,7 @@ function grantsOf(journal: Journal, requests: ReadonlyMap<ObservedCall, Campaign
     getOrMake(beforeWins, campaign, () => new Set()).add(verdictOf(call));
   }
   const [grant] = [...beforeWins.values()].find((verdicts) => verdicts.size === 1) ?? [];
+  // `isCertain` means that the reply has a field with a known name, such as `voteGranted`.
   const granted = [...replies].filter(([call, { ballot }]) =>
     ballot.isCertain || grant === undefined ? ballot.isGranted === true : verdictOf(call) === grant,
   );

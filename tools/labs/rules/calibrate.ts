@@ -11,7 +11,9 @@ import type { Fields, Request } from "./messages.js";
 import { type Level, Unreadable } from "./names.js";
 import { newVoter } from "./replica.js";
 
-/** An applier may poll, so a test waits this long before it says that an entry was not applied. */
+/**
+ * A solution may poll for committed entries, so a test waits this long before it says that an entry was not applied.
+ */
 export const APPLY_MS = 500;
 
 /** A request of the calm run, as the solution has sent it and as a test would write it. */
@@ -65,6 +67,7 @@ async function replay(
     const reply = await twin.handle(dialect.names.methodOf(request.rpc), args).catch(() => null);
     replies.push(reply && dialect.readReply(request.rpc, reply));
   }
+  // A new voter's timers are frozen. They run from here on, so that it can apply entries.
   twin.thaw();
   await lab.sleep(APPLY_MS);
   twin.stop();

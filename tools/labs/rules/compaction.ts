@@ -10,7 +10,10 @@ import type { Script } from "./script.js";
 import { append, expectApplied, expectAppliedAtMost, expectLog, load, loadTwin, newTerm } from "./steps.js";
 
 export const SNAPSHOT_INDEX = 30;
-/** The term changes just before and just after the snapshot's index, so that a lookup which is off by one shows. */
+/**
+ * A log, written as the term of each entry. The term changes just before and just after the snapshot's index, so that a
+ * lookup which is off by one shows.
+ */
 export const LONG_LOG: Terms = [...repeat(1, SNAPSHOT_INDEX - 1), 2, 3, 3, 3];
 
 /** Takes a snapshot as the service does. */
@@ -153,6 +156,7 @@ const leadsAfterSnapshot: Rule = {
   async play(begin) {
     const script = begin();
     await loadAndCompact(script);
+    // A twin is another instance of the student's Raft, which answers for a peer. `only` names the peers that answer.
     for (const peer of script.peers) await loadTwin(script, peer, LONG_LOG);
     const leader = await elect(script, only(0, 2), LONG_LOG);
     const index = leader.start();

@@ -62,6 +62,7 @@ export class Dialect {
       const termField = TERM_FIELDS[field];
       const isNone = fields[field] === none;
       fields[field] = isNone ? 0 : (fields[field] as number) - shift;
+      // The term that goes with "no entry" is translated too.
       if (isNone && termField !== undefined && fields[termField] === noTerm) fields[termField] = 0;
     }
     const { entries } = fields;

@@ -1,5 +1,6 @@
 // The lab tester's rule tests (see rule.ts) of lab 2A for a server that counts votes, leads and steps down. All logs
-// are empty.
+// are empty. The test decides what each peer does with a request: "answer", "refuse", or "hold" it until `release`.
+// `only` names the peers that answer. `script.check` fails the test if its condition is false.
 import { elect, only } from "./leadership.js";
 import { ELECTION_LIMIT_MS } from "./replica.js";
 import type { Begin, Rule } from "./rule.js";
@@ -218,7 +219,7 @@ const timesOutAfterLeading: Rule = {
   async play(begin) {
     const script = begin();
     const term = (await elect(script, only(0, 2))).term + FAR_AHEAD;
-    // The timer of its election runs out meanwhile.
+    // The election timer that the server set as a candidate runs out meanwhile.
     await script.sleep(ELECTION_LIMIT_MS);
     // Only a reply tells it of the newer term, because a request of the new leader would reset the timer.
     await script.send(appendRequest(script, term), 2);

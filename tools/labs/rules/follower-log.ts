@@ -1,4 +1,6 @@
-// The lab tester's rule tests (see rule.ts) of lab 2B for the receiver of AppendEntries and RequestVote.
+// The lab tester's rule tests (see rule.ts) of lab 2B for the receiver of AppendEntries and RequestVote. A log is
+// written as the terms of its entries. `append` sends the server under test the entries that follow index `after`, up
+// to index `upTo`. `load` does the same to set a test up.
 import { repeat, type Terms } from "./messages.js";
 import type { Begin, Rule } from "./rule.js";
 import type { Script } from "./script.js";

@@ -1,7 +1,8 @@
 // The lab tester's rule tests (see rule.ts) send messages to a student's Raft, so they need its format, such as whether
 // indexes begin at 0 or 1. This file derives that from the messages of a short recorded run, the *calm run*
-// (calm-run.ts). If the run lacks the evidence for a detail, the solution is incomplete, and the paper's format stands
-// in.
+// (calm-run.ts). An incomplete solution may never send the message that shows a detail. The tests then assume the Raft
+// paper's format for it. In the calm run, the server LEADER leads, FOLLOWER follows, and LAGGARD is the follower that
+// may need a snapshot.
 
 import { isDeepStrictEqual } from "node:util";
 
@@ -19,8 +20,9 @@ interface Seen<R extends Rpc> {
 
 /** An entry that holds one of the run's commands. */
 interface SeenEntry {
+  /** The entry as the solution has sent it. */
   readonly wire: Fields;
-  /** Its index by the request's prevLogIndex, and its true index. */
+  /** Its index in the solution's numbering, derived from prevLogIndex. `index` is the paper's, which counts from 1. */
   readonly wireIndex: number;
   readonly index: number;
 }
@@ -38,7 +40,8 @@ export function formatOf(run: CalmRun): Format {
   );
   checkLeaderId(run, "AppendEntries", appends);
   checkLeaderId(run, "InstallSnapshot", snapshots);
-  // A server that has not raised its term yet can only ask for a pre-vote, unless it never raises the term.
+  // Finds a real vote request, not a pre-vote. That is one whose sender has raised its term. The fallbacks are for a
+  // solution that never raises the term.
   const vote =
     votes.find(({ call }) => call.state.term > run.firstTerm) ??
     votes.find(({ request }) => request.term === run.firstTerm) ??
@@ -101,8 +104,8 @@ function checkUsed({ exchanges, names }: CalmRun, rpc: Rpc, isUsed: boolean): vo
 }
 
 /**
- * A solution may omit leaderId. But a scripted request must not copy the calm run's leader from a field of another
- * name.
+ * A solution may omit leaderId. But if it has only renamed the field, this throws. Scripted requests copy unknown
+ * fields from the calm run, so they would name the wrong leader.
  */
 function checkLeaderId<R extends Rpc>({ names }: CalmRun, rpc: R, seen: readonly Seen<R>[]): void {
   if (seen[0] === undefined || "leaderId" in seen[0].request) return;
@@ -139,7 +142,8 @@ function entriesIn({ names, commands }: CalmRun, appends: readonly Seen<"AppendE
       wireIndex: request.prevLogIndex + 1 + i,
     }));
   });
-  // Without a no-op the indexes are known, even if start() reports them wrongly.
+  // If the leader adds no entry of its own (a no-op), the commands are at 1, 2 and so on, even if start() reports other
+  // indexes.
   const hasNoOp = all.some(({ command }) => !commands.has(command));
   const entries = [...commands].flatMap(([command, reported], i) => {
     const seen = all.find((entry) => entry.command === command);
@@ -161,12 +165,17 @@ function prevLogFormat(appends: readonly Seen<"AppendEntries">[], entries: reado
   return indexFormat(lowest?.prevLogIndex, lowest?.prevLogTerm, difference(last?.wireIndex, last?.index));
 }
 
-/** Accepts the usual conventions. Any other value is a mistake, which the tests must not copy. */
+/**
+ * `seenNone` is the index that the solution sends for "no entry", and `seenShift` is its index minus the paper's.
+ * Accepts -1, 0 or 1 for the first, and -1 or 0 for the second. Any other value is a mistake, which the tests must not
+ * copy.
+ */
 function indexFormat(seenNone = 0, noTerm = 0, seenShift?: number): IndexFormat {
   const none = Math.abs(seenNone) <= 1 ? seenNone : 0;
   return { none, noTerm, shift: seenShift === 0 || seenShift === -1 ? seenShift : none };
 }
 
+/** Finds the fields that the solution has added to an entry to hold its index, each with its offset from that index. */
 function entryIndexesOf({ names }: CalmRun, entries: readonly SeenEntry[]): Record<string, number> {
   const [first, second] = entries;
   if (first === undefined || second === undefined) return {};
@@ -177,6 +186,7 @@ function entryIndexesOf({ names }: CalmRun, entries: readonly SeenEntry[]): Reco
   return Object.fromEntries(shifts);
 }
 
+/** Returns the added fields in which a pre-vote differs from a vote, with the pre-vote's values. */
 function marksOf({ names }: CalmRun, preVote: Fields, vote: Fields): Fields {
   const extras = names.extrasOf("RequestVoteArgs", { ...preVote, ...vote });
   const marks = extras.filter((name) => !isDeepStrictEqual(preVote[name], vote[name]));

@@ -1,5 +1,6 @@
 // The lab tester's rule tests (see rule.ts) of lab 2D for InstallSnapshot (Figure 13): first its receiver, then its
-// sender.
+// sender. A log is written as the terms of its entries. The server under test has the peers S0 and S2, and `only` names
+// those that answer it.
 import { checkStoredSnapshot, loadAndCompact, LONG_LOG, SNAPSHOT_INDEX, takeSnapshot } from "./compaction.js";
 import { elect, type Leadership, only } from "./leadership.js";
 import { indexOfSnapshot, repeat, termAt, type Terms } from "./messages.js";

@@ -1,4 +1,6 @@
-// The lab tester's rule tests (see rule.ts) of lab 2B for a leader: start(), replication and the commit index.
+// The lab tester's rule tests (see rule.ts) of lab 2B for a leader: start(), replication and the commit index. A log is
+// written as the terms of its entries. The test decides the fate of each call to a peer: "answer", "lose", or "hold"
+// the reply until `release`. `only` names the peers that answer, so `only()` loses every call.
 import { APPLY_MS } from "./calibrate.js";
 import { elect, only } from "./leadership.js";
 import { type Entry, lastIndexOf, type Terms } from "./messages.js";

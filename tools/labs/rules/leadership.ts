@@ -17,7 +17,10 @@ const APPLY_ORDER: Statement = {
   says: "Each server sends entries and snapshots to applyCh in the order of their indexes. If it defers one, as with a timer, later ones must wait for it.",
 };
 
-/** Lets the server win its next election. `log` is what it has by then, and `followers` decides about its calls. */
+/**
+ * Lets the server win its next election. `log` is what it has by then, and `followers` decides whether each of its
+ * calls as leader is answered, held or lost.
+ */
 export async function elect(script: Script, followers: Script["followers"], log: Terms = []): Promise<Leadership> {
   script.voters = () => "answer";
   script.followers = followers;
@@ -127,7 +130,8 @@ export class Leadership {
     for (const twin of twins) twin.thaw();
     await script.until(ELECTION_LIMIT_MS, () => twins.every((twin) => twin.appliedIndex >= index));
     for (const twin of twins) {
-      // The order comes first, because a late snapshot also takes appliedIndex back.
+      // The order is checked first. A snapshot that is applied too late lowers appliedIndex, so the next check would
+      // blame the wrong rule.
       checkOrder(script, twin, this.entries, APPLY_ORDER);
       script.check(twin.appliedIndex >= index, `all servers store index ${index}, but ${describeApplied(twin)}`);
     }

@@ -68,8 +68,8 @@ export function repeat(term: number, count: number): number[] {
 }
 
 /**
- * Returns the service's snapshot at `index`. All have one size, so a Raft that sends one in a single chunk does so with
- * all.
+ * Returns the service's snapshot at `index`. All snapshots have the same size, so a Raft that sends one of them in a
+ * single chunk sends each in a single chunk.
  */
 export function snapshotAt(index: number): Uint8Array {
   return new TextEncoder().encode(`state ${String(index).padStart(3, "0")}`);

@@ -9,7 +9,7 @@ import type { Fields, Rpc } from "./messages.js";
 /** The tests cannot read or write this solution's messages, so they skip. The message is the notice for the student. */
 export class Unreadable extends Error {}
 
-/** What a test needs of a solution. Each level includes those before it. */
+/** How much of Raft a solution must have for a test. Each level includes those before it. */
 export type Level = "elections" | "log" | "snapshots";
 
 export type Message = `${Rpc}Args` | `${Rpc}Reply` | "LogEntry";
@@ -106,7 +106,10 @@ export class Names {
     return fields;
   }
 
-  /** Returns a copy of `sample` with these values. Without a sample, it returns the paper's fields alone. */
+  /**
+   * Returns a copy of `sample`, a message that the solution has sent, with these values. Without a sample, it returns
+   * the paper's fields alone.
+   */
   write(message: Message, values: Fields, sample?: Fields): Fields {
     const wire = { ...sample };
     for (const field of Object.keys(FIELDS[message])) {

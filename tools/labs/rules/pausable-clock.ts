@@ -5,6 +5,7 @@ import { sleepOn, type Clock, type TimerHandle } from "../../../runtime/index.js
 interface Timer {
   readonly callback: () => void;
   readonly dueMs: number;
+  /** The timer on the base clock. It is cleared during a pause. */
   armed?: TimerHandle;
 }
 

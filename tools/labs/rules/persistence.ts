@@ -1,5 +1,6 @@
 // The lab tester's rule tests (see rule.ts) of lab 2C, on persistence. A server restarts with what it had stored when
-// its last message left, so a later save does not help it.
+// its last message left, so a later save does not help it. Each call and reply has that stored state as its `disk`. A
+// log is written as the terms of its entries.
 import { elect, only } from "./leadership.js";
 import { ELECTION_LIMIT_MS } from "./replica.js";
 import type { Rule } from "./rule.js";

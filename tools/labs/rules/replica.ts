@@ -18,8 +18,8 @@ export const LATENCY_MS = 1;
 const LOSS_MS = 50;
 const POLL_MS = 5;
 /**
- * A correct server makes a few hundred calls in a case. Beyond this many, some are lost. That breaks a loop of refusals
- * and immediate retries, so that the test can go on and name the rule.
+ * A correct server makes a few hundred calls in one test case. Beyond BUSY_CALLS, the fraction BUSY_LOSS of them is
+ * lost. That breaks a loop of refusals and immediate retries, so that the test can go on and name the rule.
  */
 const BUSY_CALLS = 2000;
 const BUSY_LOSS = 0.25;
@@ -64,6 +64,7 @@ export class Replica {
   readonly #lab: Lab;
   readonly #server = new Server();
   readonly #onCall: (call: Outgoing) => void;
+  /** The number of requests whose handlers are running. */
   #handling = 0;
   #isFrozen = false;
   #isKilled = false;

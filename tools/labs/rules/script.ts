@@ -200,6 +200,7 @@ export class Script {
     const { to, atMs, state } = outgoing;
     const request = this.#dialect.read(outgoing);
     const isVote = request?.rpc === "RequestVote";
+    // A null request is an RPC that the solution has added. From a server that does not lead, it counts as a pre-vote.
     if (request === null ? !state.isLeader : isVote && this.#dialect.isPreVote(outgoing, request)) {
       return this.preVotes === "answer" ? outgoing.answer(await this.#askPeer(outgoing, true)) : outgoing.lose();
     }

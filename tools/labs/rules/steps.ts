@@ -22,7 +22,10 @@ import { describeLog } from "./transcript.js";
 const REPEAT_MS = 25;
 /** The time that a server gets to act on a reply. It may do so on a timer. */
 export const REACTION_MS = 200;
-/** The time that a leader gets to send what it has just appended. It is too short for it to miss its majority. */
+/**
+ * The time that a leader gets to send what it has just appended. It is too short for the leader to step down for lack
+ * of replies.
+ */
 export const SEND_MS = 20;
 /** A server does not advance by this many terms through its own elections during a case. */
 export const FAR_AHEAD = 20;
@@ -100,7 +103,7 @@ export function voteRequestAfter(script: Script, term: number, firstCall = 0): C
 
 /**
  * Waits for the server's next election, and returns its first request. A test does so before it asks for a vote,
- * because a sticky server ignores candidates while it knows a leader.
+ * because a server with leader stickiness (§6) ignores candidates while it knows a leader.
  */
 export async function campaign(script: Script): Promise<Call<RequestVote>> {
   const { term } = script;

@@ -23,7 +23,7 @@ export class Transcript {
   readonly #clock: Clock;
   readonly #startMs: number;
   #lines: Line[] = [];
-  /** The commands that the last line reports as applied. */
+  /** The range of log indexes that the last line reports as applied. The next index extends that line. */
   #run: { readonly first: number; last: number } | null = null;
 
   constructor(clock: Clock) {

@@ -163,8 +163,9 @@ async function expectRefusal(script: Script, rival: number, term: number, chosen
 }
 
 /**
- * Checks that a vote outlasts a heartbeat. A sticky server refuses any rival at first, whatever its votedFor is, so the
- * rival asks again once the server has timed out. Its pre-votes are lost, so that it stays in the term if it can.
+ * Checks that a vote outlasts a heartbeat. A server with leader stickiness (§6) refuses any rival while it hears from a
+ * leader, whatever its votedFor is. So the rival asks again once the server has timed out. The server's pre-votes are
+ * lost, so that a server with pre-vote stays in the term.
  */
 async function expectLastingRefusal(script: Script, rival: number, term: number, chosen: string): Promise<void> {
   await expectRefusal(script, rival, term, chosen);

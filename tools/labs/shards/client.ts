@@ -6,12 +6,12 @@ import type { ShardGroup } from "../../../shards/internal.js";
 import type { Lab } from "../lab.js";
 
 /**
- * A reply reaches a client after 1 ms up to this. Without the delay, a move would take no time and overlap with no
- * request.
+ * A reply takes between 1 ms and this long to reach a client. Without the delay, a shard's move would take no time and
+ * overlap with no request.
  */
 const MAX_LATENCY_MS = 4;
 
-/** Enough requests to cover a round through a group and a read of the configuration. */
+/** How many requests `recent` keeps: enough for a call to each server of a group, and a read of the configuration. */
 const KEPT_REQUESTS = 8;
 
 /** The name under which clients reach the servers that store the configurations. */

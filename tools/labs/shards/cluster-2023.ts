@@ -113,6 +113,7 @@ export class ShardKVCluster {
   readonly #lab: Lab;
   readonly #maxRaftState: number;
   readonly #operations: HistoryRecorder;
+  /** The client that moves shards in kvraft's own solution. A student's groups move them themselves, and have none. */
   readonly #mover: Mover | undefined;
 
   private constructor(lab: Lab, ctrlers: CtrlerCluster, { maxRaftState, unreliable = false }: ShardKVOptions) {

@@ -66,6 +66,7 @@ export class ShardCluster {
     const lab = this.#lab;
     const { runtime, subject } = lab;
     const net = new Network(runtime);
+    // Only kvraft's own solution has `startConfigStore`. A student's uses the server of the lab `kvsrv`.
     const shipped = subject.solutions.startConfigStore?.({
       servers: [net.makeEnd("0>0", "server-0")],
       me: 0,

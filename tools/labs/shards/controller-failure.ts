@@ -10,7 +10,8 @@ interface Change {
   readonly group: string;
   readonly isJoin: boolean;
   /**
-   * The controller has called the first group since that was shut down, so it has stored the change and is stuck in it.
+   * Whether the controller has called FIRST_GROUP since the test shut that group down. If so, the controller has stored
+   * this change and cannot finish it.
    */
   isStuck: boolean;
 }

@@ -46,10 +46,11 @@ export class Groups {
     this.#lab = lab;
     this.#nowhere = new Network(lab.runtime);
     this.history = new ShardHistory(lab.clock, shardOf);
-    // A second set of groups only assists its test, so the report describes the first.
+    // A test may create a second `Groups` as a helper. Only the first one adds its description to a failure's report.
     if (lab.describers.length > 0) return;
     lab.describers.push((error) => {
-      // The run has a journal only if a group's Raft has violated a safety rule, which no shard explains.
+      // `lab.journal` (the event log to report) is set only if a group's Raft has violated a safety rule, which no
+      // shard explains.
       return lab.journal === null ? [...(this.#lastTrouble ?? []), ...this.history.describe(error)] : [];
     });
   }

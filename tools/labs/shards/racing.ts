@@ -38,7 +38,8 @@ export async function withRacingClients(
   await Promise.all([lab.sleep(ms), meanwhile()]);
   isOver = true;
   await Promise.all(clients);
-  // These reads show the checker a write that a move has lost after the last client read its key.
+  // A move may have lost a write after the last client read its key. These final reads let the linearizability checker
+  // see that.
   for (const key of KEYS) await cluster.clerk.get(key);
   check(results.OK > 0, `no put has succeeded in ${ms / 1000} s`);
   lab.remark(`puts: ${results.OK} OK, ${results.ErrVersion} ErrVersion, ${results.ErrMaybe} ErrMaybe`);

@@ -30,7 +30,10 @@ export interface ShardSolutions<Extras> {
   startConfigStore?(options: KVServerOptions & Extras): { readonly service: Service; kill(): void };
 }
 
-/** A client that moves the shards of groups which do not call each other. */
+/**
+ * A client that moves shards between groups. kvraft's own solution needs one, because its groups do not call each
+ * other.
+ */
 export interface Mover {
   /** Follows the configurations until its client is killed. */
   run(): Promise<void>;

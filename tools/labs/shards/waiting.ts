@@ -37,8 +37,8 @@ export interface Probe extends Task<void> {
 }
 
 /**
- * Checks that the gets of the shards that `isServed` accepts are answered, and that no other is within two more
- * seconds.
+ * Checks that each get is answered if `isServed` accepts its shard. Then waits two more seconds, and checks that no
+ * other get has been answered.
  */
 export async function checkServed(
   lab: Lab,

@@ -23,7 +23,10 @@ import type { ClientExtras, ShardSolutions2023 } from "../shards/solutions.js";
 import { makeVisibleRaft, SERVER_OPTIONS } from "./rsm.js";
 import { closeOnAbort, tracing } from "./shards.js";
 
-/** The groups of 4B always come back, so no write needs to stay in doubt. */
+/**
+ * How long a clerk waits for the outcome of a write whose group has left. The groups of 4B always come back, so this
+ * outlasts any test.
+ */
 const IN_DOUBT_MS = 600_000;
 
 /**

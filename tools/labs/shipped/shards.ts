@@ -13,7 +13,10 @@ import { nameOfGroup } from "../shards/steps.js";
 import type { ClientExtras, ShardSolutions } from "../shards/solutions.js";
 import { adaptClerk } from "./kv.js";
 
-/** The tests shut a group down as soon as it has left, so waiting long for its reply is pointless. */
+/**
+ * How long a clerk waits for the outcome of a write whose group has left. The tests shut such a group down at once, so
+ * a long wait is pointless.
+ */
 const IN_DOUBT_MS = 200;
 
 export function shippedShards(

@@ -33,7 +33,9 @@ class Tester {
   #lab: Lab | undefined;
   /** The source of Math.random() while the student's file loads. */
   #random = new SeededRandom(0);
+  /** The names of kvraft's own ("shipped") solutions that the student's code has called. */
   readonly #shipped = new Set<string>();
+  /** Whether a failure of this job has been explained in full. Only the first one is. */
   #isExplained: boolean;
   #lastNotice = "";
 
@@ -64,12 +66,14 @@ class Tester {
     // With one channel for the student's output and the tester's, the two stay in order.
     for (const stream of [process.stdout, process.stderr]) {
       stream.write = (chunk: string | Uint8Array): boolean => {
+        // Printing counts against the run's limit on work (work.ts).
         spend(PRICE.print);
         this.#send({ type: "output", text: Buffer.from(chunk).toString() });
         return true;
       };
     }
-    // These two throw only inside a simulation. At the top level of a file they must not make runs differ.
+    // Math.random and Date.now throw only inside a simulation. A student's file can still call them while it loads, so
+    // they must return the same values in each run.
     Math.random = () => this.#random.next();
     Date.now = () => 0;
     // A first simulation permanently installs the guard against real time and randomness, before the globals are frozen

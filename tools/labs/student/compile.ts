@@ -13,7 +13,7 @@ export class CompileError extends errorOf("SYNTAX") {
   static kvraftName = "CompileError";
 }
 
-/** What is used of the package "typescript", which students have and others need not. */
+/** The part of the package "typescript" that this file uses. Only students need to install that package. */
 interface Compiler extends Rewriter {
   readonly ModuleKind: { readonly CommonJS: number };
   readonly ScriptTarget: { readonly ES2023: number };
@@ -41,9 +41,12 @@ interface Diagnostic {
  */
 const COMPILERS = ["typescript", "@typescript/typescript6"];
 
+/** A cache of the compiled files by path, each with its source text. */
 const compiled = new Map<string, { readonly text: string; readonly file: CompiledFile }>();
 
-/** The terms on which a hand-in is compiled for grading. */
+/**
+ * The restrictions under which a hand-in (a student's submission) is compiled for grading. These are not Raft's terms.
+ */
 export interface Terms {
   /** Is called before a file is read. @throws CompileError if the hand-in may not use it. */
   admit(path: string): void;
@@ -52,7 +55,7 @@ export interface Terms {
 /**
  * Compiles a file and its relative imports to JavaScript. Types are not checked: that takes longer than
  * the tests, and editors do it. What has not changed since the last call is not compiled again.
- * With `terms`, the compiler is never the one in the file's own project.
+ * With `terms`, the code is being graded, so the compiler is never taken from the student's own project.
  * @throws CompileError, InvalidArgumentError if a file or the compiler is missing.
  */
 export function compileProgram(entry: string, terms?: Terms): Program {
@@ -102,6 +105,7 @@ function compileFile(ts: Compiler, path: string, text: string): CompiledFile {
     // The compiler would keep the import statements of an .mjs or .mts file, and emits nothing for JSON.
     fileName: path.replace(/\.m([jt]s)$/, ".$1").replace(/\.json$/, ".js"),
     reportDiagnostics: true,
+    // Makes each loop and function count its steps, so that the tester can stop an endless loop.
     transformers: { after: [countingWork(ts)] },
     compilerOptions: {
       module: ts.ModuleKind.CommonJS,
@@ -140,7 +144,7 @@ function findImport(from: string, specifier: string): string | null {
   throw new CompileError(`${basenameOf(from)} imports "${specifier}", but there is no such file`);
 }
 
-/** Returns the path relative to the working directory, for messages. */
+/** Returns the path relative to the working directory, for messages. Despite the name, it keeps the folders. */
 export function basenameOf(path: string): string {
   return relative(process.cwd(), path) || path;
 }

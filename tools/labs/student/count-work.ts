@@ -2,7 +2,7 @@
 
 import { PRICE } from "./work.js";
 
-/** The name under which compiled code finds `spend`. */
+/** The name under which compiled code finds `spend` of work.ts, which counts steps and throws if there are too many. */
 export const SPEND = "__kvraftSpend";
 
 interface Node {

@@ -16,7 +16,10 @@ import { spend } from "./work.js";
 type Exports = Record<string, unknown>;
 type Body = (exports: Exports, require: (specifier: string) => unknown, module: object) => void;
 
-/** The methods of the facades return instances of these classes, which the tester uses too. */
+/**
+ * A student's code gets restricted wrappers (facades.ts) of the tester's objects. Their methods return instances of
+ * these classes, which the tester uses too, so grading freezes them.
+ */
 const BEHIND_FACADES = [Persister, SeededRandom, SnapshotBlob];
 
 /**
@@ -42,7 +45,8 @@ export async function link(program: Program, labs: object, isGraded: boolean): P
         if (target) return load(target);
         const found = packages.get(`${path}\n${specifier}`);
         if (found === undefined) throw new Error(`"${specifier}" cannot be loaded this way; use an import statement`);
-        // The compiler's marker of an ES module stands before the module itself, whose exports may change.
+        // Compiled imports look for `__esModule`. The wrapper inherits from the module, because a copy would miss later
+        // changes of its exports.
         return Object.create(found, { __esModule: { value: true } }) as Exports;
       };
       bodyOf(path, code, scope).call(undefined, module.exports, require, module);
@@ -92,7 +96,10 @@ function bodyOf(path: string, code: string, { names, extensions }: Scope): Body 
   return compileFunction(source, [SPEND, ...Object.keys(names)], options)(spend, ...Object.values(names)) as Body;
 }
 
-/** Packages are looked up from the file that imports them, except for this one: there must be only one of it. */
+/**
+ * Packages are looked up from the file that imports them, except for "kvraft/labs", which must be the tester's own
+ * copy.
+ */
 async function loadPackages(program: Program, labs: object, isGraded: boolean): Promise<Map<string, object>> {
   const packages = new Map<string, object>();
   for (const [path, { imports }] of Object.entries(program.files)) {

@@ -57,7 +57,7 @@ function endOf(end: ClientEnd): ClientEnd {
   };
 }
 
-/** The shipped Raft, on which a later lab may stand, also needs the methods of a `Storage`. */
+/** A student may build a later lab on kvraft's own Raft, which also needs `load`, `write` and `stateSize`. */
 function persisterOf(persister: Persister): Pick<Persister, keyof Persister> {
   return {
     ...methodsOf(persister, ["readState", "readSnapshot", "raftStateSize", "snapshotSize", "copy"]),
@@ -86,6 +86,7 @@ function facadeOf(argument: unknown): unknown {
   if (argument instanceof End) return endOf(argument);
   if (Array.isArray(argument)) return argument.map(facadeOf);
   if (typeof argument !== "object" || argument === null) return argument;
+  // This is the state machine that the tests pass to `makeRsm`.
   if ("doOp" in argument) return methodsOf(argument as Record<string, unknown>, ["doOp", "snapshot", "restore"]);
   const isOptions = Object.getPrototypeOf(argument) === Object.prototype && "runtime" in argument;
   if (!isOptions) return argument;

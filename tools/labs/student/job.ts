@@ -55,7 +55,7 @@ export type Message =
   | { readonly type: "result"; readonly result: TestResult }
   /** The explanation of the last result. */
   | { readonly type: "report"; readonly text: string }
-  /** The code has called this shipped solution. */
+  /** The code has called this function, which is kvraft's own solution of a lab. */
   | { readonly type: "shipped"; readonly name: string }
   /** The file cannot be run, so all remaining tests fail. */
   | { readonly type: "broken"; readonly message: string };

@@ -1,7 +1,7 @@
 // Confines a hand-in (a student's solution) that the lab tester is grading, in the manner of Hardened JavaScript (SES).
 // The hand-in shares its process with the tester. So everything that both can reach is frozen, and the hand-in's scope
-// hides each global that leads out of the language. The process is started without code generation from strings, which
-// would get around that scope.
+// hides each global that reaches the outside world, such as `process`. The process is started without code generation
+// from strings, which would get around that scope.
 import { Channel } from "../channel.js";
 import { EventEmitter } from "./scope.js";
 
@@ -10,7 +10,10 @@ const ERRORS = [Error, AggregateError, EvalError, RangeError, ReferenceError, Sy
 /** The simulation's guard and the limits on work set these two while they read the stack. */
 const STACK_SETTINGS: readonly (string | symbol)[] = ["stackTraceLimit", "prepareStackTrace"];
 
-/** Freezes `shared` and all that it leads to, and the built-ins that syntax alone leads to. */
+/**
+ * Freezes `shared` and all that is reachable from it, and the built-ins that code can reach without a global, such as
+ * the prototype of generators.
+ */
 export function lockDown(shared: readonly unknown[]): void {
   const inherited = [
     ...[Object, EventEmitter, Channel].flatMap(({ prototype }) =>

@@ -79,8 +79,8 @@ function object(methods: Readonly<Record<PropertyKey, Watch>>, fields: Readonly<
       if (watch !== undefined) source.onMalformed(`${source.phrase} an object without the method ${name}()`);
       return member;
     };
-    // The journal recognizes a restart by a new object, so each object keeps its proxy. The proxy's target is a
-    // stand-in, because a proxy cannot replace the methods of a frozen target.
+    // The tester's event log recognizes a restart by a new object, so each object keeps its proxy. The proxy's target
+    // is a stand-in, because a proxy cannot replace the methods of a frozen target.
     const proxy = proxies.get(value) ?? new Proxy(Object.create(value) as object, { get });
     proxies.set(value, proxy);
     originals.set(proxy, value);

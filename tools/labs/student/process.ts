@@ -29,7 +29,10 @@ export type Ending =
   /** The command line or the operating system has killed it, or it could not start. */
   | { readonly type: "stopped"; readonly why: string };
 
-/** A process that waits for its order: it loads while the student's files are compiled. */
+/**
+ * A child process that waits for its order (the tests to run). It can thus start up while the student's files are
+ * compiled.
+ */
 export class TestProcess {
   readonly #isGraded: boolean;
   readonly #child: ChildProcess;
@@ -100,7 +103,10 @@ function inheritedFlags(isGraded: boolean): string[] {
   return process.execArgv;
 }
 
-/** Node's permission model is a second barrier behind the lockdown: it forbids writing files and starting processes. */
+/**
+ * Node's permission model is a second barrier behind the frozen globals of lockdown.ts: it forbids writing files and
+ * starting processes.
+ */
 function confinement(): string[] {
   const model = process.allowedNodeEnvironmentFlags.has("--permission") ? "--permission" : "--experimental-permission";
   return [model, "--allow-fs-read=*", "--disallow-code-generation-from-strings", "--no-warnings"];

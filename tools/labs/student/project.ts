@@ -31,7 +31,7 @@ const FILES = [
 
 const HANDOUTS = "tools/labs/project/handouts";
 
-/** The last major version that can be called from JavaScript, as `compileProgram` does. */
+/** The last major version of TypeScript that can be called from JavaScript, as `compileProgram` does. */
 const COMPILER = "^6.0.2";
 
 /** Keeps the student's registry, which may be a private mirror, out of package-lock.json. */

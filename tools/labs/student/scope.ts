@@ -1,6 +1,6 @@
 // The globals and the modules of Node that a hand-in (a student's solution) sees when the lab tester grades it. Honest
-// code must behave as in an ordinary run, so each name that leads out of the language has a harmless substitute, or is
-// undefined.
+// code must behave as in an ordinary run, so each global that reaches the outside world, such as `process` or
+// `setTimeout`, has a harmless substitute, or is undefined.
 import assert from "node:assert";
 import { EventEmitter as NodeEmitter, on, once } from "node:events";
 import { format, inspect, isDeepStrictEqual, promisify } from "node:util";
@@ -20,8 +20,8 @@ const BUILT_INS = `
   .split(/\s+/);
 
 /**
- * A copy of Node's class. The original cannot be frozen, because its constructor assigns to a fixed field of its
- * prototype.
+ * A copy of Node's class. The grader freezes all that it shares with a hand-in. The original cannot be frozen, because
+ * its constructor assigns to a fixed field of its prototype.
  */
 export class EventEmitter {
   constructor(options?: unknown) {
@@ -53,11 +53,12 @@ export function builtIns(): Names {
 
 /** Returns a new global object. The tester uses none of its substitutes, so the hand-in may change them. */
 export function newGlobal(shared: Names): Names {
-  // Debugging code must still run. It prints nothing, at the usual price.
+  // Debugging code must still run. A call prints nothing, but counts against the run's limit on work (work.ts) as much
+  // as real output does.
   const print = (): void => spend(PRICE.print);
   const ignore = (): void => {};
-  // In a test the real functions throw an error that says what to use instead. While a file loads, these timers never
-  // fire.
+  // The timers below call Node's function and cancel the timer at once. During a test, the simulator makes that call
+  // throw an error that says what to use instead. While a file loads, the call succeeds, but the timer never fires.
   const global: Names = {
     ...shared,
     console: Object.fromEntries(Object.keys(console).map((name) => [name, print])),

@@ -10,8 +10,8 @@ import { nodeModule } from "./scope.js";
 const isAccepted = (specifier: string): boolean => specifier === "kvraft/labs" || nodeModule(specifier) !== undefined;
 
 /**
- * The shipped solutions in "kvraft/labs", with the parts that each would solve. The later ones contain the earlier
- * ones.
+ * The shipped solutions in "kvraft/labs", with the parts that each would solve. A solution also solves the labs that it
+ * builds on: `makeRsm`, for example, contains a Raft.
  */
 const SOLVES: Readonly<Partial<Record<keyof typeof labs, readonly Part[]>>> = {
   makeRaft: ["2A", "2B", "2C", "2D"],

@@ -23,7 +23,7 @@ export interface Supervision {
 export interface JobResult {
   /** One result for each title of the job. */
   readonly tests: readonly TestResult[];
-  /** The shipped solutions that the code has called. */
+  /** The names of kvraft's own solutions of labs that the code has called. */
   readonly shipped: readonly string[];
 }
 
@@ -81,6 +81,7 @@ class Supervisor {
     // Otherwise the process ended between two tests, for example while it wrote a page. That changes no verdict.
   }
 
+  /** Starts the wall-clock timeout for one test with all its seeds. Each result restarts it. */
   #startBackstop(child: TestProcess, timeoutMs: number): NodeJS.Timeout {
     const limitMs = Math.min(timeoutMs * this.#job.seeds.length, MAX_TIMEOUT_MS);
     return setTimeout(() => {

@@ -97,6 +97,7 @@ function tarHeader(path: string, size: number): Buffer {
   const name = posix.basename(path);
   assert(Buffer.byteLength(name) <= NAME_BYTES, () => `the name of ${path} is too long for a tarball`);
   header.write(name, 0);
+  // The numbers are the mode, the owner, the group, the size and the modification time.
   octal(0o644, 100, 7);
   octal(0, 108, 7);
   octal(0, 116, 7);

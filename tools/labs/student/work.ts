@@ -22,7 +22,10 @@ const MAX_DEPTH = 10_000;
 /** The limits are checked once in this many steps. */
 const AUDIT_STEPS = 2048;
 
-/** The stack of the test process. It must hold MAX_DEPTH calls, and those that two audits may overlook. */
+/**
+ * The stack of the test process. It must hold MAX_DEPTH calls, plus those that a recursion can add before two checks of
+ * the limits (audits) have noticed it.
+ */
 export const STACK_KB = 4000;
 
 /** What the budget needs to know of a run. */
@@ -36,6 +39,7 @@ export interface Metered {
 
 interface Account {
   readonly run: Metered;
+  /** The number of the simulation's event at the last audit. `eventSteps` counts the steps within that event. */
   event: number;
   eventSteps: number;
   testSteps: number;

@@ -99,7 +99,7 @@ export class Comparison {
         button(this.#isForkShown ? "Show original (t)" : "Show fork (t)", () => this.toggle()),
         button(this.#app.other === null ? "Side by side" : "One at a time", () => this.toggleBoth()),
         fork.divergence === null ? null : button("To the divergence", () => this.#app.go(fork.divergence as number)),
-        // Such a test runs `kvraft sweep --replay`, which cannot run a sharded lesson.
+        // The generated test runs `kvraft sweep --replay`, which cannot run a sharded lesson.
         ...(fork.plan.sharding === undefined
           ? [button("Copy test", () => void this.#copy(fork)), button("Save test", () => save(testText(fork)))]
           : []),

@@ -50,6 +50,7 @@ export async function runFork(original: Loaded, base: Fork | null, change: Chang
 function divergenceOf(a: Run, b: Run): number | null {
   const length = Math.min(a.length, b.length);
   for (let i = 0; i < length; i++) {
+    // `kind`, `time`, `seq`, `a`, `b` and `data` are the columns in which a run stores its events.
     const isSame =
       a.kind[i] === b.kind[i] &&
       a.time[i] === b.time[i] &&

@@ -12,9 +12,11 @@ const MOST_CHARACTERS = 16;
 /** Returns, by server, its last `apply` events up to the cursor. A restart begins the list anew. */
 export function lastApplied(run: Run, cursor: number): number[][] {
   const events: number[][] = Array.from({ length: run.record.servers }, () => []);
+  // The servers whose lists are not complete yet.
   const open = new Set(events.keys());
   for (let event = Math.min(cursor, run.length - 1); event >= 0 && open.size > 0; event--) {
     const kind = run.kind[event];
+    // In a server's event, column `a` is the server. In an `apply` event, `b` is the log index.
     const server = run.a[event] as number;
     if (kind === EventKind.start || kind === EventKind.crash) open.delete(server);
     if (kind !== EventKind.apply || !open.has(server)) continue;

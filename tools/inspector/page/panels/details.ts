@@ -23,7 +23,7 @@ export function showDetails(
   if (selection?.type === "message") showMessage(box, run, selection.message, actions);
   else if (selection?.type === "operation") showOperation(box, run, selection, actions);
   else if (run.length === 0) fill(box, paragraph("hint", "Nothing happened in this run."));
-  // The panel above has the text of the failure.
+  // The panel of hints already shows the text of the failure, so this one stays empty.
   else if (run.record.outcome.hints && run.marks.violation.includes(cursor)) fill(box);
   else showEvent(box, run, cursor);
 }

@@ -6,6 +6,7 @@ import { el } from "../dom.js";
 import type { Run } from "../run.js";
 import { eventText, seconds } from "../format.js";
 
+/** The height of a row, in pixels. */
 const ROW = 20;
 const OPERATION_TONES = { call: "client", watch: "watch", sent: "state", served: "state" } as const;
 
@@ -94,6 +95,7 @@ function toneOf(run: Run, event: number): string {
     case EventKind.yield:
       return OPERATION_TONES[run.operationOf(event)?.type ?? "call"];
     case EventKind.step:
+      // `r` is the server's new role, if the step changed it.
       return run.step(event).r === RoleCode.leader ? "leader" : "state";
     case EventKind.apply:
     case EventKind.start:

@@ -67,7 +67,8 @@ function faultsOf(run: Run): Fault[] {
   const faults: Fault[] = [];
   for (let event = 0; event < (run.marks.violation[0] ?? run.length); event++) {
     const span = spans.get(event);
-    // Signals have no span, and neither have the crashes of a lab or a fork.
+    // A span is a recorded fault with a start and an end. A signal to a program has none, and neither has a crash in a
+    // lab's test or in a forked run, so these are listed from their own events.
     const isSignal = run.kind[event] === EventKind.program && PROGRAM_EVENTS[run.b[event] as number] === "signal";
     if (span !== undefined) {
       const ms = run.endAt(span.ended) - run.timeAt(event);

@@ -21,7 +21,7 @@ const COLUMNS: readonly Column[] = [
 
 const VOTERS: Column = ["voters", "The voters in its member list", ({ voters }) => voters?.join(" ") ?? ""];
 
-/** The columns that only a server itself can tell. */
+/** The columns that are unknown if the run was recorded from outside the servers, as the lab tester does. */
 const INNER = new Set(["commit", "durable"]);
 
 export function showFigures(table: HTMLElement, run: Run, states: readonly ServerState[], theme: Theme): void {
@@ -51,6 +51,7 @@ const MOST_CHARACTERS = 26;
 export function showStores(table: HTMLElement, run: Run, all: readonly ServerState[], isFolded: boolean): void {
   const running = all.filter(({ isUp }) => isUp);
   const states = isFolded ? running.toSorted((a, b) => b.applied - a.applied).slice(0, 1) : all;
+  // The newest version of each key. A key is a number, which `run.text` turns into its text.
   const keys = new Map<number, number>();
   for (const state of states) {
     if (!state.isUp) continue;

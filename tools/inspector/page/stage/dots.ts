@@ -8,7 +8,7 @@ import type { Places } from "./places.js";
 import { pressable, set, svg } from "./svg.js";
 import type { Moment } from "./recording.js";
 
-/** A lost message travels half of its path, and takes this much longer than its recorded time to do so. */
+/** A lost message travels half of its path, which takes half of its recorded time plus this long. */
 const LOST_AFTER_MS = 20;
 /** How long a lost message's cross stays visible, in real time. */
 const CROSS_MS = 700;

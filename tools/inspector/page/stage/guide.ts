@@ -50,6 +50,7 @@ export class Guide {
 
   /** Updates the panel after the user has moved to another time. */
   follow(ms: number): void {
+    // The tolerance allows for rounding errors in times.
     const passed = this.#stops.filter((stop) => stop.ms <= ms + 1e-6).length;
     const isThere = this.#stops.some((stop) => Math.abs(stop.ms - ms) < 1e-6);
     const step = Math.max(0, isThere ? passed - 1 : passed);

@@ -68,6 +68,7 @@ export function messageLabel(run: Run, message: Message): string {
     return asked === undefined ? (text === "" ? "join" : entryLabel(text).label) : `${asked}?`;
   }
   const status = Number(fieldOf(message, "status") ?? 0);
+  // Status 0 is success. Every refusal, such as "not the leader", gets the same label.
   if (status !== 0) return "not me";
   const results = run.text((fieldOf(message, "results") as number | undefined) ?? -1);
   if (results === "moved") return results;

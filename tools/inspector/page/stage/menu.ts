@@ -20,6 +20,7 @@ export type Choose = (actions: readonly Action[], message: Message | null) => vo
 
 const SLOW_MS = 120;
 const LATE_MS = 150;
+/** The gap in pixels between the menu and its target or the window's edge. */
 const ROOM = 12;
 
 /** The context menu of a server, link or message. Escape or a click elsewhere closes it. */
@@ -95,6 +96,7 @@ function linksAt(server: number, servers: number): Link[] {
 }
 
 function serverChoices(server: number, { event, ms, take }: Moment): Choice[] {
+  // `watch` knows which links are cut and which servers are slow at any time.
   const { plan, watch } = take;
   const links = linksAt(server, plan.servers);
   const isUp = take.loaded.states.at(event)[server]?.isUp === true;

@@ -20,6 +20,7 @@ const ROW_HEIGHTS: Readonly<Record<number, number>> = { 1: 56, 2: 56, 3: 56, 4: 
 export class Panel {
   readonly #logs = byId("stage-logs");
   readonly #stores = byId("stage-stores");
+  /** A fingerprint of what is on the screen, so that unchanged tables are not built again. */
   #shown = "";
 
   show({ event, take }: Moment): void {

@@ -62,6 +62,7 @@ export class Picture {
   #servers: readonly ServerFigure[] = [];
   #links: readonly LinkFigure[] = [];
   #clients: readonly ClientFigure[] = [];
+  /** The size and the actors for which the figures were built. They are built again if that changes. */
   #madeFor = "";
 
   constructor(press: (target: Target, at: Element) => void) {
@@ -246,6 +247,7 @@ export class Picture {
   #client({ asks, client, group }: ClientFigure, { ms, speed, take }: Moment): void {
     const { run } = take.loaded;
     const stays = Math.max(ANSWER_MS * Math.min(1, speed * 4), 60);
+    // In a record, client c has the number -1 - c.
     const operation = run.operations.findLast((each) => each.client === -1 - client && run.timeAt(each.invoked) <= ms);
     const returned = operation?.returned ?? null;
     const endedMs = returned === null ? Infinity : run.timeAt(returned);

@@ -22,6 +22,7 @@ export class PlaySession {
   interventions: readonly Intervention[] = [];
   /** Called with each new recording. */
   readonly #onTake: (take: Recording) => void;
+  /** The undo stack: the list of interventions before each change. */
   readonly #earlier: (readonly Intervention[])[] = [];
   #lengthMs = FIRST_MS;
   /** The number of recordings that were requested. Only the latest one is shown. */

@@ -2,6 +2,7 @@
 
 import type { Recording } from "./recording.js";
 
+/** The ratios of simulated time to real time. FIRST_SPEED and `#speed` are indexes into this list. */
 const SPEEDS = [0.02, 0.05, 0.1, 0.25, 1, 4] as const;
 const FIRST_SPEED = 2;
 /** The most real time that one frame may advance, so that a tab returning from the background does not jump ahead. */
@@ -83,6 +84,7 @@ export class Player {
       this.#stillMs = 0;
       if (!this.step(take, 1)) this.isPlaying = false;
     } else {
+      // `chaosMs` is the length of the part of the run that the view plays.
       this.goTo(Math.min(take.plan.chaosMs, this.ms + sinceMs * this.speed));
     }
     if (stop === null || stop.ms < before || this.ms < stop.ms) return;

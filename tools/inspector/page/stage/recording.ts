@@ -83,6 +83,7 @@ export class Recording {
     if (violation !== null && violation.atMs <= ms) {
       return { isGood: false, short: "A rule is broken", long: `${violation.rule}: ${violation.message}` };
     }
+    // The history's times are in nanoseconds.
     const past = this.#history.filter(({ time }) => time <= ms * 1e6);
     if (past.length === this.#judged.events && this.#judged.verdict !== null) return this.#judged.verdict;
     const verdict = judge(past);

@@ -23,6 +23,7 @@ import type { Moment, Recording } from "./recording.js";
 const BEFORE_MS = 150;
 /** Minimum time for which a sentence is shown, unless the user steps. */
 const READING_MS = 900;
+/** The URL is updated once the view has rested this long. */
 const ADDRESS_MS = 250;
 
 /** Shows a simulation that the user can watch, pause and change. */
@@ -39,7 +40,9 @@ export class Stage {
   readonly #help = byId("stage-help") as HTMLDialogElement;
   readonly #list = byId("stage-lessons") as HTMLDialogElement;
   #guide: Guide | null = null;
+  /** Whether the next frame must redraw, even while playback is paused. */
   #isDue = true;
+  /** The real time at which the narration last changed. */
   #spokenAt = 0;
   #address = "";
   #addressTimer = 0;

@@ -75,6 +75,7 @@ class Narrator {
 
   #sentence(event: number): string | null {
     const run = this.#run;
+    // For a server's event, column `a` is the server, and `b` is a log index if the event has one.
     const number = run.a[event] as number;
     const data = run.data[event];
     switch (run.kind[event]) {
@@ -159,6 +160,10 @@ class Narrator {
     return `S${number} starts again, with ${termText(this.#plan, known.term)} and the log from its disk.`;
   }
 
+  /**
+   * A step has only what changed: role `r`, term `t`, vote `v`, received votes `g`, commit index `c`, voters `m`,
+   * learners `n`, snapshot index `s`, and the entries `e` from index `f` on.
+   */
   #step(number: number, step: StepData): string | null {
     const known = this.#servers[number] as Known;
     const { role: was } = known;

@@ -97,6 +97,7 @@ export class Watch implements ClusterObserver {
     this.#slow.set(atMs, slow);
   }
 
+  /** Records which servers reach which at this time. */
   #look(ms: number): void {
     if (this.#cluster !== null)
       this.#links.set(

@@ -30,6 +30,7 @@ export function hitTest(x: number, y: number, scene: Scene): Hit | null {
  */
 export function ticksAt(x: number, y: number, scene: Scene): number[] {
   const { viewport, loaded, lanes } = scene;
+  // `clientAt` returns -1 - c for client c, and this converts it back to an index.
   const program = loaded.visible.programs[-1 - (lanes.clientAt(y) ?? 0)];
   const row = lanes.rowAt(y);
   const events =

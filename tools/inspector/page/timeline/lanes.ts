@@ -6,13 +6,14 @@ import type { Message, Run } from "../run.js";
 import type { Viewport } from "./viewport.js";
 import type { Visible } from "./visible.js";
 
+/** The width of the column of names at the left. This and the next two are in pixels. */
 export const GUTTER = 64;
 export const AXIS_HEIGHT = 22;
 export const FAULT_ROW = 15;
 
 /**
  * A program's lane has a row for its name, starts and exits, then for its TCP and output if any, and then for its
- * operations.
+ * operations. The first three have negative numbers, because the rows of operations count from 0.
  */
 export const LIFE_ROW = -3;
 export const TCP_ROW = -2;
@@ -59,7 +60,7 @@ export class SwimLanes {
     this.#tops = [bottom];
     for (const [client, rows] of visible.operations.entries()) {
       // A lane has only the rows that are in use in the visible range, so that one burst does not make it tall
-      // everywhere.
+      // everywhere. With a limit of 0, `within` returns null if the row has any operation in the range.
       const last = run.hasPrograms ? rows.findLastIndex((row) => row.within(fromMs, toMs, 0) === null) : 0;
       bottom += (last + 1 + (this.#headRows[client]?.length ?? 0)) * this.rowHeight + (run.hasPrograms ? 6 : 0);
       this.#tops.push(bottom);

@@ -40,6 +40,7 @@ function drawActivity(surface: Surface, { theme, loaded }: Scene, width: number)
   const { showsStore, programEvents } = loaded.visible;
   const ends = Array.from({ length: columns }, (_, i) => lowerBound(run.time, ((i + 1) / columns) * run.endMs));
   ends[columns - 1] = run.length;
+  // If a test's programs never use the store, only their own events are counted.
   const totals = showsStore ? ends : ends.map((end) => lowerBound(programEvents, end));
   const counts = totals.map((total, i) => total - (totals[i - 1] ?? 0));
   const most = Math.max(1, ...counts);

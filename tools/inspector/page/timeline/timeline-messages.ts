@@ -17,6 +17,7 @@ export function arrowsOf({ loaded, viewport, lanes }: Scene): Message[] | null {
 
 export function drawMessages(surface: Surface, scene: Scene): void {
   const arrows = arrowsOf(scene);
+  // The chain has the messages that the selected operation caused.
   const chain = scene.selection?.type === "operation" ? scene.selection.chain.messages : null;
   const picked = scene.selection?.type === "message" ? scene.selection.message : null;
   if (arrows === null) {

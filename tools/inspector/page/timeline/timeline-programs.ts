@@ -9,6 +9,7 @@ import type { Operation, Run } from "../run.js";
 import type { Scene } from "../scene.js";
 
 const BAR_HEIGHT = 15;
+/** The theme's colour for each type of operation. The names are borrowed from the classes of message. */
 const COLORS = { call: "client", watch: "snapshot", sent: "append", served: "append" } as const;
 
 export function drawPrograms(surface: Surface, scene: Scene): void {

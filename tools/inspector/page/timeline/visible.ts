@@ -171,7 +171,7 @@ const MAX_OPERATION_ROWS = 64;
 function placeOperations(run: Run, operations: readonly Operation[]): IntervalIndex<Operation>[] {
   const startOf = (operation: Operation): number => run.timeAt(operation.invoked);
   const endOf = (operation: Operation): number => run.endAt(operation.returned);
-  // The clients of a sweep are too many for several rows each.
+  // A run without programs can have too many clients to give each several rows.
   const maxRows = run.hasPrograms ? MAX_OPERATION_ROWS : 1;
   const rows: Operation[][] = [];
   for (const operation of operations) {
