@@ -37,6 +37,7 @@ export function estimateWork(store: KvStore, txn: Branches): number {
       work += items.countIn(...boundsOfRange(key, rangeEnd)) * (KEY_WORK + averageBytes / BYTES_PER_WORK);
     }
   };
+  // A step is a tuple. Its first element is its kind, and the `...At` tables name the other positions.
   const visit = (step: EtcdStep): void => {
     work += KEY_WORK;
     if (step[0] === StepKind.txn) {

@@ -15,10 +15,11 @@ export interface AuthUser extends User {
 
 export interface AuthUsers {
   find(name: string): AuthUser | undefined;
+  /** Whether a user of this name has been removed. It lets the log give the reason for a refusal. */
   isRemoved?(name: string): boolean;
   /** Returns false while `find` may be stale. */
   isCurrent(): boolean;
-  /** The sealed signing keys of the nodes' earlier secrets. */
+  /** The signing keys of the nodes' earlier secrets, in encrypted form. */
   readonly retiredKeys: readonly Uint8Array[];
 }
 

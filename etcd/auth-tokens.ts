@@ -16,7 +16,7 @@ import type { AuthUser } from "./auth-host.js";
 export const TokenKind = { nodeSecret: "n", clientSecret: "c", userSecret: "u", signed: "s" } as const;
 type UserKind = typeof TokenKind.clientSecret | typeof TokenKind.userSecret;
 
-/** The kind and an HMAC or a signature in base64 come before the user's name. */
+/** A token is its kind's letter, an HMAC or a signature in base64, and then the user's name, which starts here. */
 const NAME_OFFSET = 44;
 const SIGNED_NAME_OFFSET = 87;
 
@@ -32,6 +32,7 @@ export function isToken(token: string, expected: Buffer): boolean {
 
 /** The HMAC tokens that derive from one secret of the nodes. */
 export class Tokens {
+  /** The token of the cluster's owner, the caller that has logged in with the nodes' secret itself. */
   readonly ofOwner: Buffer;
   readonly #keys: Readonly<Record<UserKind, Buffer>>;
   /** The tokens of the current user records, so that a call costs no HMAC. */
@@ -62,7 +63,7 @@ export class SignedTokens {
     this.#clusterId = clusterId;
   }
 
-  /** Returns the token for a secret that has matched `verifier`. */
+  /** Returns the token for a secret that has matched `verifier`. `seed` is the private key in that secret. */
   issue(user: AuthUser, verifier: Uint8Array, seed: Uint8Array): Buffer {
     return getOrMake(this.#known[user.role], verifier, () => tokenOf(user, signStatement(seed, this.#statement(user))));
   }

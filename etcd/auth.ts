@@ -116,7 +116,10 @@ class Authenticator {
   readonly #certificates = new WeakMap<X509Certificate, { readonly isNode: boolean; readonly names: string[] }>();
   /** Each connection has its own certificate object, and its first call counts as its login. */
   readonly #loggedIn = new WeakSet<X509Certificate>();
-  /** The right to verify a secret, which is held for one interval, and the logins that wait for it. */
+  /**
+   * Two semaphores with a share for each address. A login holds `#turn` for one interval to verify a secret, and
+   * `#waiting` counts the logins that queue for it.
+   */
   readonly #turn = new Shares(1);
   readonly #waiting = new Shares(MAX_WAITING_LOGINS);
 
@@ -234,6 +237,7 @@ class Authenticator {
   async #decide(call: Call, attempt: () => Grant | Refusal | Promise<Grant | Refusal>): Promise<Grant | Refusal> {
     const { confirmation } = this;
     const wasConfirmed = confirmation.isConfirmed();
+    // The revision is -1 until the node has confirmed its users for the first time.
     if (confirmation.revision >= 0) {
       const outcome = await attempt();
       if (wasConfirmed || !(outcome instanceof Refusal)) return outcome;
@@ -252,7 +256,8 @@ class Authenticator {
 
   async #grantForUser(secret: UserSecret, address: string): Promise<Grant | Refusal> {
     const { name } = secret;
-    // This cheap test fails for callers that never had a secret of this cluster. The retired keys come with the users.
+    // A user's secret contains a signing key of the nodes that issued it (`secret.nodes`), so this cheap test refuses
+    // callers that never had a secret of this cluster. The nodes' earlier keys are stored with the users.
     if (!this.#host.keyring.signingKeys(this.#users.retiredKeys).has(secret.nodes))
       return new Refusal("the password is a secret of another cluster", this.#users.find(name)?.name);
     const passwords = this.#userPasswords;
@@ -263,6 +268,7 @@ class Authenticator {
     const verifier = passwords.findVerified(secret, verifiers) ?? passwords.verify(secret, verifiers);
     if (user === undefined) return this.#noSuchUser(name);
     if (verifier === undefined) return new Refusal("the password is not the user's present secret", name);
+    // Nodes of an older cluster version may be unable to check a token that the user has signed, and get an HMAC token.
     const maySign = supports(this.#replica.server.versions.cluster, "userDetails") || verifier !== user.verifier;
     if (maySign) return { user, token: this.#signed.issue(user, verifier, secret.seed) };
     return { user, token: (this.#accepted[0] as Accepted).tokens.of(TokenKind.userSecret, user) };

@@ -4,8 +4,8 @@
 // old enough. The samples are not stored, so a restart only delays compaction. Each node with the setting compacts,
 // because the leader may have no etcd port. The log orders their commands, and refuses those that come too late.
 //
-// A compaction may be late by a fifth of the retention time. For revisions from before its start, the node counts the
-// age from that start.
+// A compaction may be late by a fifth of the retention time. For revisions that were written before the node started,
+// the age counts from the node's start.
 
 import { OpKind } from "../kvraft/internal.js";
 import { poll } from "../runtime/index.js";
@@ -23,6 +23,7 @@ export async function compactPeriodically(replica: Replica, retentionMs: number,
   const { clock } = replica.runtime;
   const { store } = replica;
   const samples: { readonly atMs: number; readonly revision: number }[] = [];
+  // The revision up to which the history is old enough to be compacted.
   let due = 0;
   const intervalMs = Math.min(retentionMs / SAMPLES_PER_RETENTION, MAX_INTERVAL_MS);
   const sampleAndCheck = (): boolean => {

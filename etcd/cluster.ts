@@ -76,7 +76,10 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
     return host.isDiskFull?.() === true || keys >= limits.keys || maxBytes - bytes < needed;
   };
 
-  /** Returns the reasons why this node cannot serve calls. Catching up also takes an empty store to revision 1. */
+  /**
+   * Returns the reasons why this node cannot serve calls. It waits for the replica to catch up, which also raises an
+   * empty store to revision 1, where etcd begins.
+   */
   const troubles = async (): Promise<string[]> => {
     if (replica.leader === null) return [etcdError("noLeader").message];
     try {

@@ -27,6 +27,7 @@ export class CommitNotices {
     this.#hasClients = hasClients;
     this.#report = reportTo({ logger }, "asking for commit notices has failed");
     const { raft } = replica.server;
+    // The leader and term at the last change of state.
     let known = "";
     this.#unsubscribe = raft.onStateChange(() => {
       const now = `${replica.leader} ${raft.getState().term}`;
@@ -54,7 +55,8 @@ export class CommitNotices {
     const { raft, versions } = replica.server;
     this.#renewIn(RENEW_MS);
     if (replica.leader === null || raft.getState().isLeader || !supports(versions.cluster, "etcdApi")) return;
-    // Unlike `linearize`, the bare query writes nothing to an empty store. The next renewal makes up for a failure.
+    // This sends the bare query, because the read barrier (`Replica.linearize`) would also write to an empty store. The
+    // next renewal makes up for a failure.
     replica.query([QueryKind.readIndex]).catch((error: unknown) => {
       if (!(error instanceof EtcdError)) this.#report(error);
     });

@@ -1,9 +1,9 @@
 // etcd's Lock and Election services, with the protocol of its Go package `concurrency`.
 //
 // A contender puts the key `NAME/LEASE`, with the lease id in hex. The key with the lowest creation revision under
-// `NAME/` holds the lock, and every other contender waits until its predecessor is deleted. The Clerk's queues under
-// `locks/` have the same order, so the two exclude each other. Unlike the Clerk (`isInQueue`), etcd counts every key
-// under the prefix, including nested locks.
+// `NAME/` holds the lock, and every other contender waits until its predecessor is deleted. The locks of the Clerk
+// (kvraft's own client) are queues under `locks/` in the same order, so Clerks and etcd's clients exclude each other.
+// Unlike the Clerk (`isInQueue`), etcd counts every key under the prefix, including nested locks.
 
 import { onAbort } from "../runtime/index.js";
 import { CompareResult, CompareTarget, OpKind, SortOrder, SortTarget, StepKind } from "../kvraft/internal.js";
@@ -198,7 +198,8 @@ class Queues {
     created: number,
     call: Call,
   ): Promise<[header: M.ResponseHeader, own: M.KeyValue | undefined, predecessor: M.KeyValue | undefined]> {
-    // A maximum of 0 would mean none, and a negative one matches no key.
+    // If the key was created at revision 1, the maximum must be -1, which matches no key, because 0 would mean no
+    // limit.
     const earlier = { ...queue, sortOrder: SortOrder.descend, maxCreateRevision: created - 1 || -1 };
     const success = [{ key }, earlier].map((range) => ({
       ...NO_OP,
@@ -237,8 +238,8 @@ class Queues {
       if (leader !== undefined && !isSameWrite(leader, last)) yield { header, kv: leader };
       // Follow the leader's key, or the first key to appear, until it is deleted or the watch has been compacted.
       for (let revision = header.revision as number, isCurrent = true; isCurrent;) {
-        // This watches a range, because a watch of a single key would count as a lock waiter's, which stays open when
-        // the replica turns out to have diverged (see watch/stream.ts).
+        // This watches a range, so that the watch is cancelled if this replica turns out to have diverged from the
+        // others. A watch of the single key would be taken for a lock waiter's, and stay open (see watch/stream.ts).
         const watched = leader ? { key: leader.key, rangeEnd: `${leader.key}\0` } : queue;
         const events = await this.#nextEvents([watched], revision, call, signal);
         isCurrent = events.length > 0;

@@ -20,6 +20,7 @@ const WAKE_BATCH = 64;
 
 interface Waiter {
   readonly deadlineMs: number;
+  /** Gets true once the users are confirmed, false after the timeout, or the error that ends the wait. */
   readonly settle: (outcome: boolean | Error) => void;
 }
 
@@ -98,6 +99,7 @@ export class Confirmation {
     });
   }
 
+  /** Advances `revision` to the store's revision, or starts polling if the users are not confirmed now. */
   #follow(): void {
     if (this.#revision < this.#replica.store.revision && !this.isConfirmed()) this.#pollIn(POLL_MS);
   }

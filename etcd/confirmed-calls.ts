@@ -55,8 +55,8 @@ export interface Read {
 }
 
 /**
- * Checks a read against the caller's rights, and runs it. The result is never newer than the confirmation of those
- * rights. Only a serializable read makes do with the last confirmed rights. @throws EtcdError
+ * Checks a read against the caller's rights, and runs it. The result contains no write that the store has applied since
+ * those rights were last confirmed. Only a serializable read makes do with the last confirmed rights. @throws EtcdError
  */
 export async function readAs(replica: Replica, read: Read, call: Call): Promise<EtcdTxnResult> {
   const { rights } = call;
@@ -112,6 +112,7 @@ async function readAt(
   revision: number,
   call: Call,
 ): Promise<EtcdTxnResult | undefined> {
+  // `branches` is the tuple [compares, success, failure].
   const steps = branches[BranchesAt.success];
   const ranges = steps.filter((step): step is RangeStep => step[0] === StepKind.range);
   if (branches[BranchesAt.compares].length > 0 || ranges.length < steps.length) return undefined;

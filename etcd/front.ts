@@ -70,9 +70,9 @@ export interface Front {
 }
 
 /**
- * Further unary calls fail with "too many requests". This is half of the port's limit, so that a user's backlog of them
- * leaves room for its keep-alives, watches and calls that wait for a lock. In a small heap they get three quarters of
- * the calls that fit.
+ * The maximum number of unary calls in flight. Further ones fail with "too many requests". This is half of the port's
+ * limit for all calls and streams, so that a user's backlog of unary calls leaves room for its keep-alives, watches and
+ * calls that wait for a lock. In a small heap, the maximum is three quarters of the calls that fit into memory.
  */
 const MAX_CALLS_IN_FLIGHT = 8192;
 /**
@@ -104,8 +104,8 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
   const { lock, campaign, observe, ...concurrency } = concurrencyService(replica, watches);
   const maintenance = { ...cluster, ...hashService(replica), authStatus: auth.authStatus };
   const maxInFlight = Math.min(MAX_CALLS_IN_FLIGHT, Math.floor((0.75 * memory.calls.limit) / CALL_BYTES));
-  // These methods may run on the caller's last confirmed rights (confirmed-calls.ts). Range and Txn decide that for
-  // each request.
+  // Most methods wait until the node has confirmed that its copy of the users is current (confirmed-calls.ts). These
+  // may instead run on the rights that it last confirmed. Range and Txn decide that for each request.
   const withoutMajority = { range, txn, status, memberList };
   let isSharded = false;
   const accept = (rights: Rights): Rights => {

@@ -19,10 +19,12 @@ const BYTES_PER_WORK = 256;
 
 export function hashService(replica: Replica): HashService {
   const hashAt = async (revision: number, call: Call): Promise<HashKvResponse> => {
-    // Hashing takes long and changes nothing, so it runs outside of the queue of operator commands.
+    // Hashing takes long and changes nothing, so it runs outside of the node's queue of operator commands. The empty
+    // command only checks the caller's role and writes the audit log.
     await call.rights.operate("hash the keys", async () => {});
     // The barrier lets a follower hash a revision that another node has just reported.
     if (replica.leader !== null) await replica.linearize();
+    // In etcd's notation, this range covers all keys. Revision 0 means the latest.
     const step = rangeStepOf({ ...LOCAL_RANGE, key: "\0", rangeEnd: "\0", revision });
     await call.memory.reserveResponse(bytesOfReads(replica.store, [step]));
     const result = await replica.read([[], [step], []], call);

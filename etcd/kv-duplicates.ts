@@ -2,8 +2,8 @@
 //
 // A branch may not put a key twice, or put a key that it deletes. The two branches of a nested transaction exclude each
 // other, so they never conflict. etcd's check has two gaps, which clients may rely on and the store handles: it misses
-// a delete with the range end "\0", and a delete in a nested transaction that follows the nested transaction with the
-// put.
+// a delete with the range end "\0" (up to the last key), and it misses a conflict between two nested transactions if
+// the one with the put comes first.
 
 import {
   DeleteStepAt,

@@ -30,8 +30,8 @@ export async function writeWithOldRanges(
   const steps = chosenRanges(txn, result).filter((step) => step[RangeStepAt.revision] > 0);
   if (steps.length === 0) return [result, new Map()];
   await replica.catchUp();
-  // A compaction only moves the mark and frees no history, and a compaction that has followed the transaction does not
-  // apply to it.
+  // The read ignores the compaction mark (`true`), because a compaction that came after the transaction must not make
+  // it fail. The data is still there: a compaction only moves the mark, and frees no history.
   const read = await replica.read([[], steps, []], call, true).catch((error: unknown) => {
     if (!isEtcdError(error, "compacted")) throw error;
     const what = `the transaction was applied at revision ${result[EtcdTxnResultAt.revision]}, but its ranges at earlier revisions have left the history`;

@@ -14,8 +14,8 @@ import { PutFlag, PutStepAt, RangeFlag, RangeStepAt, StepAt, StepKind } from "..
 import type { ByteString, DeleteStep, KvStore, PutStep, RangeStep } from "../kvraft/internal.js";
 
 /**
- * The heap of a step's result, of a key's result apart from its key and value, and of a pointer in an array that has
- * grown.
+ * Estimates of the heap for the result of one step of a transaction, for one returned key (a row) without the bytes of
+ * its key and value, and for one pointer in an array, including the array's spare room.
  */
 const STEP_BYTES = 256;
 const ROW_BYTES = 200;
@@ -24,7 +24,10 @@ const POINTER_BYTES = 12;
 const MAX_COPIED_BYTES = 1536;
 /** The history counts at least this many bytes for a deleted key. */
 export const MIN_CHANGE_BYTES = 100;
-/** Counting takes time in proportion to the store, so further ranges of one call are assumed to hold all keys. */
+/**
+ * An estimate counts the keys of at most this many ranges, because counting takes time in proportion to the store.
+ * Further ranges are assumed to hold all keys.
+ */
 const MAX_COUNTED_RANGES = 8;
 /** One estimate looks at this many keys. If a write returns more, it is assumed to return the most that it may. */
 const MAX_VISITED_KEYS = 256;

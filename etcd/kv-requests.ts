@@ -29,8 +29,8 @@ export const LOCAL_RANGE: M.RangeRequest = {
 };
 
 /**
- * etcd's default for `--max-txn-ops`. A nested transaction gets what the longest list of its parent leaves of this
- * number.
+ * etcd's default for `--max-txn-ops`. It limits each list of a transaction (compares, success, failure). A nested
+ * transaction's limit is its parent's limit minus the length of the parent's longest list.
  */
 const MAX_TXN_OPS = 128;
 /**
@@ -122,7 +122,8 @@ export class ParsedTxn {
     // This is etcd's error for an empty step.
     if (requestRange === null) throw etcdError("keyNotFound");
     if (requestRange.serializable) this.#serializableRanges++;
-    // Inside a transaction, etcd counts a negative revision as older than the last compaction, and so is revision 1.
+    // Inside a transaction, etcd refuses a negative revision as compacted. Asking for revision 1 instead gives the same
+    // error, if the store has been compacted beyond 1.
     const isCompacted = requestRange.revision < 0 && this.#compacted() > 1;
     return pushed(this.ranges, rangeStepOf(isCompacted ? { ...requestRange, revision: 1 } : requestRange));
   }
@@ -143,8 +144,9 @@ function compareOf(compare: M.Compare): EtcdCompare {
   const isKnownResult = isUpTo(result, CompareResult.notEqual);
   if (field !== undefined && isKnownResult)
     return [key, rangeEnd, target, result, field === "lease" ? compare.lease || 0 : compare[field]];
-  // In etcd an unknown target compares as equal, and an unknown result holds unless it is for the value of an absent
-  // key. Comparisons of the version express "never", "if the key exists" and "always".
+  // The target or the operator (`result`) is unknown. In etcd an unknown target compares as equal, and an unknown
+  // operator holds unless it is for the value of an absent key. Comparisons of the version imitate that: `< 0` never
+  // holds, `> 0` holds if the key exists, and `> -1` always holds.
   if (isKnownResult && result !== CompareResult.equal)
     return [key, rangeEnd, CompareTarget.version, CompareResult.less, 0];
   return [key, rangeEnd, CompareTarget.version, CompareResult.greater, field === "value" ? 0 : -1];

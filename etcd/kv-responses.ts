@@ -24,7 +24,10 @@ export function keyValueOf(row: EtcdRow): M.KeyValue {
   };
 }
 
-/** A key for the encoder. Its value is fetched on demand, because the encoder's first pass does not read it. */
+/**
+ * A key/value pair that the protobuf or JSON encoder reads without copying the value from the store. Its value is
+ * fetched on demand, because the encoder's first pass, which only adds up sizes, does not read it.
+ */
 class BorrowedKeyValue implements M.KeyValue {
   readonly key: string;
   readonly createRevision: number;
@@ -119,6 +122,7 @@ export function txnResponseOf(
  * empty.
  */
 function stepResponseOf(step: EtcdStep, result: StepResult, oldRanges: OldRanges | undefined): M.ResponseOp {
+  // Every step's result is a tuple that starts with its revision, and every step is a tuple that starts with its kind.
   const header = { revision: result[0] };
   switch (step[0]) {
     case StepKind.range:

@@ -57,7 +57,7 @@ export function kvService(replica: Replica, maxTxnOps?: number): KvService {
         return putResponseOf(replica.header(revision), results[0] as PutResult);
       } catch (error) {
         if (step[PutStepAt.lease] === 0 || !isEtcdError(error, "keyNotFound")) throw error;
-        // If both are missing, etcd names the key in a transaction but the lease in a single put.
+        // If both the key and the lease are missing, etcd names the key in a transaction but the lease in a single put.
         await replica.linearize();
         const lease = await replica.whenReadable(() => replica.store.leaseOf(step[PutStepAt.lease]));
         throw lease === undefined ? etcdError("leaseNotFound") : error;
@@ -83,7 +83,8 @@ export function kvService(replica: Replica, maxTxnOps?: number): KvService {
       rights.check("write", COMPACTION_KEY, "");
       if (request.revision < 0) throw etcdError("compacted");
       const revision = await replica.write<number>([OpKind.compact, request.revision]);
-      // A compaction adds no revision, so `catchUp` would not make later serializable reads wait for it.
+      // A serializable read only waits for the highest revision that this node has answered, and a compaction adds no
+      // revision. So wait here until this replica has applied the compaction.
       await replica.linearize();
       return { header: replica.header(revision) };
     },
@@ -155,7 +156,7 @@ function writeStep(replica: Replica, step: PutStep | DeleteStep, prevKv: boolean
   return written.then((result) => settle(call, result));
 }
 
-/** Corrects the reservation for a write's result, which is an estimate, and returns the result. */
+/** Replaces the estimated memory reservation of a write's response with its real size, and returns the result. */
 function settle({ memory }: Call, result: EtcdTxnResult, localBytes = 0): EtcdTxnResult {
   if (memory.correctResponse(localBytes + bytesOfResult(result))) return result;
   const what = `the write was applied at revision ${result[EtcdTxnResultAt.revision]}, but the node has no memory for the keys that it returns`;

@@ -34,7 +34,7 @@ export function leaseService(replica: Replica): LeaseService {
       if (request.ttl > MAX_TTL) throw etcdError("leaseTtlTooLarge");
       const ttl = Math.min(Math.max(request.ttl, MIN_TTL), MAX_TTL_MS / 1000);
       for (;;) {
-        // The Clerk can name only positive ids of 53 bits.
+        // Id 0 asks the server to choose. The Clerk (kvraft's own client) can name only positive ids of 53 bits.
         const id = request.id || replica.runtime.random.int(1, Number.MAX_SAFE_INTEGER);
         try {
           const revision = await replica.write<number>([OpKind.etcdGrant, id, ttl * 1000, rights.user]);
@@ -68,6 +68,7 @@ export function leaseService(replica: Replica): LeaseService {
     async leaseLeases(_request, call) {
       await replica.linearize();
       const { leases } = replica.store;
+      // The user "" has every right, and sees all leases.
       const count = call.rights.user === "" ? leases.size : leases.objects.length;
       checkListFits(replica, count * LISTED_LEASE_BYTES, `${count} leases`);
       await call.memory.reserveResponse(count * LISTED_LEASE_BYTES);
@@ -196,8 +197,8 @@ class KeepAliveStream implements Inbound<M.LeaseRequest> {
     const { rights } = this.#call;
     const waiting = untilConfirmed(this.#call);
     if (waiting !== undefined) await waiting;
-    // Checking a lease's keys would wait until this replica has applied its backlog of entries. The lease's owner has
-    // passed that check for each key when it was attached.
+    // Checking a lease's keys would wait until this replica has applied its backlog of entries. So the lease's owner
+    // skips that check: its right to write each key was checked when the key was attached.
     if (replica.server.isBacklogged && replica.store.leases.get(id)?.owner === rights.user) rights.checkGrant();
     else await rights.checkLease("write", id, this.#call);
     // The header is taken first, so that it never names a revision at which the lease had already ended.

@@ -101,6 +101,7 @@ export class Replica {
    * covers the writes that it answered before the restart.
    */
   #knowsAnswered = false;
+  /** The write in flight that raises an empty store to revision 1 (see `#begin`). */
   #beginning: Promise<unknown> | undefined;
   /** The ReadIndex query that has not been sent yet, so that further reads can join it. */
   #nextBarrier: Promise<void> | undefined;
@@ -231,7 +232,8 @@ export class Replica {
   }
 
   async #passBarrier(): Promise<void> {
-    // A leader of cluster version 1 may not know the query. The first write fails with the reason then.
+    // A leader of cluster version 1 may not know the ReadIndex query. In that case the write of `#begin` comes first,
+    // and fails with an error that gives the reason.
     if (!this.#hasBegun) await this.#begin();
     await this.#reachLeader();
   }
@@ -270,7 +272,10 @@ export class Replica {
     await this.#untilRevision(this.#answered);
   }
 
-  /** `StateAccess.whenReadable` for a request: it has a result, and a timeout. @throws EtcdError */
+  /**
+   * Runs `read` as soon as the store is readable, which it is not during a restore or in the middle of an entry, and
+   * returns the result. The wait has the timeout of a request. @throws EtcdError
+   */
   whenReadable<T>(read: () => T | Promise<T>): T | Promise<T> {
     return this.server.whenReadable<T>(read, { timed: () => this.#until(() => true) });
   }
@@ -337,13 +342,14 @@ export class Replica {
     for (const { reject } of this.#waiters.splice(0)) reject(etcdError("stopped"));
   }
 
+  /** Whether the store has a revision, and its cluster version supports etcd's API. */
   get #hasBegun(): boolean {
     return this.store.revision > 0 && supports(this.server.versions.cluster, "etcdApi");
   }
 
   /**
-   * Raises an empty store to revision 1 with an empty transaction, so that no later change can get the revision of a
-   * reply.
+   * Raises an empty store to revision 1 with an empty transaction, because etcd's replies never show revision 0. If a
+   * reply only claimed revision 1, the first real change would get the same revision.
    */
   #begin(): Promise<unknown> {
     return (this.#beginning ??= this.write([OpKind.etcdTxn, [], [], []])

@@ -40,7 +40,8 @@ function prefixesOf(user: AuthUser | undefined, right: Right): readonly Prefix[]
 }
 
 /**
- * As in etcd, the last byte below 0xff is incremented. If there is none, the result has a character above every byte.
+ * Returns the exclusive end of the range of keys that start with `start`. As in etcd, the last byte below 0xff is
+ * incremented. If there is none, the result has a character above every byte.
  */
 export function endOf(start: ByteString): ByteString {
   const stem = start.replace(/\xff+$/, "") || start;
@@ -110,6 +111,7 @@ export class CallerRights implements Rights {
     this.#deny(`${right} ${shown(key)}${rangeEnd === "" ? "" : ` to ${shown(rangeEnd)}`}`);
   }
 
+  /** In etcd's notation, a `rangeEnd` of "" means the single key, and "\0" means all keys from `key` on. */
   #permits(right: Right, key: ByteString, rangeEnd: ByteString): boolean {
     const end = prefixAround(this.#prefixes(right), key)?.end;
     return end !== undefined && (rangeEnd === "" || end === "" || (rangeEnd !== "\0" && rangeEnd <= end));
@@ -124,8 +126,8 @@ export class CallerRights implements Rights {
     if (id === 0 || this.#host.users === null) return undefined;
     this.#checkSecret();
     if (this.#hasAllKeys(right)) {
-      // The rule that a lease's owner must be able to write its keys only guards such a caller against a mistake, so a
-      // replica that knows the lease is recent enough.
+      // A key may be attached only if the lease's owner may write it. For a caller with the right to all keys, that
+      // rule only guards against a mistake. So no read barrier is needed if this replica already knows the lease.
       if (attaching.length === 0) return undefined;
       const lease = this.#replica.server.isReadable ? this.#replica.store.leaseOf(id) : undefined;
       if (lease !== undefined && this.#keyDeniedTo(lease.owner, attaching) === undefined) return undefined;
@@ -160,7 +162,10 @@ export class CallerRights implements Rights {
     if (key !== undefined) this.#deny(`attach ${shown(key)} to lease ${id}, whose owner may not write that key`);
   }
 
-  /** The owner of the cluster waits for the users only if they would refuse a key for the owner of the lease. */
+  /**
+   * Whether a lease check must wait until the node's copy of the users is confirmed to be current. A user's check
+   * always must. The cluster's owner waits only if the present copy forbids the lease's owner to write one of the keys.
+   */
   #needsUsers(id: Int64, attaching: readonly ByteString[]): boolean {
     if (this.#login.user !== null) return true;
     return this.#keyDeniedTo(this.#replica.store.leases.get(id)?.owner, attaching) !== undefined;

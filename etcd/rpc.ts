@@ -70,8 +70,8 @@ export interface CallMemory {
    */
   correctResponse(bytes: number): boolean;
   /**
-   * Counts the requests that a stream has received and not answered. Returns false if it should pause until it has
-   * none.
+   * Adds `by` bytes to the memory of the requests that a stream has received and not answered. Returns false if the
+   * stream should pause until it has answered them all.
    */
   changeBacklog(by: number): boolean;
 }
@@ -180,7 +180,7 @@ export interface HashService {
 /** The checks of a probe, by name. Each returns why it fails, or null. */
 export type Checks = Readonly<Record<string, () => string | null | Promise<string | null>>>;
 
-/** These are called without `identify`, so they must not use `call.rights`. */
+/** These are called without authentication (`AuthService.identify`), so they must not use `call.rights`. */
 export interface ProbeService {
   readonly checks: { readonly livez: Checks; readonly readyz: Checks };
   readonly healthCheck: Unary<M.HealthCheckRequest, M.HealthCheckResponse>;

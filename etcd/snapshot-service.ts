@@ -20,8 +20,8 @@ const CHECK_MS = 1000;
 /** etcd's size of a blob. */
 const BLOB_BYTES = 32 << 10;
 /**
- * One slice sends this many bytes. A chunk counts as at least `MIN_CHUNK_BYTES`, because an empty one has taken time
- * too.
+ * A stream yields to the event loop after this many bytes. A chunk counts as at least `MIN_CHUNK_BYTES`, because the
+ * writer also produces empty chunks, while it sorts the keys and lays out the file.
  */
 const SLICE_BYTES = 512 << 10;
 const MIN_CHUNK_BYTES = 64 << 10;
@@ -131,6 +131,8 @@ class SnapshotStream implements Inbound<object> {
   #check(): void {
     const { rights, signal } = this.#call;
     signal.throwIfAborted();
+    // A caller without a login has every right. Checking a read of all keys only notices if its secret has been
+    // dropped.
     if (rights.login === undefined) rights.check("read", "\0", "\0");
     else rights.login.check();
     if (this.#replaced?.aborted) throw interrupted("this node has replaced its state with the leader's");

@@ -58,10 +58,13 @@ export const Bucket = {
   meta: "meta",
 } as const;
 
-/** The rows of the `meta` bucket that hold the compaction mark, in the form of a revision key. */
+/**
+ * The rows of the `meta` bucket that hold the compaction mark (the revision of the last compaction), in the form of a
+ * revision key.
+ */
 export const COMPACTION_KEYS = ["finishedCompactRev", "scheduledCompactRev"] as const;
 
-/** A key of the `key` bucket: revision i64, `_`, sub-revision i64. That of a delete ends with a further `t`. */
+/** A key of the `key` bucket: revision i64, `_`, sub-revision i64. The key of a delete ends with a further `t`. */
 export const RevisionKeyAt = { revision: 0, separator: 8, sub: 9, tombstone: 17 } as const;
 export const REVISION_KEY_BYTES = 17;
 export const REVISION_SEPARATOR = 0x5f;

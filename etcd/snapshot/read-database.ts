@@ -176,6 +176,8 @@ export class EtcdDatabase {
   async *chunks(rebase: Rebase | null, onProgress: OnProgress): AsyncGenerator<Uint8Array> {
     const { revision, deletedVersion, oldest, state, history } = this.#index;
     const { clockMs, rows } = leaseRowsOf([...this.#leases.values()]);
+    // The fields are: format, revision, highest version of a deleted key, revisions in the history, lease clock, lease
+    // term, floor, and compaction mark.
     const header: SnapshotHeader =
       rebase === null
         ? [FORMAT, revision, deletedVersion, revision + 1 - oldest, clockMs, 0, 0, this.compacted]
@@ -215,7 +217,10 @@ export class EtcdDatabase {
 /** The encoder reuses its buffer, and other code may run between two steps of an asynchronous generator. */
 const copied = (chunks: Iterable<Uint8Array>): Uint8Array[] => Array.from(chunks, (chunk) => new Uint8Array(chunk));
 
-/** With a floor, the Clerk's version becomes that floor, and etcd's version (`version - base`) stays. */
+/**
+ * Joins an indexed item with its value. kvraft's clients see `version` as the key's version, and etcd's clients see
+ * `version - base`. With a `floor`, the former becomes that floor, and the latter stays.
+ */
 function itemOf(
   { key, bytes, version, base, created, modified, lease }: IndexedItem,
   value: Value,
@@ -225,8 +230,8 @@ function itemOf(
 }
 
 /**
- * A lease starts anew, unless etcd has written a checkpoint of it. The lease clock begins at the longest time that one
- * has run.
+ * Converts etcd's leases. A lease gets its full TTL again, unless etcd has written a checkpoint of its remaining time.
+ * The store's lease clock begins at the longest time that any lease has used up, so that no start time is negative.
  */
 function leaseRowsOf(leases: readonly LeaseRow[]): { clockMs: number; rows: TimedLeaseRow[] } {
   const msOf = (seconds: number): number => Math.min(Math.max(1, seconds) * 1000, MAX_TTL_MS);

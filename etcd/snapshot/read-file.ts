@@ -42,6 +42,7 @@ const bufferOf = (bytes: Uint8Array): Buffer => Buffer.from(bytes.buffer, bytes.
 /** Returns the meta pages whose checksums are right, the newest first. */
 async function readMetas(file: ReadableFile): Promise<Meta[]> {
   const metas: Meta[] = [];
+  // The second meta page starts one page into the file. If the first is invalid, every page size has to be tried.
   for (const position of [0, ...PAGE_SIZES]) {
     if (position !== 0 && metas.some(({ pageSize }) => pageSize !== position)) continue;
     const page = bufferOf(await file.read(position, META_BYTES));
@@ -64,7 +65,7 @@ export class DatabaseFile {
   readonly size: number;
   readonly meta: Meta;
   /**
-   * Whether one meta page is invalid, as after a torn write. The other one may describe the last transaction but one.
+   * Whether one meta page is invalid, as after a torn write. The valid page may then be one transaction behind.
    */
   readonly hasTornMeta: boolean;
   readonly #file: ReadableFile;

@@ -42,7 +42,7 @@ export interface Change {
   readonly before: IndexedItem | null;
 }
 
-/** The history may use what the keys leave of `memory`, and `minBytes` in any case. */
+/** The history may use the part of `memory` that the live keys do not need. It may always use `minBytes`. */
 export interface HistoryBudget {
   readonly memory: Memory;
   readonly minBytes: number;
@@ -88,7 +88,10 @@ export function memoryInNode(items: readonly IndexedItem[], leaseCount: number):
 
 export class KeyIndex {
   readonly items = new KeyMap<IndexedItem>();
-  /** This counts every item as an object, which it is in this index, so that the history leaves room for the index. */
+  /**
+   * The memory of the live keys. A node packs short items into pages, but this index holds each as an object. They are
+   * counted as objects, so that the history leaves room for the index.
+   */
   readonly state = new Tally();
   readonly history = new Tally();
   revision: number;
@@ -97,6 +100,7 @@ export class KeyIndex {
   highestVersion = 0;
   readonly #changes = new ChunkedArray<Change>(0);
   readonly budget: HistoryBudget | null;
+  /** The keys that the current revision has changed. */
   #changedKeys = new KeySet();
   readonly #mark: number;
   /** The first revision whose changes are all in the undo log. */
@@ -161,6 +165,7 @@ export class KeyIndex {
     this.#record({ revision, key: before?.key ?? key, before });
   }
 
+  /** Accounts for a key that was deleted. */
   #retire(item: IndexedItem): void {
     this.state.countItem(-1, item);
     this.deletedVersion = Math.max(this.deletedVersion, item.version);

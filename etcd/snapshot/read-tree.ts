@@ -8,7 +8,10 @@ import { damage, type DatabaseFile, type OnProgress } from "./read-file.js";
 
 /** A branch has at least two children, so no real tree is this deep. */
 const MAX_DEPTH = 64;
-/** A leaf holds a few values of the largest size. This bounds the memory that a damaged header can claim. */
+/**
+ * A leaf holds a few values of the largest size. This limit on a page with its overflow pages bounds the memory that a
+ * damaged header can claim.
+ */
 const MAX_PAGE_BYTES = 256 << 20;
 
 /** A leaf's element. `key` and `value` are views of its page, and `position` is that of the value in the file. */

@@ -2,8 +2,8 @@
 // leaves, and its branches follow them.
 //
 // The meta pages come first and hold the number of pages, so there are two passes. The first lays out the trees from
-// the sizes of the rows, and keeps one key per leaf. The second encodes one node at a time. A node may span several
-// pages.
+// the sizes of the rows, and keeps one key per leaf. The second encodes one node at a time. A node (a leaf or a branch)
+// may span several pages.
 
 import { InvariantError } from "../../runtime/index.js";
 import { BranchAt, BUCKET_FLAG, BUCKET_HEADER_BYTES, ELEMENT_BYTES, LeafAt, MAGIC, META_PAGES } from "./format.js";

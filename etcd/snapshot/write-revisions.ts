@@ -79,8 +79,8 @@ export class FrozenKeys {
     const hasSentinel = first?.revision === compacted && first.key === MARK_SENTINEL;
     this.#restoredMark = hasSentinel ? compacted : undefined;
     this.#oldest = this.#restoredMark ?? Math.max(1, compacted, history.oldest);
-    // If the history lacks the last revision, a watch from there must be "compacted". That takes a revision without
-    // changes.
+    // If the history lacks the last revision, a watch from that revision must end as "compacted". So the file continues
+    // one revision later, at a revision without changes.
     this.revision = Math.max(revision, this.#oldest);
     this.#items = items.copy().lazy();
     this.#changes = hasSentinel ? fromMark.slice(1) : history.after(this.#oldest - 1);
@@ -111,6 +111,7 @@ export class FrozenKeys {
       if (item !== null) add(item);
       if (++work % SLICE_ROWS === 0) yield;
     }
+    // The sort runs in steps, and each yields the amount of work that it has done.
     for (const lump of sortRefs(state, byNumber(revisions))) {
       if ((work += lump) < SLICE_ROWS) continue;
       work = 0;
@@ -159,8 +160,8 @@ export class FrozenKeys {
 
 /**
  * Whether a change is a single put or delete, unlike that of a Clerk's transaction that writes a key twice. etcd takes
- * a key's version and creation from its first row, and then counts its rows. So any other change must be the first, at
- * the mark.
+ * a key's version and creation from its first row, and then counts its rows. So any other change can only be a key's
+ * first row in the file, and its revision must become the mark.
  */
 function isOneWrite({ before, revision }: Past, after: Item | null): boolean {
   if (after === null) return true;

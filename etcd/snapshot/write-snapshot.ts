@@ -20,8 +20,8 @@ const KEY_HEAP_BYTES = 24;
 const CHANGE_HEAP_BYTES = 192;
 const LEASE_HEAP_BYTES = 16;
 /**
- * A key in a page needs no pointer of its own, so all keys take at most this fraction of the heap that the store
- * counts.
+ * The store packs short keys into pages, and the writer needs no pointer for such a key. So its heap for all keys is at
+ * most this fraction of the store's own heap.
  */
 const KEYS_HEAP_FRACTION = 1 / 8;
 const LEASE_ID_BYTES = 8;
@@ -105,9 +105,9 @@ function* pausing<T>(steps: Generator<void, T>): Generator<Buffer, T> {
 }
 
 /**
- * Sorts the leases by their unsigned ids. A lease gets its full TTL, as in etcd's own restore, and that of a key with a
- * TTL gets the time that is left. No row has a remaining TTL, because etcd would then grant only that at every
- * keep-alive.
+ * Sorts the leases by their unsigned ids. A lease gets its full TTL, as in etcd's own restore, but the dedicated lease
+ * of a key with its own TTL (`isOwn`) gets the time that is left. No row has a remaining TTL, because etcd would then
+ * grant only that at every keep-alive.
  */
 function* leaseRows(
   leases: KvStore["leases"],

@@ -11,7 +11,7 @@ const MAX_PAGE_REVISIONS = 1000;
 const MAX_PAGE_CHANGES = 8192;
 /** Indexing this many changes of the history takes a few milliseconds. */
 const MAX_INDEXED_AT_ONCE = 4096;
-/** Skipping this many records of the history takes about one step. */
+/** Skipping this many records of the history takes about one step, the unit of work in a time slice (budgets.ts). */
 const RECORDS_PER_STEP = 16;
 
 export interface Page {
@@ -49,6 +49,7 @@ export function* readPage(
   }
   if (!(yield* pause())) return undefined;
   const batch = new Batch(watch.format);
+  // The revision that is being read, and the last revision that has added an event to the batch.
   let current = 0;
   let lastInBatch = 0;
   let revisions = 0;

@@ -18,7 +18,10 @@ export function formatOf({ filters, prevKv }: WatchCreateRequest): number {
   return noPut | noDelete | (prevKv ? Format.prevKv : 0);
 }
 
-/** One revision's change of one key. All watches that receive it share its two events. */
+/**
+ * One revision's change of one key. All watches that receive it share its two events, one with the previous key and
+ * value and one without.
+ */
 export class Change {
   readonly key: ByteString;
   readonly #event: WatchEvent;
@@ -34,10 +37,12 @@ export class Change {
         ? { type: EventType.delete, kv: { key, modRevision: revision }, prevKv: undefined }
         : { type: EventType.put, kv: keyValueOf(after), prevKv: undefined };
     this.#bytes = KV_BYTES + key.length + (after?.bytes ?? 0);
+    // `appendedAt` is -1 unless the change was an append. The old value is then the start of the new one, up to that
+    // length.
     this.#before = appendedAt < 0 ? before : itemBeforeAppend(before as Item, appendedAt, (after as Item).value);
   }
 
-  /** The size of the larger event. */
+  /** The size of the event with the previous key and value, which is the larger of the two. */
   get bytes(): number {
     return this.bytesIn(Format.prevKv);
   }

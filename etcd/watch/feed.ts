@@ -2,8 +2,8 @@
 //
 // While the store applies an entry, the feed only captures the changes of watched keys into the backlog, and `work`
 // dispatches them later. If revisions are missing, because the backlog was full or a snapshot has replaced the state,
-// the backlog holds a gap instead. A gap, or a revision that is too large to collect, makes the watches fall behind, so
-// that they read the history or end as compacted.
+// the backlog holds a gap (an entry with only the range of those revisions) instead. A gap, or a revision that is too
+// large to collect, makes the watches fall behind, so that they read the history or end as compacted.
 
 import { chargeBytes, Internal, mustPause, type Steps, type WorkBudget } from "../../runtime/index.js";
 import {
@@ -34,7 +34,10 @@ export interface Subscriber extends Range {
   fallBehind(revision: number): void;
 }
 
-/** A group's `bytes` are the memory that dropping its changes would free. */
+/**
+ * The subscribers of one key range, with the changes that they are to receive. A group's `bytes` are the memory that
+ * dropping its changes would free.
+ */
 type Group = WatchGroup<Subscriber, Change>;
 
 /** A revision in the backlog, or a gap. */
@@ -205,6 +208,10 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
     return REFERENCE_BYTES + Math.ceil(OBJECT_BYTES / sharers);
   }
 
+  /**
+   * Charges the memory of a change that a group collects. Returns false if there is no room, so that the group's
+   * changes are dropped.
+   */
   protected account(pending: Pending, group: Group, bytes: number): boolean {
     this.budget.spend(LIST_STEPS);
     if (group.changes === null || group.changes.length <= GUARANTEED_CHANGES) return true;

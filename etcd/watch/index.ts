@@ -46,7 +46,9 @@ class Hub implements StreamHost {
   readonly replica: Replica;
   readonly feed: Feed;
   readonly slice = new WorkBudget(SLICE_STEPS);
+  /** The memory for the responses that wait for slow clients. */
   readonly responses: MemoryShare;
+  /** The watches in all streams, counted by user against `maxWatches`. */
   readonly weights: Shares;
   size = 0;
   isClosed = false;
@@ -99,8 +101,8 @@ class Hub implements StreamHost {
   }
 
   /**
-   * Cancels the watches after this replica has diverged, because their events may be wrong. `#work` cannot do that, as
-   * it waits until the replica has been rebuilt.
+   * Cancels the watches after this replica has turned out to differ from the others, because their events may be wrong.
+   * `#work` cannot do that, as it waits until the replica has been rebuilt.
    */
   async #recall(): Promise<void> {
     const oldest = this.replica.store.revision + 1;

@@ -10,6 +10,9 @@ import type { Watch } from "./watch.js";
 const MAX_BYPASS_BYTES = 1 << 20;
 
 export class LaggingWatches {
+  /**
+   * The three queues: lock waiters before their first turn, other watches before their first turn, and all the rest.
+   */
   readonly #waiters = new Set<Watch>();
   readonly #fresh = new Set<Watch>();
   readonly #backlog = new Set<Watch>();

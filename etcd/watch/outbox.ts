@@ -10,7 +10,10 @@ import { BYTES_PER_STEP, type MemoryShare } from "./budgets.js";
 const RESPONSE_BYTES = 150;
 /** A stream's queue is full at this size. */
 const MAX_QUEUED_BYTES = 4 << 20;
-/** A stream may queue this many bytes even if other streams have used up the memory share. */
+/**
+ * A stream may queue this many bytes even if other streams have used up the memory for queued responses, which all
+ * streams share.
+ */
 const GUARANTEED_BYTES = 16 << 10;
 
 /** The watch that a response belongs to. */

@@ -33,7 +33,7 @@ const MAX_PAGE_BYTES = 16 << 20;
 const FIRST_PAGE_BYTES = 1 << 10;
 /** The id in a response that belongs to no watch. */
 const NO_WATCH = -1;
-/** Creating or removing a watch takes this many steps. */
+/** Creating or removing a watch takes this many steps, the units of work in a time slice (budgets.ts). */
 const WATCH_STEPS = 3;
 
 /** The parts of the service that its streams share. */
@@ -43,7 +43,10 @@ export interface StreamHost {
   readonly slice: WorkBudget;
   /** The memory for queued responses. No response is larger than this share. */
   readonly responses: MemoryShare;
-  /** The weight of the watches in all streams by user, and their number. */
+  /**
+   * `weights` counts the watches of all streams by user, where a watch of a long key counts as several. `size` is their
+   * plain number.
+   */
   readonly weights: Shares;
   size: number;
   /** Schedules a call of the stream's `work`. */
@@ -180,8 +183,8 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
 
   /**
    * Whether a watch belongs to a lock waiter. etcd's clients wait for a lock or an election by watching the one key
-   * before theirs, which is named after its lease. They need only its deletion, and would give up their place on a
-   * compaction.
+   * before theirs, which is named after its lease. They need only that key's deletion, and would give up their place in
+   * the queue if the watch ended as compacted. The lease id in the name is in hex or decimal.
    */
   #awaitsLock({ from, isSingleKey }: Watch): boolean {
     if (!isSingleKey) return false;
@@ -232,6 +235,7 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     const cancelReason = watch.denial(this.#call.rights) ?? this.#refusal(watch);
     if (cancelReason !== undefined)
       return this.#outbox.push({ header, watchId: NO_WATCH, created: true, canceled: true, cancelReason });
+    // Id 0 asks the server to choose one.
     if (watch.id === 0) {
       while (this.#watches.has(this.#nextId)) this.#nextId++;
       watch.id = this.#nextId++;

@@ -19,14 +19,17 @@ export interface WatchOwner {
 export class Watch implements Subscriber, Sender {
   readonly #owner: WatchOwner;
   readonly #rangeEnd: ByteString;
+  /** The watched keys, from `from` up to but not including `to`. */
   readonly from: ByteString;
   readonly to: string;
+  /** The bits of the options that decide the watch's events: its filters and `prevKv` (see events.ts). */
   readonly format: number;
   readonly isSingleKey: boolean;
   readonly wantsFragments: boolean;
   id: Int64;
   /**
-   * The watch has had all of its events before this revision. The feed does not advance it past changes of other keys.
+   * The watch has had all of its events before this revision. It may be far behind the store's revision, because
+   * changes of other keys do not advance it.
    */
   next: number;
   /** Whether the watch has had no events since the last round of progress notifications. */

@@ -23,6 +23,7 @@ export class Budget {
   readonly memory: Memory;
   readonly #clock: Clock;
   readonly #calls: () => Iterable<Evictable>;
+  /** The handler that `memory.onFull` had before, with which the transport evicts its own clients. */
   readonly #evictOthers: () => void;
   #bufferedBytes = 0;
   #isShedding = false;
@@ -52,6 +53,7 @@ export class Budget {
     this.memory.change(by);
   }
 
+  /** Evicts calls and connections of this port until the memory in use, plus `neededBytes`, is down to `LOW_WATER`. */
   shed(neededBytes = 0): void {
     if (this.#isShedding || this.#bufferedBytes === 0) return;
     this.#isShedding = true;

@@ -9,6 +9,7 @@ const MAX_OVERDRAFT = 2;
 
 export class ReservedMemory implements CallMemory {
   readonly #memory: Memory;
+  /** The name under which the call counts against the shared limits: its user, or else its address. */
   readonly #holder: string;
   readonly #callBytes: number;
   /** The latest decoded request. */
@@ -21,7 +22,7 @@ export class ReservedMemory implements CallMemory {
   /** The reason why the call is over, after which it gets no more memory. */
   #reason: Error | undefined;
 
-  /** Takes `callBytes`, for which the caller has made room. */
+  /** Reserves `callBytes`, the fixed memory of a call apart from its messages, for which the caller has made room. */
   constructor(memory: Memory, holder: string, callBytes: number) {
     this.#memory = memory;
     this.#holder = holder;

@@ -24,7 +24,10 @@ export class Connection implements Evictable {
   readonly socket: Socket;
   readonly id: string;
   readonly address: string;
-  /** The holders of its logins, and of its calls that have no user's name. */
+  /**
+   * Both holders derive from the address. The first is for calls that are not authenticated, such as logins. The second
+   * is for authenticated calls without a user's name, such as those of the cluster's owner.
+   */
   readonly strangerHolder: string;
   readonly namelessHolder: string;
   /** The holder of its first authenticated call, or `strangerHolder` before that. */
@@ -38,19 +41,20 @@ export class Connection implements Evictable {
   /** Whether the HTTP/2 preface or the headers of an HTTP/1.1 request have arrived. */
   isEstablished = false;
   isHttp2 = false;
-  /** Whether a call on this connection has passed `identify`. */
+  /** Whether a call on this connection has been authenticated. */
   hasAuthenticated = false;
   idleSinceMs: number;
   /** The memory of `#replies`. */
   replyBytes = 0;
   readonly #host: Host;
   /**
-   * The unfinished responses that belong to no call, such as refusals, with their memory, and the time since which none
-   * has finished.
+   * The unfinished responses that belong to no call, such as refusals, with the memory of each. `#repliesSinceMs` is
+   * the time since which none of them has finished.
    */
   readonly #replies = new Map<Link, number>();
   #repliesSinceMs = 0;
   #drainingSinceMs: number | undefined;
+  /** Whether a draining connection has had the last request that it may serve. */
   #hadLastRequest = false;
   /** Whether a request has arrived, or has been reported as malformed. */
   #hasSeenRequest = false;
@@ -80,9 +84,9 @@ export class Connection implements Evictable {
 
   /**
    * Closes the connection gracefully, because the node no longer trusts its certificate's authority. Unary calls may
-   * finish, and streams end with status 14, after which etcd's clients resume them. GOAWAY makes a gRPC client send its
-   * further calls on a new connection. HTTP/1.1 has no such message, so one more request is served, with "Connection:
-   * close".
+   * finish, and streams end with status 14 (unavailable), after which etcd's clients resume them. GOAWAY makes a gRPC
+   * client send its further calls on a new connection. HTTP/1.1 has no such message, so one more request is served,
+   * with "Connection: close".
    */
   drain(): void {
     if (this.isDraining) return;

@@ -37,7 +37,10 @@ export class Connections {
     this.#budget.addUnauthenticated(connection, connection.address);
   }
 
-  /** Counts a connection as that of a user, at its first authenticated call. @throws EtcdError if there is no room. */
+  /**
+   * Counts a connection against `holder` (its user, or else its address), at its first authenticated
+   * call. @throws EtcdError if there is no room.
+   */
   authenticate(connection: Connection, holder: string): void {
     // The call may have waited for its rights. Nothing would release a connection that has closed meanwhile.
     if (connection.socket.destroyed) return;
@@ -50,7 +53,10 @@ export class Connections {
     connection.holder = holder;
   }
 
-  /** Closes connections whose unread refusals together take more of the heap than all calls may. */
+  /**
+   * Bounds the memory of unread responses that belong to no call, such as refusals. While they exceed the memory limit
+   * for calls, it closes the connection that has the most, of the user that has the most.
+   */
   limitReplies(): void {
     const bytesOf = ({ replyBytes }: Connection): number => replyBytes;
     let excess = -this.#host.budget.memory.calls.limit;

@@ -38,6 +38,7 @@ export const MAX_DEPTH = 2 * MAX_TXN_DEPTH + 2;
 export class Builder {
   /** The number of fields so far. */
   fields = 0;
+  /** The number of elements that repeated fields may still add. */
   #elements: number;
   readonly #maxFields: number;
 

@@ -37,6 +37,7 @@ export interface Host {
   readonly limits: WireLimits;
   readonly requestLimits: MessageLimits;
   readonly budget: Budget;
+  /** The schedulers that divide the port's decoding and encoding into time slices, in which users take turns. */
   readonly decoding: FairSlicer;
   readonly encoding: FairSlicer;
   readonly onCall: OnCall | undefined;
@@ -85,6 +86,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   readonly #deframer: Deframer;
   readonly #outbox: Outbox;
   readonly #startMs: number;
+  /** The service's side of a stream. It is undefined for a unary call. */
   #inbound: Inbound<object> | undefined;
   #controller: AbortController | undefined;
   #abortReason: EtcdError | undefined;
@@ -97,7 +99,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   #isBodyPaused = false;
   #isPaused = false;
   #isWaitingForMemory = false;
-  /** Since when a call that should go first has been waiting for this call's memory. */
+  /** The time since which a caller that holds less memory has been waiting for this call's memory. */
   #wantedSinceMs: number | undefined;
   /** Whether `#deliver` is running or scheduled. */
   #isDelivering = false;
@@ -199,7 +201,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
       if (this.#hasBodyEnded && !this.#isWaitingForMemory) this.#onRequestsEnd();
       return false;
     }
-    // The reservation was for an upper bound of the fields.
+    // Shrink the reservation, which was made for an upper bound on the number of fields.
     this.memory.tryReserveRequest(this.#heapBytesOf(deframer.lastBytes, deframer.lastFields));
     if (this.#inbound === undefined) this.#runUnary(request);
     else {

@@ -29,7 +29,7 @@ export abstract class Deframer {
   protected bytes = NO_BYTES;
   protected start = 0;
   protected end = 0;
-  /** Whether `bytes` is a chunk, which may be a small part of a network buffer. */
+  /** Whether `bytes` is a chunk as it arrived, and not a copy. Such a chunk may be a small part of a network buffer. */
   #isBorrowed = false;
 
   constructor(type: Type, limits: MessageLimits) {
@@ -92,6 +92,7 @@ export class GrpcDeframer extends Deframer {
     this.lastBytes = 0;
     const { bytes, start } = this;
     if (this.end - start < FRAME_HEADER_BYTES) return undefined;
+    // A frame starts with a flag, which is 1 if the message is compressed and 0 if not, and a 32-bit length.
     if (bytes[start] === 1) {
       throw new EtcdError(Status.unimplemented, "kvraft: compressed messages are not supported; turn compression off");
     }

@@ -52,6 +52,7 @@ class JsonDecoder {
       if (typeof json !== "boolean") throw mustBe(name, "true or false", json);
       return json;
     }
+    // The remaining kinds before `key` are the integers.
     if (kind < Kind.key) return integerOf(kind, bigintOf(field, json));
     if (typeof json !== "string") throw mustBe(name, "a string", json);
     const bytes = kind === Kind.string ? Buffer.from(json) : decodeBase64(name, json);
@@ -85,6 +86,7 @@ function decodeBase64(name: string, text: string): Buffer {
   let padding = 0;
   for (let i = 0; i < text.length; i++) {
     const code = text.charCodeAt(i);
+    // The codes are those of line feed, carriage return and "=".
     if (code === 10 || code === 13) breaks++;
     else if (code === 61) padding++;
     else if (code > 127) throw mustBe(name, "base64", text);

@@ -26,7 +26,9 @@ function messageText(type: Type, message: Message): string {
   return `{${text}}`;
 }
 
-/** The watchers of a change get the same array of events, one after another. */
+/**
+ * The watchers of a change get the same array of events, one after another, so the text of the last array is cached.
+ */
 let lastEvents: unknown;
 let lastEventsText = "";
 
@@ -47,6 +49,7 @@ function valueText({ kind, type, names }: Field, value: unknown): string {
   if (kind === Kind.enum) return JSON.stringify(names[value as number] ?? value);
   if (kind === Kind.uint32) return String(value);
   if (kind === Kind.uid && (value as Int64) < 0) return `"${BigInt.asUintN(64, BigInt(value as Int64))}"`;
+  // The remaining kinds before `key` are the 64-bit integers.
   if (kind < Kind.key) return `"${value as Int64}"`;
   if (typeof value === "string") {
     return `"${Buffer.from(value, kind === Kind.key ? "latin1" : "utf8").toString("base64")}"`;

@@ -73,7 +73,10 @@ export interface WireServer {
   readonly connections: number;
   /** Ends all open streams with an error. */
   endStreams(error: Error): void;
-  /** Ends streams with status 14, gives unary calls up to `timeoutMs` to finish, and closes all connections. */
+  /**
+   * Ends streams with status 14 (unavailable), gives unary calls up to `timeoutMs` to finish, and closes all
+   * connections.
+   */
   close(timeoutMs?: number): Promise<void>;
 }
 
@@ -119,7 +122,8 @@ class Listener implements WireServer {
   constructor(options: ListenOptions) {
     const { services, clock, memory, onCall, keyring, names = [], replacedBytes = () => 0 } = options;
     const limits = { ...WIRE_LIMITS, ...options.limits };
-    // Eviction cannot free the memory of a call, so the calls may take only half of the buffers.
+    // Evicting a call frees its buffers, but not its fixed memory (`CALL_BYTES`). So that may take only half of the
+    // node's memory budget.
     const calls = new Shares(Math.min(limits.maxCalls, Math.floor(memory.maxBytes / 2 / CALL_BYTES)));
     this.#options = options;
     this.#tls = keyring?.tls && this.#createTls(keyring);
@@ -202,6 +206,7 @@ class Listener implements WireServer {
     if (failure !== null) this.#logger.warn(failure, "a TLS handshake on the etcd port failed");
   }
 
+  /** Switches to reloaded certificates, and drains the connections whose certificates are no longer trusted. */
   #renew(keyring: Keyring): void {
     this.#tls?.setSecureContext(serverTls(keyring.tls as TransportTls));
     for (const connection of this.#connections.values()) if (!keyring.stillTrusts(connection.chain)) connection.drain();

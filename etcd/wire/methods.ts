@@ -62,7 +62,10 @@ const ROWS: Record<MethodName, Row> = {
   healthWatch: ["grpc.health.v1.Health/Watch", "", "HealthCheckRequest", "HealthCheckResponse", "stream"],
 };
 
-/** These methods also hold both ends of their wait queue's range, each as long as the name in the request. */
+/**
+ * These methods hold three copies of the name in their request: the name itself, and both ends of the key range of its
+ * wait queue.
+ */
 const QUEUE_METHODS: ReadonlySet<MethodName> = new Set(["lock", "campaign", "observe"]);
 const PUBLIC_METHODS: ReadonlySet<MethodName> = new Set(["authenticate", "healthCheck", "healthWatch"]);
 
@@ -86,7 +89,10 @@ for (const name of Object.keys(ROWS) as MethodName[]) {
   for (const path of jsonPaths) BY_JSON_PATH.set(`/v3/${path}`, method).set(`/v3beta/${path}`, method);
 }
 
-/** The alternatives to the other methods. The first pattern that matches the gRPC or JSON path applies. */
+/**
+ * The advice for the methods of etcd that kvraft does not serve. The first pattern that matches the gRPC or JSON path
+ * applies.
+ */
 const ALTERNATIVES: readonly (readonly [RegExp, string])[] = [
   [/member\/?add$/i, "use `kvraft member add ID=HOST:PORT`"],
   [/member\/?remove$/i, "use `kvraft member remove ID`"],

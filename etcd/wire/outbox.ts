@@ -25,6 +25,7 @@ const OBJECT_BYTES = 128;
 const MAX_POOLED_BUFFERS = 16;
 
 export interface OutboxOwner {
+  /** The call's user, or else its address. Holders take turns in the encoding of large messages. */
   readonly holder: string;
   /** Reports a change of `Outbox.bytes`. `isProgress` says that the client has read everything before it. */
   onQueued(isProgress: boolean): void;
@@ -52,6 +53,7 @@ export class Outbox {
   /** Whether a write is in flight or `#pump` is scheduled. */
   #isBusy = false;
   #hasBegun = false;
+  /** Whether a large message has been partly written. */
   #isInsideMessage = false;
   #isBehind = false;
   #state: "open" | "ending" | "ended" = "open";

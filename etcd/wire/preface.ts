@@ -20,7 +20,10 @@ const TYPE_OFFSET = 3;
 const GO_OPENING = Buffer.concat([PREFACE, EMPTY_SETTINGS]);
 /** In HPACK, this byte starts a new value of `:authority`, and the next one is the value's length. */
 const AUTHORITY = 0x41;
-/** The Huffman codes of "http://" and "http:--", without their last bit, which is the same. */
+/**
+ * The Huffman codes of "http://" and "http:--". Each has 41 bits, and the last bit, which is the same in both, is left
+ * out.
+ */
 const WITH_SLASHES = Buffer.from("9d29aee30c", "hex");
 const WITH_HYPHENS = Buffer.from("9d29aee2cb", "hex");
 /**

@@ -32,6 +32,8 @@ function readMessage(reader: Reader, type: Type, builder: Builder, depth: number
     const tag = reader.uint32();
     const wireType = tag & 7;
     const field = type.byNumber[tag >>> 3];
+    // The cases are: a known field, an unknown field (a tag below 8 has the invalid number 0), and a packed repeated
+    // field.
     if (field?.tag === tag) {
       builder.set(type, message, field, readValue(reader, field, builder, depth));
     } else if (field === undefined && tag >= 8 && wireType !== START_GROUP) {
@@ -64,6 +66,7 @@ function enter(reader: Reader): number {
 function readValue(reader: Reader, { kind, type }: Field, builder: Builder, depth: number): unknown {
   if (kind === Kind.bool) return reader.bool();
   if (kind === Kind.enum) return reader.int32();
+  // The remaining kinds before `key` are the integers.
   if (kind < Kind.key) return integerOfLong(kind, reader.int64());
   if (type !== undefined) {
     const outerEnd = enter(reader);

@@ -2,8 +2,8 @@
 //
 // A small message is written in one pass into a shared scratch buffer, and its lengths are patched in afterwards. A
 // large one is sent while it is being encoded, so a first pass adds up its lengths, without writing. Both passes run in
-// slices, and leave the scratch buffer empty between them. protobufjs's writer can do neither, as it keeps a whole
-// message in memory.
+// slices, and leave the scratch buffer empty between them. protobufjs's writer cannot work in slices, as it keeps a
+// whole message in memory.
 
 import type { Int64, Value } from "../../kvraft/internal.js";
 import { EtcdError, Status } from "../errors.js";
@@ -26,6 +26,7 @@ const NO_BYTES = Buffer.alloc(0);
 const SCRATCH = Buffer.allocUnsafeSlow(2 * SLICE_WORK);
 /** `SCRATCH`, or a larger buffer while a large value is being written. */
 let out = SCRATCH;
+/** The position in `out` at which the next byte is written. */
 let at = 0;
 
 /** Returns the frame of a message, or its slices if it is large. */
@@ -73,8 +74,8 @@ function writeMessage(type: Type, message: Message): void {
 }
 
 /**
- * The watchers of a change get the same array of events, one after another. Its encoding is cached from the second one
- * on.
+ * The watchers of a change get the same array of events, one after another. The array's encoding is cached once a
+ * second watcher gets it.
  */
 let lastEvents: unknown;
 let lastEventBytes: Uint8Array | undefined;

@@ -34,6 +34,7 @@ const GRPC_OK = { "grpc-status": "0" };
 const MAX_GRPC_MESSAGE_LENGTH = 600;
 
 function trailersOf({ status, message }: EtcdError): OutgoingHttpHeaders {
+  // gRPC requires percent-encoding of "%" and of all bytes outside printable ASCII. HTTP forbids a space at either end.
   const text = Buffer.from(message.slice(0, MAX_GRPC_MESSAGE_LENGTH))
     .toString("latin1")
     .replace(/[^ -$&-~]|^ | $/g, (byte) => `%${byte.charCodeAt(0).toString(16).toUpperCase().padStart(2, "0")}`);

@@ -26,7 +26,10 @@ function deny(): never {
   throw etcdError("permissionDenied");
 }
 
-/** The rights of a caller of a public method. */
+/**
+ * The rights of a caller of a public method, one that needs no authentication. The limits count all such calls as
+ * logins.
+ */
 const NO_RIGHTS: Rights = { user: "(unauthenticated)", check: deny, checkGrant: deny, checkLease: deny, operate: deny };
 
 /** A request for a method of the API. The method is undefined if it is not implemented. */
@@ -192,6 +195,7 @@ export class Router {
         if (!method.isStream) throw etcdError("noLeader");
         rights = this.#afterElection(identify);
       }
+      // A function means that the rights are not known yet, and calling it waits for them.
       if (typeof rights === "function") this.#admitLater(call, rights).catch((error) => this.#refuse(arrival, error));
       else this.#admit(call, rights).start();
     } catch (error) {
@@ -286,8 +290,8 @@ export class Router {
   }
 
   /**
-   * Ends the oldest stalled login of the address, and then the connection, that has the most. Clients may share an
-   * address.
+   * Ends one login that is waiting for its client. It picks the address with the most such logins, then that address's
+   * connection with the most (because clients may share an address), and then the oldest login.
    */
   #endStalledLogin(): void {
     const stalled = [...this.#logins.keys()].filter(({ isStalled }) => isStalled);

@@ -161,6 +161,7 @@ function addField(owner: Type, text: string, types: Readonly<Record<string, Type
   const number = given === undefined ? owner.fields.length + 1 : Number(given);
   const camelCase = name.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase());
   const property = camelCase.replace(/^[A-Z]+|(?<=[A-Z])[A-Z]+/g, (letters) => letters.toLowerCase());
+  // The low three bits are the wire type: 0 for a varint, and 2 for a length-delimited field.
   const tag = number * 8 + (kind < Kind.key ? 0 : 2);
   const field = { name, property, number, tag, kind, isRepeated: mark === "*", isOneof: mark === "?", type, names };
   owner.fields.push(field);

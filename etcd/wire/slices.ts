@@ -23,11 +23,13 @@ export function isLarge(type: Type | undefined, message: unknown): type is Type 
 function workLeft(type: Type, message: Message, budget: number): number {
   let left = budget;
   for (const field of type.fields) {
+    // The kinds before `key` are numbers and booleans, whose size is negligible.
     if (field.kind < Kind.key) continue;
     const value = message[field.property];
     if (!value) continue;
     if (!field.isRepeated) left = workLeftAfter(field, value, left);
-    // A lazy list is long, and making its elements only to weigh them would cost more than slices do.
+    // A list that is not an array is lazy: it makes its elements on demand. Such a list is long, and making its
+    // elements only to weigh them would cost more than slices do.
     else if (!Array.isArray(value)) return -1;
     else for (const item of value) if ((left = workLeftAfter(field, item, left - ELEMENT_WORK)) < 0) break;
     if (left < 0) break;

@@ -31,8 +31,8 @@ export class SlowResponses<Response> {
 
   /**
    * Returns the responses that must end, so that the others keep at most one copy of the store and twice the allowance.
-   * A response is old if more than the allowance was replaced since it began. The newest old one stays, with those that
-   * began shortly before it.
+   * A response is slow if more than `allowance` bytes were replaced since it began. The newest slow response stays, and
+   * so do those that began at most one allowance before it.
    */
   excess(): Response[] {
     const now = this.#replacedBytes();

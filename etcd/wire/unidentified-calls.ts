@@ -33,6 +33,7 @@ export class UnidentifiedCalls {
   async wait(link: Link, holder: string, timeoutMs: number, pending: PendingRights): Promise<Rights> {
     const { budget, clock } = this.#host;
     const heapBytes = callBytesOf(link.headers);
+    // While the request stays unread, the client can still send one flow control window of it.
     const bytes = heapBytes + Math.min(WINDOW_BYTES, Number(link.headers["content-length"]) || Infinity);
     const hasRoom = this.#shares.fits(holder, bytes) && budget.memory.calls.fits(holder, heapBytes);
     if (!hasRoom || !budget.makeRoom(holder, bytes)) {
