@@ -76,7 +76,8 @@ async function readAndJudge(file: string, flags: Flags, outside: Outside): Promi
   const history = await readEntries(bytes, () => {
     if (performance.now() >= deadline) throw timedOut();
   });
-  // If the time is up, the checker still validates and counts the events, and returns "unknown".
+  // If the time is up, the checker still validates and counts the events, and returns "unknown". It gets the smallest
+  // positive timeout for that.
   const limits = () => ({ maxNodes, timeoutMs: Math.max(Number.MIN_VALUE, deadline - performance.now()) });
   const result = judge(history, { format, initial, ignoreNilReads, missingAsEmpty, limits });
   if (result.verdict !== "unknown") return result;

@@ -40,6 +40,7 @@ interface Units {
   readonly factors: Readonly<Record<string, number>>;
 }
 
+/** How the help shows a flag with a unit, by the placeholder of its setting. */
 const UNITS: Readonly<Record<string, Units>> = {
   "<ms>": {
     placeholder: "<duration>",
@@ -67,7 +68,8 @@ export function warn({ err }: Pick<Outside, "err">, message: string): void {
 function warnOfBareNumbers(texts: Texts, outside: Outside): void {
   for (const name of ["ttl", "wait"]) {
     const text = texts[name]?.trim() ?? "";
-    // Milliseconds are mostly whole thousands, and seconds (60, 3600, 86400) are not.
+    // A TTL that is meant as milliseconds is usually a multiple of 1000, and one meant as seconds (60, 3600, 86400) is
+    // not.
     const isSuspect = name === "ttl" ? Number(text) % 1000 !== 0 : Number(text) < 100;
     if (/^[1-9]\d*$/.test(text) && isSuspect) warn(outside, bareNumber(name, text));
   }

@@ -29,6 +29,8 @@ function noteOf(grade: Grade): string {
     const count = tests.filter((test) => test.status === status).length;
     return `${count} ${status}: ${first.message}`;
   }
+  // The reference implementations from kvraft that the hand-in uses, apart from those that solve the graded part
+  // itself.
   const shipped = new Set(
     grade.parts.flatMap(({ part, shipped: names }) => names.filter((name) => !solves(name, part))),
   );
@@ -74,8 +76,8 @@ export function gradeHints(grades: readonly Grade[]): string {
 }
 
 /**
- * RFC 4180, with a row for each hand-in. Points that a missing verdict could change stay empty, so that nobody imports
- * them.
+ * RFC 4180, with a row for each hand-in. A cell of points stays empty if one of its tests was not graded, so that
+ * nobody imports them.
  */
 export function gradeCsv(grades: readonly Grade[]): string {
   const [first] = grades as [Grade];

@@ -113,6 +113,7 @@ class LabRun {
     throw new InvalidArgumentError(`there is no file ${file ?? `${usual} in this folder`}${advice}`);
   }
 
+  /** Runs the tests, and returns the exit code. `first` is the child process in which they begin. */
   async once(first = new TestProcess(), signal?: AbortSignal): Promise<number> {
     const { out, err } = this.#outside;
     const { json } = this.#flags;
@@ -138,6 +139,7 @@ class LabRun {
       }
       result = { tests: titles.map((title) => ({ title, status: "failed", message })), shipped: [] };
     }
+    // `shipped` names the reference implementations from kvraft that the student's code has used.
     const { tests, shipped } = result;
     const ok = tests.every(({ status }) => status === "passed" || status === "skipped");
     const notes = notesOf(part, shipped, foreign);

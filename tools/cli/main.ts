@@ -75,6 +75,7 @@ const FLUSH_MS = 1000;
 
 /** Runs the command line as this process's program. */
 async function runProgram(argv: readonly string[]): Promise<void> {
+  // Whether this process runs kvraft nodes, which must keep running if their output fails.
   const isNode = ["serve", "cluster"].includes(commandFirst(argv)[0] ?? "");
   // A node that has not read its credentials yet has nothing to reload.
   if (commandFirst(argv)[0] === "serve") onHangUp(() => {});

@@ -37,7 +37,10 @@ export const size = (min = 0, max = Number.MAX_SAFE_INTEGER): Check<number> =>
   setting(integer(min, max, "bytes"), undefined, "<bytes>");
 
 const MAX_TIMEOUT_MS = 3_600_000;
-/** Advice waits at most this long for the caller's role, which a node cannot confirm during an outage. */
+/**
+ * A suggested command may depend on whether the caller is an operator. Asking for that role times out after this long,
+ * because a node cannot confirm it during an outage.
+ */
 const ROLE_TIMEOUT_MS = 1000;
 const configHelp = `a node's configuration file, or ${CLUSTER_FILE} (default: ./${DEFAULT_DATA_DIR}/${CLUSTER_FILE})`;
 
@@ -85,7 +88,8 @@ export interface Completer {
 export interface ClientUse extends Omit<Invocation, "cluster"> {
   readonly unreachableAdvice?: string | undefined;
   /**
-   * False for a command of which many may wait for long, because they would fill the operators' reserve of connections.
+   * Whether the command may use the connections that a node reserves for operators. It is false for a command such as
+   * `watch`, because many of those may run for long, and would use them up.
    */
   readonly useReserve?: boolean;
 }

@@ -10,7 +10,7 @@ import { isatty } from "node:tty";
 /** The part of `process.stdout` that this file uses. */
 export type Stream = Pick<NodeJS.WriteStream, "write" | "writableLength" | "emit"> & { readonly fd: number };
 
-/** A node buffers at most this much for a stalled reader. */
+/** A kvraft node buffers at most this many bytes of output for a stalled reader. */
 export const MAX_BACKLOG = 1 << 20;
 
 /**
@@ -25,6 +25,7 @@ export function writeFully(stream: Stream, data: string | Uint8Array): void {
   }
 }
 
+/** Whether each file descriptor is a regular file, as a cache. */
 const files: (boolean | undefined)[] = [];
 
 function isFile(fd: number): boolean {

@@ -43,8 +43,8 @@ export const processOutside: Outside = {
 };
 
 /**
- * Returns the process as a node sees it. A node must outlive the reader of its log, so it drops lines that are not
- * read.
+ * Returns the `Outside` for the commands that run kvraft nodes. A node must outlive the reader of its log, so it drops
+ * lines that are not read.
  */
 export function nodeOutside(): Outside & { readonly hasBacklog: () => boolean } {
   const out = nonBlocking(process.stdout);

@@ -13,18 +13,20 @@ import type { AddAction, ClientContext, ClientUse, Completer } from "./options.j
 import type { Outside } from "./outside.js";
 
 /**
- * --data-dir counts only as a flag, because on a server the environment or a configuration file names a node's
- * directory.
+ * Only the flag --data-dir selects a local store. `dataDir` in the environment or in a configuration file is ignored,
+ * because on a server it names the directory of a cluster's node.
  */
 const directoryFlags = {
   dataDir: setting(nonEmpty, undefined, "<dir>", "use the shared or closed store in this directory, and no cluster"),
 };
 export const storeFlags = { ...directoryFlags, ...clientFlags };
 
+/** What a command gets once it has reached its store: the client, the group and the timeouts for its calls. */
 export interface StoreContext extends Omit<ClientContext, "client" | keyof Completer> {
   readonly client: KvClient | DirectoryClient;
 }
 
+/** Whether a client belongs to a local directory, and not to a cluster. Only such a client has `ownerStatus`. */
 export const isOfDirectory = (client: StoreContext["client"]): client is DirectoryClient => "ownerStatus" in client;
 
 /** Like `withClient`, but also takes --data-dir. With `mayCreate`, a directory without a store gets one. */
@@ -43,7 +45,7 @@ export async function withStore(
   if (ofCalls.group !== DEFAULT_GROUP)
     throw new InvalidArgumentError(`--data-dir opens only the group "${DEFAULT_GROUP}"; leave out --group`);
 
-  // A command that calls a cluster must not pay for loading a node.
+  // A command that calls a cluster must not pay for loading the code of a whole node, so it is imported only here.
   const { openDirectory } = await import("../../server/shared/directory-client.js");
   const client = await openDirectory({ dataDir, mayCreate, warn: (message) => warn(outside, message) });
   try {
@@ -53,7 +55,11 @@ export async function withStore(
   }
 }
 
-/** Like `addActions`. `addsKeys` says whether a command with these prepared arguments may create a store. */
+/**
+ * Returns a function that adds commands which call a store and print the result. `no` prints the text of a negative
+ * result, such as "no key". `addsKeys` gets a command's parsed arguments, and says whether it may add keys. Only such a
+ * command creates a store in a directory that has none.
+ */
 export function addStoreActions(
   program: Command,
   outside: Outside,

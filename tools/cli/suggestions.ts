@@ -14,7 +14,10 @@ import type { Texts } from "./command.js";
 import { visible } from "./visible.js";
 
 const COMMAND = /kvraft (?:status|member|shards|user|backup|usage|verify)\b/;
-/** Matches the word that introduces a quoted command. No message has a key after one of these. */
+/**
+ * Matches the word that introduces a quoted command. No message puts a quoted key after one of these words, so a key
+ * cannot be mistaken for a command.
+ */
 const INTRODUCTION = /(?<=^|(?:\b(?:run|see|use|check|with|repeat|once|until)|, or|[;.:]) )/;
 /** Matches a quoted command that calls a cluster. One that is meant for another cluster is not matched. */
 const QUOTED = `${INTRODUCTION.source}(["\`])(${COMMAND.source}(?:[^"\`\\n]|(?<= )"\\S*")*)\\1(?! (?:at|on) )`;
@@ -56,7 +59,8 @@ export function withFlags(message: string, settings: Settings, texts: Texts, inv
   const pattern = new RegExp([...typed, QUOTED, FOR_OPERATOR.source, JSON_STRING.source].join("|"), "gm");
   const forOperator = withoutCredentials(texts, invocation);
   return message.replace(pattern, (whole, quote: string, command?: string, head?: string, rest?: string) => {
-    // Only a denial of a key leaves an operator's credentials valid. A removed user's are refused.
+    // A caller that is an operator keeps its own credentials in the suggested command only if it was denied a key ("an
+    // operator can allow ..."). In the other denials its user was removed, so its credentials would be refused.
     const given = invocation.isOperator && head?.includes("allow") ? texts : forOperator;
     // The flags go first, because the rest may have "--" in it.
     if (head !== undefined) return `${head}${shell` ${flagsFor("", given)}`} ${rest}`;

@@ -9,9 +9,9 @@ import type { Outside } from "./outside.js";
 const isOption = (word: string): boolean => /^-./.test(word) && Number.isNaN(Number(word));
 
 /**
- * Returns the arguments of `command` with "--" before its argument `[command...]`, if it has one. After the first word
- * of that argument, only the flags that `command` declares stay kvraft's, because scripts rely on that. Each causes a
- * warning.
+ * Returns the arguments of `command` with "--" before its argument `[command...]`, if it has one. `command` is the
+ * subcommand of kvraft. Its own flags still go to kvraft if they come after the program's name, as in `kvraft lock a
+ * backup.sh --ttl 5s`, because scripts rely on that. Each such flag causes a warning.
  */
 export function separateTrailingCommand(
   command: Command,

@@ -65,6 +65,7 @@ export async function readValue(given: string | undefined, texts: Texts, outside
   const contents = file === undefined ? await outside.input() : readBytes(file);
   const value = valueOf(contents, texts, source);
   const hasUtf16Mark = [0xff, 0xfe].every((byte, i) => contents[i] === byte);
+  // `valueOf` returns the contents themselves only if it takes them as bytes.
   if (value === contents && !bytes && hasUtf16Mark) {
     warn(outside, `${source} looks like UTF-16, so it counts as bytes; save it as UTF-8 for text, or pass --bytes`);
   }

@@ -26,6 +26,7 @@ interface DataPoint {
 }
 
 let last: { readonly report: Report; readonly atMs: number } | null = null;
+/** The flags with which a `kvraft` command reaches this cluster, for the command that the page suggests. */
 let clientFlags: ClientFlags = { flags: "", note: "" };
 let history: DataPoint[] = [];
 const chosen = byId("group") as HTMLSelectElement;
@@ -144,6 +145,7 @@ function showPlots(nodes: readonly NodeView[]): void {
   const line = (name: string, color: string, value: (point: DataPoint) => number | null | undefined) => {
     return { name, color, values: history.map((point) => value(point) ?? null) };
   };
+  // The charts borrow two colors of the visualizer's theme.
   const { client: writes, append: reads } = theme;
   fill(
     byId("plots"),

@@ -15,6 +15,7 @@ export function learnersOf(nodes: readonly NodeView[]): number[] {
 /** Returns the role that the page shows for a node. */
 export function roleOf({ id, group, trouble }: NodeView, learners: readonly number[]): string {
   const isLearner = learners.includes(id);
+  // `group` is the node's status for the chosen consensus group, or null if the node has not reported one.
   if (group === null) return isLearner ? "unreachable learner" : "unreachable";
   if (trouble !== null) return "stopped";
   return isLearner ? "learner" : group.role;

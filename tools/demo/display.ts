@@ -40,7 +40,10 @@ export interface Outside {
 
 /** The real time between two frames of the live view. */
 const FRAME_MS = 100;
-/** The step of a --fast run without key presses. A pause costs as much as 100 events, so it pauses only to print. */
+/**
+ * The step of a --fast run without key presses. A call of `pause` costs as much as 100 simulated events, so such a run
+ * calls it only to print.
+ */
 const FAST_STEP_MS = 1000;
 /** The interval at which a paused simulation polls the keyboard. */
 const KEY_MS = 30;
@@ -50,6 +53,7 @@ const SLOWEST = 1 / 16;
 const FASTEST = 8;
 const CTRL_Z = "\x1a";
 
+/** These escape sequences enter and leave the alternate screen, and hide and show the cursor. */
 const ENTER = "\x1b[?1049h\x1b[?25l";
 const LEAVE = "\x1b[?25h\x1b[?1049l";
 const HOME = "\x1b[H";

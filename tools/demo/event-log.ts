@@ -48,7 +48,7 @@ export interface ActiveFault {
   recoveryMs: number | null;
 }
 
-/** The key that the user's own writes go to. */
+/** The key in the store to which the user writes by pressing "w". Despite its name, it is not about faults. */
 export const MANUAL_FAULT_KEY = "you";
 
 /** The time that one column of the throughput graph covers. */
@@ -66,6 +66,7 @@ export class EventLog implements ClusterObserver {
   /** The numbers of failed operations: `unknown` ones may have taken effect, and `undone` ones certainly did not. */
   unknown = 0;
   undone = 0;
+  /** The view of the running cluster. Until `begins` provides it, it shows no servers. */
   #cluster: ClusterState = { look: () => [] };
   /** The start time of each operation in flight, by its id. */
   readonly #begun = new Map<number, number>();
@@ -80,7 +81,9 @@ export class EventLog implements ClusterObserver {
    * For each open fault that targets one server, by its number: how often that server has stopped because of its disk.
    */
   readonly #stops = new Map<number, { readonly server: number; times: number }>();
+  /** The servers that are neither crashed nor paused. */
   readonly #awake = new Set<number>();
+  /** The last term in which each server was seen to lead. */
   readonly #leads = new Map<number, number>();
   /** The Clerk whose calls are shown, unless the run follows a script. It must be an observer of the run too. */
   clerk: FollowedClerk | undefined;
@@ -105,6 +108,7 @@ export class EventLog implements ClusterObserver {
     return this.#begun.size;
   }
 
+  /** The present state of each server, with its value of the key that the followed Clerk (a key/value client) uses. */
   get servers(): readonly ServerView[] {
     return this.#cluster.look(CLERK_KEY);
   }
@@ -113,6 +117,10 @@ export class EventLog implements ClusterObserver {
     this.#cluster = cluster;
   }
 
+  /**
+   * The simulator calls this for every event, and the methods below for the event of their name. It shows the steps of
+   * the script that the run has reached; `seq` numbers the run's events.
+   */
   any({ atMs, seq }: ClusterEvent): void {
     while ((this.#steps.at(-1)?.seq ?? Infinity) <= seq) {
       const { isLoss, text } = this.#steps.pop() as CallStep;
@@ -123,6 +131,7 @@ export class EventLog implements ClusterObserver {
   // ---- servers ------------------------------------------------------------------------------------------------------
 
   started({ atMs, server, boot }: ClusterEventOf<"started">): void {
+    // `boot` counts the server's starts.
     if (boot > 1 && !this.#stopsOf(server)?.times) this.#add(atMs, "healed", `S${server} is back`);
     const crash = this.#ownCrashes.get(server);
     if (crash !== undefined) crash.untilMs = atMs;
@@ -187,7 +196,8 @@ export class EventLog implements ClusterObserver {
     const stops = this.#stops.get(number);
     this.#stops.delete(number);
     const loop = stops?.times ? `; S${stops.server} stopped ${count(stops.times, "time")}` : "";
-    // A restart has its own event, and an operator's command takes no time, so neither needs an event for its end.
+    // A "hook" fault is a crash at a chosen point in the code. The restart after a crash has its own event, and an
+    // operator's command takes no time, so neither needs an event for its end.
     if (!/crash|hook/.test(fault.kind) && activeFault.fromMs < atMs)
       this.#add(atMs, "healed", `over: ${activeFault.text}${loop}`);
     this.#checkMajority(atMs);
@@ -263,6 +273,7 @@ export class EventLog implements ClusterObserver {
     this.#begun.delete(id);
     if (this.#byHand.delete(id))
       this.#add(atMs, "note", `your ${end.f} is answered after ${Math.ceil(atMs - begunMs)} ms`);
+    // As in Jepsen's histories, "info" is an unknown outcome, and `f` is the name of the operation.
     if (end.type === "info") this.unknown++;
     if (end.type === "fail") this.undone++;
     if (end.type !== "ok") return;

@@ -141,6 +141,7 @@ export class FollowedClerk implements ClusterObserver {
     this.#appliedIndex = index;
     for (const [i, batch] of batchesIn(entry).entries()) {
       const write = this.#writes.get([batch[BatchAt.session], batch[BatchAt.firstSeq]].join());
+      // A bundle is an entry with several batches of commands, and has a list of results for each.
       const results = (entry[0] === EntryKind.bundle ? answers?.[i] : answers) as readonly unknown[] | null;
       if (write !== undefined && results) this.#onResult(atMs, `S${server}`, write, "entries", results[0]);
     }
@@ -173,7 +174,7 @@ export class FollowedClerk implements ClusterObserver {
 
   /**
    * Reports a duplicate if a write gets its first result again, or null because that result is no longer cached. A
-   * copy shows as another log entry, or only as another reply if the leader recognizes it without the log.
+   * resent write shows as another log entry, or only as another reply if the leader recognizes it without the log.
    */
   #onResult(atMs: number, server: string, write: Write, seenIn: keyof Write["copies"], revision: unknown): void {
     write.revision ??= revision;

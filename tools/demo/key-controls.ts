@@ -31,6 +31,7 @@ export const isKeyAction = (key: string): key is KeyAction => Object.hasOwn(KEY_
 export class KeyControls {
   /** The key presses that had an effect, in order. */
   readonly pressed: KeyPress[] = [];
+  /** Applies an action to the simulated cluster. The run sets it when it starts. */
   act: (action: ClusterAction) => void = () => {};
   #writes = 0;
 
@@ -47,6 +48,7 @@ export class KeyControls {
       return [{ type: "operation", client: 0, kind: "put", key: MANUAL_FAULT_KEY, value: `write ${++this.#writes}` }];
     }
     if (key === "h") {
+      // A crashed server has no log in its view.
       const down = all.filter((server) => servers[server]?.log === null);
       const links = all.flatMap((from) =>
         all.filter((to) => !servers[from]?.reaches[to]).map((to) => [from, to] as const),

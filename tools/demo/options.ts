@@ -43,7 +43,10 @@ export class UsageExit extends Error {
 
 export const DEFAULTS = { servers: 5, clients: 5, seconds: 30 } as const;
 
-/** The network faults, crashes and pauses, in the order of `PASSING_FAULTS`. */
+/**
+ * The network faults, crashes and pauses. They are in the order of `PASSING_FAULTS`, the faults from which every server
+ * recovers.
+ */
 export const DEFAULT_FAULTS: readonly FaultKind[] = [
   ...(["loss", "delay", "late", "duplicate", "partition", "cut", "isolateLeader", "flap"] as const),
   ...(["crash", "crashLeader", "pause", "pauseLeader"] as const),

@@ -34,6 +34,7 @@ export function planOf({ seed, servers, clients, seconds, faults: kinds }: DemoO
   const show = { seed, servers, clients, chaosMs: seconds * 1000 };
   const plan = generateShow({ ...show, faults: kinds });
   let faults = [...plan.faults];
+  // Turns the first fault of a related kind into one of `kind`, if the user allows that, so that the run shows it.
   const replaceFirst = (related: readonly FaultKind[], kind: FaultKind): void => {
     const replaced = faults.find((fault) => related.includes(fault.kind));
     if (replaced === undefined || !kinds.includes(kind)) return;
@@ -41,6 +42,7 @@ export function planOf({ seed, servers, clients, seconds, faults: kinds }: DemoO
     faults[faults.indexOf(replaced)] = { ...fault, atMs: replaced.atMs, forMs: replaced.forMs };
   };
   replaceFirst(LINK_FAULTS, "partition");
+  // A "hook" fault is a crash at a chosen point in the code.
   if (!faults.some(({ kind }) => kind === "crash")) replaceFirst([...PROCESS_FAULTS, "hook"], "crash");
 
   const partition = firstPartition(faults);
@@ -62,7 +64,10 @@ function firstPartition(faults: readonly Fault[]): Extract<Fault, { kind: "parti
   return faults.find((fault) => fault.kind === "partition");
 }
 
-/** Plans whole rounds only, because the sweep orders the letters of a value by their last use in the plan. */
+/**
+ * Returns the Clerk's calls. It plans whole rounds only, because the checks of tools/sweep expect the letters of a
+ * value in the order of their last use in the plan.
+ */
 function clerkCalls(firstAppendAtMs: number, untilMs: number): Operation[] {
   const rounds = Math.ceil(untilMs / CALL_EVERY_MS / ROUND.length) + 1;
   const kinds = Array.from({ length: rounds }, () => ROUND).flat();

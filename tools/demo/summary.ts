@@ -45,6 +45,7 @@ function row(title: string, text: string): string {
 }
 
 function describeOperations(eventLog: EventLog): string[] {
+  // Operations that are in flight, that failed but may have taken effect, and that certainly took no effect.
   const { waiting, unknown, undone } = eventLog;
   const kinds = [...eventLog.done].toSorted(([a], [b]) => (a < b ? -1 : 1)).map(([name, n]) => `${n} ${name}`);
   const counts = [`${countDone(eventLog)} answered`];

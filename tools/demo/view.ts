@@ -101,6 +101,7 @@ function servers(frame: Frame, width: number): Piece[][] {
   const ids = frame.servers.map((_, id) => String(id)).join(" ");
   const matrixWidth = Math.max(7, ids.length);
   const valueWidth = frame.eventLog.clerk ? VALUE_WIDTH : 0;
+  // The other columns of a server's row take 46 characters.
   const barWidth = Math.max(4, width - 46 - valueWidth - matrixWidth);
   const last = Math.max(1, ...frame.servers.map(({ log }) => log?.lastIndex ?? 0));
   const titles = [
@@ -176,7 +177,7 @@ function logBar(log: NonNullable<ServerView["log"]>, last: number, width: number
   ];
 }
 
-/** Always returns two lines, one for failures and one for network conditions, so that the layout below is stable. */
+/** Returns a line for each active fault, and at least two lines, so that the layout below is stable. */
 function faults({ eventLog, nowMs }: Frame): Piece[][] {
   const open = eventLog.activeFaults.filter(({ untilMs }) => untilMs === null);
   const lines: Piece[][] = open.map(({ text, fromMs }, i) => [

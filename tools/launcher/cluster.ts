@@ -44,7 +44,9 @@ export class LocalCluster {
   protected fail: (error: Error) => void = () => {};
   readonly #script: string;
   readonly #running = new Map<number, Program>();
+  /** The processes whose exit is expected, because their nodes are being removed. */
   readonly #retiring = new Set<Program>();
+  /** All processes that have not exited, including those that do not count as running. */
   readonly #launched = new Set<Program>();
 
   /** Starts none of the nodes yet. */

@@ -6,7 +6,7 @@ import type { NodeAddress } from "../../server/internal.js";
 
 export const LOOPBACK = "127.0.0.1";
 
-/** The ports range from here up to the start of the ephemeral port range. */
+/** The ports range from here to 29,999, which is below the ephemeral port range. */
 const FIRST_PORT = 10_000;
 const PORTS = 20_000;
 /** Test files run concurrently in processes that vitest numbers. Each process cycles through its own port range. */

@@ -20,6 +20,7 @@ import { visible } from "../visible.js";
 import { MAY_LACK_WRITES, writeBackupFile, writeBackupOut } from "./files.js";
 import { addToSeries } from "./retention.js";
 
+/** Starts a backup, and returns its bytes. */
 type Begin = (options: CommonBackupOptions) => AsyncIterable<Uint8Array>;
 
 const names = listOf(nonEmpty, "group names");
@@ -49,6 +50,7 @@ const etcdHoldsOnly = (group: string): string =>
 
 /** Adds `kvraft backup`. */
 export function backupCommand(program: Command, outside: Outside): void {
+  // This command has its own --group, which replaces the one among the connection flags.
   const { group: _, ...connection } = storeFlags;
   const spec: CommandSpec = { name: "backup", flags: { ...ownFlags, ...connection } };
   addCommand(program, outside, spec, async (texts, [file = ""]) => {

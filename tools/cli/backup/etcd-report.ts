@@ -51,6 +51,7 @@ export const nameOfFile = ({ kind }: EtcdContents): string =>
 export function describeHistory({ history, revision, compactedRevision }: EtcdContents): string {
   const { firstRevision = Infinity, bytes: size = 0 } = history ?? {};
   const kept = firstRevision > revision ? "none" : `revisions ${firstRevision} to ${revision}, ${bytes(size)}`;
+  // The history is whole if it begins right after etcd's last compaction.
   const isWhole = firstRevision === compactedRevision + 1;
   return isWhole ? kept : `${kept}; more would exceed a node's memory (restore's --max-memory-bytes)`;
 }

@@ -127,6 +127,7 @@ function describeGroup({ name, store, snapshotBytes, entries, sharding }: Inspec
   if (sharding === undefined) return [`group ${name}`, `${content}, revision ${store.revision}`];
   const parts = sharding.hasMap ? ["the shard map"] : [];
   if (sharding.name !== null) parts.push(`shard group ${sharding.name}: ${describeShards(sharding.shards)}`);
+  // `isCovered` says whether the backup holds the rest of this group's sharded store too.
   if (!sharding.isCovered) parts.push("not restorable without the rest of its store");
   else if (sharding.name !== null) parts.push(content);
   return [`group ${name}`, parts.join("; ")];

@@ -51,6 +51,7 @@ function logDirectories(dir: string): string[] {
     else if (depth > 0) for (const entry of entries) if (entry.isDirectory()) visit(join(path, entry.name), depth - 1);
   };
   try {
+    // Two levels lead from a data directory to a node, and from there to a group.
     visit(dir, 2);
     // A sharded store has one more level, for its clusters.
     if (found.length === 0) visit(dir, 3);

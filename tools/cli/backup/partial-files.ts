@@ -21,7 +21,10 @@ const OLD_PARTIAL = /\.[\da-f]{8}\.tmp$/;
 /** A process on another machine counts as dead once it has not written for this long. */
 const ABANDONED_MS = 3_600_000;
 
-/** Identifies the processes among which this one's id is unique. Containers may share a host name. */
+/**
+ * Identifies the machine or container, within which process ids are unique. It includes the PID namespace, because
+ * containers may share a host name.
+ */
 async function hostId(): Promise<string> {
   const namespace = await readlink("/proc/self/ns/pid").catch(() => "");
   return createHash("sha256").update(`${hostname()} ${namespace}`).digest("hex").slice(0, 8);

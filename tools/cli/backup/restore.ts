@@ -95,6 +95,7 @@ async function run(file: string, texts: Texts, outside: Outside): Promise<number
   if (given.dataDir === undefined) throw new ConfigError("dataDir", "say where to write the nodes with --data-dir DIR");
   refuseEtcdDirectory(file);
   const bar = new ProgressBar({ write: outside.err, isTerminal: outside.isTerminal && texts["json"] === undefined });
+  // Without --nodes, the result is an embedded store for `openStore`, and not a cluster.
   const isStore = given.nodes === undefined;
   // `openStore` must open the result, whichever cluster the backup is from.
   const options = {
@@ -226,7 +227,8 @@ function describeRevisions({ etcd, revision, revisionWarning, isTrial }: Restore
   const lines = [`revisions, versions and fencing tokens continue above ${revision}; store them in 64-bit columns`];
   if (revision > revisionOfClock(Date.now(), revision))
     lines.push("that is ahead of the clock, so a later restore needs --above with a number above all that follow");
-  // Small revisions can be wrong only after an earlier restore with large revisions, which gave this warning.
+  // The new revisions derive from the clock, on a small or a large scale. Those on the small scale (below
+  // `SMALL_LIMIT`) can be too low only after an earlier restore on the large scale, which gave this warning.
   else if (!isTrial && etcd === undefined && revision >= SMALL_LIMIT) lines.push(revisionWarning);
   if (etcd !== undefined)
     lines.push(

@@ -42,6 +42,9 @@ interface RunningNode {
 }
 
 export class ClusterSupervisor {
+  /**
+   * The cluster's directory, the nodes to run with their ports, and its `roster` (all members, once they have changed).
+   */
   #plan: Plan;
   readonly #hooks: ClusterSupervisorHooks;
   readonly #flags: readonly string[];
@@ -113,6 +116,7 @@ export class ClusterSupervisor {
     }
   }
 
+  /** Polls the nodes once, and updates the files and the running nodes if the members have changed. */
   async #look(client: KvClient): Promise<void> {
     const samples = await client.statusOfAll(STATUS_TIMEOUT_MS).catch((error: unknown) => {
       if (error instanceof KvraftError) return [];
@@ -121,7 +125,8 @@ export class ClusterSupervisor {
     if (!this.#stopping.signal.aborted && isMemoryLastCopy(healthOf(samples))) this.#hooks.onLastCopy();
     const roster = rosterOf(samples, this.#plan.engine);
     const before = this.#plan.roster;
-    // A node that has just started, or is the only one to answer, may not know the newest members.
+    // A node that has just started, or is the only one to answer, may not know the newest members. So the roster counts
+    // only if some node leads the internal group "users", and has committed all earlier entries (`isSettled`).
     const isLed = samples.some(({ status }) => status?.groups["users"]?.isSettled);
     if (roster === null || !isLed || JSON.stringify(roster) === JSON.stringify(before)) return;
     const isMember = (node: Planned): boolean =>
@@ -133,6 +138,7 @@ export class ClusterSupervisor {
     if (gone.length > 0) this.#hooks.onChange();
   }
 
+  /** Starts each added member whose data is in the cluster's directory, if its port is free. */
   async #takeOver(): Promise<void> {
     for (const member of this.#guests()) {
       const node = await claimPorts(nodeOf(member), this.#plan);

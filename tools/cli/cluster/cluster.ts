@@ -72,8 +72,8 @@ export function clusterCommand(program: Command, outside: Outside): void {
 }
 
 /**
- * Divides the machine's memory among the nodes, unless the user has set their limit. A flag would override the user's
- * environment variable.
+ * Divides the machine's memory among the nodes, unless the user has set their limit. It then returns no flag, because a
+ * flag would override the user's environment variable.
  */
 function memoryFlags(allNodes: number, { environment }: Outside): string[] {
   if (environment["KVRAFT_MAX_MEMORY_BYTES"]) return [];
@@ -110,7 +110,8 @@ async function runCluster(flags: ClusterFlags, json: boolean, outside: Outside):
     if (text !== announced) report({ event: announced === "" ? "ready" : "hints" }, text);
     announced = text;
   };
-  // The backup of a sharded store begins at its first cluster, whichever one has lost its files.
+  // The backup of a sharded store begins at its first cluster, whichever one has lost its files. `onLastCopy` is called
+  // if the nodes' files are gone, so that their memory is the last copy of the data.
   const onLastCopy = (): void => rescue.offer((clusters[0] as ClusterSupervisor).plan);
   const hooks = { report, onLastCopy, onChange: () => void announce().catch(end), onFailed: () => end(Exit.usage) };
   const nodeFlags = memoryFlags(plans.flatMap(({ nodes }) => nodes).length, outside);

@@ -35,6 +35,7 @@ export async function copyStore(
 ): Promise<{ addresses: NodeAddress[]; keys: number }> {
   const { dataDir, engine } = flags;
   if (flags.shardGroups !== undefined) throw new ConfigError("shardGroups", NOT_SHARDED);
+  // `kvraft cluster` keeps the first group of a sharded store in g1/.
   if (existsSync(join(source, "g1", CLUSTER_FILE))) throw new ConfigError("from", NOT_SHARDED);
   await checkUnused(source, flags);
   refuseEtcdDirectory(source);

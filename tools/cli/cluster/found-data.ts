@@ -19,7 +19,10 @@ export interface FoundNode {
 
 export const DEFAULT_PORT = 7001;
 
-/** The flags of `kvraft cluster` that a suggested command keeps, unless they are the mistake. */
+/**
+ * The flags of `kvraft cluster` that an error repeats in the command that it suggests, apart from the flag that was
+ * wrong.
+ */
 interface KeptFlags {
   readonly dataDir: string;
   readonly size: number;
@@ -63,6 +66,7 @@ export function engineOfData(found: readonly FoundNode[]): EngineName | undefine
  * members.
  */
 export function membersOf({ identity }: Pick<FoundNode, "identity">): readonly number[] | undefined {
+  // node.json has `joinedAt` if the node was added later, and `firstGroups` once the members have begun to change.
   return identity?.firstGroups === undefined && identity?.joinedAt === undefined ? identity?.nodes : undefined;
 }
 

@@ -21,6 +21,7 @@ const MAX_POINTS = 300;
 interface DataPoint {
   readonly reads: Load;
   readonly writes: Load;
+  /** The number of log entries by which the slowest node is behind. */
   readonly lag: number;
 }
 
@@ -105,6 +106,7 @@ function lineOf(
   { findings }: Diagnosis,
 ): string {
   const { leader, term } = viewOf(samples, group);
+  // The nodes that have an error.
   const away = [...new Set(findings.flatMap(({ severity, node }) => (severity === "error" ? (node ?? []) : [])))];
   const general = findings.filter(({ severity, node }) => severity !== "note" && node === undefined);
   return [
@@ -149,6 +151,7 @@ class Screen {
 
   constructor(out: (text: string) => void) {
     this.#out = out;
+    // Switch to the alternate screen, hide the cursor, and move it to the top left.
     out("\u001B[?1049h\u001B[?25l\u001B[HAsking the nodes ...");
     process.stdout.on("resize", this.#redraw);
   }

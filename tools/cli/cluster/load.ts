@@ -62,6 +62,7 @@ export async function runLoad(clerks: readonly Clerk[], plan: LoadPlan, runtime:
   };
   const timeoutMs = (warmUpSeconds + seconds) * 1000 + plan.timeoutMs;
   const stuck = (): Error =>
+    // `true` says that the operations may have been applied.
     new TimeoutError("the cluster has stopped answering: some operations are still in flight", true);
   await withDeadline(clock, "the load", { timeoutMs }, Promise.all(clerks.map(client)), stuck);
   const { count: operations } = latencies;

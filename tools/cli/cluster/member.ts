@@ -69,6 +69,7 @@ async function list({ client, limits }: ClientContext): Promise<CommandResult> {
   return {
     json: overview,
     text: describeMembers(overview),
+    // `isNo` makes the command exit with 1.
     isNo: !overview.hasMajority || overview.hasLeader === false,
   };
 }
@@ -115,7 +116,7 @@ async function makeChange(
     action as "add"
   ];
   const tense = dryRun ? "would be" : noWait ? "is being" : "is";
-  // The nodes that the user has named may be about to leave.
+  // The suggested command names the new members, because the nodes in the user's --nodes may be about to leave.
   const nodes = texts["nodes"] ? ["--nodes", result.members.map(({ address }) => address).join(",")] : [];
   const note = isDone || dryRun ? "" : shell`; "kvraft member list ${nodes}" shows the progress`;
   const headline = result.isNew

@@ -27,6 +27,7 @@ const statusFlags = {
 
 /** Adds the operator commands: status, transfer and snapshot. */
 export function operateCommands(program: Command, outside: Outside): void {
+  // Each action returns its output as text and as JSON, and `isNo` if the command is to exit with 1.
   const add = addActions(program, outside, outside.out);
   const status = async (context: ClientContext, _args: unknown, texts: Texts): Promise<CommandResult> => {
     const { client, group, limits, complete } = context;

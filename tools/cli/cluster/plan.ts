@@ -38,7 +38,7 @@ export const CLOSE_TIMEOUT_MS = 5000;
 export interface ClusterFlags {
   readonly dataDir: string;
   readonly from?: string | undefined;
-  /** The addresses that a copy has recorded in the data. They take the place of `port`. */
+  /** The addresses that `--from` has recorded in the copied data. They take the place of `port`. */
   readonly addresses?: readonly NodeAddress[] | undefined;
   readonly size: number;
   readonly shardGroups: number | undefined;
@@ -164,7 +164,8 @@ function readPlan({ dataDir, size, logLevel, engine: wanted }: ClusterFlags, gro
     const message = `${dataDir} holds an incomplete cluster: ${error.message}; fix that file, or use another --data-dir`;
     throw new ConfigError(error.field, message);
   }
-  // The size is that of the first run, so the same command still works after the members have changed.
+  // --size is checked only while there is no roster, so that the first run's command still works after the members have
+  // changed.
   if (roster === null && nodes.length !== size) {
     const what = group === undefined ? "a cluster" : "groups";
     const message = `${dataDir} holds ${what} of ${nodes.length} nodes, not ${size}; give --size ${nodes.length}`;
@@ -235,8 +236,8 @@ function makePlan(flags: ClusterFlags, group: string | undefined, index: number)
 }
 
 /**
- * Assigns the etcd ports. Unlike the other ports, these may change from run to run, because no data refer to them. Port
- * 0 keeps earlier ones.
+ * Assigns the etcd ports. Unlike the other ports, these may change from run to run, because no data refer to them. If
+ * `first` is 0, a node keeps its port of the last run, or else gets a free one.
  */
 function withEtcdPorts(plan: readonly Planned[], first: number | undefined): readonly Planned[] {
   if (first === undefined) return plan;

@@ -16,7 +16,8 @@ export const ROSTER_FILE = "members.json";
 export interface Roster {
   readonly engine: EngineName;
   /**
-   * The desired members, followed by those that a group has yet to remove. An id can appear twice while it is replaced.
+   * The members that the operator has asked for, followed by those that one of the cluster's consensus groups has yet
+   * to remove. An id can appear twice while it is replaced.
    */
   readonly members: readonly { readonly id: number; readonly address: string; readonly incarnation: string }[];
 }

@@ -81,6 +81,7 @@ async function serve(texts: Texts, outside: Outside): Promise<number> {
   const announced = new Promise<void>((resolve) => (onAnnounced = resolve));
   const logger = tellingParent(jsonLogger(logLevel, { node: myid }, outside.err), announced);
   for (const { variable, message } of unknown) logger.warn({ variable }, message);
+  // `kvraft cluster` sets this variable to make the node hold writes until it is part of a sharded store.
   const awaitsShards = environment[AWAITS_SHARDS] !== undefined;
   // The cast is safe, because `resolveNode` has checked that the required settings are present.
   const starting = startNode({ ...(config as NodeConfig), logger, awaitsShards });
@@ -161,11 +162,13 @@ async function untilStopped(
 ): Promise<number> {
   const exitCode = await new Promise<number>((resolve) => {
     void stopRequest.then(() => resolve(Exit.ok));
-    // A node that has lost a group is of little use, so exit. A restart recovers whatever is recoverable.
+    // An error means that one of the node's consensus groups has failed. The node is then of little use, so exit. A
+    // restart recovers whatever is recoverable.
     node.on("error", (error) => resolve(error instanceof HeapTooSmallError ? Exit.heap : Exit.node));
     node.on("removed", () => resolve(Exit.removed));
   });
-  // A supervisor must not restart such a node, however it has ended.
+  // A supervisor must not restart a node that was removed or whose heap is too small, so these codes stay even if
+  // closing fails.
   const isFinal = exitCode === Exit.removed || exitCode === Exit.heap;
   // This timer outlasts `close`, so that it also ends a process with a leaked handle. It is unref'd, so it keeps none
   // alive.

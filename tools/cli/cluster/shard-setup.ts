@@ -62,7 +62,8 @@ async function setUp(
   const controller = shards.controller();
   const config = await controller.query(undefined, limits);
   const groups = plans.map((plan) => ({ name: plan.group as string, servers: addressesOf(plan).map(addressText) }));
-  // All groups join in one configuration, so that each shard is created in its final place.
+  // All groups join in one configuration, so that each shard is created in its final place. Configuration 0 is the
+  // initial one, which no group has joined.
   if (config.number === 0) await controller.propose(joinGroups(config, groups), limits);
   const reported = new Set<string | null>([null]);
   await poll(realRuntime().clock, { intervalMs: POLL_MS, signal }, async () => {

@@ -16,6 +16,7 @@ import { table } from "../table.js";
 export class Diagnoser {
   readonly #context: Omit<ClientContext, "slowLimits" | keyof Completer>;
   readonly #clock: Clock;
+  /** The clients of the other clusters (shard groups) of a sharded store. */
   readonly #others: GroupClients;
 
   constructor(context: Omit<ClientContext, "slowLimits" | keyof Completer>, clock: Clock) {

@@ -67,6 +67,7 @@ export function describe(samples: readonly Sample[], columns = Infinity): string
       );
     }
     for (const [name, group] of Object.entries(status.groups)) {
+      // The internal group that replicates the users is shown only if it has failed or has no leader.
       if (name === USERS_GROUP && group.failure === null && group.leader !== null) continue;
       rows.push([String(id), address, status.engine, name, ...COLUMNS.map(([, cell]) => cell(group, status))]);
     }

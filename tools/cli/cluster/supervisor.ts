@@ -41,6 +41,7 @@ export class Supervisor {
   #isRetired = false;
   #isReady = false;
   #isReloadPending = false;
+  /** Resolves the wait in `stop`. */
   #ended: (() => void) | undefined;
 
   constructor(options: SupervisorOptions) {

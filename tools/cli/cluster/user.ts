@@ -112,6 +112,7 @@ async function add(
   const rights = { read: flags.read, write: flags.write };
   for (const right of RIGHTS.filter((each) => flags.all || flags[`${each}All`])) {
     if (rights[right]) warn(outside, `--${right} is ignored, because another flag lets the user ${right} every key`);
+    // The empty prefix covers all keys.
     rights[right] = [""];
   }
   const users = await client.users.list(limits);
@@ -170,6 +171,7 @@ function checkSecretFile(file: string, name: string, known: ListedUser | undefin
   }
   // The name in a secret proves nothing, because another cluster may have a user of that name.
   const seed = parseUserSecret(text)?.seed;
+  // The cluster stores only the verifier, the public key that derives from the secret's seed.
   const isCurrent = seed && known?.verifier && Buffer.compare(verifierOf(seed), known.verifier) === 0;
   if (text === "" || isCurrent) return;
   const what = `${file} holds something other than the current secret of user ${name} in this cluster`;
@@ -198,7 +200,7 @@ async function remove(
   _texts: Texts,
   outside: Outside,
 ): Promise<CommandResult> {
-  // An operator that removes itself can ask nothing afterwards.
+  // Read the users first, because an operator that removes itself can ask nothing afterwards.
   const { users, remembersRemoved } = await client.users.read(limits.timeoutMs);
   await client.users.remove(name, limits);
   const fallback = users.find((user) => user.name === DEFAULT_USER);

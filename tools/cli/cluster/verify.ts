@@ -50,6 +50,7 @@ async function checkShardGroups(
   { client, group, limits }: ClientContext,
   check: (client: KvClient) => Promise<Verification>,
 ): Promise<ClusterReport[]> {
+  // Returns the name and status of every group on every node of a cluster.
   const partsOf = async (cluster: KvClient) =>
     (await cluster.statusOfAll(limits.timeoutMs)).flatMap(({ status }) => Object.entries(status?.groups ?? {}));
   const parts = await partsOf(client);

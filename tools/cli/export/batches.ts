@@ -1,5 +1,6 @@
 import type { Value } from "../../../kvraft/internal.js";
 
+/** A batch is full at this many keys, or once its keys and values have `MAX_LENGTH` characters or bytes. */
 const MAX_KEYS = 2000;
 const MAX_LENGTH = 2 << 20;
 

@@ -58,7 +58,8 @@ export function exportCommand(program: Command, outside: Outside): void {
         interruptible((signal) => {
           // A bar would garble the lines on the same terminal.
           const shownBar = file === "-" && outside.isTerminal ? null : bar;
-          // A user that may read nothing gets the node's refusal, and no empty export.
+          // If the user may read nothing, ask for the prefix anyway, so that the node refuses and no empty export is
+          // written.
           const chunks = exporter.chunks(readable.length > 0 ? readable : [prefix], signal, shownBar);
           return file === "-"
             ? writeBackupOut(outside, chunks, signal, "export")
@@ -95,7 +96,7 @@ interface Summary {
   /** The numbers of keys that were left out. */
   lockKeys: number;
   leasedKeys: number;
-  /** Whether a compaction has made the export go on at a later revision. */
+  /** Whether the revision that was being read got compacted, so that the export went on at a later one. */
   wasResumed: boolean;
   /** Whether the cluster version is too low to tell how much of a TTL is left. */
   hasFullTtls: boolean;

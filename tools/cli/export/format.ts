@@ -17,7 +17,10 @@ export interface KeyRecord {
   readonly value: Value;
   readonly expiresAtMs?: number;
   readonly ttlMs?: number;
-  /** Set for a listed key of a lock or a lease. Its holder would neither renew nor release it in another store. */
+  /**
+   * Set if `kvraft list` shows that the key belongs to a lock or a lease. An import skips such a key. Its holder would
+   * neither renew nor release it in another store.
+   */
   readonly isHeld?: true;
 }
 
@@ -40,7 +43,9 @@ export function isLockKey(key: string): boolean {
 type Fields = Readonly<Record<string, unknown>>;
 
 const FIELDS = ["key", "keyBase64", "value", "base64", "expiresAt", "ttlMs"];
-/** The entries of `kvraft list --json` have these too. A store assigns its own. */
+/**
+ * The entries of `kvraft list --json` have these fields too. An import ignores them, because the store assigns its own.
+ */
 const IGNORED = ["version", "created", "modified"];
 /** Without a zone, the time would depend on the machine that imports it. */
 const TIME = /^(\d{4}-\d\d-\d\d)[T ]\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:?\d\d)$/;

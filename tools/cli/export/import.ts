@@ -27,6 +27,10 @@ The output of "kvraft list --json" works too. Its keys keep their TTLs only if i
 A key that is already as in the input is not written, so you can repeat an import. A key that differs is kept, and the exit code is 1.
 `;
 
+/**
+ * A key is "skipped" if it belongs to a lock or a lease (`isHeld`), and "kept" if it differs and there is no
+ * --overwrite.
+ */
 type Outcome = "imported" | "unchanged" | "expired" | "skipped" | "kept";
 
 interface Summary extends Record<Outcome, number> {

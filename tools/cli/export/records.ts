@@ -73,6 +73,7 @@ async function* linesOf(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer[]>
 
 /** Converts UTF-16, which Windows PowerShell writes with `>`. It begins with a byte order mark. */
 async function* asUtf8(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Buffer> {
+  // Undefined before the first byte, and null if the input is UTF-8.
   let decoder: InstanceType<typeof TextDecoder> | null | undefined;
   for await (const chunk of chunks) {
     if (chunk.length === 0) continue;

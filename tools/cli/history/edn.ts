@@ -7,7 +7,8 @@ const OPTIONS = { mapAs: "map", setAs: "set", listAs: "array", keywordAs: "strin
 
 /** Parses one EDN map into the data that its JSON form would have. Throws if it is malformed. */
 export function parseEdn(text: string): unknown {
-  // The parser drops a key without a value. A last pair that arrives intact shows that all keys have one.
+  // The parser drops a key without a value. So the pair `:_ true` is appended to the map. If it arrives intact, all
+  // keys have a value.
   const map = parseEDNString(`${simplify(text).slice(0, -1)} ${END} true}`, OPTIONS) as Map<unknown, unknown>;
   if (map.get(END.slice(1)) !== true) throw new SyntaxError("a key has no value");
   map.delete(END.slice(1));

@@ -46,7 +46,7 @@ export async function readEntries(bytes: Uint8Array, checkDeadline: () => void):
     try {
       entries.push({ line, event: parse(source) as Entry["event"] });
     } catch {
-      // A nemesis may log any Java object, which need not be valid EDN.
+      // A nemesis (Jepsen's fault injector) may log any Java object, which need not be valid EDN.
       if (isJson || !/:process\s+:nemesis\b/.test(source)) throw malformed(line, syntax, source);
     }
   }
@@ -58,6 +58,7 @@ export async function readEntries(bytes: Uint8Array, checkDeadline: () => void):
  */
 function decode(bytes: Uint8Array): string {
   const [first, second] = bytes;
+  // These are the first bytes of gzip and zip.
   if ((first === 0x1f && second === 0x8b) || (first === 0x50 && second === 0x4b)) {
     throw new HistoryError("the file is compressed; unpack it first");
   }

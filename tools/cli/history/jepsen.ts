@@ -29,6 +29,7 @@ interface ClientEvent {
   readonly line: number;
   readonly process: number;
   readonly type: HistoryEvent["type"];
+  /** The operation, which Jepsen calls `f`. */
   readonly f: Kind;
   readonly time: unknown;
   key: unknown;
@@ -66,8 +67,8 @@ function needsJepsen({ event: { process, type, f, key, value, time } }: Entry): 
 const hasVersion = (value: unknown): boolean => typeof value === "object" && value !== null && "version" in value;
 
 /**
- * Whether to read the file as Jepsen's. A valid file in kvraft's format never is, nor a damaged one that uses its
- * features.
+ * Whether to read the file as Jepsen's. A valid file in kvraft's format is never read so. Nor is a damaged one, if its
+ * first event fits kvraft's format and it has revisions or operations that only kvraft has.
  */
 export function isJepsen({ isJson, entries }: HistoryFile): boolean {
   if (!isJson) return true;
@@ -184,6 +185,7 @@ type Encoder = (event: Pick<ClientEvent, "f" | "value" | "line">) => HistoryEven
 /** Returns a function that maps values to strings, such that equal values, and only those, get equal strings. */
 function encoderOf(events: readonly ClientEvent[], reads: readonly unknown[], initial: unknown): Encoder {
   const used = events.filter(hasValue);
+  // The first event with a value that is neither text nor nil.
   const odd = used.find(({ f, value }) => (f === "cas" && isPair(value) ? !value.every(isText) : !isText(value)));
   let encode = (value: unknown, line: number): string | null => (value === null ? null : canonical(value, line));
   const hasAppends = used.some(({ f }) => f === "append");

@@ -65,6 +65,7 @@ function judgeJepsen(
     initialValue,
     formatTime: (time) => `line ${lineAt(time)}`,
   });
+  // Their times are positions in `events`, which `lineAt` converts to lines of the file.
   const { counterexample, window } = result;
   const hints = [`Read as a Jepsen history: ${notes.join(", ")}.`];
   hints.push(...[missingValueWarning(file), result.warning].filter((warning) => warning !== undefined));

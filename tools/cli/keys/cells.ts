@@ -22,6 +22,7 @@ const escapes = (special: string): RegExp =>
  * apart.
  */
 const UNPRINTABLE = String.raw`[\p{Cc}\u{10fe80}-\u{10feff}]`;
+/** The text "(absent)" gets its first character escaped, so that it differs from `ABSENT`. */
 const IN_PIPE = escapes(String.raw`${UNPRINTABLE}|^\((?=absent\)$)`);
 /** A table pads its columns with spaces, which would hide those at the ends of a cell. */
 const IN_TABLE = escapes(String.raw`${UNPRINTABLE}|^\((?=absent\)$)|^ | $`);

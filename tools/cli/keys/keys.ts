@@ -72,6 +72,7 @@ export function keyCommands(program: Command, outside: Outside): void {
     if (count) return countList(context, prefix, limit, form);
     const { keysOnly, withTtl } = flags;
     const { entries, revision, more } = await listPages(context, prefix, limit, form).catch((error: unknown) => {
+      // In a sharded store, one list covers only one folder (a key's part before its first "/").
       if (!(error instanceof CrossFolderError)) throw error;
       return scanShards(context, prefix, limit, form).catch(blame("list"));
     });
@@ -100,6 +101,7 @@ export function keyCommands(program: Command, outside: Outside): void {
       const { from } = readFlags(watchFlags, texts);
       const use = (reached: StoreContext): Promise<number> =>
         watch(reached, prefix, from, texts["json"] !== undefined, outside);
+      // A watch lasts long, so it must not take one of the connections that a node reserves for operators.
       return withStore(texts, outside, use, { useReserve: false });
     },
   );

@@ -74,6 +74,8 @@ export function lockCommands(program: Command, outside: Outside): void {
       if (command[0] === "") throw new InvalidArgumentError('the command is empty; name a program after "--"');
       const use = (reached: StoreContext): Promise<number> =>
         command.length === 0 ? show(reached, lock, texts, outside) : hold(reached, lock, command, texts, outside);
+      // A lock may wait long, so it must not take one of the connections that a node reserves for operators
+      // (`useReserve`).
       return withStore(texts, outside, use, { useReserve: false, mayCreate: command.length > 0 });
     });
   add("lock", lockFlags);
@@ -117,6 +119,7 @@ async function hold(
   let lock: Lock | null = null;
   try {
     lock = await acquire(context, name, { value, ttlMs: ttl, signal: signals.stop }, wait ?? Infinity, say);
+    // `signals.first` is the first termination signal that has arrived, or null.
     if (signals.first === null && lock !== null)
       return await runUnder(lock, command, ttl * GRACE_FRACTION, signals, say);
   } catch (error) {

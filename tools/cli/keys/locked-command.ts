@@ -47,6 +47,7 @@ export function runUnder(
     const env = { ...process.env, KVRAFT_TOKEN: String(lock.token) };
     // Unlike Node's own spawn, cross-spawn also starts the .cmd files of Windows, such as npm.
     const child = crossSpawn(file, args, { stdio: "inherit", detached, env });
+    // A negative id names the whole process group.
     if (child.pid !== undefined) watchdog?.stdin?.write(`${detached ? -child.pid : child.pid}\n`);
     /** Sends a signal to the command or its process group. Returns false if no process is left. */
     const kill = (signal: NodeJS.Signals | 0): boolean => {
@@ -128,7 +129,9 @@ function startWatchdog(graceMs: number): ChildProcess | null {
 
 /** Handles termination signals. They cancel the wait for the lock, and are forwarded to the command once it runs. */
 export class Signals {
+  /** The first signal that has arrived. */
   first: NodeJS.Signals | null = null;
+  /** Forwards a signal to the command. It is null until the command runs. */
   pass: ((signal: NodeJS.Signals) => void) | null = null;
   readonly #stop = new AbortController();
   readonly #listener = (signal: NodeJS.Signals): void => {

@@ -38,6 +38,8 @@ const deleteFlags = {
 
 /** Adds the commands that work on one key: get, put, append, increment, touch, ttl, del and cas. */
 export function storeCommands(program: Command, outside: Outside): void {
+  // A result with `isNo` is printed to standard error, and exits with 1. With --data-dir, only the commands of
+  // `addWrite` may create a store.
   const add = addStoreActions(program, outside, outside.err);
   const addWrite = addStoreActions(program, outside, outside.err, () => true);
   const checked = async (args: readonly string[]): Promise<readonly string[]> => {

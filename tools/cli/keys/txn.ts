@@ -79,7 +79,7 @@ function putOf([, key = "", ...rest]: readonly string[], line: string): TxnOp {
   if (!hasTtl) return ["put", key, value];
   const ttl = rest.at(-1) as string;
   if (ttl.toLowerCase() === "keep") return ["put", key, value, { keepTtl: true }];
-  // No script depends on a bare number here, so it is refused and cannot be mistaken for seconds.
+  // A bare number is refused, because it would count as milliseconds, and the user may mean seconds.
   if (/^[\d.]+$/.test(ttl)) throw new InvalidArgumentError(`${line}: give the ttl a unit, as in ${ttl}s or ${ttl}ms`);
   return ["put", key, value, { ttlMs: duration(1, MAX_TTL_MS)(ttl, `${line}: ttl`) }];
 }
@@ -91,6 +91,7 @@ function comparisonOf(words: readonly string[], line: string): Comparison {
   };
   if (field === "exists" || field === "missing") {
     check(words.length === 2, `${field} KEY`);
+    // A missing key has version 0.
     return [key, "version", field === "exists" ? ">" : "=", 0];
   }
   const sign = RELATIONS.find((each) => each === relation);

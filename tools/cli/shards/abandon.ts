@@ -81,6 +81,7 @@ function describeLoss({ lost, backup }: AbandonReport, dryRun: boolean): string[
   const lose = dryRun ? "would lose" : "have lost";
   const rows = new Map<string, LostShard[]>();
   for (const each of lost) {
+    // Shards share a row if they go to the same group, and are either all empty (`keys` is null) or all refilled.
     const row = `${each.to} ${each.keys === null}`;
     rows.set(row, [...(rows.get(row) ?? []), each]);
   }

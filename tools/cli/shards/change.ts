@@ -48,7 +48,8 @@ export async function makeChange(
   };
   const isDone = !dryRun && !noWait;
   const duty = action === "leave" ? await dutyOf(context, first) : null;
-  // The timeout limits only the checks, because the moves may take any time.
+  // The timeout limits only the checks, because the moves may take any time. Unless --no-wait is given, this first
+  // request is a dry run, and `follow` makes the change.
   let plan = await request({ ...context.limits, dryRun: !noWait || dryRun, wait: false });
   if (isDone) plan = await follow(request, outside);
 
@@ -84,6 +85,7 @@ async function dutyOf({ client, limits }: ClientContext, name: string): Promise<
     { ...state, config: { ...state.config, groups: [group] }, placements: [] },
     limits,
   );
+  // `mapOf` is the id of the store whose shard map that cluster holds.
   if (sample?.report?.mapOf === state.store.id) return "they hold the shard map";
   const other = [...groups.values()].find(
     (each) => each.name !== name && each.servers.some((address) => group.servers.includes(address)),

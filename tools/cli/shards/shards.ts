@@ -98,7 +98,7 @@ function parse([typed = "status", ...given]: readonly string[], texts: Texts): r
   }
   const { operands, flags } = ACTIONS[name] as Action;
   checkArguments(given);
-  // A shell splits a list of addresses that has blanks after its commas.
+  // If the user types blanks after the commas of an address list, the shell splits it, so the parts are joined again.
   const args = name === "join" && given.length > 2 ? [given[0] as string, joinAddresses(given.slice(1))] : given;
   if (args.length !== operands.length)
     throw new InvalidArgumentError(`shards ${name}: write kvraft shards ${[name, ...operands].join(" ")}`);

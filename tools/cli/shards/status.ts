@@ -11,6 +11,7 @@ type Group = ShardsStatus["groups"][number];
 type Shard = ShardsStatus["shards"][number];
 type Figures = Pick<Shard, "keys" | "bytes" | "writesPerSecond" | "readsPerSecond">;
 
+/** The time that the status gets on top of --timeout. */
 const SAMPLING_MS = 7000;
 const BUSIEST = 5;
 /** A shard is crowded if it has this fraction of all keys, and at least `MIN_CROWD` of them. */
@@ -123,6 +124,7 @@ function shardTable(shards: readonly Shard[], all: boolean): string {
   if (shown.length === 0) return "";
   const rows = shown.map((each) => {
     const { shard, owner, to, target, isHot } = each;
+    // `to` is the destination of a move in progress, and `target` that of a planned move.
     const move = to !== null ? `moving to ${to}` : target !== null ? `will move to ${target}` : [];
     return [String(shard), owner ?? "-", ...cellsOf(each), [isHot ? "hot" : [], move].flat().join(", ")];
   });

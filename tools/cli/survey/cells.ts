@@ -16,7 +16,7 @@ const UNITS = [
   ["m", 60_000],
 ] as const;
 
-/** Formats a duration in the largest unit of which it has two. */
+/** Formats a duration in the largest unit that fits into it at least twice, such as "90m" or "2h". */
 export function durationCell(ms: number): string {
   const [unit, length] = UNITS.find(([, each]) => ms >= 2 * each) ?? (ms < 1000 ? ["ms", 1] : ["s", 1000]);
   return `${Math.floor(ms / length)}${unit}`;

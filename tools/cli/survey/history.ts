@@ -28,7 +28,8 @@ export async function historyUsage(context: StoreContext, clock: Clock): Promise
   if (!samples.some(({ status }) => status?.groups[group]?.sharding?.hasMap))
     return { historyBytes: historyBytesOf(samples, group), findings: historyFindings(samples, group) };
 
-  // A sharded store has no etcd port, so its history is always limited.
+  // The findings concern a history that is kept without a limit for etcd's clients. A sharded store has no etcd port,
+  // so only the sizes of its groups are needed.
   const diagnoser = new Diagnoser({ ...context, client }, clock);
   const { shardGroups } = await diagnoser.diagnose(healthOf(samples), timeoutMs, 0).finally(() => diagnoser.close());
   const sizes = shardGroups.flatMap(({ historyBytes }) => historyBytes ?? []);

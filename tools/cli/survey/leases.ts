@@ -29,7 +29,10 @@ type Request = { readonly prefix: string } | { readonly revoke: Int64 };
 interface ListedLease {
   /** Decimal text, because etcd's clients choose ids of 64 bits. */
   readonly id: string;
-  /** "" stands for the nodes' credentials. Null means that it is unknown, or hidden from this caller. */
+  /**
+   * The user that opened the lease, or "" if it was opened with the nodes' own credentials. Null means that it is
+   * unknown, or hidden from this caller.
+   */
   readonly owner: string | null;
   readonly ttlMs: number;
   readonly remainingMs: number;

@@ -45,6 +45,9 @@ class Queue {
   }
 }
 
+/**
+ * Returns the number of holders that a contender allows at once. A semaphore's key records it, and it is 1 for a lock.
+ */
 const permitsOf = ({ key }: Entry): number => claimOf(key)?.permits ?? 1;
 
 /** Adds `kvraft locks`. */
@@ -96,6 +99,7 @@ async function readQueues(
       queue?.add(entry);
       if (queue !== undefined) continue;
       more = true;
+      // The limit is reached, but the scan goes on while keys of the listed queues may still follow.
       if (!isBelowAny(key, queues)) break;
     }
   };

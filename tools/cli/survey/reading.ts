@@ -70,6 +70,7 @@ export async function* resumingScan(
       }
       return;
     } catch (error) {
+      // A `RecalledError` says that earlier pages may be wrong, so the scan cannot go on from them.
       if (!(error instanceof CompactedError) || error instanceof RecalledError) throw error;
       onResumed?.();
     }

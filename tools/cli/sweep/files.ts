@@ -13,7 +13,8 @@ import { planOf, programOf, STUCK, type Drawing } from "../../sweep/runner/index
 import { modesOf, replayCommand } from "./format.js";
 
 /**
- * Generates the plan of a seed, or reads a plan from a file. A file specifies its own engine.
+ * Generates the plan of a seed, or reads a plan from a file. `drawing` has the engine and mode for a seed. A file
+ * specifies its own engine.
  * @throws InvalidArgumentError if `source` is neither.
  */
 export function readPlan(source: string, drawing: Drawing = { engine: "raft" }): Plan {
@@ -105,7 +106,8 @@ export async function keepResults(
     const { engine } = drawing;
     for (const { seed, violation } of failures) {
       const name = [...(engine === "raft" ? [] : [engine]), ...modesOf(drawing), "seed", seed].join("-");
-      // A run that never ends cannot be recorded, and one that crashed its worker would crash this thread too.
+      // A run that never ends cannot be recorded, and one that crashed its worker (its violation has `seq` 0) would
+      // crash this thread too.
       const canRun = violation?.rule !== STUCK && violation?.seq !== 0;
       const base = join(dir, name);
       onKept(seed, await keep(base, seed, canRun), `${base}.json`);

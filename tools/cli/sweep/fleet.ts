@@ -77,7 +77,10 @@ export function keepAsLog(engine: EngineName): KeepFailure {
   };
 }
 
-/** Returns the table of the pairs of features. Its columns have the numbers of the rows. */
+/**
+ * Returns a table of how many seeds have used each pair of the product's features together. The rows are numbered, and
+ * each column is labelled with the number of its feature's row.
+ */
 export function pairLines(tally: Tally): string[] {
   const countOf = (one: Feature, other: Feature): string =>
     isSupported(one, other) ? String(tally.reached(pairName(one, other)).seeds) : "-";

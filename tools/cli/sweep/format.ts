@@ -24,6 +24,7 @@ const MAX_NAMES = 100;
 
 /** Summarizes a plan in one line. */
 export function describePlan(plan: Plan): string {
+  // `core` says which servers are healed once the faults are over, and what becomes of the others.
   const { engine = "raft", servers, clients, faults, raft, kv, core, members } = plan;
   const operations = clients.reduce((sum, client) => sum + client.operations.length, 0);
   const flags = (["preVote", "checkQuorum", "leaseReads"] as const).filter((name) => raft[name]).join(" ");
@@ -109,6 +110,7 @@ export function describeStop({ plan, runs, isDone }: Shrunk, before: Plan, planF
 /** Summarizes the results of a sweep. */
 export function describeSweep(tally: Tally, seconds: number, warmRate: number): string {
   const { neverReached, failures, seeds, simulatedMs, operations } = tally;
+  // `warmRate` is the number of seeds per second in the second half of the sweep.
   const warm = warmRate > 0 ? ` (${Math.round(warmRate)} in the second half)` : "";
   const more = neverReached.length - MAX_NAMES;
   const names = `${neverReached.slice(0, MAX_NAMES).join(", ")}${more > 0 ? `, and ${more} more` : ""}`;

@@ -11,6 +11,7 @@ export class Progress {
   readonly #isTerminal: boolean;
   readonly #begun = performance.now();
   #drawnAt = -Infinity;
+  /** The tenth of the seeds at which the next line is due. */
   #nextLine = 1;
   #hasBar = false;
 

@@ -14,7 +14,8 @@ interface ListedSeed {
 /**
  * Parses a list of regression seeds, and returns those of one engine and mode. Each line has the mode (omitted for bare
  * servers), the engine (optional for Raft), the seed, and a description. Empty lines and comments after # are ignored.
- * Whole nodes run the plans of bare servers, so they get those seeds if the list has no `nodes` line.
+ * The mode `nodes` runs the same plans as the default mode (bare servers), but on whole nodes. So it gets the seeds
+ * without a mode if the list has no `nodes` line.
  * @throws InvalidArgumentError naming the line
  */
 export function parseSeedList(text: string, engine: EngineName = "raft", mode?: SweepMode): number[] {

@@ -50,6 +50,7 @@ export async function replayStored(folder: string, flags: StoredFlags, { out }: 
   for (const { file, plan } of stored) {
     // The name comes first, so that a run that hangs or ends the process can be identified.
     if (!flags.json) out(`${file}: `);
+    // Only the plan of a fleet, a simulation of several clusters, has the field `stores`.
     const outcome = await ("stores" in plan ? checkFleetRun(plan, flags) : checkPlanRun(plan, flags));
     outcomes.push({ file, ...outcome });
     if (!flags.json) out(outcome.ok ? "ok\n" : failureLines({ file, plan }, outcome));

@@ -120,6 +120,7 @@ async function sweepMany(flags: SweepFlags, { out, err }: Outside): Promise<numb
   const { checkDeterminism, coverage, dir, engine, nodes, shards, fleet, json, maxFailures, seeds, workers } = flags;
   const also = flags.also === undefined ? [] : readSeedList(flags.also, flags);
   await makeFolder("--dir", dir);
+  // The functions for --fleet, which are loaded only if they are needed.
   const fleets = fleet ? await import("./fleet.js") : null;
   const describe = (seed: number): string =>
     fleets?.describeFleetSeed(seed, engine) ?? describePlan(planOf(seed, flags));
