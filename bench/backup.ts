@@ -112,6 +112,7 @@ async function measure(
     seconds = (performance.now() - begun) / 1000;
     peaks = pids.map(takePeakOf);
   };
+  // Reading the longest pause of the node's event loop resets it. `takePeakOf` does the same for the peak of memory.
   await ask(nodes, id, "pause");
   const { result: puts, elections } = await countElections(nodes, client, async () => {
     const load = runSteadyLoad([client.clerk], { ...plan, seconds: 600 }, () => seconds > 0);

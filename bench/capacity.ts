@@ -18,7 +18,9 @@ import { finding, findingsTable, type Finding } from "./lib/goals.js";
 import { watchHost } from "./lib/sides.js";
 
 const GB = 1e9;
+/** The goal for memory at rest, as a multiple of the data's size. */
 const MAX_MEMORY = 1.5;
+/** The goal for a put's CPU time at the largest size, as a multiple of that at the smallest. */
 const MAX_COST = 1.5;
 const MAX_PAUSE_MS = 150;
 const PARTS = ["kvraft", "etcd", "cluster"];

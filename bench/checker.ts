@@ -10,7 +10,9 @@ import { makeHistory, spoil, type Workload } from "../test/harness/histories.js"
 
 const RUNS = 5;
 
+/** The weights of the operations, as in the key/value tests of MIT 6.824's labs. */
 const labs = { put: 5, append: 45, get: 50 };
+/** Clients never pause, and no operation has an unknown outcome. */
 const busy = { think: 0, unknown: 0 };
 
 const WORKLOADS: readonly (readonly [name: string, workload: Workload])[] = [

@@ -170,6 +170,7 @@ async function main(): Promise<void> {
     console.log(`failover, ${failover.kills} kills of the leader: min ${min}, median ${median}, max ${max} ms`);
   }
   if (parts.has("restart")) {
+    // -1 turns snapshots off, so that the node must replay its whole log.
     await using nodes = await prepare({ maxRaftState: -1 });
     const restart = await measureRestart(nodes, Number(options.entries));
     result["restart"] = restart;

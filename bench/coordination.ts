@@ -64,6 +64,7 @@ async function besideEtcd(): Promise<Finding[]> {
       if (round > 0) turns[mix].push(turn);
     }
   }
+  // The goal: beside etcd, locks and transactions do at least as well as plain puts.
   const least = percentile(turns.put.map(ratioOf), 0.5);
   return MIXES.map((mix) => {
     const ratios = turns[mix].map(ratioOf);

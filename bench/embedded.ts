@@ -164,7 +164,7 @@ async function measureCount(dataDir: string): Promise<void> {
   await putAll(kv, keys);
   const medianMs = async (clerk: Pick<Server.Clerk, "scan">): Promise<number> =>
     percentile(await timed(rounds, () => countKeys(clerk, "session/")), 0.5);
-  // An object that has only `scan` is counted by scanning.
+  // `countKeys` falls back to scanning if its clerk has only `scan`.
   const scanMs = await medianMs({ scan: (prefix, range) => kv.scan(prefix, range) });
   const countMs = await medianMs(kv);
   const row = [`ms to count ${grouped(KEYS)} keys`, countMs.toFixed(2), grouped(scanMs), grouped(scanMs / countMs)];

@@ -117,7 +117,7 @@ const PARTS: Readonly<Record<string, (sides: readonly [Side, Side]) => AsyncIter
     }
   },
   async *port(sides) {
-    // The common warm-up reaches only the leader's port.
+    // The warm-up in `main` calls only the leader, so this one also warms up the other nodes' etcd ports.
     const seconds = Number(options["warm-up"]) / 2;
     for (const side of seconds > 0 ? sides : []) {
       for (const mix of ["put", "get"] as const)

@@ -1,8 +1,8 @@
 /**
- * Measures the throughput of a replicated log under the MyPaxos API, which passes each committed item to a callback,
- * and checks the order. One client with a large send buffer submits the integers from 1 on, and then "end". Each of
- * three nodes counts the integers that arrive out of order. The nodes are separate processes on loopback, and this
- * process is the client. See --help.
+ * Measures the throughput of a replicated log under the MyPaxos API (`startPaxosNode` and `PaxosClient`), which passes
+ * each committed item to a callback, and checks the order. One client with a large send buffer submits the integers
+ * from 1 on, and then "end". Each of three nodes counts the integers that arrive out of order. The nodes are separate
+ * processes on loopback, and this process is the client. See --help.
  */
 import { once } from "node:events";
 import { availableParallelism } from "node:os";

@@ -19,9 +19,13 @@ const PROBE = new URL("./lib/probe.js", import.meta.url).href;
 const VALUE_BYTES = 4000;
 const STEADY_PUTS_PER_SECOND = 200;
 const CALLERS = 64;
-/** A round over the large state takes minutes, so this keeps it running all the time. */
+/**
+ * The interval between two rounds of the checks. A round over the large state takes minutes, so they run nearly all the
+ * time.
+ */
 const SHORT_INTERVAL_MS = 3000;
 const SETTLE_MS = 8000;
+/** The goal for the checks' share of a core, and for the share of the throughput that they cost. */
 const MAX_COST = 0.03;
 const MAX_PAUSE_MS = 50;
 
@@ -71,6 +75,7 @@ async function measurePhase(nodes: Nodes, client: KvClient): Promise<Phase> {
 }
 
 async function measure(): Promise<Finding[]> {
+  // 0 turns the checks off.
   let verifyInterval = 0;
   const flags = ["--max-old-space-size=4096", "--import", PROBE];
   const argumentsOf: ReturnType<typeof serving> = (...args) =>

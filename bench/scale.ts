@@ -81,14 +81,15 @@ async function measure(load: ScaleLoad, engine: (typeof ENGINE_NAMES)[number]): 
     await Promise.race([load.run({ nodes, client, clerks, meter, onExpiry }, size), timeout]);
     return meter.costs;
   };
-  // Without a warm-up V8 would compile during the usual size, and the ratios would look better than they are. It
-  // optimizes the code that runs once for each message only after thousands of them, and a single caller sends the
-  // most.
+  // Without a warm-up V8 would compile during the usual size, and the ratios would look better than they are. V8
+  // optimizes the code for a message only after thousands of messages. A single caller sends the most, because its
+  // calls are not batched.
   const warmUpMs = positive("warm-up") * 1000;
   await rateOf(1, warmUpMs, () => client.clerk.put("warm-up", SMALL_VALUE).then(() => client.clerk.get("warm-up")));
   const until = performance.now() + warmUpMs;
   do await run(usual, true);
   while (performance.now() < until);
+  // ask => Reading each node's longest pause resets it, which discards the pauses of the warm-up.
   await Promise.all(nodes.ids.map((id) => ask(nodes, id, "pause")));
   addRows(load.unit, usual, await run(usual), await run(usual * GROWTH));
 }

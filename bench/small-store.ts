@@ -4,8 +4,8 @@
 // is as large as itself, so up to 240,000 increments are replayed. Larger writes, or a lower `maxHistoryBytes`, shorten
 // the replay.
 //
-// Log entries and changes outlive V8's young generation, so that grows to its limit. The old generation grows to about
-// three times the live data between two collections.
+// Log entries and changes survive collections of V8's young generation, so V8 grows that generation to its limit. The
+// old generation grows to about three times the live data between two collections.
 
 import { execFileSync } from "node:child_process";
 import { cpSync, mkdirSync, mkdtempSync, rmSync } from "node:fs";

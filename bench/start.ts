@@ -16,6 +16,7 @@ import { PROGRAM, ROOT } from "./lib/package.js";
 const ROUNDS = 40;
 /** The idle time after which V8 has returned unused memory to the system. */
 const REST_MS = 30_000;
+/** This and the next three are the goals. GET_MS and IDLE_BYTES count only what exceeds a bare Node process. */
 const GET_MS = 80;
 const FIRST_WRITE_RATIO = 2.5;
 const COLD_START_MS = 5000;

@@ -12,6 +12,7 @@ import { NO_LIMITS } from "../service/index.js";
 
 const keys = Number(process.argv[2] ?? 1_000_000);
 const ROUND = 1000;
+/** The context in which the store applies an operation: the version of the service's rules, and its limits. */
 const by = { rules: 1, limits: NO_LIMITS };
 const itemOf = (key: string): Item => ({
   key,
@@ -81,6 +82,7 @@ function benchTree(): void {
   const bytes = (heapBytes() - before) / keys;
   const read = measure(keys, (key) => tree.find(key));
   const overwrite = measure(keys, write);
+  // While a frozen view exists, as during a snapshot, a write must copy the nodes that it changes.
   const view = tree.freeze();
   const underView = measure(Math.min(keys, 20_000), write);
   const items = view.from();

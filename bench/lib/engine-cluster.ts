@@ -34,6 +34,7 @@ export class EngineCluster {
   }
 
   #count({ bytes, from, to }: NetMessage): undefined {
+    // The names of servers begin with "s". Messages of clients are not counted.
     if (!from.startsWith("s") || !to.startsWith("s")) return;
     this.traffic.messages++;
     this.traffic.bytes += bytes.length;

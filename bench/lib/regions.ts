@@ -12,7 +12,9 @@ import { grouped, percentile } from "./figures.js";
 import type { Package } from "./package.js";
 import { newValues } from "./values.js";
 
-/** The round trip between two regions is the sum of their parts: 30, 60 and 80 ms. */
+/**
+ * Each region's share of a round trip. The round trip between two regions is the sum of their shares: 30, 60 or 80 ms.
+ */
 const PART_MS = [25, 5, 55];
 const CLIENT_REGION = 1;
 const LEADERS = { near: 1, far: 3 };
@@ -73,6 +75,7 @@ async function startEtcd(folder: string, proxies: Proxies): Promise<EtcdCluster>
 async function measurePuts(clerks: readonly Clerk[], load: Load, seconds: number): Promise<Figures> {
   const { clients, valueBytes, intervalMs } = load;
   const newValue = newValues(valueBytes);
+  // The first quarter of `seconds` is added as a warm-up.
   const from = performance.now() + seconds * 250;
   const until = from + seconds * 1000;
   const waits: number[] = [];

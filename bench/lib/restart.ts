@@ -84,6 +84,8 @@ async function appendEntries(dir: string, entries: number): Promise<number> {
   const { head, rows } = storage.load();
   const term = head?.[0] ?? 0;
   const last = rows.length;
+  // The new entries set the version of the service's rules, open a session whose id is that entry's index, and then put
+  // keys.
   const session = last + 2;
   const entryAt = (index: number): Entry<WriteOp> => {
     if (index < session) return [EntryKind.rules, 1];

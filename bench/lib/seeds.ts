@@ -26,7 +26,8 @@ export async function measureSeeds(
   const start = reading();
   let warm = start;
   let end = start;
-  // Both readings are taken at the start of a seed, so that they include all that the call keeps.
+  // Both readings are taken at the start of a seed, so that they include all the memory that `simulateStore` retains
+  // from seed to seed.
   await simulateStore({ seeds: seeds + 1, servers }, (cluster) => {
     if (cluster.seed === warmUpSeeds + 1) warm = reading();
     if (cluster.seed === seeds + 1) end = reading();

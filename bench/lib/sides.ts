@@ -21,8 +21,8 @@ import { isWorkload, RECORD_PREFIX, Records, WORKLOADS, type RecordStore, type W
 
 export interface SideLoad {
   /**
-   * A "range" reads all keys. Only the Go client has it, and it lacks "watch", in which each client watches the key
-   * that it puts.
+   * The kind of load. A "range" reads all keys, and only the Go client has it. In "watch", each client watches the key
+   * that it puts, and only kvraft's client has that.
    */
   readonly mix: "get" | "range" | keyof typeof RECIPES | "watch" | "fan-out" | "lock-queue" | WorkloadName;
   /**

@@ -114,7 +114,7 @@ export class Watchers implements AsyncDisposable {
   }
 }
 
-/** The sessions of etcd's lock recipe have this TTL by default. */
+/** The TTL of a lock. It equals the default of etcd's locks, so that the two are comparable. */
 const LOCK_TTL_MS = 60_000;
 const POLL_MS = 20;
 

@@ -41,6 +41,7 @@ const RECORDS = 10_000;
 const newRecord = newValues(1000);
 const MAX_SCAN = 100;
 const FILLED_AT_ONCE = 250;
+/** The skew of the Zipfian distribution, as in YCSB. */
 const THETA = 0.99;
 
 /** Returns the sum of 1 / i^THETA for i from 1 to `count`. An integral stands in for the terms after `RECORDS`. */

@@ -32,6 +32,7 @@ KvNode.prototype.start = function (...args) {
 const clocks = Object.getPrototypeOf(realRuntime().clock) as Runtime.Clock;
 const { sleep } = clocks;
 clocks.sleep = function (...args) {
+  // A snapshot is throttled by the sleeps in `streamChunks`, so only those are skipped.
   const isSkipped = isHurried && new Error("the callers").stack?.includes("streamChunks");
   return isSkipped ? nextTurn() : sleep.apply(this, args);
 };

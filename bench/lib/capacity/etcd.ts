@@ -40,6 +40,7 @@ export async function etcd<Puts>(
     kill: async () => server?.kill(),
     put: async (puts) => Number((await promisify(execFile)(program, [url, ...argumentsOf(puts)])).stdout),
     rest: () => sleep(REST_MS),
+    // In etcd's API, the range from "\0" to "\0" means all keys.
     contents: async () => ({ keys: await count(url, "\0", "\0") }),
     async [Symbol.asyncDispose]() {
       await server?.kill();

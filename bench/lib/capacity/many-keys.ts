@@ -16,7 +16,7 @@ export interface Plan {
   readonly sample: number;
   /** The steady writer runs for this long before a snapshot is requested. */
   readonly steadyMs: number;
-  /** The pace of that snapshot. The others only prepare a measurement, and always hurry. */
+  /** Whether that snapshot is throttled as usual. The benchmark's other snapshots always run at full speed. */
   readonly steadyPace: Pace;
   /** The number of restarts whose median is reported. */
   readonly restarts: number;
@@ -50,7 +50,8 @@ export async function* measure(system: System<Puts>, plan: Plan): AsyncIterable<
   const fillBegun = performance.now();
   await put(0, bulk, true);
   yield ["bulk load", secondsSince(fillBegun)];
-  // These puts warm up. The snapshot then empties the log, so that no other falls into a sample by chance.
+  // These puts warm up. The snapshot then empties the log, so that no automatic snapshot falls into a measurement by
+  // chance.
   await put(bulk, sample);
   await system.snapshot?.("hurry");
   await system.rest();

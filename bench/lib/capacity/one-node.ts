@@ -33,6 +33,7 @@ async function measurePuts(system: System<number>, pid: number, puts: number): P
   const cpuMs = (): number => cpuMsOf([pid]) ?? NaN;
   const before = cpuMs();
   const begun = performance.now();
+  // Reading the peak of memory resets it.
   takePeakOf(pid);
   const slowestMs = await system.put(puts);
   const perSecond = (puts * 1000) / (performance.now() - begun);

@@ -5,7 +5,7 @@ import { randomBytes } from "node:crypto";
 import type { Clerk } from "../../../kvraft/index.js";
 import { keyOf } from "../stress/steady-load.js";
 
-/** This many puts are in flight, unless they would exceed the bytes. */
+/** This many puts are in flight, unless their values would exceed IN_FLIGHT_BYTES. */
 const MAX_CALLERS = 256;
 const IN_FLIGHT_BYTES = 16 << 20;
 /** This prime scatters the puts, and reaches each key once before it repeats one. */

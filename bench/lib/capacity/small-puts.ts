@@ -4,7 +4,7 @@ import type { Clerk } from "../../../kvraft/index.js";
 
 /** This many single puts are in flight. */
 export const CALLERS = 256;
-/** etcd allows no more by default. */
+/** This is etcd's default limit on the operations of a transaction. */
 const PUTS_PER_TRANSACTION = 128;
 const TRANSACTIONS_IN_FLIGHT = 8;
 const VALUE_BYTES = 100;

@@ -14,6 +14,7 @@ const FOUNDERS = [1, 2, 3];
 const JOINER = 4;
 const BYTES_PER_SECOND = 2e6;
 const POLL_MS = 200;
+/** The goal for a node's peak of memory, as a multiple of its memory at rest. */
 export const MAX_PEAK = 1.25;
 
 const argumentsOf: ArgumentsOf = (id, nodes) => {

@@ -65,7 +65,10 @@ async function openKvraft(dataDir: string, module: string): Promise<Embedded> {
   };
 }
 
-/** The second argument is the path of a package that this repository does not depend on. */
+/**
+ * Opens each kind of store in a directory. The second argument is the path of a package that this repository does not
+ * depend on.
+ */
 export const OPEN = {
   kvraft: (dataDir: string): Promise<Embedded> => openKvraft(dataDir, KVRAFT),
 

@@ -13,7 +13,7 @@ export interface Load {
   /** The load lasts for this long, and for at least `minCalls` calls. */
   readonly ms: number;
   readonly minCalls?: number;
-  /** The silence before the load. */
+  /** How long the process stays idle before the load. */
   readonly pauseMs?: number;
 }
 

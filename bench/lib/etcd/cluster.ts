@@ -105,7 +105,10 @@ interface Servers {
 
 /** Three processes that serve etcd's API on loopback, and the Go program that generates their load. */
 export class EtcdCluster {
-  /** It owns the directory. If etcd is measured, none of its own nodes is started. */
+  /**
+   * The launcher of kvraft's nodes. If etcd is measured, it starts no node, and only provides the directory and the
+   * addresses.
+   */
   readonly #cluster: LocalCluster;
   /** The clients' certificate, if the cluster uses TLS. */
   readonly #tls: TlsFiles | undefined;
@@ -184,6 +187,7 @@ export class EtcdCluster {
     const cpuMs = (): number[] =>
       [this.#load, ...this.#servers.running].map(({ pid }) => cpuMsOf([pid as number]) ?? NaN);
     this.#load.stdin.write(`${JSON.stringify(load)}\n`);
+    // The program prints three lines: when the measured load begins, when it has ended, and then its figures.
     await this.#nextLine();
     const before = cpuMs();
     await this.#nextLine();

@@ -48,6 +48,7 @@ class Node extends Machine {
     process.serve(this.#charged(server.raft.service), this.#charged(server.service));
   }
 
+  /** Wraps a service so that each request costs the machine REQUEST_MS of CPU time. */
   #charged({ name, handlers }: Service): Service {
     const charged = Array.from(handlers, ([method, handler]) => {
       const handle = (args: unknown): unknown => {

@@ -11,6 +11,7 @@ const VALUE_BYTES = 1000;
 const PUTS_PER_SECOND = 1000;
 /** The link to the distant node has a round trip of 50 ms. */
 const FAR = { delayMs: 25, bytesPerSecond: 12.5e6 };
+/** The id of the node that starts late, behind the slow link. */
 const LATE = 3;
 const POLL_MS = 200;
 

@@ -12,6 +12,7 @@ const LIGHT_CLIENTS = 8;
 const LIGHT: Omit<SteadyPlan, "seconds"> = { putsPerSecond: 200, keys: 100, valueBytes: 256 };
 /** The time that the heavy client gets to write its keys before the measurement starts. */
 const WARM_UP_MS = 3000;
+/** The goal: a heavy client raises the light clients' p99 latency by at most this factor. */
 const MOST = 5;
 
 /**

@@ -59,6 +59,7 @@ export async function runSteadyLoad(
   const begun = performance.now();
   const put = async (i: number): Promise<void> => {
     const due = begun + (i * 1000) / putsPerSecond;
+    // The large prime scatters the puts over the keys.
     await (clerks[i % clerks.length] as Clerk).put(keyOf((i * 7_368_787) % keys), value, { timeoutMs: 30_000 });
     waits.push(performance.now() - due);
   };

@@ -14,6 +14,7 @@ const PREFIXES = 100;
 const CLIENTS = 10;
 const CHANGES_PER_SECOND = 1000;
 const IDLE_CHANGES_PER_SECOND = 20;
+/** The goal for the p99 latency that the load adds to that of an idle cluster. */
 const MOST_MS = 20;
 const TICK_MS = 2;
 

@@ -51,7 +51,7 @@ suite2A.test("multiple elections (2A)", async (lab) => {
   const cluster = new RaftCluster(lab, { servers });
   await cluster.checkOneLeader();
   for (let round = 1; round < 10; round++) {
-    // Three at most, so the other four still make a quorum; the old leader may be among either.
+    // At most three servers are cut off, so the other four still make a quorum. The old leader may be in either group.
     const cut = [1, 2, 3].map(() => lab.random.int(0, servers - 1));
     for (const i of cut) cluster.disconnect(i);
     await cluster.checkOneLeader();

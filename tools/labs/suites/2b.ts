@@ -45,8 +45,9 @@ suite2B.test("RPC byte count (2B)", async (lab) => {
     sent += command.length;
   }
   const used = cluster.net.getTotalBytes() - before;
-  // Each command goes to each follower about once: 2 x 50,000 bytes and our framing. The labs grant a third copy and
-  // 50,000 bytes more. That bound is one on the commands themselves, whatever the encoding: it holds for ours as it is.
+  // Each command goes to each follower about once: 2 x 50,000 bytes and our framing. MIT's test allows a third copy and
+  // 50,000 bytes more. That limit depends on the size of the commands and not on their encoding, so it applies here
+  // unchanged.
   const limit = servers * sent + 50_000;
   if (used > limit) throw new LabError(`too many RPC bytes: used ${used}, expected at most ${limit}`, "thrifty");
 });
@@ -205,7 +206,7 @@ suite2B.test("leader backs up quickly over incorrect follower logs (2B)", async 
   proposeFifty(leader2);
   await lab.sleep(ELECTION_MS / 2);
 
-  // The third of the three must bring the first pair, with their long wrong logs, to its own.
+  // Only `other` can now be elected. It must replace the long, conflicting logs of the first pair with its own.
   for (const i of cluster.all) cluster.disconnect(i);
   for (const i of [...pair, other]) cluster.connect(i);
   await agreeFifty();
@@ -254,6 +255,7 @@ suite2B.test("RPC counts aren't too high (2B)", async (lab) => {
     if (attempt > 0) await lab.sleep(PAUSE_BEFORE_RETRY_MS);
     const used = await rpcsOfAgreement(lab, cluster);
     if (used === null) continue;
+    // The limit is that of MIT's test.
     const limit = (COUNTED + 1 + 3) * 3;
     if (used > limit)
       throw new LabError(`${used} RPCs for ${COUNTED + 2} entries, expected at most ${limit}`, "thrifty");

@@ -95,7 +95,10 @@ suite2C.test("extra: a voter restarts between two candidates (2C)", (lab) => two
 // The steps depend on Raft's election rule. For Paxos, test/paxos/stories.test.ts covers the same situation.
 suite2C.test("extra: Figure 8, directed (2C)", figure8, { isRaftOnly: true });
 
-/** Mostly too short a time for anything to commit, sometimes long enough for an election. */
+/**
+ * Sleeps between two rounds. The pause is mostly too short for anything to commit, and sometimes long enough for an
+ * election.
+ */
 async function pauseOfFigure8(lab: Lab): Promise<void> {
   await lab.sleep(chance(lab.random, 0.1) ? lab.random.int(0, ELECTION_MS / 2 - 1) : lab.random.int(0, 12));
 }
@@ -158,7 +161,7 @@ suite2C.test("Figure 8 (unreliable) (2C)", async (lab) => {
     up++;
   }
   for (const i of cluster.all) if (!cluster.isConnected(i)) cluster.connect(i);
-  // Within the 10 s of one(), although the network still loses and reorders.
+  // The servers must agree within one()'s limit of 10 s, although the network still loses and reorders messages.
   await cluster.one(command(), servers, true);
 });
 
@@ -206,7 +209,7 @@ async function churn(lab: Lab, unreliable: boolean): Promise<void> {
       const i = anyServer();
       if (cluster.isRunning(i)) cluster.crash1(i);
     }
-    // Within an election timeout or so, so that the cluster has no quiet time.
+    // The next fault comes within about an election timeout, so that the cluster has no quiet time.
     await lab.sleep((ELECTION_MS * 7) / 10);
   }
 

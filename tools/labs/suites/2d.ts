@@ -13,7 +13,10 @@ suite2D.tests.push(...RULE_TESTS["2D"]);
 const SERVERS = 3;
 const ROUNDS = 30;
 
-/** From half an interval to one and a half, so that a snapshot falls on any place of a batch. */
+/**
+ * Returns a number of commands from a half to one and a half snapshot intervals, so that a snapshot can fall anywhere
+ * in a batch.
+ */
 function batchSize(lab: Lab): number {
   return SNAPSHOT_INTERVAL / 2 + lab.random.int(0, SNAPSHOT_INTERVAL - 1);
 }
@@ -96,7 +99,7 @@ suite2D.test("snapshot initialization after crash (2D)", async (lab) => {
   await agree();
   for (let left = SNAPSHOT_INTERVAL + 1; left > 0; left--) await agree();
   restartAll(cluster);
-  // One entry, so that something is persisted again: the snapshot of before must survive it.
+  // One more entry makes the servers persist their state again. That must not erase the earlier snapshot.
   await agree();
   restartAll(cluster);
   await agree();

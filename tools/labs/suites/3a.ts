@@ -21,6 +21,7 @@ sessionRules(suite3A);
 
 genericTest(suite3A, APPENDS, { clients: 1, servers: 5 });
 
+// The -1 is maxRaftState, and turns snapshots off.
 speedTest(suite3A, APPENDS, "ops complete fast enough", -1);
 
 genericTest(suite3A, APPENDS, { clients: 5, servers: 5 });

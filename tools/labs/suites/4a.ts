@@ -32,8 +32,8 @@ async function inParallel(
 }
 
 /**
- * Checks that a change leaves the groups `gids` balanced, and moves no shard between groups that stay. Returns the
- * moves.
+ * Checks that a change leaves the groups `gids` balanced, and moves no shard between groups that stay. Returns how many
+ * shards moved.
  */
 async function checkChange(
   clerk: CtrlerClerk,
@@ -200,6 +200,7 @@ suite4A.test("extra: each change makes one configuration, unreliable (4A)", asyn
     const { number } = await clerk.query();
     check(number === changes, `${changes} changes have made ${number} configurations`, "exactlyOnce");
   }
-  // Each query is compared with the earlier one of that number.
+  // The tester's clerk fails the test if a configuration differs from the one that an earlier query returned for that
+  // number.
   for (let number = 0; number <= moves; number++) await clerk.query(number);
 });

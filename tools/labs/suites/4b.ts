@@ -94,7 +94,8 @@ test("rejection", { maxRaftState: -1 }, async (lab, cluster) => {
   await cluster.putAll(20);
   await cluster.readAll();
   await cluster.untilMoved();
-  // The second service believes that group 0 owns every shard. It has groups of its own, so it leaves ours alone.
+  // A second configuration service believes that group 0 owns every shard. It has groups of its own, so it leaves ours
+  // alone.
   const other = await ShardKVCluster.start(lab, { maxRaftState: -1 });
   await other.join(0);
   await other.untilMoved();
@@ -277,8 +278,8 @@ test("unreliable 3", UNRELIABLE, async (lab, cluster) => {
   for (const key of cluster.values.keys()) await cluster.clerk.get(key);
 });
 
-// A maxRaftState of 1 asks for a snapshot after every entry. No Raft state fits into eight times that, so the sum is
-// checked.
+// A maxRaftState of 1 asks for a snapshot after every entry. The usual limit of eight times maxRaftState cannot be met,
+// so this test checks the total size of all servers' state instead.
 suite4B.test("shard deletion, challenge 1 (4B)", async (lab) => {
   const cluster = await ShardKVCluster.start(lab, { maxRaftState: 1 });
   const readSomeAfter = async (ms: number): Promise<void> => {

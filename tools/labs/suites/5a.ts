@@ -47,7 +47,8 @@ suite5A.test("delete (5A)", async (lab) => {
   const maxRaftState = 10_000;
   const valueLength = 1000;
   const cluster = await ShardCluster.start(lab, { maxRaftState });
-  // Refused puts fill the log and leave the data alone. The course relies on gets, which need not go through the log.
+  // This forces a new snapshot with puts at a wrong version, which fill the log and leave the data alone. The course
+  // relies on gets, which need not go through the log.
   const freshSnapshotSize = async (group: string): Promise<number> => {
     const { shards } = await cluster.admin.query();
     const key = KEYS.find((each) => shards[shardOfKey(each)] === group) as string;

@@ -67,7 +67,8 @@ suite5B.test("controller dies after each request, directed (5B)", async (lab) =>
     const doomed = cluster.makeController();
     let requests = 0;
     doomed.client.listeners.push(({ group, server }) => {
-      // The search for a leader takes a varying number of requests, which would shift the count past a step.
+      // The search for a leader takes a varying number of requests, so requests to followers are not counted. Otherwise
+      // the deaths could skip a step of the move.
       const isFutile = group !== CONFIG_STORE && !cluster.groups.cluster(group).node(server).raft.getState().isLeader;
       if (!isFutile && ++requests === allowed) doomed.client.kill();
     });

@@ -93,7 +93,7 @@ export function versionedRules(suite: Suite, start: (lab: Lab) => (link?: ClerkL
   });
 
   rule("a put that is refused at once returns ErrVersion", async (scene) => {
-    // The doubt about an earlier put must not carry over.
+    // An earlier put had to be resent. That must not make the clerk report ErrMaybe for the next put.
     await putDuring(scene, "loseReply", () => Promise.resolve());
     await scene.clerk.get("k");
     await scene.clerk.expectPut("k", "too old", 1, "ErrVersion");
@@ -178,7 +178,7 @@ export async function plainCalls(lab: Lab): Promise<void> {
   await expect("a", "4", "put replaces the value");
 }
 
-/** Adds the rules of 3A. */
+/** Adds the rules of 3A. The -1 in each is maxRaftState, and turns snapshots off. */
 export function sessionRules(suite: Suite): void {
   storeRule(suite, "two clerks are not taken for each other", -1, async ({ lab, cluster, expect }) => {
     for (const text of ["b", "c"]) await returned(lab, "append(k)", cluster.makeClerk().append("k", text));

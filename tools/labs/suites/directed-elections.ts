@@ -9,8 +9,8 @@ import { DirectedCluster } from "./directed.js";
 const SETTLE_MS = 250;
 
 /**
- * The official test only warns if terms change without a failure, and tolerates a deposed leader that still claims to
- * lead.
+ * Checks that a leader stays without failures, and that a deposed one learns the new term. The official test only warns
+ * if terms change without a failure, and tolerates a deposed leader that still claims to lead.
  */
 export async function stableLeader(lab: Lab): Promise<void> {
   const cluster = new RaftCluster(lab, { servers: 3 });
@@ -35,7 +35,10 @@ export async function stableLeader(lab: Lab): Promise<void> {
   throw new LabError(`S${old} has not learned of term ${term}, 8 s after it was reconnected`, "sharesTerm");
 }
 
-/** The official tests never leave a large minority without a leader, and have no cluster of even size. */
+/**
+ * Checks that a bare majority elects a leader, and that one server fewer does not. The official tests never leave a
+ * large minority without a leader, and have no cluster of even size.
+ */
 export async function bareMajority(lab: Lab): Promise<void> {
   for (const servers of [4, 7]) {
     const cluster = new RaftCluster(lab, { servers });
@@ -55,7 +58,8 @@ export async function bareMajority(lab: Lab): Promise<void> {
 
 /** Two candidates of one term cannot reach each other, and ask the third server one after the other. */
 export async function twoCandidates(lab: Lab, voterFate: "stays up" | "restarts"): Promise<void> {
-  // Server 0 gets the first vote in the last round, because only that round catches `!votedFor`.
+  // Server 0 gets the first vote in the last round, because only that round catches a solution that tests `!votedFor`,
+  // and so takes a vote for server 0 for no vote.
   for (const first of [1, 2, 0]) {
     const second = (first + 1) % 3;
     const voter = (first + 2) % 3;

@@ -16,6 +16,7 @@ export async function outdatedCandidate(lab: Lab): Promise<void> {
   const index = await cluster.one(102, 2, true);
   const leader = await cluster.checkOneLeader();
   const term = directed.term(leader);
+  // The third server, since the numbers 0, 1 and 2 add up to 3.
   const voter = 3 - old - leader;
 
   interceptor.pause(voter);
@@ -77,7 +78,7 @@ export async function lateReplies(lab: Lab): Promise<void> {
   const { cluster, interceptor } = new DirectedCluster(lab);
   await cluster.one(101, 3, true);
   const leader = await cluster.checkOneLeader();
-  // If messages are one-way, a follower's reply is a request of its own.
+  // A solution may use one-way messages, in which a follower's reply is a request of its own. Those are held too.
   interceptor.route = (from) => (from === leader ? "holdReply" : "holdRequest");
   cluster.start(leader, 102);
   await lab.sleep(ELECTION_MS / 8);

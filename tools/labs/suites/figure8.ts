@@ -4,12 +4,15 @@ import { PERSIST_LOG, undecided } from "../reports/causes.js";
 import { type Lab, LabError } from "../lab.js";
 import { RaftCluster } from "../raft-cluster.js";
 
-/** The entry of term 2 in the figure, the one of S5 in term 3, and those of the later leaders. */
+/**
+ * The commands of the figure's entries: OLD is that of term 2, RIVAL that of S5 in term 3, and NEW that of a later
+ * leader.
+ */
 const OLD = 2;
 const RIVAL = 3;
 const NEW = 4;
 
-/** Servers by their part in figure 8 of the paper; which number plays which part, the elections decide. */
+/** The servers by their names in Figure 8 of the paper. The elections decide which server plays which part. */
 interface Cast {
   readonly cluster: RaftCluster;
   /** Leads in (a) and in (c); S1 and S2 may have changed places in between, for they hold the same log. */

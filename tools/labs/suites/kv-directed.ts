@@ -71,7 +71,7 @@ export function onePartitionTest<C extends Reader>(
     cluster.connectAll();
     cluster.connectClerks();
     await lab.sleep(ELECTION_MS);
-    // The course's check of the get cannot fail, so it misses a get that never returns. This one waits for both.
+    // MIT's version of this test misses a get that never returns. This version waits for both the put and the get.
     for (let waited = 0; waited < timeoutMs && pending.some(({ done }) => !done); waited += 100) await lab.sleep(100);
     for (const { name, done } of pending)
       if (!done) throw new LabError(`the ${name} did not complete after the heal`, "answers");

@@ -102,7 +102,7 @@ export function faultTests<C extends Reader>(suite: Suite, workload: Workload<C>
 
 /** Adds the six generic tests with snapshots. */
 export function snapshotFaultTests<C extends Reader>(suite: Suite, workload: Workload<C>, maxRaftState: number): void {
-  // The labs' one client comes to about 400 operations a second in this test.
+  // In MIT's tester, the one client of this test makes about 400 operations a second. The short `thinkMs` matches that.
   genericTest(suite, workload, { clients: 1, servers: 5, crash: true, maxRaftState, thinkMs: 5 });
   genericTest(suite, workload, { clients: 20, servers: 5, crash: true, maxRaftState });
   genericTest(suite, workload, { clients: 5, servers: 5, unreliable: true, maxRaftState });

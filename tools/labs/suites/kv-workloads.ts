@@ -24,7 +24,7 @@ export interface GenericTest {
   partitions?: boolean;
   maxRaftState?: number;
   randomKeys?: boolean;
-  /** See THINK_MS. */
+  /** The longest pause of a client between two operations. THINK_MS explains the default. */
   thinkMs?: number;
 }
 
@@ -56,7 +56,7 @@ export interface Workload<C extends Reader> {
 }
 
 /**
- * The labs' clients never pause; what holds them back is the time that the servers and the test itself compute. In
+ * The clients of MIT's tester never pause. Only the CPU time of the servers and the test slows them down. In
  * virtual time computing takes none, and on a reliable network neither does a call. So each client thinks for a random
  * time up to this after each operation, such that a test makes about as many operations as the labs' figures say, or
  * more: one client about a hundred a second, several about as many in all.

@@ -18,6 +18,7 @@ versionedRules(suiteKv, (lab) => {
 });
 
 genericTest(suiteKv, VERSIONED_PUTS, { clients: 1, servers: 5 });
+// The -1 is maxRaftState, and turns snapshots off.
 speedTest(suiteKv, VERSIONED_PUTS, "ops complete fast enough", -1);
 genericTest(suiteKv, VERSIONED_PUTS, { clients: 5, servers: 5 });
 genericTest(suiteKv, VERSIONED_PUTS, { clients: 5, servers: 5, unreliable: true });

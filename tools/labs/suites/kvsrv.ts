@@ -43,8 +43,9 @@ suiteKvsrv.test("many clients racing to put values to the same key (kvsrv)", asy
   await race.checkCount(history.record(cluster.makeClerk()), true);
 });
 
-// The course allows the heap to grow by 200 bytes for each of 100,000 clients. The encoded state has no noise, so far
-// fewer clients suffice. Its limit must be tighter too, because a client's session encodes in about ten bytes.
+// The course allows the heap to grow by 200 bytes for each of 100,000 clients. This test measures the encoded state
+// instead, whose size is exact, so far fewer clients suffice. The limit must be tighter too, because a client's session
+// encodes in about ten bytes.
 suiteKvsrv.test("memory use with many put clients (kvsrv)", async (lab) => {
   const clients = 2000;
   const maxBytesPerClient = 1;

@@ -12,8 +12,8 @@ export const suiteLock = new Suite("lock");
 const RUN_MS = 2000;
 const HOLD_MS = 10;
 /**
- * A handover on the unreliable network takes about 100 ms. After the course's 10 ms, a stolen lock would rarely still
- * be held.
+ * A handover on the unreliable network takes about 100 ms. If a client held the lock for only 10 ms, as in MIT's test,
+ * a wrong second holder would rarely overlap with it.
  */
 const LONG_HOLD_MS = 300;
 /** A test fails if a lock that no client holds is not acquired within this time. */
@@ -27,7 +27,9 @@ class WatchedLock {
   readonly #lab: Lab;
   readonly #name: string;
   #holder: number | null = null;
-  /** The latest put that returned ErrMaybe since the lock was last acquired. */
+  /**
+   * A sentence for error messages about the latest put that returned ErrMaybe since the lock was last acquired, or "".
+   */
   #doubt = "";
 
   constructor(lab: Lab, name: string) {

@@ -50,6 +50,7 @@ suiteRsm.test("basic submit (rsm)", async (lab) => {
 suiteRsm.test("concurrent submit (rsm)", async (lab) => {
   const count = 50;
   const cluster = new RsmCluster(lab);
+  // "null" only reads the counter. Here it waits for a leader.
   await cluster.submit("null");
   const results = await Promise.all(Array.from({ length: count }, () => lab.spawn(() => cluster.submit("inc"))));
   for (let counter = 1; counter <= count; counter++) {
@@ -74,6 +75,7 @@ suiteRsm.test("leader partition (rsm)", async (lab) => {
   const cluster = new RsmCluster(lab);
   await countTo(cluster, 1);
   const { leader, others } = await isolateLeader(cluster);
+  // The counter fails the test if it ever executes a "dec".
   const submits = cluster.submitMany(leader, "dec", 100);
   const increment = lab.spawn(() => cluster.increment(2, others));
   await lab.sleep(1000);
