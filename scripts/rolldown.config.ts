@@ -186,7 +186,7 @@ const forNode = {
  * them, a program would load dozens of small chunks, at a millisecond each.
  */
 const LAYERS: Readonly<Record<string, RegExp>> = {
-  base: /^(runtime\/(settings|gc-pacing)|transport\/logger|server\/config\/typed-files)\.js/,
+  base: /^(runtime\/(options\/settings|memory\/gc-pacing)|transport\/logger|server\/config\/typed-files)\.js/,
   engine: /^(runtime|labrpc|consensus|raft|paxos|service|kvraft|shards)\/(?!index\.js)|^storage\/persister\.js/,
   client: /^server\/connect\.js/,
   node: /^server\/(node|open-store)\.js/,
