@@ -2,7 +2,7 @@
 // (takes a copy-on-write view of it), and encodes the file as fast as the client reads. A frozen store pins the values
 // that later writes replace, so the number of streams and their idle time are bounded.
 //
-// Each stream reserves 24 bytes per key, 96 per lease and 192 per change.
+// Each stream reserves the heap that `heapToWrite` estimates for it.
 
 import { timeOfDay, withDeadline } from "../runtime/index.js";
 import { whenConfirmed } from "./confirmed-calls.js";
