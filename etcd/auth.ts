@@ -3,8 +3,8 @@
 // With TLS, every caller needs a certificate. Without a secret, that certificate identifies it. With a secret, the
 // caller must also log in, and gets a token for its calls: as "root" with the node secret, under its own name with a
 // user's secret, or as "default" with the client secret, in which case a certificate that names a user takes
-// precedence. The settings can make either of the two enough (see `AuthHost`). A token then takes precedence over the
-// certificate.
+// precedence. The settings can make a certificate or a login enough on its own (see `AuthHost`). A token then takes
+// precedence over the certificate.
 //
 // The node's replica of the users may be stale until it is *confirmed* (confirmation.ts). Meanwhile the node accepts a
 // caller whom the last confirmed users allow, and waits before it refuses a caller.

@@ -239,7 +239,8 @@ export class Connection implements DialOwner {
       // storm.
       const hasLasted = wasReady && this.#clock.now() - this.#readyAtMs >= this.#target.limits.backoffMaxMs;
       if (hasLasted) this.#backoff.reset();
-      // A node redials its peer at once, because a refusal tells it that the peer has died. Clients may be thousands.
+      // A node redials its peer at once, because ECONNREFUSED tells it that the peer has died. Clients keep their
+      // backoff, because thousands of them may reconnect together.
       const delayMs = hasLasted && this.#isEager && this.#target.role === "peer" ? 0 : this.#backoff.next();
       this.status = "waiting";
       this.#backoffTimer = this.#clock.setTimeout(() => this.#afterBackoff(), delayMs);

@@ -51,7 +51,8 @@ export interface ListenOptions extends EndpointOptions {
   /** @internal Called when the last connection from a peer has closed. */
   onPeerGone?: (nodeId: string) => void;
   /**
-   * @internal Called for each client that has authenticated with this node. A forwarded one has done so with another.
+   * @internal Called for each client that has authenticated with this node. It is not called for a client whose calls
+   * another node forwards.
    */
   onLogin?: ((caller: Caller) => void) | undefined;
   /** The cluster's users. By default, all clients are the same user. */

@@ -13,8 +13,8 @@ export const CALL_OPTIONS: readonly string[] = ["signal", "timeoutMs"];
 const words = (text: string): string[] => text.split(" ");
 
 /**
- * Options of some of kvraft's calls. In another call they are no typing errors, however close they are to one of its
- * options.
+ * The names that are real options of some call. If another call gets one of them, it is not treated as a misspelling,
+ * even if it resembles one of that call's options.
  */
 const KVRAFT_OPTIONS = words(
   "signal timeoutMs ttlMs lease onRevision limit after before keysOnly at from progress offsetMs skipMissed onError " +
@@ -23,8 +23,8 @@ const KVRAFT_OPTIONS = words(
 );
 
 /**
- * These options begin with a name that means something else, as `endAtReturn` begins with `end`, and `exact` with `EX`.
- * So a short name is never taken for an abbreviation of one of them.
+ * An unknown name that is the start of an option normally counts as its abbreviation. These options are exempt, because
+ * their starts mean something else: `end` is no short form of `endAtReturn`, nor is Redis's `EX` one of `exact`.
  */
 const NEVER_ABBREVIATED = words("minRenewalMs endAtReturn exact");
 
@@ -131,7 +131,7 @@ const NEVER_IGNORED: readonly (readonly [options: string, calls: readonly string
   ["secret secretFile tls", "all"],
 ];
 
-/** Maps each name that means something to kvraft, in lower case, to the options that may be meant. */
+/** Maps each name that means something to kvraft to the options that may be meant. `plain` normalizes the spelling. */
 const MEANINGS = new Map<string, readonly string[]>([
   ...KVRAFT_OPTIONS.map((name) => [plain(name), []] as const),
   ...FOREIGN_OPTIONS.flatMap(([names, meant]) => words(names).map((name) => [plain(name), words(meant)] as const)),
@@ -164,14 +164,16 @@ export function checkOptions(call: string, options: unknown, known: readonly str
   }
   for (const name in options as object) {
     if (!known.includes(name) && (options as Record<string, unknown>)[name] !== undefined) {
+      // Only an object that was spread from a simulated process has `serve`.
       if (!("serve" in (options as object) && OF_A_PROCESS.includes(name))) reportUnknown(call, name, known);
     }
   }
 }
 
 /**
- * The strict form of `checkOptions`, for settings: it refuses every unknown name. A call that takes some options apart
- * and validates the rest as settings runs this first, so that the error can suggest any of its names.
+ * The strict form of `checkOptions`: it refuses every unknown name. It is for settings, which configure a node or a
+ * store rather than one call. A function that checks its settings in several parts runs this first, so that the error
+ * can suggest a name from any part.
  */
 export function checkSettingNames(call: string, options: unknown, known: readonly string[]): void {
   if (options === undefined) return;
@@ -213,6 +215,7 @@ function listOptions(known: readonly string[]): string {
 function reportUnknown(call: string, name: string, known: readonly string[]): void {
   if (warned.get(call)?.has(name)) return;
   const hint = hintFor(call, name, known);
+  // Throw only if the name would also be refused without the added options, so that older programs keep working.
   const released = known.filter((option) => !ADDED_OPTIONS[call]?.includes(option));
   if (hintFor(call, name, released) !== undefined)
     throw new InvalidArgumentError(`${call} has no option ${name}; ${hint}`, name);
@@ -247,11 +250,11 @@ function suggest(call: string, name: string, meant: string, known: readonly stri
     return isDuration && isInSeconds ? `use ${meant}, which is in milliseconds, not seconds` : rename;
   }
   const isSynonym = words(SYNONYMS[meant] ?? "").some((synonym) => plain(synonym) === plain(name));
+  // `from` has three meanings: a key in a range, a revision in a watch, and a backup in the calls of `shards`.
   const isBound = known.includes("before") && ["from", "after", "before"].includes(meant);
-  // Outside ranges and watches, `from` names a backup.
   if (meant === "from" && !isBound && call.startsWith("shards.")) return listOptions(known);
   if (!isBound) return isSynonym ? rename : `use ${meant}, which is ${DEFINITIONS[meant]}`;
-  // The synonyms of `from` are revisions, as in a watch.
+  // In a range, a synonym of `from` such as `startRevision` is wrong, because it names a revision.
   if (isSynonym && meant !== "from") return rename;
   const order = known.includes("reverse") ? "; with reverse, it begins at its greatest key" : "";
   return `its bounds are keys: a range begins with from (inclusive) or after (exclusive), and ends with before (exclusive)${order}`;

@@ -19,13 +19,15 @@ import { isSlowAdminCall } from "../protocol/admin.js";
 
 export type LinkOptions = Omit<ConnectOptions, "host" | "port" | "as" | "expectNodeId" | "onChange">;
 
-/** A link reconnects once this many calls have got no reply over this time, with no longer gap between two of them. */
+/** A link reconnects after a series of at least this many calls without a reply. */
 const REDIAL_FAILURES = 5;
+/** The series must last this long. A pause of more than this time starts a new series. */
 const REDIAL_MS = 2000;
 
 /** A client's connections to one address. */
 export class Link {
   readonly address: SeedAddress;
+  /** The RPC endpoint. It keeps a main connection, and further ones for large messages. */
   readonly end: NodeEnd;
   readonly openedAtMs: number;
   /**
@@ -42,12 +44,14 @@ export class Link {
   /** The members as the node has last listed them on this connection. */
   list: Membership | null = null;
   /**
-   * Whether this address was once listed as a member's, and no longer is. The client ignores a restored cluster at it.
+   * Whether the _address_ has left the list of members. A client normally follows its cluster to a copy that was
+   * restored from a backup, but not to one that appears at a retired address.
    */
   isRetired = false;
-  /** Whether the members have changed, and the node behind the address is not among them. */
+  /** Whether the _node_ that answers at the address has left the list of members, judged by its id. */
   isRemoved = false;
   readonly #clock: Clock;
+  /** For each node id, an endpoint whose calls name that node as their target; see `call`. */
   readonly #addressed = new Map<number, ClientEnd>();
   #failures = { count: 0, firstAtMs: 0, lastAtMs: -Infinity };
 
@@ -96,8 +100,9 @@ export class Link {
   }
 
   /**
-   * The node's instance id, which changes with each restore from a backup, or undefined if the node has no data yet. An
-   * empty node of release 0.2.0 never says when it has begun a cluster.
+   * The node's instance id, which changes with each restore from a backup, or undefined if the node has no data yet. It
+   * comes from the handshake. If the node was still empty then, it comes from the node's later list of members, which
+   * release 0.2.0 sends without it.
    */
   get instanceId(): InstanceId | undefined {
     if (this.list === null || this.end.instanceId !== undefined) return this.end.instanceId;
@@ -105,12 +110,18 @@ export class Link {
     return instanceId === ANY_INSTANCE ? undefined : instanceId;
   }
 
-  /** False if the node knows no leader, or if its release does not say. */
+  /**
+   * Whether the node's last list of members reported a leader; older releases report none. Before the first list, any
+   * node that forwards counts as having one.
+   */
   get mayHaveLeader(): boolean {
     return this.list === null ? this.canForward : this.list.cluster?.hasLeader === true;
   }
 
-  /** Whether the node lists the members and forwards requests. A node of release 0.1.0 does neither. */
+  /**
+   * Whether the node lists the members and forwards requests. A node of release 0.1.0 does neither, and is recognized
+   * by the missing `bootId` in its handshake.
+   */
   get canForward(): boolean {
     return this.end.bootId !== "";
   }
@@ -146,7 +157,10 @@ export class Link {
   }
 }
 
-/** A node of release 0.1.0 behind a load balancer takes the target for a group. That counts as no reply. */
+/**
+ * A node of release 0.1.0 behind a load balancer mistakes a call's target for the name of a consensus group, and fails
+ * the call. That counts as no reply.
+ */
 function ignoreOldNode(error: unknown): null {
   if (error instanceof RemoteError && error.message.startsWith(`no group "${ADDRESS_MARK}`)) return null;
   throw error;

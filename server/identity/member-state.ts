@@ -2,23 +2,34 @@
 // the only way to another one. Both are pure. `Identity` holds the state and persists it; ../membership/README.md has
 // the tables.
 //
-// A founder is one of the nodes that began the cluster, and an incarnation is the random id of a data directory. For
+// A founder is one of the nodes that began the cluster, and an incarnation is the random id of a data directory. A
+// generation counts the changes of the cluster's members. A group is one of the consensus groups that a node runs. For
 // example, a node of a new cluster goes from `founding` to `founder`. A node that is added later goes from `waiting`
 // through `catching-up` to `member`.
 
 type Phase =
+  /**
+   * A `founding` node asks the other founders whether it has lost data, and becomes a `founder` if not. A `waiting`
+   * node waits for the operator to add it. A `rejoining` node has lost its data, and itself asks to be added again.
+   */
   | { readonly name: "founding" | "waiting" | "rejoining" | "founder" }
+  /** A founder that has lost its data. The other founders may accept it again without a change of members. */
   | { readonly name: "replacing"; readonly wasRefused: boolean }
-  /** `by` is the id of the peer that has refused this node. */
+  /** The peer `by` has refused this node: it knows another incarnation (`data-lost`), or no such id (`outsider`). */
   | { readonly name: "data-lost" | "outsider"; readonly by: number }
-  /** `addedAt` is the generation of the members that added this node. It is null for a founder. */
+  /** The node was added in generation `addedAt`, and is `catching-up` until it has its role in every group. */
   | { readonly name: "catching-up" | "member"; readonly addedAt: number }
+  /**
+   * The node has served, but the cluster has `removed` it, or knows another incarnation (`displaced`). `addedAt` is
+   * null for a founder.
+   */
   | { readonly name: "removed" | "displaced"; readonly addedAt: number | null };
 
 export type MemberState = Phase & {
   /**
-   * The groups that this founder had when it was sealed, that is, when it promised to begin no other group with the
-   * founders. The seal holds in all later states; see ../membership/group-starts.ts.
+   * The groups that this founder had when it was sealed, which happens before the first change of members. A sealed
+   * node has promised to create no further group with the founders as its members. The seal holds in all later states;
+   * see ../membership/group-starts.ts.
    */
   readonly firstGroups: readonly string[] | null;
 };
@@ -40,16 +51,16 @@ export interface StoredState {
   readonly admitted: boolean;
   /** Set from the creation of the directory until its first admission. */
   readonly blank?: boolean;
-  /** The id of the peer that refused this node's admission. */
+  /** The id of the peer that refused this node's admission. The state calls it `by`. */
   readonly witness?: number;
   /**
    * Whether the refusal came because the peer's cluster has no node with this id. Otherwise the peer knew another
    * incarnation.
    */
   readonly outsider?: boolean;
-  /** The generation of the members that added this node. A node that took part in bootstrapping has none. */
+  /** The generation in which this node was added. The state calls it `addedAt`. A founder has none. */
   readonly joinedAt?: number;
-  /** The groups that this founder had when the members were first about to change. */
+  /** See `MemberState.firstGroups`. */
   readonly firstGroups?: readonly string[];
 }
 
@@ -116,8 +127,8 @@ function endOf(state: MemberState, { type }: MemberEvent): Phase | null {
 }
 
 /**
- * Returns `stored` with the fields that record `state`. The states that it leaves alone follow from the settings, or
- * from peers.
+ * Returns `stored` with the fields that record `state`. Other states change no field, because the next start derives
+ * them again from the settings or by asking the peers.
  */
 export function withState<S extends StoredState>(stored: S, state: MemberState): S {
   if (state.name === "data-lost" || state.name === "outsider") {
@@ -131,20 +142,21 @@ export function withState<S extends StoredState>(stored: S, state: MemberState):
 }
 
 /**
- * Whether the node sends and accepts consensus messages. One that is leaving still does, because it may have to hand
- * over a group.
+ * Whether the node sends and accepts consensus messages. A removed or displaced node still does, because it may have to
+ * hand over a group.
  */
 export function takesPart(state: MemberState): boolean {
   return state.name === "founder" || "addedAt" in state;
 }
 
-/** Returns the generation of the members that added the node, or null if it is a founder or takes no part. */
+/** Returns the generation in which the node was added, or null if it is a founder or takes no part. */
 export function addedAt(state: MemberState): number | null {
   return "addedAt" in state ? state.addedAt : null;
 }
 
 /**
- * Whether a member list stands for this node only if it names the node's incarnation. The founders' list names none.
+ * Whether the node counts as listed only if a member list names its incarnation. A founder needs only its id there,
+ * because the founders' list has no incarnations.
  */
 export function needsListing(state: MemberState): boolean {
   return state.name === "waiting" || state.name === "rejoining" || addedAt(state) !== null;

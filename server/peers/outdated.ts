@@ -1,13 +1,15 @@
-// Recognizes an outdated data directory: this node's own, from before the cluster replaced it by another at the same
-// address. That happens if a node starts once before its volume is mounted. The check runs before the logs are opened,
-// so that the node can then take the path of one with damaged files (../parts/node-files.ts). If the check is not sure,
-// the node starts, and ../membership/staying.ts judges it.
+// Asks the peers, at a start with `--replace-lost-data`, whether this node's data directory is outdated.
 //
-// A node that starts before its volume is mounted replaces itself on the empty mount point. The data on the volume is
-// then outdated, so the node replaces itself again at its next start with the volume. A majority must confirm that the
-// data is outdated. Otherwise the node stops with `DATA_LOST`, and asks again at the next start.
+// Suppose that a node starts once before its volume is mounted. It finds an empty directory, and rejoins the cluster
+// with a new incarnation (the random id of a data directory). At its next start the volume is back, but the cluster no
+// longer accepts the data on it. The node must then rejoin once more, as it does if its files are damaged
+// (../parts/node-files.ts). So this check runs before the logs are opened.
 //
-// With `--replace-lost-data`, a start takes up to two seconds longer if no leader answers.
+// A majority must confirm that the data is outdated. Without that, the node starts, and ../membership/staying.ts stops
+// it with `DATA_LOST` if a peer contradicts it. It asks again at the next start. If no leader answers, the requests to
+// the peers delay a start by up to two seconds.
+//
+// Each peer answers with its `Standing`, a report on itself and the members (../protocol/standing.ts).
 
 import { Members, type Member, type MemberList } from "../../consensus/index.js";
 import { addressText } from "../config/address-text.js";
@@ -19,7 +21,8 @@ import { addedAt, takesPart } from "../identity/member-state.js";
 import { askContacts } from "./reports.js";
 
 /**
- * Whether a majority of the voters, all with their data, knows a later data directory for this node's id and address.
+ * Whether a majority of the voters knows a later data directory for this node's id and address. A voter counts only if
+ * it answers with the incarnation under which it is listed (`mayBe`), so not if it has lost its own data.
  */
 export async function isOutdated(identity: Identity, address: NodeAddress, peers: Peers): Promise<boolean> {
   if (!identity.isPersistent || !takesPart(identity.state)) return false;
@@ -45,8 +48,8 @@ export async function isOutdated(identity: Identity, address: NodeAddress, peers
 }
 
 /**
- * Returns a peer's members, with what the peer knows of node `id`. A founder can be replaced without a change of the
- * logged list.
+ * Returns the members that a peer has or is changing to, and fills in the incarnation and address that the peer has
+ * recorded for node `id`. The replicated list may lack both for a founder, a node with which the cluster began.
  */
 function completedList(peer: Standing, id: number): MemberList {
   const { generation, members } = intendedOf(peer);

@@ -85,7 +85,7 @@ export class Access {
     this.audit = new AuditLog(logger, clock);
   }
 
-  /** Cancels the timer of the denial log. */
+  /** Closes the audit log, which cancels the timer with which it reports denied calls. */
   close(): void {
     this.audit.close();
   }

@@ -1,10 +1,12 @@
 // Carries out an abandon (`kvraft shards leave --abandon`): it gives the shards of a permanently lost group to the
-// other groups. The operator's process does this instead of the mover, because only that process has the backup.
+// other groups. The lost data comes from a backup file, if the operator has one. So the operator's process does this
+// work, and not the mover, which is the server task that normally moves shards.
 //
-// The group first leaves the configuration, and its shards are fenced in the map: they get an epoch that the lost group
-// never had. Each shard is then installed at its new group, one epoch above the fence, and the map points the clients
-// there. The caller may die between any two steps. The next caller fences anew under a higher epoch, which also stops
-// an earlier caller that is still alive. keeper.ts drops the copies that the map never pointed to.
+// The lost group has left the configuration. First the receiving groups reserve disk space. Then the lost group's
+// shards are fenced in the map: they get an epoch (a shard's version of ownership) that the lost group never had. Each
+// shard is then installed at its new group, one epoch above the fence, and the map points the clients there. The caller
+// may die between any two steps. The next caller fences anew under a higher epoch, which also stops an earlier caller
+// that is still alive. keeper.ts drops the copies that the map never pointed to.
 //
 // If the lost group returns, it cannot take its shards back. The epoch of the fence is `floor`, a number above all the
 // group's epochs and revisions. The map's leader freezes the group's copies once it can reach them. Until then, a group
@@ -46,7 +48,7 @@ export interface AbandonRun {
 
 type Read = (offset: number, maxBytes: number) => ExportPart | Outcome | Promise<ExportPart | Outcome>;
 
-/** A request to a group that has replied a moment ago fails after this time, because that group may be lost too. */
+/** The timeout of each request to another group. Those groups replied while the plan was made, but may fail as well. */
 const REQUEST_MS = 30_000;
 
 export class Abandoner {
@@ -54,7 +56,9 @@ export class Abandoner {
   readonly #map: ShardMap;
   readonly #records: Records;
   readonly #groups: Groups;
+  /** The caller's signal and timeout, for calls to the map. */
   readonly #call: CallOptions;
+  /** The same with the timeout `REQUEST_MS`, for calls to the groups. */
   readonly #request: CallOptions;
 
   constructor(options: ShardOptions, call: CallOptions) {
@@ -67,8 +71,8 @@ export class Abandoner {
   }
 
   /**
-   * Carries out a plan whose configuration is the newest. Returns false if the map has changed, so that it needs a new
-   * plan.
+   * Carries out a plan. The plan's configuration must already be the newest one in the map. Returns false if the map
+   * has changed, so that it needs a new plan.
    */
   async run({
     state: before,
@@ -80,6 +84,7 @@ export class Abandoner {
     onPlaced,
   }: AbandonRun): Promise<boolean> {
     const targets = groupsOf(before);
+    // A claim reserves disk space for one shard at the group that will get it.
     for (const { to, report, ...size } of claims)
       await this.#groups.claim(targets.get(to) as ShardGroup, report, { ...size, epoch: floor + 1 }, this.#request);
     if (!(await this.#records.fence(before, group, floor, fates, this.#call))) return false;
@@ -106,6 +111,9 @@ export class Abandoner {
       return (offset, maxBytes) => stream.read(offset, maxBytes);
     };
 
+    // A move away from the lost group may only need its last steps ("complete"). A shard that was moving to the lost
+    // group goes to a third one ("divert"). The shards that only the lost group had come last, from the backup or
+    // empty ("refill").
     for (const fate of fates) {
       if (fate.kind === "complete") await this.#complete(state, fate.placement);
       else if (fate.kind === "divert") await place(fate, await this.#freeze(state, fate.placement));
@@ -127,8 +135,8 @@ export class Abandoner {
   }
 
   /**
-   * Reads the map, and throws BUSY if a later command has fenced the group. If both went on, they would fence each
-   * other forever.
+   * Reads the map, and checks that it is still this command's turn: throws BUSY if a later one has fenced the group. If
+   * both went on, they would fence each other forever.
    */
   async #readInTurn(group: ShardGroup, floor: number): Promise<ShardMapState> {
     const state = await this.#map.read(this.#call);
@@ -171,6 +179,7 @@ export class Abandoner {
       const plain = [ShardKind.install, member, shard, epoch, attempt, source, offset, bytes, isLast] as const;
       const [, checksum] = checksums ?? [];
       const isChecked = checksum !== undefined && supports(clusterVersion, "transferChecksums");
+      // The last field is `isLive`: false lets the shard serve as soon as it is installed.
       return this.#groups.submit(to, isChecked ? [...plain, checksum, false] : plain, this.#request);
     };
     const copy = new Copy({ shard, to: to.name, partBytes, read: async (offset) => read(offset, partBytes), install });

@@ -13,19 +13,22 @@ const LARGEST = 8 * MB;
 /** Bytes that a link carries in a millisecond at one Mbit/s. */
 const MBIT = 125;
 
-/** The choices for the total padding of a run. Only a few runs get the largest values, because those are slow. */
+/**
+ * The choices for the total bytes of a run's large values. Only a few runs get the largest values, because those are
+ * slow.
+ */
 const TOTALS = [...Array<number>(20).fill(64 * KB), ...Array<number>(10).fill(256 * KB), MB, 2 * MB, 16 * MB];
 
 /** Time that the slowest link, or disk, needs for all values of a run. */
 const MOST_MS = 2000;
 /**
- * The liveness bound lets each value cross a link this often, because clients resend a slow request and read the value
- * back.
+ * A run fails if its operations exceed a deadline, `livenessMs`. That deadline allows for this many transfers of each
+ * value, because clients resend a slow request and read the value back.
  */
 const CROSSINGS = 10;
 
 /**
- * Returns the time that a plan's values need in addition if a node forwards all calls, so that each crosses a second
+ * Returns how much longer a plan takes if a node forwards all calls to the leader. Each value then crosses a second
  * slow link.
  */
 export function forwardingMs({ clients, network }: Plan): number {
@@ -59,8 +62,8 @@ export function addStress(random: Random, plan: Plan): Plan {
     },
     ...(delayMs > 0 && !isEveryoneFar && { far: [{ server: random.int(0, plan.servers - 1), delayMs }] }),
     processor,
-    // Slow messages make healing slow too, so the first reply has no deadline. An operation may first have to open a
-    // session. Both the opening and the operation take two round trips.
+    // `firstAnswerMs`, the deadline for the first reply after the faults end, is omitted, because slow messages delay
+    // the recovery too. An operation and the opening of its session take two round trips each, which makes 8 delays.
     limits: {
       livenessMs:
         limits.livenessMs +
@@ -103,7 +106,8 @@ function generateSizes(
     kv: { ...kv, maxRaftState, ...(chance(random, 0.3) && { maxPendingBytes: Math.ceil(total / 4) }) },
     raft: {
       ...raft,
-      // After a successful pre-vote, a proposer can afford to wait for large promises.
+      // Paxos uses these options too. Its phase 1 replies can be large, and after a successful pre-vote a proposer can
+      // afford to wait for them.
       preVote: true,
       // A slow message must not be treated as lost.
       lossyNetwork: false,
@@ -121,10 +125,12 @@ function generateSizes(
  */
 function generateBytes(random: Random, clients: readonly ClientPlan[], total: number): ClientPlan[] {
   let left = total;
+  // False until the run has its one value of the largest size. A small total needs no such value.
   let hasLargest = total <= LARGEST;
   const generate = (operation: Operation): Operation => {
     const luck = random.next();
     const extent = random.next();
+    // Only a string that the client writes ends with `MARK`. Other operations get no size.
     if (luck < 0.6 || !operation.value.endsWith(MARK)) return operation;
     const generated = hasLargest ? 16 * (LARGEST / 16) ** extent : (LARGEST * (1 + extent)) / 2;
     const bytes = Math.min(left, Math.round(generated));

@@ -2,7 +2,8 @@
 // deletes make room.
 //
 // A fleet is a simulated run with several clusters and an operator. A step is one of the operator's procedures, and a
-// `Site` is one cluster. The reserve is disk space that a node sets aside.
+// `Site` is one cluster. The reserve is disk space that a node sets aside, so that it can still compact its log on a
+// full disk. Each wait and check below reports a failure under the invariant `spaceReturns`.
 
 import { Internal } from "../../../../runtime/index.js";
 import type { Clerk } from "../../../../kvraft/internal.js";
@@ -11,7 +12,7 @@ import { codeOf, type Fleet } from "../fleet.js";
 import { nameOf, type Service } from "../inventory.js";
 import { isHome, wholeStore, type Step } from "./step.js";
 
-/** The space that a disk has left when the step begins. About half of it goes into the smallest reserve. */
+/** The range of the space that a disk has left when the step begins. A node's minimal reserve takes about half. */
 const ROOM_BYTES = [900_000, 1_300_000] as const;
 const MIN_RESERVE_BYTES = 512 << 10;
 export const VALUE = "v".repeat(30_000);
@@ -20,20 +21,23 @@ const VALUES = 45;
 const FOLDER = "bulk/";
 
 export const fillDisks: Step = {
+  // It runs on the cluster to which the clients connect, and no other step may change that store meanwhile.
   fits: isHome,
   claims: wholeStore,
   async run({ store }, { fleet, random, involved }) {
     const { clock, pool } = fleet;
     const all = store.sites.flatMap(({ members }) => members);
     const members = chance(random, 0.7) ? all : [pick(random, all)];
+    // Random faults also hit the store's other clusters.
     involved.push(...store.sites.slice(1));
     store.hasFullDisks = true;
-    // The end of a `diskFull` fault lifts the limit.
+    // The step limits each disk's capacity below. A random `diskFull` fault that ends meanwhile removes that limit.
     const isLimited = (member: Service): boolean => pool.machineOf(member).disk.faults.capacityBytes < Infinity;
     const disks = members.map((member) => pool.machineOf(member).disk);
     for (const disk of disks) disk.faults.capacityBytes = disk[Internal.usedBytes] + random.int(...ROOM_BYTES);
     fleet.note(`the disks of ${members.map(nameOf).join(", ")} are nearly full`);
-    // These disks had no fixed size until now, so their nodes have yet to make a reserve.
+    // These disks had no fixed size until now, so their nodes have yet to make a reserve. `until` repeats its function
+    // until that returns null instead of a problem.
     await fleet.until("spaceReturns", () => {
       const bare = members
         .filter(isLimited)
@@ -45,8 +49,9 @@ export const fillDisks: Step = {
     const within = <T>(what: string, work: Promise<T>): Promise<T> =>
       fleet.within("spaceReturns", () => `${what} has not finished; ${client.whyNot()}`, work);
 
-    // The log outgrows the disk, while the state does not.
+    // Overwrite one key, retrying each refused put. The log outgrows the disk, while the state does not.
     for (let i = 0; i < VALUES; i++) await fleet.until("spaceReturns", () => refusalOf(clerk, `${FOLDER}same`));
+    // In half of the runs, the state then outgrows the disks too.
     const grows = chance(random, 0.5);
     if (grows) {
       const refused = await within("a put", fillStore(fleet, clerk));
@@ -59,8 +64,8 @@ export const fillDisks: Step = {
     await fleet.until("spaceReturns", () => {
       const short = members.find((member) => {
         const status = pool.machineOf(member).node?.status();
-        // The manual exempts a node whose disk filled up while the others kept writing, because it cannot receive the
-        // deletes.
+        // A node whose disk filled up while the others kept writing need not recover, because it cannot receive the
+        // deletes. kvraft's manual states that exception.
         const isOutgrown = grows && member.site.members.length > 1 && status?.groups["kv"]?.disk?.health === "full";
         return status?.diskSpace !== "ok" && !isOutgrown;
       });
@@ -71,7 +76,7 @@ export const fillDisks: Step = {
   },
 };
 
-/** Resolves to null once the key is written, or to the reason why the disks have no room for it. */
+/** Tries one put. Resolves to null if the key was written, or to the reason why the disks have no room for it. */
 export async function refusalOf(clerk: Clerk, key: string, value = VALUE): Promise<string | null> {
   try {
     await clerk.put(key, value);
